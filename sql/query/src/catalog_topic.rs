@@ -1,13 +1,28 @@
 //! The catalog topic: the log of a service's definitions.
+//!
+//! Every reader applies the same records in the same order, and so rejects the same conflicting
+//! changes. A writer learns the fate of its change by reading up to its own record.
 
-use ottla_sql_dialect::Catalog;
+use ottla_client::TopicPartition;
+use ottla_sql_dialect::{Catalog, Change};
 
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
+use crate::reader::{self, Ranges, Reader};
+
+const CONFIGS: [(&str, &str); 3] = [
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+];
 
 /// A local replica of a service's catalog.
 pub struct CatalogTopic {
     cluster: Cluster,
+    partition: TopicPartition,
+    /// The id of the topic from which `catalog` was read.
+    topic_id: Option<String>,
+    next_offset: i64,
     catalog: Catalog,
 }
 
@@ -16,6 +31,9 @@ impl CatalogTopic {
     pub fn new(cluster: &Cluster) -> CatalogTopic {
         CatalogTopic {
             cluster: cluster.clone(),
+            partition: TopicPartition::new(cluster.service().catalog_topic(), 0),
+            topic_id: None,
+            next_offset: 0,
             catalog: Catalog::default(),
         }
     }
@@ -25,11 +43,76 @@ impl CatalogTopic {
         &self.catalog
     }
 
-    /// Applies the records up to the topic's current end, and returns whether there were any. A
-    /// missing topic is an empty catalog. Without news it takes two small requests, so a worker can
-    /// call it a few times per second.
+    /// Applies the records up to the topic's current end, and returns whether the catalog may have
+    /// changed. A missing topic is an empty catalog. Without news it takes three small requests, so
+    /// a worker can call it a few times per second.
     pub async fn refresh(&mut self) -> Result<bool> {
-        let _ = &self.cluster;
-        Err(Error::failed("the catalog is not supported yet"))
+        let before = (self.topic_id.clone(), self.next_offset);
+        let read = self.read(None).await;
+        read.map_err(|why| why.within("cannot read the catalog"))?;
+        Ok(before != (self.topic_id.clone(), self.next_offset))
+    }
+
+    /// Appends a change. The inner error means that an earlier record conflicts with it, so that
+    /// it has no effect.
+    pub(crate) async fn append(
+        &mut self,
+        change: &Change,
+    ) -> Result<ottla_sql_dialect::Result<()>> {
+        let (cluster, topic) = (self.cluster.clone(), self.partition.topic.clone());
+        let write = async {
+            cluster.ensure_internal_topic(&topic, &CONFIGS).await?;
+            let producer = cluster.producer().set("linger.ms", 0).build()?;
+            let message = ottla_client::Message::new(change.encode()).partition(0);
+            Ok::<_, Error>(producer.send(&topic, message).await?.await?.offset)
+        };
+        let offset = write
+            .await
+            .map_err(|why| why.within("cannot write to the catalog"))?;
+        let unknown = "the statement may have taken effect, but the catalog cannot be read";
+        let outcome = self
+            .read(Some(offset))
+            .await
+            .map_err(|why| why.within(unknown))?;
+        outcome.ok_or_else(|| Error::failed(format!("{unknown}: {topic} lacks offset {offset}")))
+    }
+
+    /// Reads to the end, and returns the outcome of the change at offset `own`.
+    async fn read(&mut self, own: Option<i64>) -> Result<Option<ottla_sql_dialect::Result<()>>> {
+        let (id, topic) = (self.partition.clone(), self.partition.topic.clone());
+        let topic_id = self.cluster.describe(&topic).await?.map(|it| it.id);
+        // A broker may not yet know a topic to which this client has just written.
+        if topic_id != self.topic_id && (topic_id.is_some() || own.is_none()) {
+            (self.topic_id, self.next_offset, self.catalog) = (topic_id, 0, Catalog::default());
+        }
+        if self.topic_id.is_none() && own.is_none() {
+            return Ok(None);
+        }
+        let stored = reader::stored(&self.cluster, std::slice::from_ref(&id)).await?;
+        let stored = &stored[&id];
+        if self.next_offset < stored.start {
+            return Err(Error::failed(format!(
+                "the records of {topic} before offset {} were deleted: restore the topic, or \
+                 delete it and create all streams and tables again",
+                stored.start
+            )));
+        }
+        let end = stored.end.max(own.map_or(0, |it| it + 1));
+        let missing = Ranges::from([(id, self.next_offset..end)]);
+        let (mut reader, mut outcome) = (Reader::new(&self.cluster, missing)?, None);
+        while let Some(runs) = reader.next().await? {
+            for record in runs.iter().flat_map(|it| it.records()) {
+                let offset = record.offset;
+                let change = Change::decode(record.value.unwrap_or_default());
+                let invalid = |why| Error::failed(format!("offset {offset} of {topic}: {why}"));
+                let applied = self.catalog.apply(offset, &change.map_err(invalid)?);
+                self.next_offset = offset + 1;
+                if own == Some(offset) {
+                    outcome = Some(applied);
+                }
+            }
+        }
+        self.next_offset = self.next_offset.max(end);
+        Ok(outcome)
     }
 }

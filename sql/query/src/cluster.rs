@@ -6,8 +6,9 @@ use ottla_client::admin::{CreateTopic, DescribeTopic, TopicDescription};
 use ottla_client::{Admin, Builder, Consumer, ErrorCode, Producer, Runtime};
 use ottla_operations::connection::Connection;
 use ottla_schema_client::Registry;
+use ottla_sql_dialect::Relation;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::service::Service;
 
 /// The client's default for `default.api.timeout.ms`.
@@ -65,6 +66,11 @@ impl Cluster {
         self.registry.as_ref()
     }
 
+    /// The first brokers to contact.
+    pub(crate) fn bootstrap(&self) -> &str {
+        self.connection.bootstrap()
+    }
+
     /// The admin client.
     pub fn admin(&self) -> &Admin {
         &self.admin
@@ -98,6 +104,18 @@ impl Cluster {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(None),
             described => Ok(Some(described?)),
         }
+    }
+
+    /// Describes the topic of a relation, which must exist.
+    pub(crate) async fn topic_of(&self, relation: &Relation) -> Result<TopicDescription> {
+        let Relation {
+            name, kind, topic, ..
+        } = relation;
+        self.describe(topic).await?.ok_or_else(|| {
+            Error::failed(format!(
+                "topic {topic} of {kind} {name} does not exist: create the topic, or drop the {kind}"
+            ))
+        })
     }
 
     /// Creates a topic unless it exists, which needs no permission to create topics. Returns

@@ -83,12 +83,32 @@ impl From<ottla_sql_formats::Error> for Error {
     }
 }
 
+impl From<ottla_sql_dialect::Error> for Error {
+    fn from(error: ottla_sql_dialect::Error) -> Error {
+        Error::invalid(error)
+    }
+}
+
+impl From<ottla_sql_engine::Error> for Error {
+    fn from(error: ottla_sql_engine::Error) -> Error {
+        match error {
+            ottla_sql_engine::Error::Unsupported(_) => Error::invalid(error),
+            _ => Error::failed(error),
+        }
+    }
+}
+
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Error {
         match error.find_root() {
             DataFusionError::External(inner) if let Some(own) = inner.downcast_ref::<Error>() => {
                 own.clone()
             }
+            // An operator that cannot spill replaces the pool's message.
+            DataFusionError::ResourcesExhausted(why) if !why.contains("--max-") => Error::failed(
+                "the query needs more memory than it may use: add a LIMIT or a filter, or raise \
+                 --max-query-memory and --max-total-memory",
+            ),
             DataFusionError::ArrowError(inner, _) => Error::failed(inner),
             root => Error::failed(root.message()),
         }

@@ -1,7 +1,12 @@
 //! The output of statements.
 
+use std::time::Duration;
+
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::datatypes::SchemaRef;
+
+/// The time between two [`Event::Progress`].
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A part of a statement's output.
 #[derive(Clone, Debug)]
@@ -30,8 +35,8 @@ pub enum Event {
     },
     /// A problem that does not stop the statement, such as skipped records.
     Warning(String),
-    /// The outcome of a statement without rows.
+    /// The outcome of a statement without rows, or a note on its rows.
     Message(String),
-    /// A statement has succeeded. The next events belong to the next statement.
+    /// A statement has succeeded, or one of its several results is complete.
     Finished,
 }

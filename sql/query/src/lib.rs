@@ -4,25 +4,38 @@
 //! line and the HTTP server both use it. Workers also use the [`CatalogTopic`] with the
 //! definitions, the [`Feed`] that reads a query's input, and the [`QueryStatus`] that they publish.
 
+mod ad_hoc;
 mod catalog_topic;
 mod cluster;
+mod ddl;
+mod definitions;
 mod error;
 mod event;
+mod explain;
 mod feed;
+mod flink;
+mod index;
+mod insert;
 mod limits;
 mod memory;
+mod push;
 mod reader;
 mod resources;
 mod service;
 mod session;
+mod show;
+mod skipped;
+mod sources;
 mod status;
+mod task;
 mod threads;
 
 pub use catalog_topic::CatalogTopic;
 pub use cluster::Cluster;
+pub use definitions::declared_relation;
 pub use error::{Error, ErrorKind, Result};
 pub use event::Event;
-pub use feed::{Feed, Pumped, StartAt};
+pub use feed::Feed;
 pub use limits::Limits;
 pub use memory::Reservation;
 pub use resources::Resources;

@@ -11,7 +11,6 @@ use datafusion::execution::memory_pool::{
 use ottla_operations::units;
 
 use crate::error::Result;
-use crate::limits::Limits;
 
 /// Bytes in use, with the limit that a flag has set.
 #[derive(Debug)]
@@ -40,10 +39,10 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    pub(crate) fn new(limits: &Limits) -> Memory {
+    pub(crate) fn new(query_limit: usize, total_limit: usize) -> Memory {
         Memory {
-            total: Arc::new(Account::new(limits.total_memory)),
-            query_limit: limits.query_memory,
+            total: Arc::new(Account::new(total_limit)),
+            query_limit,
         }
     }
 
@@ -65,7 +64,7 @@ impl Memory {
 pub struct Reservation(MemoryReservation);
 
 impl Reservation {
-    /// Sets the size. If that exceeds `--query-memory` or `--total-memory`, the error names the flag.
+    /// Sets the size. If that exceeds a limit, the error names its flag.
     pub fn resize(&self, bytes: usize) -> Result {
         Ok(self.0.try_resize(bytes)?)
     }
@@ -100,10 +99,10 @@ impl MemoryPool for QueryPool {
 
     fn try_grow(&self, _: &MemoryReservation, bytes: usize) -> Result<(), DataFusionError> {
         let (who, limit, flag) = if !self.own.try_add(bytes) {
-            ("the query needs", self.own.limit, "--query-memory")
+            ("the query needs", self.own.limit, "--max-query-memory")
         } else if !self.total.try_add(bytes) {
             self.own.used.fetch_sub(bytes, Relaxed);
-            ("all queries need", self.total.limit, "--total-memory")
+            ("all queries need", self.total.limit, "--max-total-memory")
         } else {
             return Ok(());
         };
@@ -128,16 +127,12 @@ mod tests {
 
     #[test]
     fn error_names_the_exceeded_limit_and_reserves_nothing() {
-        let memory = Memory::new(&Limits {
-            query_memory: 100,
-            total_memory: 150,
-            max_push_queries: 1,
-        });
+        let memory = Memory::new(100, 150);
         let (first, second) = (memory.reserve(), memory.reserve());
         first.resize(100).unwrap();
         let message = |it: &Reservation, bytes| it.resize(bytes).unwrap_err().message;
-        assert!(message(&first, 101).contains("--query-memory"));
-        assert!(message(&second, 51).contains("--total-memory"));
+        assert!(message(&first, 101).contains("--max-query-memory"));
+        assert!(message(&second, 51).contains("--max-total-memory"));
         drop(first);
         second.resize(100).unwrap();
     }

@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{ListPartitionOffsets, TopicDescription};
-use ottla_client::{Chunk, Consumer, Entry, Polled, Slice, Start, TopicPartition};
+use ottla_client::{Builder, Consumer, Polled, Slice, Start, TopicPartition};
 use ottla_operations::records::Ends;
+use ottla_sql_formats::Record;
 
 use crate::cluster::Cluster;
 use crate::error::Result;
@@ -17,7 +18,7 @@ pub(crate) const POLL_RECORDS: usize = 8192;
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// An offset in each partition.
-pub type Offsets = BTreeMap<TopicPartition, i64>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 /// Offsets to read in each partition.
 pub(crate) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 
@@ -56,6 +57,26 @@ pub(crate) fn size(ranges: &Ranges) -> u64 {
     sizes.sum()
 }
 
+/// Fails unless the cluster's user may read a partition. Only a fetch shows that, because listing
+/// offsets needs no more than the permission Describe.
+pub(crate) async fn check_readable(cluster: &Cluster, id: &TopicPartition, end: i64) -> Result {
+    let consumer = cluster.consumer().set("fetch.max.wait.ms", 1).build()?;
+    consumer.assign([(id.clone(), Start::Offset(end))])?;
+    let started = Instant::now();
+    while consumer
+        .status()?
+        .partitions
+        .iter()
+        .all(|it| it.lag.is_none())
+    {
+        consumer.poll(1, Duration::from_millis(1)).await?;
+        if cluster.timeout() <= started.elapsed() {
+            consumer.check_idle(cluster.timeout())?;
+        }
+    }
+    Ok(())
+}
+
 /// Consecutive records of one partition.
 #[derive(Clone)]
 pub(crate) struct Run {
@@ -65,7 +86,7 @@ pub(crate) struct Run {
 
 impl Run {
     /// The records of a slice that are before an offset.
-    pub(crate) fn before(slice: &Slice, end: i64) -> Run {
+    fn before(slice: &Slice, end: i64) -> Run {
         Run {
             len: slice.entries().partition_point(|it| it.offset < end),
             slice: slice.clone(),
@@ -76,9 +97,8 @@ impl Run {
         self.slice.chunk().partition()
     }
 
-    pub(crate) fn records(&self) -> impl ExactSizeIterator<Item = (&Chunk, &Entry)> + Clone {
-        let entries = self.slice.entries()[..self.len].iter();
-        entries.map(|entry| (&**self.slice.chunk(), entry))
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record<'_>> {
+        Record::all(&self.slice).take(self.len)
     }
 }
 
@@ -93,13 +113,22 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(cluster: &Cluster, mut ranges: Ranges) -> Result<Reader> {
+    pub(crate) fn new(cluster: &Cluster, ranges: Ranges) -> Result<Reader> {
+        Reader::with(cluster, cluster.consumer(), ranges)
+    }
+
+    /// A reader whose consumer has further settings.
+    pub(crate) fn with(
+        cluster: &Cluster,
+        builder: Builder<Consumer>,
+        mut ranges: Ranges,
+    ) -> Result<Reader> {
         ranges.retain(|_, range| !range.is_empty());
         let mut consumer = None;
         if !ranges.is_empty() {
             let starts = ranges.iter();
             let starts = starts.map(|(id, it)| (id.clone(), Start::Offset(it.start)));
-            consumer.insert(cluster.consumer().build()?).assign(starts)?;
+            consumer.insert(builder.build()?).assign(starts)?;
         }
         Ok(Reader {
             consumer,

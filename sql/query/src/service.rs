@@ -27,6 +27,16 @@ impl Service {
         )))
     }
 
+    /// Rejects an internal topic of any service. A foreign record would stop its readers.
+    pub(crate) fn check_writable(topic: &str) -> Result {
+        match topic.starts_with(Service::TOPIC_PREFIX) {
+            true => Err(Error::invalid(format!(
+                "topic {topic} is internal: statements can only read it"
+            ))),
+            false => Ok(()),
+        }
+    }
+
     /// `_ottla_sql_NAME_`: the start of the names of its topics, groups and transactional ids.
     pub fn prefix(&self) -> String {
         format!("{}{}_", Service::TOPIC_PREFIX, self.0)

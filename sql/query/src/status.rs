@@ -1,7 +1,8 @@
 //! The status topic: workers report on their persistent queries, and any client reads the reports.
 //!
 //! The topic is compacted. A record's key is a query's id, and its value is a [`QueryStatus`] as
-//! JSON. A tombstone removes the status of a dropped query. No result depends on this topic.
+//! JSON. A tombstone removes the status of a dropped query. Keys that start with `_` are
+//! reserved for workers. No result depends on this topic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -113,10 +114,11 @@ impl QueryStatus {
         };
         let mut reader = Reader::all(cluster, &description).await?;
         while let Some(runs) = reader.next().await? {
-            for (chunk, entry) in runs.iter().flat_map(|it| it.records()) {
-                let id = String::from_utf8_lossy(chunk.bytes(entry.key).unwrap_or_default());
-                match chunk.bytes(entry.value) {
-                    Some(json) => latest.insert(id.into_owned(), (entry.timestamp, json.to_vec())),
+            for record in runs.iter().flat_map(|it| it.records()) {
+                let id = String::from_utf8_lossy(record.key.unwrap_or_default());
+                match record.value {
+                    _ if id.starts_with('_') => None,
+                    Some(json) => latest.insert(id.into_owned(), (record.timestamp, json.to_vec())),
                     None => latest.remove(&*id),
                 };
             }
@@ -124,7 +126,9 @@ impl QueryStatus {
         let oldest_ms = ottla_operations::units::now_ms() - 3 * Self::HEARTBEAT.as_millis() as i64;
         let parse = |(id, (written_ms, json)): (String, (i64, Vec<u8>))| {
             let mut status: QueryStatus = serde_json::from_slice(&json).map_err(|why| {
-                Error::failed(format!("topic {topic} has an invalid status for {id}: {why}"))
+                Error::failed(format!(
+                    "topic {topic} has an invalid status for {id}: {why}"
+                ))
             })?;
             if written_ms < oldest_ms && status.state != QueryState::Failed {
                 (status.state, status.worker, status.lag) = (QueryState::Waiting, None, None);

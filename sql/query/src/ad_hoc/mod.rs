@@ -1,0 +1,149 @@
+//! Ad-hoc queries and lookups. DataFusion executes them on the records that were committed when
+//! the statement started.
+
+mod predicates;
+mod scan;
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::catalog::TableProvider;
+use datafusion::common::DFSchema;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::execute_stream;
+use futures::StreamExt;
+use ottla_sql_dialect::{Select, plan_ad_hoc};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use self::scan::{Provider, SharedWork};
+use crate::error::Result;
+use crate::event::{Event, PROGRESS_INTERVAL};
+use crate::sources::Source;
+use crate::task::Task;
+
+struct Planned {
+    state: SessionState,
+    plan: LogicalPlan,
+    work: SharedWork,
+}
+
+fn plan(task: &Task, select: &Select, sources: Vec<Source>) -> Result<Planned> {
+    let (mut state, work) = (task.resources.state()?, SharedWork::default());
+    let execution = &mut state.config_mut().options_mut().execution;
+    // Repartitioning would reorder the records of a partition.
+    execution.target_partitions = 1;
+    // Nothing spills, so a sort needs no reserve for merging files.
+    execution.sort_spill_reservation_bytes = 0;
+    let provide = |source: Source| {
+        let relation = source.relation.clone();
+        let (task, source, work) = (task.clone(), Arc::new(source), work.clone());
+        let provider: Arc<dyn TableProvider> = Arc::new(Provider { task, source, work });
+        (relation, provider)
+    };
+    let providers: Vec<_> = sources.into_iter().map(provide).collect();
+    let plan = plan_ad_hoc(&state, select, &providers)?;
+    Ok(Planned { state, plan, work })
+}
+
+/// The lines of `EXPLAIN`: the optimized plan, and what each scan would read.
+pub(crate) async fn explain(task: &Task, select: &Select, sources: Vec<Source>) -> Result<String> {
+    let Planned { state, plan, work } = plan(task, select, sources)?;
+    state.create_physical_plan(&plan).await?;
+    let optimized = state.optimize(&plan)?;
+    let scans = work.lock().planned.join("\n");
+    Ok(format!("{}\n{scans}", optimized.display_indent()))
+}
+
+pub(crate) async fn run(task: &Task, select: &Select, sources: Vec<Source>) -> Result {
+    let Planned { state, plan, work } = plan(task, select, sources)?;
+    let physical = state.create_physical_plan(&plan).await?;
+    let runtime = RuntimeEnvBuilder::new()
+        .with_memory_pool(task.resources.0.memory.pool())
+        .with_disk_manager_builder(
+            DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
+        )
+        .build_arc()?;
+    let context = TaskContext::from(&state).with_runtime(runtime);
+    let batches = execute_stream(physical, Arc::new(context))?;
+    let schema = with_distinct_names(&batches.schema(), plan.schema());
+    let forwarded = forward(task, batches, schema, &work).await;
+    // Skipped records may explain a failure too.
+    let (warnings, notes) = {
+        let mut work = work.lock();
+        (work.skipped.take_all(), std::mem::take(&mut work.notes))
+    };
+    task.warn(warnings).await?;
+    forwarded?;
+    task.emit(progress(&work)).await?;
+    for note in notes {
+        task.message(note).await?;
+    }
+    Ok(())
+}
+
+async fn forward(
+    task: &Task,
+    mut batches: SendableRecordBatchStream,
+    schema: SchemaRef,
+    work: &SharedWork,
+) -> Result {
+    let columns = Event::Columns {
+        schema: schema.clone(),
+        is_push: false,
+    };
+    task.emit(columns).await?;
+    let mut ticks = tokio::time::interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        let batch = tokio::select! {
+            batch = batches.next() => batch,
+            _ = ticks.tick() => {
+                let first = work.lock().skipped.take_first();
+                task.warn(first).await?;
+                task.emit(progress(work)).await?;
+                continue;
+            }
+        };
+        let Some(batch) = batch.transpose()? else {
+            return Ok(());
+        };
+        if 0 < batch.num_rows() {
+            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+            let columns = batch.columns().to_vec();
+            let rows = RecordBatch::try_new_with_options(schema.clone(), columns, &options)?;
+            task.emit(Event::Rows {
+                rows,
+                deleted: None,
+            })
+            .await?;
+        }
+    }
+}
+
+fn progress(work: &SharedWork) -> Event {
+    let work = work.lock();
+    Event::Progress {
+        records: work.done,
+        total: Some(work.total),
+    }
+}
+
+/// Qualifies the names that occur twice, as after `SELECT *` on a join. JSON objects and Parquet
+/// files need distinct names.
+fn with_distinct_names(physical: &Schema, logical: &DFSchema) -> SchemaRef {
+    let fields = physical.fields().iter().zip(logical.iter());
+    let fields = fields.map(|(field, (qualifier, named))| {
+        let name = named.name();
+        let namesakes = logical.fields().iter().filter(|it| it.name() == name);
+        let name = match qualifier.filter(|_| 1 < namesakes.count()) {
+            Some(qualifier) => format!("{}.{name}", qualifier.table()),
+            None => name.clone(),
+        };
+        Field::new(name, field.data_type().clone(), true)
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}

@@ -1,0 +1,103 @@
+//! Reads the partitions of a continuous query's sources into its dataflow.
+//!
+//! Its futures run on any executor. They block the thread while a decoder requests a schema.
+
+mod partition;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::select_all;
+use ottla_client::Admin;
+use ottla_sql_dialect::{Kind, Start};
+use ottla_sql_engine::Dataflow;
+use ottla_sql_formats::Schemas;
+
+use self::topic::TopicFeed;
+use crate::cluster::Cluster;
+use crate::error::Result;
+
+/// A response with end offsets does not end a wait for records, so waits are short.
+const MAX_WAIT: Duration = Duration::from_millis(100);
+
+/// The consumers and the decoders of a push or persistent query.
+pub struct Feed {
+    admin: Admin,
+    /// One for each source. Two sources may read one topic at different offsets.
+    topics: Vec<TopicFeed>,
+}
+
+impl Feed {
+    /// Looks up the partitions, adds them to the dataflow, and seeks to its offsets. Restore the
+    /// dataflow first. `start` applies to streams, and only if the dataflow has no offset at all.
+    pub async fn start(cluster: &Cluster, dataflow: &mut Dataflow, start: Start) -> Result<Feed> {
+        let schemas = Schemas::new(cluster.registry().cloned());
+        let mut topics = Vec::new();
+        for (index, source) in dataflow.sources().iter().enumerate() {
+            topics.push(TopicFeed::open(cluster, &schemas, index, source).await?);
+        }
+        let is_new = !topics.iter().any(|it| it.has_offsets(dataflow));
+        for (index, topic) in topics.iter_mut().enumerate() {
+            let is_stream = dataflow.sources()[index].relation.kind == Kind::Stream;
+            let skips_history = is_new && is_stream && start == Start::Latest;
+            topic.seek(dataflow, skips_history).await?;
+        }
+        let admin = cluster.admin().clone();
+        Ok(Feed { admin, topics })
+    }
+
+    /// The id of each source topic, by name. Store them with the offsets, and compare them after a
+    /// restore. While the feed runs, it fails if one changes.
+    pub fn topic_ids(&self) -> BTreeMap<String, String> {
+        self.topics.iter().map(TopicFeed::name_and_id).collect()
+    }
+
+    /// Waits up to `timeout` for records, and gives the dataflow their rows and the progress of the
+    /// partitions. Returns the number of records, which can be 0 before the timeout. The caller
+    /// then steps the dataflow.
+    ///
+    /// The feed adds new partitions, pauses those that the dataflow does not want, and waits out
+    /// outages of the cluster and the registry. So an error is final, as for offsets that retention
+    /// has deleted.
+    pub async fn pump(&mut self, dataflow: &mut Dataflow, timeout: Duration) -> Result<usize> {
+        let (records, has_fetched) = self.advance(dataflow)?;
+        if 0 < records || has_fetched || timeout.is_zero() {
+            return Ok(records);
+        }
+        let wait = timeout.min(MAX_WAIT);
+        let hungry = self
+            .topics
+            .iter()
+            .filter_map(|it| it.hungry_consumer(dataflow));
+        // The next poll reports what a failed wait would.
+        let mut waits: Vec<_> = hungry
+            .map(|it| it.readable(wait).map(drop).boxed())
+            .collect();
+        waits.push(self.admin.sleep(wait).map(drop).boxed());
+        select_all(waits).await;
+        Ok(self.advance(dataflow)?.0)
+    }
+
+    /// Returns the number of records that it has pushed, and whether it has fetched any.
+    fn advance(&mut self, dataflow: &mut Dataflow) -> Result<(usize, bool)> {
+        let (mut records, mut has_fetched) = (0, false);
+        for topic in &mut self.topics {
+            let (pushed, fetched) = topic.advance(dataflow)?;
+            (records, has_fetched) = (records + pushed, has_fetched || fetched);
+        }
+        Ok((records, has_fetched))
+    }
+
+    /// The offsets that the dataflow had not processed at the last pump, including those of open
+    /// transactions. It is `None` while the end of a partition is unknown.
+    pub fn lag(&self) -> Option<u64> {
+        self.topics.iter().map(TopicFeed::lag).sum()
+    }
+
+    /// The outage that it is waiting out, if there is one.
+    pub fn obstacle(&self) -> Option<&str> {
+        self.topics.iter().find_map(TopicFeed::obstacle)
+    }
+}

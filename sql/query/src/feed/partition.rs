@@ -1,0 +1,67 @@
+//! The fetched records of one partition that its dataflow has not taken, and the partition's end.
+//!
+//! Pausing a partition makes the consumer discard what it has prefetched. So records wait here, and
+//! only a partition that is far ahead of the others is paused.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use ottla_client::Slice;
+
+/// An older high watermark does not show that a partition is idle.
+pub(super) const MAX_END_AGE: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(super) struct Partition {
+    queue: VecDeque<(Slice, usize)>,
+    queued_bytes: usize,
+    pub(super) is_paused: bool,
+    /// The consumer's position, which is past the queue.
+    pub(super) fetched: i64,
+    /// The last stable offset in the latest fetch response.
+    pub(super) stable_end: i64,
+    /// The high watermark, and when it was requested.
+    pub(super) high_watermark: Option<(i64, Instant)>,
+}
+
+impl Partition {
+    pub(super) fn enqueue(&mut self, slice: &Slice) {
+        let chunk = slice.chunk();
+        let all = chunk.data().len() + size_of_val(chunk.entries());
+        let bytes = all * slice.entries().len() / chunk.entries().len().max(1);
+        self.queued_bytes += bytes;
+        self.queue.push_back((slice.clone(), bytes));
+    }
+
+    pub(super) fn front(&self) -> Option<&Slice> {
+        self.queue.front().map(|it| &it.0)
+    }
+
+    pub(super) fn pop_front(&mut self) {
+        self.queued_bytes -= self.queue.pop_front().map_or(0, |it| it.1);
+    }
+
+    /// Whether to pause it. It resumes well below the limit, so that it does not alternate.
+    pub(super) fn needs_pause(&self, limit_bytes: usize) -> bool {
+        let limit = if self.is_paused {
+            limit_bytes / 4
+        } else {
+            limit_bytes
+        };
+        limit < self.queued_bytes
+    }
+
+    /// The offset before which all records have been pushed.
+    pub(super) fn position(&self) -> i64 {
+        let first = self.front().and_then(|it| it.entries().first());
+        first.map_or(self.fetched, |it| it.offset)
+    }
+
+    /// The end, including open transactions, if it is recent.
+    pub(super) fn end(&self) -> Option<i64> {
+        let recent = self
+            .high_watermark
+            .filter(|it| it.1.elapsed() < MAX_END_AGE);
+        recent.map(|(offset, _)| offset.max(self.stable_end))
+    }
+}

@@ -1,0 +1,330 @@
+//! Reads the topic of one source.
+//!
+//! Invariant: a partition is reported to be at its end only if its leader has recently confirmed a
+//! high watermark that the position has reached. A `read_committed` fetch cannot show that: it is
+//! as empty behind an open transaction, or during an outage, as on an idle partition.
+
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescription};
+use ottla_client::{Consumer, Polled, Recovery, Start, TopicPartition};
+use ottla_operations::units::now_ms;
+use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
+use ottla_sql_formats::{Decoder, Record, Schemas};
+
+use super::partition::{MAX_END_AGE, Partition};
+use crate::cluster::Cluster;
+use crate::error::{Error, ErrorKind, Result};
+use crate::reader::{self, POLL_RECORDS};
+
+const END_INTERVAL: Duration = Duration::from_millis(200);
+/// How often to look for new partitions, and for a deleted topic.
+const METADATA_INTERVAL: Duration = Duration::from_secs(1);
+const REGISTRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The bytes of one fetch from all partitions. A merge needs records from each before it starts.
+const FETCH_ROUND_BYTES: usize = 16 << 20;
+/// A partition is paused once this many fetches are queued.
+const QUEUED_FETCHES: usize = 4;
+
+/// A request that repeats in the background.
+struct Probe<T> {
+    sent: Instant,
+    response: Option<BoxFuture<'static, T>>,
+}
+
+impl<T> Probe<T> {
+    fn new() -> Probe<T> {
+        let (sent, response) = (Instant::now(), None);
+        Probe { sent, response }
+    }
+
+    /// Returns a response that has arrived, with the time of its request.
+    fn poll(
+        &mut self,
+        every: Duration,
+        send: impl FnOnce() -> BoxFuture<'static, T>,
+    ) -> Option<(T, Instant)> {
+        let arrived = self.response.as_mut().and_then(FutureExt::now_or_never);
+        let arrived = arrived.map(|it| (it, self.sent));
+        if arrived.is_some() {
+            self.response = None;
+        }
+        if self.response.is_none() && every <= self.sent.elapsed() {
+            (self.sent, self.response) = (Instant::now(), Some(send()));
+        }
+        arrived
+    }
+}
+
+type Ends = Result<Results<TopicPartition, FoundOffset>, ottla_client::Error>;
+
+pub(super) struct TopicFeed {
+    cluster: Cluster,
+    source: usize,
+    topic: TopicDescription,
+    consumer: Consumer,
+    decoder: Decoder,
+    /// By index.
+    partitions: Vec<Partition>,
+    queue_limit_bytes: usize,
+    ends: Probe<Ends>,
+    metadata: Probe<Result<Option<TopicDescription>>>,
+    /// One broker's metadata may lag, so only a second miss in a row means a deletion.
+    was_missing: bool,
+    /// The registry's error, and when to retry.
+    registry_outage: Option<(String, Instant)>,
+    cluster_outage: Option<String>,
+    lag: Option<u64>,
+}
+
+impl TopicFeed {
+    pub(super) async fn open(
+        cluster: &Cluster,
+        schemas: &Schemas,
+        index: usize,
+        source: &Source,
+    ) -> Result<TopicFeed> {
+        let topic = cluster.topic_of(&source.relation).await?;
+        let fetch_bytes = FETCH_ROUND_BYTES / topic.partitions.len().max(1);
+        let fetch_bytes = fetch_bytes.clamp(64 << 10, 1 << 20);
+        let consumer = cluster
+            .consumer()
+            .set("max.partition.fetch.bytes", fetch_bytes);
+        Ok(TopicFeed {
+            cluster: cluster.clone(),
+            source: index,
+            topic,
+            consumer: consumer.build()?,
+            decoder: Decoder::new(&source.relation, Some(&source.needed), schemas)?,
+            partitions: Vec::new(),
+            queue_limit_bytes: QUEUED_FETCHES * fetch_bytes,
+            ends: Probe::new(),
+            metadata: Probe::new(),
+            was_missing: false,
+            registry_outage: None,
+            cluster_outage: None,
+            lag: None,
+        })
+    }
+
+    fn id(&self, partition: usize) -> PartitionId {
+        let (source, partition) = (self.source, partition as i32);
+        PartitionId { source, partition }
+    }
+
+    pub(super) fn name_and_id(&self) -> (String, String) {
+        (self.topic.name.clone(), self.topic.id.clone())
+    }
+
+    pub(super) fn lag(&self) -> Option<u64> {
+        self.lag
+    }
+
+    pub(super) fn obstacle(&self) -> Option<&str> {
+        let registry = self.registry_outage.as_ref().map(|it| it.0.as_str());
+        self.cluster_outage.as_deref().or(registry)
+    }
+
+    pub(super) fn has_offsets(&self, dataflow: &Dataflow) -> bool {
+        (0..self.topic.partitions.len()).any(|it| dataflow.offset(self.id(it)).is_some())
+    }
+
+    /// Starts to fetch. Without an offset, a partition starts at its log's start or end.
+    pub(super) async fn seek(&mut self, dataflow: &mut Dataflow, skips_history: bool) -> Result {
+        let (all, sent) = (reader::partitions(&self.topic), Instant::now());
+        let ends = ListPartitionOffsets::new(all.iter().cloned(), Start::Latest);
+        let ends = self.cluster.admin().run(ends);
+        let stored = reader::stored(&self.cluster, &all).await?;
+        let first = |it: &std::ops::Range<i64>| if skips_history { it.end } else { it.start };
+        self.add_partitions(dataflow, stored.values().map(first))?;
+        self.store_ends(ends.await, sent)?;
+        self.report_progress(dataflow);
+        Ok(())
+    }
+
+    /// Appends partitions, given the offsets at which they start unless the dataflow has one.
+    fn add_partitions(
+        &mut self,
+        dataflow: &mut Dataflow,
+        starts: impl Iterator<Item = i64>,
+    ) -> Result {
+        // `Committed` keeps the position of a partition that is already assigned.
+        let mut positions = vec![Start::Committed; self.partitions.len()];
+        for start in starts {
+            let id = self.id(self.partitions.len());
+            dataflow.add_partition(id);
+            let mut partition = Partition::default();
+            partition.fetched = dataflow.offset(id).unwrap_or(start);
+            positions.push(Start::Offset(partition.fetched));
+            self.partitions.push(partition);
+        }
+        let all = reader::partitions(&self.topic).into_iter();
+        Ok(self.consumer.assign(all.zip(positions))?)
+    }
+
+    fn can_push(&self, dataflow: &Dataflow) -> bool {
+        let mut all = self.partitions.iter().enumerate();
+        all.any(|(index, it)| it.front().is_some() && dataflow.wants(self.id(index)))
+    }
+
+    /// The consumer, if the dataflow waits for records that have not been fetched. Otherwise the
+    /// consumer's buffer fills, which stops its fetches.
+    pub(super) fn hungry_consumer(&self, dataflow: &Dataflow) -> Option<&Consumer> {
+        let wants_any = (0..self.partitions.len()).any(|it| dataflow.wants(self.id(it)));
+        (wants_any && !self.can_push(dataflow)).then_some(&self.consumer)
+    }
+
+    /// Returns the number of records that it has pushed, and whether it has fetched any.
+    pub(super) fn advance(&mut self, dataflow: &mut Dataflow) -> Result<(usize, bool)> {
+        self.check_metadata(dataflow)?;
+        let ends = {
+            let (admin, topic) = (self.cluster.admin(), &self.topic);
+            self.ends.poll(END_INTERVAL, || {
+                let call = ListPartitionOffsets::new(reader::partitions(topic), Start::Latest);
+                admin.with_timeout(MAX_END_AGE).run(call).boxed()
+            })
+        };
+        if let Some((ends, sent)) = ends {
+            self.store_ends(ends, sent)?;
+        }
+        let has_fetched = self.hungry_consumer(dataflow).is_some() && self.fetch()?;
+        let records = self.push(dataflow)?;
+        self.update_pauses()?;
+        for it in self.consumer.status()?.partitions {
+            let partition = &mut self.partitions[it.partition as usize];
+            partition.fetched = it.position.unwrap_or(partition.fetched);
+            partition.stable_end = partition.fetched + it.lag.unwrap_or(0);
+        }
+        let stall = self.consumer.check_idle(Duration::ZERO).err();
+        self.cluster_outage = stall.filter(|_| !has_fetched).map(|it| {
+            let cause = it
+                .message()
+                .split_once(": ")
+                .map_or(it.message(), |it| it.1);
+            format!("cannot read topic {}: {cause}", self.topic.name)
+        });
+        self.report_progress(dataflow);
+        Ok((records, has_fetched))
+    }
+
+    fn fetch(&mut self) -> Result<bool> {
+        let batch = match self.consumer.try_poll(POLL_RECORDS) {
+            Ok(Some(Polled::Records(batch))) => batch,
+            Err(error) if error.recovery() != Recovery::Retry => return Err(error.into()),
+            _ => return Ok(false),
+        };
+        for slice in batch.slices() {
+            self.partitions[slice.chunk().partition().partition as usize].enqueue(slice);
+        }
+        Ok(true)
+    }
+
+    /// Decodes and pushes the first queued records of each partition that the dataflow wants.
+    fn push(&mut self, dataflow: &mut Dataflow) -> Result<usize> {
+        if self
+            .registry_outage
+            .as_ref()
+            .is_some_and(|it| Instant::now() < it.1)
+        {
+            return Ok(0);
+        }
+        let (mut records, now_ms) = (0, now_ms());
+        for index in 0..self.partitions.len() {
+            let id = self.id(index);
+            let partition = &mut self.partitions[index];
+            let Some(slice) = partition.front().filter(|_| dataflow.wants(id)) else {
+                continue;
+            };
+            let decoded = match self.decoder.decode(Record::all(slice)) {
+                Err(error) if error.is_retriable() => {
+                    self.registry_outage =
+                        Some((error.to_string(), Instant::now() + REGISTRY_BACKOFF));
+                    return Ok(records);
+                }
+                decoded => decoded?,
+            };
+            self.registry_outage = None;
+            records += slice.entries().len();
+            partition.pop_front();
+            let undecodable = decoded.undecodable.into_iter();
+            let input = Input {
+                rows: decoded.rows,
+                undecodable: undecodable.map(|it| (it.offset, it.reason)).collect(),
+            };
+            dataflow.push(id, input, now_ms)?;
+        }
+        Ok(records)
+    }
+
+    fn update_pauses(&mut self) -> Result {
+        for (index, partition) in (0..).zip(&mut self.partitions) {
+            if partition.needs_pause(self.queue_limit_bytes) != partition.is_paused {
+                partition.is_paused = !partition.is_paused;
+                let id = [TopicPartition::new(self.topic.name.as_str(), index)];
+                match partition.is_paused {
+                    true => self.consumer.pause(&id)?,
+                    false => self.consumer.resume(&id)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn report_progress(&mut self, dataflow: &mut Dataflow) {
+        self.lag = Some(0);
+        for (index, partition) in self.partitions.iter().enumerate() {
+            let (id, position) = (self.id(index), partition.position());
+            let end = partition.end().filter(|_| self.cluster_outage.is_none());
+            dataflow.set_progress(id, position, end);
+            let behind = end.map(|end| end - dataflow.offset(id).unwrap_or(position));
+            self.lag = self.lag.zip(behind).map(|(sum, it)| sum + it.max(0) as u64);
+        }
+    }
+
+    fn store_ends(&mut self, ends: Ends, sent: Instant) -> Result {
+        let (found, failed) = match ends {
+            Ok(ends) => ends.split(),
+            Err(error) if error.is_denial() => return Err(error.into()),
+            // The old ends expire.
+            Err(_) => return Ok(()),
+        };
+        for (id, end) in found {
+            self.partitions[id.partition as usize].high_watermark = Some((end.offset, sent));
+        }
+        for (id, error) in failed {
+            if error.is_denial() {
+                return Err(error.into());
+            }
+            self.partitions[id.partition as usize].high_watermark = None;
+        }
+        Ok(())
+    }
+
+    fn check_metadata(&mut self, dataflow: &mut Dataflow) -> Result {
+        let (cluster, name) = (&self.cluster, &self.topic.name);
+        let response = self.metadata.poll(METADATA_INTERVAL, || {
+            let (cluster, name) = (cluster.clone(), name.clone());
+            async move { cluster.describe(&name).await }.boxed()
+        });
+        let topic = match response.map(|it| it.0) {
+            Some(Ok(Some(topic))) if topic.id == self.topic.id => topic,
+            Some(Ok(None)) if !std::mem::replace(&mut self.was_missing, true) => return Ok(()),
+            Some(Ok(_)) => {
+                let why = format!("topic {name} was deleted while the query was reading it");
+                return Err(Error::failed(why));
+            }
+            Some(Err(error)) if error.kind == ErrorKind::Denied => return Err(error),
+            // The consumer reports an outage.
+            Some(Err(_)) | None => return Ok(()),
+        };
+        self.was_missing = false;
+        let added = topic.partitions.len().saturating_sub(self.partitions.len());
+        if 0 < added {
+            self.topic = topic;
+            self.add_partitions(dataflow, std::iter::repeat_n(0, added))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! Push queries: a dataflow without durable state, whose rows go to the caller.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use ottla_operations::units::now_ms;
+use ottla_sql_dialect::{Kind, Start, StreamingPlan};
+use ottla_sql_engine::{BadRow, Dataflow, Output};
+
+use crate::error::{Error, Result};
+use crate::event::{Event, PROGRESS_INTERVAL};
+use crate::feed::Feed;
+use crate::skipped::{self, Skipped};
+use crate::task::Task;
+
+/// A table emits each changed key once in this time, as it does in a persistent query.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
+/// The least time between two warnings of one kind. A shorter outage is not reported.
+const WARNING_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs until the query's `LIMIT`, an error, or until the future is dropped.
+pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Result {
+    let limit = task.resources.limits().max_push_queries;
+    let _permit = task.resources.0.push_queries.try_acquire().map_err(|_| {
+        Error::failed(format!(
+            "{limit} push queries are already running: end one, or raise --max-push-queries"
+        ))
+    })?;
+    let mut dataflow = task.compile(plan)?;
+    let feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
+    let fields = &dataflow.schema().fields()[..plan.output.columns.len()];
+    let mut push = Push {
+        task,
+        schema: Arc::new(Schema::new(fields)),
+        is_table: plan.output.kind == Kind::Table,
+        rows_left: plan.limit.unwrap_or(u64::MAX),
+        dataflow,
+        feed,
+        skipped: Skipped::default(),
+        outage: None,
+    };
+    let result = push.run().await;
+    task.warn(push.skipped.take_all()).await?;
+    result
+}
+
+struct Push<'a> {
+    task: &'a Task,
+    schema: SchemaRef,
+    is_table: bool,
+    rows_left: u64,
+    dataflow: Dataflow,
+    feed: Feed,
+    skipped: Skipped,
+    /// Whether the caller knows of the current outage, if there is one.
+    outage: Option<bool>,
+}
+
+impl Push<'_> {
+    async fn run(&mut self) -> Result {
+        let (schema, is_push) = (self.schema.clone(), true);
+        self.task.emit(Event::Columns { schema, is_push }).await?;
+        let (memory, mut records) = (self.task.resources.reserve(), 0);
+        let [mut checkpointed, mut reported, mut warned] = [Instant::now(); 3];
+        while 0 < self.rows_left {
+            let wait = CHECKPOINT_INTERVAL.saturating_sub(checkpointed.elapsed());
+            records += self.feed.pump(&mut self.dataflow, wait).await? as u64;
+            while 0 < self.rows_left
+                && let Some(output) = self.dataflow.step(now_ms())?
+            {
+                self.forward(output).await?;
+            }
+            memory.resize(self.dataflow.status().state_bytes)?;
+            if is_due(&mut checkpointed, CHECKPOINT_INTERVAL) {
+                let output = self.dataflow.checkpoint()?.output;
+                self.forward(output).await?;
+            }
+            if is_due(&mut reported, PROGRESS_INTERVAL) {
+                self.task
+                    .emit(Event::Progress {
+                        records,
+                        total: None,
+                    })
+                    .await?;
+            }
+            if is_due(&mut warned, WARNING_INTERVAL) {
+                let warnings = self
+                    .skipped
+                    .take_all()
+                    .into_iter()
+                    .chain(self.outage_warning());
+                self.task.warn(warnings).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn outage_warning(&mut self) -> Option<String> {
+        let (warning, outage) = match (self.feed.obstacle(), self.outage) {
+            (None, Some(true)) => (Some("the query is reading again".into()), None),
+            (None, _) => (None, None),
+            (Some(_), None) => (None, Some(false)),
+            (Some(why), Some(false)) => (Some(format!("waiting: {why}")), Some(true)),
+            (Some(_), Some(true)) => (None, Some(true)),
+        };
+        self.outage = outage;
+        warning
+    }
+
+    async fn forward(&mut self, output: Output) -> Result {
+        for row in &output.bad_rows {
+            self.skipped.add(|| describe(&self.dataflow, row));
+        }
+        self.task.warn(self.skipped.take_first()).await?;
+        for batch in output.rows {
+            let count = self.rows_left.min(batch.num_rows() as u64);
+            if count == 0 {
+                break;
+            }
+            self.rows_left -= count;
+            let batch = batch.slice(0, count as usize);
+            let tombstones = batch.columns().last().filter(|_| self.is_table);
+            let deleted = tombstones.map(|it| it.as_boolean().clone());
+            let columns = batch.columns()[..self.schema.fields().len()].to_vec();
+            let rows = RecordBatch::try_new(self.schema.clone(), columns)?;
+            self.task.emit(Event::Rows { rows, deleted }).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_due(last: &mut Instant, interval: Duration) -> bool {
+    let is_due = interval <= last.elapsed();
+    if is_due {
+        *last = Instant::now();
+    }
+    is_due
+}
+
+fn describe(dataflow: &Dataflow, row: &BadRow) -> String {
+    let Some(at) = row.position else {
+        return format!("a result: {}", row.reason);
+    };
+    let topic = &dataflow.sources()[at.id.source].relation.topic;
+    skipped::record(
+        row.cause.name(),
+        topic,
+        at.id.partition,
+        at.offset,
+        &row.reason,
+    )
+}

@@ -1,0 +1,60 @@
+//! Counts the records that an interactive query skips, and words its warnings.
+
+use std::fmt::Display;
+
+use ottla_sql_formats::Undecodable;
+
+/// The first skipped record, and the count of all.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Skipped {
+    first: Option<String>,
+    count: u64,
+    /// The count that the warnings so far account for.
+    reported: u64,
+}
+
+impl Skipped {
+    /// Counts one. `describe` completes "skipped ".
+    pub(crate) fn add(&mut self, describe: impl FnOnce() -> String) {
+        self.count += 1;
+        self.first.get_or_insert_with(describe);
+    }
+
+    pub(crate) fn add_undecodable(&mut self, topic: &str, records: &[Undecodable]) {
+        for it in records {
+            self.add(|| record("undecodable", topic, it.partition, it.offset, &it.reason));
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: &Skipped) {
+        self.count += other.count;
+        self.first = self.first.take().or_else(|| other.first.clone());
+    }
+
+    /// The warning about the first record, once.
+    pub(crate) fn take_first(&mut self) -> Option<String> {
+        let first = self.first.as_ref().filter(|_| self.reported == 0)?;
+        self.reported = 1;
+        Some(format!("skipped {first}"))
+    }
+
+    /// The warnings that have not been taken: the first record, and the count if it has grown.
+    pub(crate) fn take_all(&mut self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.take_first());
+        if std::mem::replace(&mut self.reported, self.count) < self.count {
+            warnings.push(format!("skipped {} records in total", self.count));
+        }
+        warnings
+    }
+}
+
+/// Describes a skipped record.
+pub(crate) fn record(
+    cause: &str,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+    reason: impl Display,
+) -> String {
+    format!("the {cause} record at offset {offset} of {topic}-{partition}: {reason}")
+}

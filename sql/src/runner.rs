@@ -1,0 +1,186 @@
+//! Runs scripts, and handles their progress, their warnings, Ctrl-C and closed pipes.
+
+use std::cell::OnceCell;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::StreamExt;
+use indicatif::ProgressBar;
+use ottla_cli::{Context, Error, Result, input, watch_reader};
+use ottla_sql_dialect::Statement;
+use ottla_sql_query::{Cluster, ErrorKind, Event, Events, Resources, Service, Session};
+use tokio::runtime::Runtime;
+
+use crate::args::Script;
+use crate::output::Results;
+
+/// How a statement has ended, unless it has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Complete,
+    /// Ctrl-C has stopped a push query, which is how such a query ends.
+    Stopped,
+}
+
+pub(crate) struct Runner<'a> {
+    cx: &'a Context,
+    args: &'a Script,
+    service: Service,
+    resources: Resources,
+    /// `None` only while it is being dropped.
+    runtime: Option<Runtime>,
+    session: OnceCell<Session>,
+    has_no_reader: Arc<AtomicBool>,
+}
+
+fn convert(error: ottla_sql_query::Error) -> Error {
+    match error.kind {
+        ErrorKind::Invalid => Error::usage(error),
+        _ => Error::failed(error),
+    }
+}
+
+impl<'a> Runner<'a> {
+    /// It does not connect.
+    pub(crate) fn new(cx: &'a Context, service: &str, args: &'a Script) -> Result<Runner<'a>> {
+        let resources = Resources::new(args.limits);
+        let runtime = ottla_sql_query::runtime().map_err(convert)?;
+        // The planner starts while the client connects. The statement reports a failure.
+        let shared = resources.clone();
+        runtime.spawn_blocking(move || shared.state().is_ok());
+        Ok(Runner {
+            cx,
+            args,
+            service: Service::new(service).map_err(convert)?,
+            resources,
+            runtime: Some(runtime),
+            session: OnceCell::new(),
+            has_no_reader: watch_reader(),
+        })
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.runtime
+            .as_ref()
+            .expect("the runner is not being dropped")
+    }
+
+    /// Connects on first use.
+    pub(crate) fn session(&self) -> Result<&Session> {
+        if let Some(session) = self.session.get() {
+            return Ok(session);
+        }
+        let (connection, resolved) = (self.cx.connection()?.clone(), self.cx.resolved()?);
+        let cluster = Cluster::new(connection, resolved.registry()?, self.service.clone());
+        let mut session = Session::new(cluster.map_err(convert)?, self.resources.clone());
+        if let Some(profile) = resolved.profile.as_ref().filter(|_| resolved.read_only) {
+            session = session.read_only(format!("profile {profile} is read-only"));
+        }
+        Ok(self.session.get_or_init(|| session))
+    }
+
+    /// Runs the statements up to the first that fails. `file` is their origin, for errors.
+    pub(crate) fn run(&mut self, script: &str, file: Option<&Path>) -> Result {
+        let located = |error: Error| match file {
+            Some(path) => error.within(input::name(path)),
+            None => error,
+        };
+        let statements = self.parse(script).map_err(located)?;
+        let (mut results, count) = (Results::new(self.cx, self.args)?, statements.len());
+        let session = self.session()?;
+        if self.args.flink {
+            let events = session.translate_to_flink(statements);
+            return self.follow(events, &mut results).map(drop).map_err(located);
+        }
+        for (number, statement) in (1..).zip(statements) {
+            let numbered = |error: Error| match count {
+                1 => error,
+                _ => error.within(format!("statement {number}")),
+            };
+            let end = self.follow(session.execute_parsed(statement), &mut results);
+            let end = end.map_err(numbered).map_err(located)?;
+            if end == End::Stopped && number < count {
+                self.cx
+                    .out
+                    .warn("the statements after the push query did not run");
+                break;
+            }
+        }
+        results.close()
+    }
+
+    /// Parses on a thread whose stack is large enough for deeply nested expressions.
+    fn parse(&self, script: &str) -> Result<Vec<Statement>> {
+        let (resources, script) = (self.resources.clone(), script.to_owned());
+        let parsing = self
+            .runtime()
+            .spawn_blocking(move || resources.parse(&script));
+        let parsed = self.runtime().block_on(parsing).map_err(Error::failed)?;
+        parsed.map_err(convert)
+    }
+
+    fn follow(&self, mut events: Events, results: &mut Results<'_>) -> Result<End> {
+        let (interrupt, mut bar) = (self.cx.interrupt(), None::<ProgressBar>);
+        let _inside = self.runtime().enter();
+        let mut is_push_query = false;
+        let end = loop {
+            let event = match interrupt.until(events.next()) {
+                Some(Some(Ok(event))) => event,
+                Some(Some(Err(error))) => break Err(convert(error)),
+                Some(None) => break Ok(End::Complete),
+                None if is_push_query => break Ok(End::Stopped),
+                None if results.is_open() => {
+                    break Err(Error::failed("cancelled: the output is incomplete"));
+                }
+                None => break Err(Error::failed("cancelled: a change may have taken effect")),
+            };
+            // A bar would overwrite other output.
+            if !matches!(event, Event::Progress { .. }) && !results.is_silent(&event) {
+                bar = None;
+            }
+            match event {
+                Event::Columns { schema, is_push } => {
+                    is_push_query = is_push;
+                    results.start(schema, is_push)?;
+                }
+                Event::Rows { rows, deleted } => results.write(&rows, deleted.as_ref())?,
+                Event::Progress { records, total } => {
+                    results.flush()?;
+                    if total.is_some_and(|it| records < it) && results.allows_progress_bar() {
+                        let bar = bar.get_or_insert_with(|| self.cx.out.progress("Reading", total));
+                        bar.set_length(total.unwrap_or(0));
+                        bar.set_position(records);
+                    } else {
+                        bar = None;
+                    }
+                }
+                Event::Warning(text) => {
+                    results.flush()?;
+                    self.cx.out.warn(text);
+                }
+                Event::Message(text) => results.message(&text)?,
+                Event::Finished => results.finish()?,
+            }
+            // A closed pipe ends a query, but not the script.
+            let is_closed = self.cx.out.is_closed() || self.has_no_reader.load(Ordering::Relaxed);
+            if is_closed && results.is_open() && self.args.output.is_none() {
+                break Ok(End::Complete);
+            }
+        };
+        drop(bar);
+        match end {
+            Ok(_) => results.finish().and(end),
+            Err(_) => results.flush().and(end),
+        }
+    }
+}
+
+impl Drop for Runner<'_> {
+    fn drop(&mut self) {
+        // A cancelled statement may still be waiting for the registry.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
