@@ -7,11 +7,12 @@ use std::fmt;
 
 use ottla_client::admin::{Body, ClusterDescription, DescribeCluster, Operation, Request};
 use ottla_client::{
-    Admin, Builder, ClientKeys, Consumer, Error, Producer, Setting, ShareConsumer, TopicPartition,
+    Admin, Builder, ClientKeys, Consumer, Error, Producer, Setting, ShareConsumer, Token,
+    TopicPartition,
 };
-use ottla_schema_client::Settings;
+use ottla_schema_client::{Credentials, Settings};
 
-use crate::schemas::{self, Access};
+use crate::schemas::{self, Access, is_client_key};
 use crate::shell;
 
 /// The setting with the first brokers to contact.
@@ -21,6 +22,7 @@ pub const BOOTSTRAP: &str = "bootstrap.servers";
 #[derive(Clone, PartialEq, Eq)]
 pub struct Connection {
     settings: BTreeMap<&'static str, String>,
+    token: Option<String>,
     /// Replaces the `ssl.*` settings, for clients inside a node.
     pub keys: Option<ClientKeys>,
     /// How to reach the cluster's Schema Registry.
@@ -34,6 +36,7 @@ impl Connection {
     pub fn new(bootstrap: &str) -> Connection {
         Connection {
             settings: BTreeMap::from([(BOOTSTRAP, bootstrap.to_owned())]),
+            token: None,
             keys: None,
             registry: Access::default(),
             flags: vec!["-b".to_owned(), bootstrap.to_owned()],
@@ -65,7 +68,38 @@ impl Connection {
 
     /// The settings of a client for the cluster's registry, if it has one.
     pub fn registry_settings(&self) -> ottla_schema_client::Result<Option<Settings>> {
-        self.registry.settings(&self.settings)
+        let mut settings = self.registry.settings(&self.settings)?;
+        if let Some((settings, token)) = settings.as_mut().zip(self.token())
+            && self.registry.inherits()
+        {
+            settings.credentials = Some(Credentials::Bearer(token.into()));
+        }
+        Ok(settings)
+    }
+
+    /// Makes clients log in with this OAuth token, which they cannot refresh.
+    pub fn set_token(&mut self, token: &str) {
+        self.token = Some(token.to_owned());
+    }
+
+    /// The value of [`Connection::set_token`].
+    pub fn token(&self) -> Option<&str> {
+        self.token.as_deref()
+    }
+
+    /// The same cluster and registry, without any password, token or client certificate.
+    pub fn without_identity(&self) -> Connection {
+        let mut anonymous = self.clone();
+        anonymous.retain(|it| !matches!(it.role, "sasl" | "oauth") && !is_client_key(it.name));
+        (anonymous.token, anonymous.keys) = (None, None);
+        anonymous.registry.forget_credentials();
+        anonymous.registry.forget_key();
+        anonymous
+    }
+
+    /// Whether clients present a certificate.
+    pub fn has_client_key(&self) -> bool {
+        self.settings.keys().any(|it| is_client_key(it))
     }
 
     /// The value of a setting, by its name in Kafka. It may be a secret.
@@ -119,6 +153,10 @@ impl Connection {
     fn configure<C>(&self, builder: Builder<C>, role: &str) -> Builder<C> {
         let applies = |it: &Setting| it.role == role || !matches!(it.role, "producer" | "consumer");
         let builder = self.keys.iter().cloned().fold(builder, Builder::tls_keys);
+        let builder = match self.token.clone() {
+            Some(token) => builder.token_provider(move || Ok(Token::new(&token))),
+            None => builder,
+        };
         self.settings()
             .filter(|(name, _)| Setting::find(name).is_ok_and(applies))
             .fold(builder, |builder, (name, value)| builder.set(name, value))
@@ -188,6 +226,36 @@ mod tests {
         assert_eq!(connection.get("sasl.password"), Some("hunter2"));
         assert!(!format!("{connection:?}").contains("hunter2"));
         assert!(connection.set("sasl.pasword", "").is_err());
+    }
+
+    #[test]
+    fn connection_without_identity_keeps_only_its_trust() {
+        let connect = |settings: &[(&'static str, &str)]| {
+            let mut connection = Connection::new("a:1");
+            let settings = settings.iter().map(|it| (it.0, it.1.to_owned()));
+            connection.overlay(settings).unwrap();
+            connection
+        };
+        let public = [
+            ("security.protocol", "SASL_SSL"),
+            ("ssl.ca.location", "ca.pem"),
+            (schemas::URL, "https://a"),
+            ("schema.registry.ssl.ca.location", "ca.pem"),
+        ];
+        let private = [
+            ("sasl.jaas.config", "x"),
+            ("sasl.password", "x"),
+            ("sasl.oauthbearer.client.credentials.client.secret", "x"),
+            ("ssl.keystore.location", "x"),
+            ("ssl.certificate.pem", "x"),
+            ("ssl.key.pem", "x"),
+            (schemas::USER_INFO, "x"),
+            ("schema.registry.ssl.keystore.location", "x"),
+        ];
+        let mut own = connect(&[&public[..], &private].concat());
+        own.set_token("x");
+        assert!(own.has_client_key());
+        assert_eq!(own.without_identity(), connect(&public));
     }
 
     #[test]

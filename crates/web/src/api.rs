@@ -17,6 +17,7 @@ use ottla_client::{Error, Level, Runtime};
 use ottla_operations::connection::Connection;
 use ottla_runtime::address::Address;
 use ottla_runtime::apis::ApiRoute;
+use ottla_runtime::console::ClientRoute;
 use ottla_runtime::node::{Failure, NodeHandle};
 use ottla_runtime::security::ServerKeys;
 use tokio::task::spawn_local;
@@ -47,6 +48,11 @@ pub trait Service: 'static {
     /// Responds to a request whose caller has logged in. It runs to completion.
     fn respond(&self, request: &Request) -> impl Future<Output = Result<Response, ApiError>>;
 
+    /// Responds to a GET of a path that needs no login.
+    fn respond_public(&self, _path: &str) -> Option<Response> {
+        None
+    }
+
     /// Background work, which is dropped when the server stops or is renewed.
     fn run(&self) -> impl Future<Output = ()> {
         async {}
@@ -71,7 +77,9 @@ pub struct BoundApi {
 
 /// An API that is ready to serve.
 pub struct Api {
-    bound: BoundApi,
+    socket: Socket,
+    client: ClientRoute,
+    creates_topics: bool,
     connection: Connection,
     keys: Option<ServerKeys>,
     hosts: Option<HostCheck>,
@@ -100,7 +108,9 @@ impl BoundApi {
             connection.set(name, value)?;
         }
         Ok(Api {
-            bound: self,
+            socket: self.socket,
+            client: self.route.client,
+            creates_topics: self.route.creates_topics,
             connection,
             keys: keys.transpose()?,
             hosts: None,
@@ -111,15 +121,43 @@ impl BoundApi {
 }
 
 impl Api {
+    /// An API outside of a node. `connection` has no credentials: callers log in with one of the
+    /// SASL `mechanisms`, unless there are none. With `keys`, it serves HTTPS.
+    pub fn standalone(
+        socket: Socket,
+        keys: Option<ServerKeys>,
+        connection: Connection,
+        mechanisms: Vec<String>,
+        log: Log,
+    ) -> Api {
+        Api {
+            socket,
+            client: ClientRoute {
+                listener: 0,
+                settings: Vec::new(),
+                mechanisms,
+                plain_users: Vec::new(),
+                subject_claim: None,
+                has_acls: false,
+            },
+            creates_topics: false,
+            connection,
+            keys,
+            hosts: None,
+            audit: None,
+            log,
+        }
+    }
+
     /// Rejects callers who would bypass an ACL for their host. `listener` is the route's.
     pub fn with_host_acls(mut self, node: NodeHandle, listener: &str) -> Api {
-        self.hosts = (self.bound.route.client.has_acls).then(|| HostCheck::new(node, listener));
+        self.hosts = (self.client.has_acls).then(|| HostCheck::new(node, listener));
         self
     }
 
     /// Gives the service the node's audit log.
     pub fn with_audit(mut self, node: NodeHandle) -> Api {
-        let subject_claim = self.bound.route.client.subject_claim.clone();
+        let subject_claim = self.client.subject_claim.clone();
         self.audit = Some(Audit {
             node,
             subject_claim,
@@ -129,7 +167,7 @@ impl Api {
 
     /// Whether the node creates a missing topic for a producer.
     pub fn creates_topics(&self) -> bool {
-        self.bound.route.creates_topics
+        self.creates_topics
     }
 
     /// Starts the API's thread, which calls `make` for the service.
@@ -145,8 +183,8 @@ impl Api {
             log: self.log,
             audit: self.audit,
         };
-        let BoundApi { socket, route } = self.bound;
-        let is_open = self.keys.is_none() && route.client.mechanisms.is_empty();
+        let (socket, client) = (self.socket, self.client);
+        let is_open = self.keys.is_none() && client.mechanisms.is_empty();
         let local_hosts = match (is_open, socket.bound.ip().is_loopback()) {
             (false, _) => LocalHosts::Never,
             (true, false) => LocalHosts::Browsers,
@@ -156,7 +194,7 @@ impl Api {
             let runtime = context.runtime.clone();
             Guarded {
                 service: make(&context),
-                logins: Logins::new(self.connection.clone(), &route.client, runtime),
+                logins: Logins::new(self.connection.clone(), &client, runtime),
                 hosts: self.hosts.clone().map(Rc::new),
                 local_hosts,
                 buffered: Rc::default(),
@@ -167,7 +205,7 @@ impl Api {
 
     /// On all interfaces, HTTPS uses the advertised host, which the certificate names.
     fn url(&self) -> String {
-        let Socket { host, bound, .. } = &self.bound.socket;
+        let Socket { host, bound, .. } = &self.socket;
         let first = self.connection.bootstrap().split(',').next();
         let advertised = first.and_then(|it| Address::parse(it).ok());
         let host = match advertised {
@@ -201,6 +239,11 @@ impl<S: Service> Guarded<S> {
     ) -> Result<Response, ApiError> {
         let has_body = body.borrow().as_ref().is_some_and(|it| !it.is_end_stream());
         guard::check(&head, has_body, self.local_hosts)?;
+        if matches!(head.method, Method::GET | Method::HEAD)
+            && let Some(response) = self.service.respond_public(head.uri.path())
+        {
+            return Ok(response);
+        }
         let authorization = text(&head, header::AUTHORIZATION);
         let caller = self.logins.caller(peer, authorization).await?;
         let admission = Admission {

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, Producer};
+use ottla_operations::connection::Connection;
 use tokio::sync::Mutex;
 
 use crate::credentials::{Clients, Credentials, LoginFailure};
@@ -155,6 +156,11 @@ impl Caller {
     /// The caller's credentials, for a request to the node's own Schema Registry.
     pub fn with_credentials<T>(&self, read: impl FnOnce(Option<Credentials<'_>>) -> T) -> T {
         read(self.clients.borrow()[0].credentials())
+    }
+
+    /// The settings of the caller's clients, for work on another thread.
+    pub fn connection(&self) -> Connection {
+        self.clients.borrow()[0].connection().clone()
     }
 
     /// Configures a new consumer.

@@ -1,8 +1,6 @@
 //! A user's SASL credentials, and the Kafka clients that log in with them.
 
-use ottla_client::{
-    Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer, Runtime, Token,
-};
+use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Producer, Runtime};
 use ottla_operations::connection::{Connection, Probe};
 use ottla_operations::units::now_ms;
 use ottla_sasl::{BearerToken, unverified_expiry_ms};
@@ -38,7 +36,6 @@ pub enum LoginFailure {
 #[derive(Clone)]
 pub struct Clients {
     connection: Connection,
-    token: Option<String>,
     expiry_ms: Option<i64>,
     runtime: Runtime,
 }
@@ -59,11 +56,10 @@ impl Clients {
             connection.set(name, CALL_TIMEOUT.as_millis())?;
         }
         connection.set("allow.auto.create.topics", false)?;
-        let mut token = None;
         if let Some(credentials) = credentials {
             connection.set("sasl.mechanism", credentials.mechanism)?;
             if credentials.mechanism == OAUTH {
-                token = Some(credentials.secret.trim().to_owned());
+                connection.set_token(credentials.secret.trim());
             } else {
                 connection.retain(|it| it.role != "oauth");
                 connection.set("sasl.username", credentials.user)?;
@@ -71,9 +67,8 @@ impl Clients {
             }
         }
         Ok(Clients {
+            expiry_ms: connection.token().and_then(unverified_expiry_ms),
             connection,
-            expiry_ms: token.as_deref().and_then(unverified_expiry_ms),
-            token,
             runtime: runtime.clone(),
         })
     }
@@ -84,7 +79,7 @@ impl Clients {
         Some(Credentials {
             mechanism: get("sasl.mechanism")?,
             user: get("sasl.username").unwrap_or_default(),
-            secret: self.token.as_deref().or(get("sasl.password"))?,
+            secret: self.connection.token().or(get("sasl.password"))?,
         })
     }
 
@@ -97,9 +92,9 @@ impl Clients {
     /// because it outlives a deleted user and a changed password.
     pub async fn log_in(&self) -> Result<Admin, LoginFailure> {
         // The client would not send such a token, and would wait for a better one.
-        let check_token = || match &self.token {
+        let check_token = || match self.connection.token() {
             _ if self.has_expired() => Err(LoginFailure::Rejected("the token has expired")),
-            Some(it) if BearerToken::new(it.as_str().into(), Default::default()).is_err() => {
+            Some(it) if BearerToken::new(it.into(), Default::default()).is_err() => {
                 Err(LoginFailure::Rejected("the token is malformed"))
             }
             _ => Ok(()),
@@ -116,13 +111,18 @@ impl Clients {
             let is_unsendable = why.kind() == ErrorKind::Invalid;
             match (
                 why.is(ErrorCode::SaslAuthenticationFailed) || is_unsendable,
-                &self.token,
+                self.connection.token(),
             ) {
                 (true, Some(_)) => LoginFailure::Rejected("the cluster rejected the token"),
                 (true, None) => LoginFailure::Rejected("the user name or the password is wrong"),
                 (false, _) => LoginFailure::Unreachable(why),
             }
         })
+    }
+
+    /// The settings of the clients, with the credentials.
+    pub fn connection(&self) -> &Connection {
+        &self.connection
     }
 
     /// Configures an admin client.
@@ -142,10 +142,6 @@ impl Clients {
 
     fn configure<C>(&self, builder: Builder<C>) -> Builder<C> {
         // Responses show the errors, and a node's log is not the place for a user's failed logins.
-        let builder = builder.runtime(&self.runtime).log(|_, _| {});
-        match self.token.clone() {
-            Some(token) => builder.token_provider(move || Ok(Token::new(&token))),
-            None => builder,
-        }
+        builder.runtime(&self.runtime).log(|_, _| {})
     }
 }

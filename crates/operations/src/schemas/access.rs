@@ -103,6 +103,11 @@ impl Access {
         }
     }
 
+    /// Removes the client certificate for the registry.
+    pub(crate) fn forget_key(&mut self) {
+        self.0.retain(|name, _| !is_client_key(name));
+    }
+
     /// The settings of a client. `kafka` has those of the cluster's clients.
     pub(crate) fn settings(&self, kafka: &BTreeMap<&str, String>) -> Result<Option<Settings>> {
         let Some(urls) = self.url() else {
@@ -133,6 +138,13 @@ impl Access {
         }
         Ok(Some(settings))
     }
+}
+
+/// Whether a setting of the clients or of the registry is part of a client certificate.
+pub(crate) fn is_client_key(name: &str) -> bool {
+    let name = name.strip_prefix(PREFIX).unwrap_or(name);
+    let starts = ["ssl.keystore.", "ssl.key.", "ssl.certificate."];
+    starts.iter().any(|it| name.starts_with(it))
 }
 
 /// Whether the network cannot read a request to this URL.

@@ -4,6 +4,7 @@ mod access;
 mod listing;
 mod text;
 
+pub(crate) use access::is_client_key;
 pub use access::{Access, TOKEN, URL, USER_INFO};
 pub(crate) use listing::if_served;
 pub use listing::{LEVELS, Setting, history, level, list, mode, optional, set_level};
