@@ -1,14 +1,59 @@
 //! Decodes records into rows.
 
-use datafusion::arrow::array::RecordBatch;
-use ottla_sql_dialect::Relation;
+use std::sync::Arc;
 
-use crate::error::{Error, Result};
-use crate::record::Record;
+use datafusion::arrow::array::{
+    ArrayRef, BooleanArray, Int32Array, Int64Array, RecordBatch, new_null_array,
+};
+use datafusion::arrow::buffer::BooleanBuffer;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::error::ArrowError;
+use ottla_schema_client::{Part, SchemaId};
+use ottla_sql_dialect::{Format, Kind, Relation, Role, SqlType, WindowKey};
+
+use crate::builder::{Builder, Fields, Values};
+use crate::error::{Converted, Error, Failure, Invalid, Result};
+use crate::event_time::EventTimeColumn;
+use crate::layout::Layout;
+use crate::record::{Headers, Record};
+use crate::scalar::Scalar;
 use crate::schemas::Schemas;
+use crate::{delimited, json, kafka, registry};
 
 /// Decodes the records of one relation.
-pub struct Decoder;
+pub struct Decoder {
+    schema: SchemaRef,
+    key: PartDecoder,
+    value: PartDecoder,
+    /// The needed header columns: the index, the header's name unless it has all, and the values.
+    headers: Vec<(usize, Option<String>, Builder)>,
+    requires_key: bool,
+    window: Option<WindowKey>,
+    /// The start and the end, if there is a window.
+    bounds: [Builder; 2],
+    /// The column, its part, and its position in that part.
+    event_time: Option<(EventTimeColumn, Part, usize)>,
+    /// For each column that is not needed, nulls that all batches share.
+    nulls: Vec<Option<ArrayRef>>,
+}
+
+/// Decodes the keys or the values.
+struct PartDecoder {
+    layout: Layout,
+    columns: Fields,
+    /// False if the bytes are ignored.
+    is_read: bool,
+    registry: registry::Reader,
+    scratch: String,
+}
+
+/// The pseudo-columns of a batch.
+struct Positions {
+    times: Vec<i64>,
+    partitions: Vec<i32>,
+    offsets: Vec<i64>,
+    tombstones: Vec<bool>,
+}
 
 /// The result of decoding some records. Each record is in exactly one of the two lists.
 #[derive(Clone, Debug)]
@@ -37,15 +82,282 @@ impl Decoder {
     /// Creates a decoder without making a request. `needed` has indexes into `Relation::schema()`;
     /// the other declared columns are skipped, and are null in the result. `None` needs them all.
     /// Window bounds and pseudo-columns are always filled.
-    pub fn new(relation: &Relation, needed: Option<&[usize]>, schemas: &Schemas) -> Result<Decoder> {
-        let _ = (relation, needed, schemas);
-        Err(Error::new("decoding is not supported yet"))
+    pub fn new(
+        relation: &Relation,
+        needed: Option<&[usize]>,
+        schemas: &Schemas,
+    ) -> Result<Decoder> {
+        let event_time = EventTimeColumn::new(relation)?;
+        let is_needed = |index: usize| {
+            needed.is_none_or(|it| it.contains(&index))
+                || event_time.as_ref().is_some_and(|it| it.index == index)
+        };
+        let key = PartDecoder::new(Layout::new(relation, Part::Key)?, &is_needed, schemas);
+        let value = PartDecoder::new(Layout::new(relation, Part::Value)?, &is_needed, schemas);
+        let mut headers = Vec::new();
+        let columns = relation.columns.iter().enumerate();
+        for (index, column) in columns.filter(|it| is_needed(it.0)) {
+            let name = match &column.role {
+                Role::Key | Role::Value => continue,
+                Role::Headers => None,
+                Role::Header(name) => Some(name.clone()),
+            };
+            headers.push((index, name, Builder::new(&column.sql_type)));
+        }
+        let event_time = event_time.and_then(|column| {
+            let mut parts = [&key.layout, &value.layout].into_iter();
+            let position = |it: &Layout| it.indexes.iter().position(|it| *it == column.index);
+            let (part, position) = parts.find_map(|it| Some((it.part, position(it)?)))?;
+            Some((column, part, position))
+        });
+        Ok(Decoder {
+            schema: relation.schema(),
+            requires_key: relation.kind == Kind::Table && !key.layout.columns.is_empty(),
+            key,
+            value,
+            headers,
+            window: relation.window,
+            bounds: [(); 2].map(|()| Builder::new(&SqlType::BigInt)),
+            event_time,
+            nulls: vec![None; relation.columns.len()],
+        })
     }
 
     /// Decodes records, such as those of [`Record::all`]. It blocks while it requests a schema that
     /// it has not seen. After an error, no record counts as decoded: pass the same ones again.
     pub fn decode<'a>(&mut self, records: impl IntoIterator<Item = Record<'a>>) -> Result<Decoded> {
-        let _ = records.into_iter().map(|it| it.headers.last(""));
-        Err(Error::new("decoding is not supported yet"))
+        // Without generics, this crate compiles the loop together with the code that it calls.
+        self.decode_all(&mut records.into_iter())
     }
+
+    fn decode_all(&mut self, records: &mut dyn Iterator<Item = Record<'_>>) -> Result<Decoded> {
+        let capacity = records.size_hint().0;
+        self.builders().for_each(|it| it.reserve(capacity));
+        let mut positions = Positions {
+            times: Vec::with_capacity(capacity),
+            partitions: Vec::with_capacity(capacity),
+            offsets: Vec::with_capacity(capacity),
+            tombstones: Vec::with_capacity(capacity),
+        };
+        let mut undecodable = Vec::new();
+        for record in records {
+            let row = positions.times.len();
+            match self.push(&record, row) {
+                Ok(time) => {
+                    positions.times.push(time);
+                    positions.partitions.push(record.partition);
+                    positions.offsets.push(record.offset);
+                    positions.tombstones.push(record.value.is_none());
+                }
+                Err(Failure::Invalid(invalid)) => {
+                    self.builders().for_each(|it| it.truncate(row));
+                    undecodable.push(Undecodable {
+                        partition: record.partition,
+                        offset: record.offset,
+                        timestamp: record.timestamp,
+                        reason: invalid.to_string(),
+                    });
+                }
+                Err(Failure::Error(error)) => {
+                    self.builders().for_each(|it| it.truncate(0));
+                    return Err(*error);
+                }
+            }
+        }
+        let rows = self.finish(positions).map_err(Error::new)?;
+        Ok(Decoded { rows, undecodable })
+    }
+
+    fn builders(&mut self) -> impl Iterator<Item = &mut Builder> {
+        let columns = self.key.columns.needed().chain(self.value.columns.needed());
+        let bounds = self.bounds.iter_mut().filter(|_| self.window.is_some());
+        columns
+            .chain(self.headers.iter_mut().map(|it| &mut it.2))
+            .chain(bounds)
+    }
+
+    /// Appends row number `row`, and returns its event time.
+    fn push(&mut self, record: &Record<'_>, row: usize) -> std::result::Result<i64, Failure> {
+        let mut key = record.key;
+        if key.is_none() && self.requires_key {
+            return Err(Invalid::new("the record has no key, which a table's row needs").into());
+        }
+        if let Some(window) = self.window {
+            key = self.push_window(window, key)?;
+        }
+        self.key.push(key, record.headers, row)?;
+        self.value.push(record.value, record.headers, row)?;
+        for (_, name, builder) in &mut self.headers {
+            match name {
+                Some(name) => push_bytes(record.headers.last(name), builder)?,
+                None => push_headers(record.headers, builder)?,
+            }
+        }
+        let (column, part, position) = match &self.event_time {
+            Some((column, Part::Key, position)) => (column, &self.key, position),
+            Some((column, _, position)) if record.value.is_some() => {
+                (column, &self.value, position)
+            }
+            _ => return Ok(record.timestamp),
+        };
+        let value = part.columns.builders[*position]
+            .as_ref()
+            .and_then(Builder::last);
+        Ok(column.milliseconds(value)?)
+    }
+
+    /// Appends the bounds of the window, and returns the key without them.
+    fn push_window<'k>(
+        &mut self,
+        window: WindowKey,
+        key: Option<&'k [u8]>,
+    ) -> Converted<Option<&'k [u8]>> {
+        let Some(mut key) = key else {
+            self.bounds.iter_mut().for_each(Builder::push_null);
+            return Ok(None);
+        };
+        let mut last = || {
+            let short = || Invalid::new("the key is too short to end with a window");
+            let (rest, time) = key.split_last_chunk().ok_or_else(short)?;
+            key = rest;
+            Converted::Ok(i64::from_be_bytes(*time))
+        };
+        let start = last()?;
+        let end = match window {
+            WindowKey::Fixed { size_ms } => start.saturating_add(size_ms),
+            WindowKey::Session => last()?,
+        };
+        self.bounds[0].push(Scalar::Integer(start))?;
+        self.bounds[1].push(Scalar::Integer(end))?;
+        Ok(Some(key))
+    }
+
+    fn finish(&mut self, positions: Positions) -> std::result::Result<RecordBatch, ArrowError> {
+        let rows = positions.times.len();
+        let mut decoded = vec![None; self.nulls.len()];
+        for part in [&mut self.key, &mut self.value] {
+            for (index, builder) in part.layout.indexes.iter().zip(&mut part.columns.builders) {
+                decoded[*index] = builder.as_mut().map(Builder::finish).transpose()?;
+            }
+        }
+        for (index, _, builder) in &mut self.headers {
+            decoded[*index] = Some(builder.finish()?);
+        }
+        let mut columns: Vec<ArrayRef> = Vec::with_capacity(self.schema.fields().len());
+        for ((array, nulls), field) in
+            (decoded.into_iter().zip(&mut self.nulls)).zip(self.schema.fields())
+        {
+            columns.push(array.unwrap_or_else(|| {
+                nulls.take_if(|it| it.len() < rows);
+                let nulls = nulls.get_or_insert_with(|| new_null_array(field.data_type(), rows));
+                nulls.slice(0, rows)
+            }));
+        }
+        for bound in self.bounds.iter_mut().filter(|_| self.window.is_some()) {
+            columns.push(bound.finish()?);
+        }
+        columns.push(Arc::new(Int64Array::from(positions.times)));
+        columns.push(Arc::new(Int32Array::from(positions.partitions)));
+        columns.push(Arc::new(Int64Array::from(positions.offsets)));
+        columns.push(Arc::new(BooleanArray::new(
+            BooleanBuffer::from(positions.tombstones),
+            None,
+        )));
+        RecordBatch::try_new(self.schema.clone(), columns)
+    }
+}
+
+impl PartDecoder {
+    fn new(layout: Layout, is_needed: &dyn Fn(usize) -> bool, schemas: &Schemas) -> PartDecoder {
+        let mut columns = Fields::new(&layout.columns, |it| is_needed(layout.indexes[it]));
+        // A malformed value is no row, even for a query that only counts rows.
+        let is_validated = layout.part == Part::Value && !layout.columns.is_empty();
+        PartDecoder {
+            is_read: is_validated || columns.needed().next().is_some(),
+            layout,
+            columns,
+            registry: registry::Reader::new(schemas),
+            scratch: String::new(),
+        }
+    }
+
+    #[inline]
+    fn push(
+        &mut self,
+        bytes: Option<&[u8]>,
+        headers: Headers<'_>,
+        row: usize,
+    ) -> std::result::Result<(), Failure> {
+        match bytes
+            .filter(|_| self.is_read)
+            .map(|it| self.read(it, headers, row))
+        {
+            Some(Err(Failure::Invalid(invalid))) => {
+                let (noun, format) = (self.layout.noun(), self.layout.format);
+                Err(Invalid::new(format!("cannot decode the {noun} as {format}: {invalid}")).into())
+            }
+            Some(Err(error)) => Err(error),
+            _ => {
+                self.columns.pad(row + 1);
+                Ok(())
+            }
+        }
+    }
+
+    fn read(
+        &mut self,
+        bytes: &[u8],
+        headers: Headers<'_>,
+        row: usize,
+    ) -> std::result::Result<(), Failure> {
+        let (columns, scratch) = (&mut self.columns, &mut self.scratch);
+        let is_wrapped = self.layout.is_wrapped;
+        let split = || {
+            let header = headers.last(self.layout.part.header());
+            SchemaId::split(bytes, header).map_err(Invalid::new)
+        };
+        match self.layout.format {
+            Format::None => {}
+            Format::Kafka => drop(columns.fill(0, row, |it| kafka::read(bytes, it))?),
+            Format::Delimited(delimiter) => {
+                delimited::read(bytes, delimiter, columns, row, scratch)?
+            }
+            Format::Json => json::read(bytes, columns, row, is_wrapped, scratch)?,
+            // JSON describes itself, so it needs no request.
+            Format::JsonSchema => json::read(&split()?.1, columns, row, is_wrapped, scratch)?,
+            Format::Avro | Format::Protobuf => {
+                let (id, payload) = split()?;
+                self.registry
+                    .read((id, &payload), columns, row, is_wrapped)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn push_bytes(bytes: Option<&[u8]>, builder: &mut Builder) -> Converted {
+    match bytes {
+        Some(bytes) => return builder.push(Scalar::Bytes(bytes)),
+        None => builder.push_null(),
+    }
+    Ok(())
+}
+
+fn push_headers(headers: Headers<'_>, builder: &mut Builder) -> Converted {
+    let mistyped = || Invalid::new("HEADERS needs the type ARRAY<STRUCT<KEY STRING, VALUE BYTES>>");
+    let Values::Array(elements) = &mut builder.values else {
+        return Err(mistyped());
+    };
+    for header in headers.iter() {
+        let Values::Struct(fields) = &mut elements.values else {
+            return Err(mistyped());
+        };
+        let [Some(key), Some(value)] = &mut fields.builders[..] else {
+            return Err(mistyped());
+        };
+        key.push(Scalar::String(&String::from_utf8_lossy(header.key)))?;
+        push_bytes(header.value, value)?;
+        elements.end_value()?;
+    }
+    builder.end_value()
 }

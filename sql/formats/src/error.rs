@@ -42,3 +42,74 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+/// Why one value cannot be converted. It is boxed to keep the results of hot calls small.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Invalid(Box<Details>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Details {
+    /// The column and the place in it, such as `->ITEMS[2]->PRICE`.
+    path: String,
+    why: String,
+}
+
+/// The result of converting one value.
+pub(crate) type Converted<T = ()> = std::result::Result<T, Invalid>;
+
+impl Invalid {
+    #[cold]
+    pub fn new(why: impl fmt::Display) -> Invalid {
+        let (path, why) = (String::new(), why.to_string());
+        Invalid(Box::new(Details { path, why }))
+    }
+
+    #[cold]
+    pub fn in_field(mut self, name: &str) -> Invalid {
+        self.0.path.insert_str(0, &format!("->{name}"));
+        self
+    }
+
+    /// `index` is the key of a map, or the position in an array, from 1.
+    #[cold]
+    pub fn at(mut self, index: impl fmt::Display) -> Invalid {
+        self.0.path.insert_str(0, &format!("[{index}]"));
+        self
+    }
+}
+
+impl fmt::Display for Invalid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.path.strip_prefix("->") {
+            Some(path) => write!(f, "column {path}: {}", self.0.why),
+            None => f.write_str(&self.0.why),
+        }
+    }
+}
+
+/// Why a record or a row has failed: by its own fault, or by one that concerns all of them.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    Invalid(Invalid),
+    Error(Box<Error>),
+}
+
+impl From<Invalid> for Failure {
+    fn from(invalid: Invalid) -> Failure {
+        Failure::Invalid(invalid)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::Error(error.into())
+    }
+}
+
+/// The start of a string, for an error message.
+pub(crate) fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(40) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}

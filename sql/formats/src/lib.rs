@@ -7,13 +7,23 @@
 //!
 //! The only I/O is that of [`Schemas`]. Its requests block the thread, and are cached.
 
+mod builder;
 mod decoder;
+mod delimited;
 pub mod display;
 mod encoder;
 mod error;
+mod event_time;
 mod infer;
+mod json;
+mod kafka;
+mod layout;
 mod record;
+mod registry;
+mod sampling;
+mod scalar;
 mod schemas;
+mod view;
 
 pub use decoder::{Decoded, Decoder, Undecodable};
 pub use encoder::{Encoded, Encoder, Unencodable};

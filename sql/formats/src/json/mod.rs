@@ -1,0 +1,8 @@
+//! The format `JSON`, which is also the payload of `JSON_SR`.
+
+mod read;
+mod scanner;
+mod write;
+
+pub use read::read;
+pub use write::{Style, write, write_plain, write_string};

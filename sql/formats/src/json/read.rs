@@ -1,0 +1,128 @@
+//! Decodes JSON straight into the builders of columns, without a tree.
+//!
+//! The recursion follows the declared types, so a record cannot deepen it.
+
+use super::scanner::Scanner;
+use crate::builder::{Builder, Fields, Values};
+use crate::error::{Converted, Invalid, excerpt};
+use crate::scalar::Scalar;
+
+/// Appends row number `row` to the columns that the text has. `scratch` is a reusable buffer.
+pub fn read(
+    bytes: &[u8],
+    columns: &mut Fields,
+    row: usize,
+    is_wrapped: bool,
+    scratch: &mut String,
+) -> Converted {
+    if let [0, _, _, _, _, ..] = bytes {
+        return Err(Invalid::new(
+            "it starts with a schema id: use the format AVRO, PROTOBUF or JSON_SR",
+        ));
+    }
+    let text = str::from_utf8(bytes).map_err(Invalid::new)?;
+    let mut reader = Reader {
+        input: Scanner::new(text),
+        scratch,
+    };
+    reader.input.accept("\u{feff}".as_bytes());
+    match reader.input.peek() {
+        _ if !is_wrapped => reader.field(columns, Some(0), row)?,
+        Some(b'{') => reader.object(columns, row)?,
+        Some(b'n') => reader.input.word("null")?,
+        _ => {
+            reader.input.skip()?;
+            let found = excerpt(text);
+            return Err(Invalid::new(format!("expected an object, found {found}")));
+        }
+    }
+    match reader.input.peek() {
+        None => Ok(()),
+        Some(_) => Err(reader.input.expected("the end")),
+    }
+}
+
+struct Reader<'a> {
+    input: Scanner<'a>,
+    scratch: &'a mut String,
+}
+
+impl Reader<'_> {
+    fn object(&mut self, fields: &mut Fields, row: usize) -> Converted {
+        let (mut position, mut has_more) = (0, self.input.open(b'}'));
+        while has_more {
+            let field = match fields.predict(position) {
+                Some((label, field)) if self.input.accept(label) => field,
+                _ => {
+                    let start = self.input.at;
+                    let name = self.input.name()?.text(self.scratch);
+                    fields.find(position, name, self.input.since(start).as_bytes())
+                }
+            };
+            self.field(fields, field, row)?;
+            (position, has_more) = (position + 1, self.input.next(b'}')?);
+        }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn field(&mut self, fields: &mut Fields, field: Option<usize>, row: usize) -> Converted {
+        match field {
+            Some(field) if fields.fill(field, row, |it| self.value(it))? => Ok(()),
+            _ => self.input.skip(),
+        }
+    }
+
+    fn value(&mut self, builder: &mut Builder) -> Converted {
+        match self.input.peek() {
+            Some(b'"') => builder.push(Scalar::String(self.input.string()?.text(self.scratch))),
+            Some(b'n') => self.input.word("null").map(|()| builder.push_null()),
+            Some(first @ (b't' | b'f')) => {
+                self.input
+                    .word(if first == b't' { "true" } else { "false" })?;
+                builder.push(Scalar::Boolean(first == b't'))
+            }
+            Some(bracket @ (b'{' | b'[')) => self.nested(builder, bracket),
+            _ => match self.input.number()? {
+                Scalar::Integer(number) => builder.push(Scalar::Integer(number)),
+                other => builder.push(other),
+            },
+        }
+    }
+
+    fn nested(&mut self, builder: &mut Builder, bracket: u8) -> Converted {
+        let row = builder.len();
+        match (&mut builder.values, bracket) {
+            (Values::Struct(fields), b'{') => self.object(fields, row)?,
+            (Values::Map(entries), b'{') => self.map(entries)?,
+            (Values::Array(elements), b'[') => self.array(elements)?,
+            (Values::String(data), _) => self.input.copy(data)?,
+            (_, b'{') => return Err(builder.expected("an object")),
+            _ => return Err(builder.expected("an array")),
+        }
+        builder.end_value()
+    }
+
+    fn array(&mut self, elements: &mut Builder) -> Converted {
+        let (mut index, mut has_more) = (1, self.input.open(b']'));
+        while has_more {
+            self.value(elements).map_err(|it| it.at(index))?;
+            (index, has_more) = (index + 1, self.input.next(b']')?);
+        }
+        Ok(())
+    }
+
+    fn map(&mut self, [keys, values]: &mut [Builder; 2]) -> Converted {
+        let mut has_more = self.input.open(b'}');
+        while has_more {
+            let key = self.input.name()?;
+            keys.push(Scalar::String(key.text(self.scratch)))?;
+            if let Err(invalid) = self.value(values) {
+                let key = excerpt(key.text(self.scratch));
+                return Err(invalid.at(format_args!("'{key}'")));
+            }
+            has_more = self.input.next(b'}')?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! The columns in the key or the value of a relation, and whether its format can represent them.
+
+use ottla_schema_client::Part;
+use ottla_sql_dialect::{Format, Relation, Role, SqlType};
+
+use crate::error::{Error, Result};
+
+/// How the key or the value of a record maps to columns.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub part: Part,
+    pub format: Format,
+    /// The index of each column in the relation.
+    pub indexes: Vec<usize>,
+    pub columns: Vec<(String, SqlType)>,
+    /// False if the part is its only column, without an enclosing object.
+    pub is_wrapped: bool,
+}
+
+impl Layout {
+    pub fn new(relation: &Relation, part: Part) -> Result<Layout> {
+        let (role, format, wraps_single) = match part {
+            Part::Key => (Role::Key, relation.key_format, false),
+            Part::Value => (
+                Role::Value,
+                relation.value_format,
+                relation.wraps_single_value,
+            ),
+        };
+        let own = relation.columns.iter().enumerate();
+        let own = own.filter(|(_, column)| column.role == role);
+        let own = own.map(|(index, it)| (index, (it.name.clone(), it.sql_type.clone())));
+        let (indexes, columns): (Vec<_>, Vec<_>) = own.unzip();
+        let layout = Layout {
+            part,
+            format,
+            is_wrapped: wraps_single || columns.len() != 1 || format == Format::Protobuf,
+            indexes,
+            columns,
+        };
+        match layout.obstacle() {
+            Some(obstacle) => Err(layout.unsupported(relation, obstacle)),
+            None => Ok(layout),
+        }
+    }
+
+    /// "key" or "value".
+    pub fn noun(&self) -> &'static str {
+        match self.part {
+            Part::Key => "key",
+            Part::Value => "value",
+        }
+    }
+
+    /// The type of the whole key or value.
+    pub fn sql_type(&self) -> SqlType {
+        match self.is_wrapped {
+            true => SqlType::Struct(self.columns.clone()),
+            false => self.columns[0].1.clone(),
+        }
+    }
+
+    pub fn unsupported(&self, relation: &Relation, obstacle: String) -> Error {
+        let (noun, format, name) = (self.noun(), self.format, &relation.name);
+        let property = noun.to_uppercase();
+        Error::new(format!(
+            "the {noun} format {format} cannot represent the {noun} of {name}: {obstacle}; \
+             use {property}_FORMAT='JSON', or change the columns"
+        ))
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        match (self.format, self.columns.len()) {
+            (Format::None, 1..) => return Some("it has no columns".into()),
+            (Format::Kafka, 2..) => return Some("it has only one column".into()),
+            _ => {}
+        }
+        let is_supported = |sql_type: &SqlType| match self.format {
+            Format::Kafka => matches!(
+                sql_type,
+                SqlType::Boolean
+                    | SqlType::Int
+                    | SqlType::BigInt
+                    | SqlType::Double
+                    | SqlType::String
+                    | SqlType::Bytes
+            ),
+            Format::Delimited(_) => !is_nested(sql_type),
+            _ => !contains(
+                sql_type,
+                &|it| matches!(it, SqlType::Map(key, _) if is_nested(key)),
+            ),
+        };
+        let (name, sql_type) = self.columns.iter().find(|it| !is_supported(&it.1))?;
+        Some(format!("column {name} has the type {sql_type}"))
+    }
+}
+
+pub fn is_nested(sql_type: &SqlType) -> bool {
+    matches!(
+        sql_type,
+        SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)
+    )
+}
+
+/// Whether the type, or one inside it, matches.
+pub fn contains(sql_type: &SqlType, matches: &dyn Fn(&SqlType) -> bool) -> bool {
+    matches(sql_type)
+        || match sql_type {
+            SqlType::Array(element) => contains(element, matches),
+            SqlType::Map(key, value) => contains(key, matches) || contains(value, matches),
+            SqlType::Struct(fields) => fields.iter().any(|it| contains(&it.1, matches)),
+            _ => false,
+        }
+}
+
+/// The position of the name that matches exactly, or else of the first that matches in any case.
+pub fn find_name<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str) -> Option<usize> {
+    let exact = names.clone().position(|it| it == name);
+    exact.or_else(|| {
+        let mut names = names;
+        match name.is_ascii() {
+            true => names.position(|it| it.eq_ignore_ascii_case(name)),
+            false => names.position(|it| upper(it).eq(upper(name))),
+        }
+    })
+}
+
+fn upper(name: &str) -> impl Iterator<Item = char> {
+    name.chars().flat_map(char::to_uppercase)
+}

@@ -1,0 +1,213 @@
+//! Converts between Avro schemas and types.
+
+use std::collections::HashMap;
+
+use ottla_schema_client::{Schema, Value};
+use ottla_sql_dialect::SqlType;
+use serde_json::json;
+
+use super::shape::{Expansion, Shape, UNSIZED_DECIMAL};
+use crate::error::{Error, Result};
+
+/// The name that ksqlDB gives its records. Avro's compatibility rules compare names, so a query
+/// that moves here can keep its subject.
+const RECORD_NAME: &str = "KsqlDataSourceSchema";
+const NAMESPACE: &str = "io.confluent.ksql.avro_schemas";
+
+pub fn shape(schema: &Schema) -> Result<Shape> {
+    let text = schema.formatted("resolved").unwrap_or_default();
+    let root = Value::from_json(text.as_bytes()).map_err(Error::new)?;
+    let mut converter = Converter::default();
+    converter.collect(&root, "");
+    Ok(converter.shape(&root, ""))
+}
+
+#[derive(Default)]
+struct Converter<'a> {
+    /// The named types, by their full names.
+    definitions: HashMap<String, &'a Value>,
+    expansion: Expansion,
+}
+
+impl<'a> Converter<'a> {
+    fn collect(&mut self, of: &'a Value, namespace: &str) {
+        let name = defined_name(of, namespace);
+        let namespace = name.as_deref().map_or(namespace, namespace_of);
+        let fields = items(of.get("fields"))
+            .iter()
+            .filter_map(|it| it.get("type"));
+        let children = fields.chain(of.get("items")).chain(of.get("values"));
+        for child in children.chain(items(Some(of))) {
+            self.collect(child, namespace);
+        }
+        self.definitions.extend(name.map(|it| (it, of)));
+    }
+
+    /// The full name and the definition of a named type, or of a reference to one.
+    fn resolve(&self, of: &'a Value, namespace: &str) -> Option<(String, &'a Value)> {
+        if let Some(name) = defined_name(of, namespace) {
+            return Some((name, of));
+        }
+        let name = kind(of)?;
+        let mut candidates = [qualified(name, namespace), name.to_owned()].into_iter();
+        candidates.find_map(|name| self.definitions.get(&name).map(|it| (name, *it)))
+    }
+
+    fn shape(&mut self, of: &'a Value, namespace: &str) -> Shape {
+        if let Value::Array(branches) = of {
+            return self.union(branches, namespace);
+        }
+        let (name, of) = self.resolve(of, namespace).unwrap_or((String::new(), of));
+        let namespace = if name.is_empty() {
+            namespace
+        } else {
+            namespace_of(&name)
+        };
+        if let Some(shape) = scalar(of) {
+            return shape;
+        } else if !self.expansion.enter(&name) {
+            return Shape::Any;
+        }
+        let mut child =
+            |it: Option<&'a Value>| it.map_or(Shape::Any, |it| self.shape(it, namespace));
+        let shape = match kind(of) {
+            Some("array") => Shape::Array(child(of.get("items")).into()),
+            Some("map") => Shape::Map(child(of.get("values")).into()),
+            Some("record" | "error") => {
+                let fields = items(of.get("fields")).iter();
+                let name = |it| string(it, "name").unwrap_or_default().to_owned();
+                Shape::Record(fields.map(|it| (name(it), child(it.get("type")))).collect())
+            }
+            _ => Shape::Any,
+        };
+        self.expansion.leave();
+        shape
+    }
+
+    fn union(&mut self, branches: &'a [Value], namespace: &str) -> Shape {
+        let branches = branches.iter().filter(|it| kind(it) != Some("null"));
+        let branches = branches.map(|it| {
+            let name = self.resolve(it, namespace).map(|it| it.0);
+            let name = name.unwrap_or_else(|| kind(it).unwrap_or_default().to_owned());
+            (name, self.shape(it, namespace))
+        });
+        let mut branches: Vec<_> = branches.collect();
+        match branches.len() {
+            0 => Shape::Any,
+            1 => branches.remove(0).1,
+            _ => Shape::Union(branches),
+        }
+    }
+}
+
+fn scalar(of: &Value) -> Option<Shape> {
+    let number = |name| match of.get(name) {
+        Some(Value::Int(number)) => *number,
+        _ => 0,
+    };
+    let logical = string(of, "logicalType").unwrap_or_default();
+    let unit = |prefix| {
+        matches!(
+            logical.strip_prefix(prefix),
+            Some("millis" | "micros" | "nanos")
+        )
+    };
+    Some(Shape::Scalar(match (kind(of)?, logical) {
+        ("boolean", _) => SqlType::Boolean,
+        ("int", "date") => SqlType::Date,
+        ("int", "time-millis") | ("long", "time-micros") => SqlType::Time,
+        ("int", _) => SqlType::Int,
+        ("long", _) if unit("timestamp-") => SqlType::Timestamp,
+        ("long", _) if unit("local-timestamp-") => return Some(Shape::LocalTimestamp),
+        ("long", _) => SqlType::BigInt,
+        ("float" | "double", _) => SqlType::Double,
+        ("string" | "enum", _) => SqlType::String,
+        ("bytes" | "fixed", "decimal") if 0 < number("precision") => {
+            return Some(Shape::decimal(number("precision"), number("scale")));
+        }
+        ("bytes", "big-decimal") => UNSIZED_DECIMAL,
+        ("fixed", "uuid") if number("size") == 16 => SqlType::String,
+        ("fixed", "duration") if number("size") == 12 => {
+            let fields = ["months", "days", "milliseconds"];
+            let fields = fields.map(|it| (it.to_owned(), Shape::Scalar(SqlType::BigInt)));
+            return Some(Shape::Record(fields.into()));
+        }
+        ("bytes" | "fixed", _) => SqlType::Bytes,
+        _ => return None,
+    }))
+}
+
+fn string<'a>(of: &'a Value, member: &str) -> Option<&'a str> {
+    match of.get(member)? {
+        Value::String(text) => Some(text),
+        _ => None,
+    }
+}
+
+fn items(of: Option<&Value>) -> &[Value] {
+    match of {
+        Some(Value::Array(items)) => items,
+        _ => &[],
+    }
+}
+
+/// The word that names a type: a primitive one, "record" and so on, or a reference.
+fn kind(of: &Value) -> Option<&str> {
+    match of {
+        Value::String(name) => Some(name),
+        _ => string(of, "type"),
+    }
+}
+
+fn defined_name(of: &Value, enclosing: &str) -> Option<String> {
+    let is_named = matches!(kind(of)?, "record" | "error" | "enum" | "fixed");
+    let name = string(of, "name").filter(|_| is_named)?;
+    Some(qualified(
+        name,
+        string(of, "namespace").unwrap_or(enclosing),
+    ))
+}
+
+fn qualified(name: &str, namespace: &str) -> String {
+    match name.contains('.') || namespace.is_empty() {
+        true => name.trim_start_matches('.').to_owned(),
+        false => format!("{namespace}.{name}"),
+    }
+}
+
+fn namespace_of(name: &str) -> &str {
+    name.rsplit_once('.').map_or("", |it| it.0)
+}
+
+/// A schema in which every field and element is nullable.
+pub fn text(sql_type: &SqlType) -> String {
+    schema(sql_type, RECORD_NAME).to_string()
+}
+
+fn schema(sql_type: &SqlType, name: &str) -> serde_json::Value {
+    let nullable = |sql_type: &SqlType, name: &str| json!(["null", schema(sql_type, name)]);
+    match sql_type {
+        SqlType::Boolean => json!("boolean"),
+        SqlType::Int => json!("int"),
+        SqlType::BigInt => json!("long"),
+        SqlType::Double => json!("double"),
+        SqlType::String => json!("string"),
+        SqlType::Bytes => json!("bytes"),
+        SqlType::Decimal(precision, scale) => {
+            json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale})
+        }
+        SqlType::Date => json!({"type": "int", "logicalType": "date"}),
+        SqlType::Time => json!({"type": "int", "logicalType": "time-millis"}),
+        SqlType::Timestamp => json!({"type": "long", "logicalType": "timestamp-millis"}),
+        SqlType::Array(element) => json!({"type": "array", "items": nullable(element, name)}),
+        SqlType::Map(_, value) => json!({"type": "map", "values": nullable(value, name)}),
+        SqlType::Struct(fields) => {
+            let fields = fields.iter().map(|(field, sql_type)| {
+                let of = nullable(sql_type, &format!("{name}_{field}"));
+                json!({"name": field, "type": of, "default": null})
+            });
+            let fields: Vec<_> = fields.collect();
+            json!({"type": "record", "name": name, "namespace": NAMESPACE, "fields": fields})
+        }
+    }
+}
