@@ -8,13 +8,17 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::clauses::QueryOptions;
 use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::relation::Relation;
-use crate::statement::{Control, Declare, DropObject, Sink};
+use crate::statement::{Control, Sink};
+
+/// The version of the records that this release writes.
+const VERSION: u32 = 1;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,16 +97,44 @@ pub enum Change {
     },
 }
 
+#[derive(Serialize, Deserialize)]
+struct Record<T> {
+    version: u32,
+    change: T,
+}
+
 impl Change {
     /// The value of the record: JSON with a format version.
     pub fn encode(&self) -> Vec<u8> {
-        Vec::new()
+        let record = Record {
+            version: VERSION,
+            change: self,
+        };
+        serde_json::to_vec(&record).expect("a change has only maps with string keys")
     }
 
     /// Reads a record's value. After an error the reader must stop, because it cannot know the
     /// catalog: the record is corrupt, or a later release wrote it.
-    pub fn decode(_value: &[u8]) -> Result<Change> {
-        Err(Error::new("the catalog is not supported yet"))
+    pub fn decode(value: &[u8]) -> Result<Change> {
+        let corrupt = |error| Error::new(format!("the record is not a catalog change: {error}"));
+        let Record::<IgnoredAny> { version, .. } =
+            serde_json::from_slice(value).map_err(corrupt)?;
+        if version != VERSION {
+            return Err(Error::new(format!(
+                "the record has format version {version}, and this program reads version \
+                 {VERSION}; upgrade ottla-sql"
+            )));
+        }
+        let record: Record<Change> = serde_json::from_slice(value).map_err(corrupt)?;
+        Ok(record.change)
+    }
+}
+
+impl Query {
+    /// Whether the query reads or writes a relation.
+    pub(crate) fn uses(&self, relation: &Relation) -> bool {
+        let mut used = self.sources.iter().chain([&self.output]);
+        used.any(|it| it.name == relation.name && it.topic == relation.topic)
     }
 }
 
@@ -110,6 +142,19 @@ impl Catalog {
     /// Finds a stream or table.
     pub fn relation(&self, name: &Name) -> Option<&Definition> {
         name.find(self.relations.values(), |it| &it.relation.name)
+    }
+
+    /// Finds the target of an `INSERT`.
+    pub fn writable(&self, name: &Name) -> Result<&Relation> {
+        match self.relation(name) {
+            None => Err(name.error(format!(
+                "there is no stream or table {name}; declare it with CREATE STREAM or CREATE TABLE"
+            ))),
+            Some(found) if found.read_only => Err(name.error(format!(
+                "cannot insert into {name}, because CREATE SOURCE made it read-only"
+            ))),
+            Some(found) => Ok(&found.relation),
+        }
     }
 
     /// The streams and tables, ordered by name.
@@ -130,43 +175,108 @@ impl Catalog {
 
     /// Applies the record at `offset`. An error rejects the change, and leaves the catalog as it
     /// was: the writer reports it, and other readers ignore it.
-    pub fn apply(&mut self, _offset: i64, _change: &Change) -> Result<()> {
-        Err(Error::new("the catalog is not supported yet"))
+    pub fn apply(&mut self, offset: i64, change: &Change) -> Result<()> {
+        self.check(change)?;
+        match change {
+            Change::Create {
+                definition, query, ..
+            } => {
+                if let Some(mut definition) = definition.as_deref().cloned() {
+                    definition.revision = offset;
+                    let name = definition.relation.name.clone();
+                    self.relations.insert(name, definition);
+                }
+                if let Some(mut query) = query.as_deref().cloned() {
+                    query.revision = offset;
+                    query.paused = self.queries.get(&query.name).is_some_and(|it| it.paused);
+                    self.queries.insert(query.name.clone(), query);
+                }
+            }
+            Change::Drop { name, .. } => {
+                self.relations.remove(name);
+                self.queries.remove(name);
+            }
+            Change::Control { action, ids } => self.queries.retain(|name, query| {
+                if !ids.contains(&query.id) {
+                    return true;
+                }
+                query.revision = offset;
+                query.paused = *action == Control::Pause;
+                // A concurrent CREATE OR REPLACE must not revive the id, whose state is deleted.
+                if let (Control::Terminate, Some(it)) = (action, self.relations.get_mut(name)) {
+                    it.revision = offset;
+                }
+                *action != Control::Terminate
+            }),
+        }
+        Ok(())
     }
 
-    /// The change for a declaration, or `None` if `IF NOT EXISTS` applies. `relation` comes from
-    /// [`Declare::relation`].
-    pub fn declare(&self, _statement: &Declare, _relation: Relation) -> Result<Option<Change>> {
-        Err(Error::new("the catalog is not supported yet"))
+    /// Returns the error that [`Catalog::apply`] would return.
+    pub(crate) fn check(&self, change: &Change) -> Result<()> {
+        match change {
+            Change::Create {
+                definition,
+                query,
+                replaces,
+                uses,
+            } => {
+                let name = definition.as_ref().map(|it| &it.relation.name);
+                let name = name.or(query.as_ref().map(|it| &it.name));
+                let name = name.ok_or_else(|| Error::new("the change creates nothing"))?;
+                if replaces.is_none() && self.revision(name).is_some() {
+                    return Err(Error::new(format!("{name} already exists")));
+                }
+                let replaced = replaces.iter().map(|revision| (name, revision));
+                let mut expected = replaced.chain(uses);
+                expected.try_for_each(|(name, revision)| self.check_revision(name, *revision))
+            }
+            Change::Drop { name, revision } => {
+                self.check_revision(name, *revision)?;
+                let relation = self.relations.get(name).map(|it| &it.relation);
+                let users = relation.map_or(Vec::new(), |it| self.users(it));
+                if users.is_empty() {
+                    return Ok(());
+                }
+                Err(Error::new(format!(
+                    "cannot drop {name}, because these queries use it: {}; drop or terminate them \
+                     first",
+                    users.join(", ")
+                )))
+            }
+            Change::Control { ids, .. } => {
+                match ids.iter().find(|id| self.queries().all(|it| it.id != **id)) {
+                    Some(id) => Err(conflict(&format!("the query {id}"))),
+                    None => Ok(()),
+                }
+            }
+        }
     }
 
-    /// The change for a persistent query, or `None` if `IF NOT EXISTS` applies. `sources` and
-    /// `output` are the input and the result of [`crate::plan_persistent`]. If the new query has
-    /// the id of an existing one, the caller must check that it can use that query's state.
-    pub fn persist(
-        &self,
-        _statement: &crate::statement::Persist,
-        _sources: Vec<Relation>,
-        _output: Relation,
-    ) -> Result<Option<Change>> {
-        Err(Error::new("the catalog is not supported yet"))
+    /// The revision of the relation with this exact name, else that of the query.
+    pub(crate) fn revision(&self, name: &str) -> Option<i64> {
+        let relation = self.relations.get(name).map(|it| it.revision);
+        relation.or_else(|| self.queries.get(name).map(|it| it.revision))
     }
 
-    /// The change for `DROP`, or `None` if `IF EXISTS` applies.
-    pub fn drop_object(&self, _statement: &DropObject) -> Result<Option<Change>> {
-        Err(Error::new("the catalog is not supported yet"))
+    /// The names of the queries that read or write a relation, except the one that created it.
+    pub(crate) fn users(&self, relation: &Relation) -> Vec<&str> {
+        let users = self
+            .queries()
+            .filter(|it| it.name != relation.name && it.uses(relation));
+        users.map(|it| it.name.as_str()).collect()
     }
 
-    /// The change for `PAUSE`, `RESUME` or `TERMINATE`. Without a name it covers all queries.
-    pub fn control(&self, _action: Control, _name: Option<&Name>) -> Result<Change> {
-        Err(Error::new("the catalog is not supported yet"))
+    fn check_revision(&self, name: &str, revision: i64) -> Result<()> {
+        if self.revision(name) == Some(revision) {
+            return Ok(());
+        }
+        Err(conflict(name))
     }
 }
 
-impl Declare {
-    /// Builds and validates the relation. `inferred` has the columns of the registry's key and
-    /// value schemas. They are used only for a part of the record without declared columns.
-    pub fn relation(&self, _inferred: Vec<crate::relation::Column>) -> Result<Relation> {
-        Err(Error::new("declarations are not supported yet"))
-    }
+fn conflict(object: &str) -> Error {
+    Error::new(format!(
+        "another statement changed or removed {object} at the same time; run this one again"
+    ))
 }

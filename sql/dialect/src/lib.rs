@@ -3,11 +3,17 @@
 //! [`split`] a script, [`StatementText::parse`] each part, resolve [`Select::sources`] in the
 //! [`Catalog`] or among the topics, and pass the relations to one of the `plan_` functions.
 
+mod bind;
 mod catalog;
+mod changes;
 mod clauses;
+mod definition;
 mod error;
 pub mod functions;
+mod limits;
+mod literal;
 mod name;
+mod operators;
 mod parse;
 mod plan;
 mod relation;
@@ -15,13 +21,15 @@ mod script;
 mod session;
 mod statement;
 mod streaming_plan;
+mod syntax;
 mod types;
 
 pub use catalog::{Catalog, Change, Definition, Query};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
 pub use error::{Error, Position, Result};
+pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};
-pub use parse::{MAX_STATEMENT_BYTES, parse};
+pub use parse::parse;
 pub use plan::{insert_rows, plan_ad_hoc, plan_persistent, plan_push, plan_stored};
 pub use relation::{
     Column, EventTime, Format, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME, Relation, Role,

@@ -53,6 +53,19 @@ impl Name {
         Error::new(message).at(self.position)
     }
 
+    /// The name of a new column or field, in a statement that may fold names.
+    pub(crate) fn spelled(&self, folds: bool) -> String {
+        if folds {
+            self.folded()
+        } else {
+            self.text.clone()
+        }
+    }
+
+    pub(crate) fn is_spelled_as(&self, other: &Name) -> bool {
+        self.text == other.text && self.quoted == other.quoted
+    }
+
     /// A lower rank is a better match.
     pub(crate) fn rank(&self, candidate: &str) -> Option<u8> {
         fn upper(text: &str) -> impl Iterator<Item = char> {
@@ -78,6 +91,12 @@ pub fn quote(name: &str) -> String {
     } else {
         format!("`{}`", name.replace('`', "``"))
     }
+}
+
+/// Applies Kafka's rule for the names of topics.
+pub(crate) fn is_topic_name(name: &str) -> bool {
+    let is_legal = |it: u8| it.is_ascii_alphanumeric() || b"._-".contains(&it);
+    (1..=249).contains(&name.len()) && name.bytes().all(is_legal) && name != "." && name != ".."
 }
 
 impl From<&Ident> for Name {

@@ -22,6 +22,16 @@ pub const ROW_OFFSET: &str = "ROWOFFSET";
 /// True if the record has no value, which deletes a table's row. Statements cannot name it.
 pub const TOMBSTONE: &str = "$tombstone";
 
+/// The names that [`Relation::schema`] adds, and that no declared column can have.
+pub(crate) const RESERVED: [&str; 6] = [
+    WINDOW_START,
+    WINDOW_END,
+    ROW_TIME,
+    ROW_PARTITION,
+    ROW_OFFSET,
+    TOMBSTONE,
+];
+
 /// A stream or a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relation {
@@ -31,7 +41,7 @@ pub struct Relation {
     pub kind: Kind,
     /// The topic with the records.
     pub topic: String,
-    /// The columns, in the order of `SELECT *`.
+    /// The columns, in the order of their declaration.
     pub columns: Vec<Column>,
     /// The encoding of the key columns.
     pub key_format: Format,

@@ -48,7 +48,8 @@ pub struct Select {
     pub emit: Option<Emit>,
     pub(crate) query: ast::Query,
     pub(crate) window: Option<(Window, Span)>,
-    pub(crate) within: Vec<(Within, Span)>,
+    /// Each clause with the number of its join, from 1.
+    pub(crate) within: Vec<(usize, Within, Span)>,
     pub(crate) partition_by: Vec<ast::Expr>,
     pub(crate) position: Option<Position>,
 }
@@ -150,10 +151,6 @@ pub struct Sink {
     /// `TABLE`: the data set within the target. The default is the sink's name in lower case. It
     /// has only ASCII letters, digits, `_`, `-` and single inner dots, so it is never a path.
     pub table: String,
-    /// `ROLL_BYTES`: the size at which the sink commits its files.
-    pub roll_bytes: Option<u64>,
-    /// `ROLL_INTERVAL`: the age at which the sink commits its files.
-    pub roll_ms: Option<i64>,
 }
 
 /// `INSERT INTO ... VALUES`.

@@ -140,3 +140,12 @@ impl fmt::Display for SqlType {
         }
     }
 }
+
+/// Names an Arrow type for an error message.
+pub(crate) fn describe(data_type: &DataType) -> String {
+    match SqlType::from_arrow(data_type) {
+        _ if data_type.is_null() => "NULL".to_owned(),
+        Some(sql_type) => sql_type.to_string(),
+        None => data_type.to_string(),
+    }
+}

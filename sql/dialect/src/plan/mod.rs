@@ -1,6 +1,13 @@
 //! Plans statements over the relations that the caller has resolved. `state` always comes from
 //! [`crate::session_state`], and `sources` has one entry for each of [`Select::sources`].
 
+mod ad_hoc;
+mod context;
+mod continuous;
+mod input;
+mod output;
+mod values;
+
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
@@ -8,54 +15,117 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 
+use self::context::Context;
+use self::continuous::Body;
+use crate::bind::Mode;
 use crate::catalog::{Catalog, Query};
+use crate::clauses::{Emit, QueryOptions};
 use crate::error::{Error, Result};
-use crate::relation::Relation;
-use crate::statement::{Insert, Persist, Select};
+use crate::limits::with_deep_stack;
+use crate::relation::{Kind, Relation};
+use crate::script::split;
+use crate::statement::{Destination, Insert, Persist, Select, Statement};
 use crate::streaming_plan::StreamingPlan;
 
 /// Plans an ad-hoc query or a lookup, for `SessionState::create_physical_plan`. Each provider has
-/// its relation's [`Relation::schema`]. For a table it returns only the current rows.
+/// its relation's [`Relation::schema`]. For a table it returns only the current rows. Every column
+/// of the result has the Arrow type of a [`crate::SqlType`].
 pub fn plan_ad_hoc(
-    _state: &SessionState,
-    _select: &Select,
-    _sources: &[(Relation, Arc<dyn TableProvider>)],
+    state: &SessionState,
+    select: &Select,
+    sources: &[(Relation, Arc<dyn TableProvider>)],
 ) -> Result<LogicalPlan> {
-    Err(Error::new("planning is not supported yet"))
+    with_deep_stack(|| ad_hoc::plan(state, select, sources)).map_err(|it| it.at(select.position))
 }
 
 /// Plans a `SELECT` with `EMIT`.
 pub fn plan_push(
-    _state: &SessionState,
-    _select: &Select,
-    _sources: &[Relation],
+    state: &SessionState,
+    select: &Select,
+    sources: &[Relation],
 ) -> Result<StreamingPlan> {
-    Err(Error::new("planning is not supported yet"))
+    let options = QueryOptions::default();
+    let output = |body: &mut Body| body.unstored_output(String::new());
+    plan_continuous(state, select, sources, Mode::Push, options, output)
 }
 
 /// Plans a new persistent query. The catalog supplies the target of `INSERT INTO`. Pass the
 /// result's `output` to [`Catalog::persist`].
 pub fn plan_persistent(
-    _state: &SessionState,
-    _statement: &Persist,
-    _sources: &[Relation],
-    _catalog: &Catalog,
+    state: &SessionState,
+    statement: &Persist,
+    sources: &[Relation],
+    catalog: &Catalog,
 ) -> Result<StreamingPlan> {
-    Err(Error::new("planning is not supported yet"))
+    let (select, options) = (&statement.select, statement.options);
+    plan_continuous(state, select, sources, Mode::Persistent, options, |body| {
+        body.remove_reserved_columns()?;
+        match &statement.into {
+            Destination::New(kind) => body.new_output(statement, *kind),
+            Destination::Existing(_) => {
+                let target = catalog.writable(&statement.name)?;
+                body.check_fits(target).map(|()| target.clone())
+            }
+            Destination::Sink(_)
+                if body.kind == Kind::Table && select.emit != Some(Emit::Final) =>
+            {
+                Err(Error::new(
+                    "a sink only appends rows, so a changing table is not supported; select a \
+                     stream, or windows with EMIT FINAL",
+                ))
+            }
+            Destination::Sink(_) => body.unstored_output(statement.name.folded()),
+        }
+    })
 }
 
 /// Plans a query of the catalog again, as a worker does before it runs the query.
-pub fn plan_stored(_state: &SessionState, _query: &Query) -> Result<StreamingPlan> {
-    Err(Error::new("planning is not supported yet"))
+pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan> {
+    // The limit on the length applied when the query was created.
+    let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
+    let Some(Statement::Persist(statement)) = parsed.transpose()? else {
+        let name = &query.name;
+        let message = format!("the statement of the query {name} is corrupt; create it again");
+        return Err(Error::new(message));
+    };
+    let (select, sources) = (&statement.select, &query.sources);
+    let output = |_: &mut Body| Ok(query.output.clone());
+    plan_continuous(
+        state,
+        select,
+        sources,
+        Mode::Persistent,
+        query.options,
+        output,
+    )
 }
 
-/// Evaluates the rows of `INSERT INTO ... VALUES`, in the layout of [`Relation::schema`]. Omitted
-/// columns are null. `ROWTIME` is `now_ms`, unless the statement sets it.
+fn plan_continuous(
+    state: &SessionState,
+    select: &Select,
+    sources: &[Relation],
+    mode: Mode,
+    options: QueryOptions,
+    output: impl FnOnce(&mut Body) -> Result<Relation>,
+) -> Result<StreamingPlan> {
+    let context = Context::new(state);
+    let sources: Vec<&Relation> = sources.iter().collect();
+    let plan = with_deep_stack(|| {
+        let mut body = continuous::body(&context, select, &sources, mode)?;
+        let output = output(&mut body)?;
+        body.finish(&context, select, output, options)
+    });
+    plan.map_err(|it| it.at(select.position))
+}
+
+/// Evaluates the rows of `INSERT INTO ... VALUES`, in the layout of [`Relation::schema`]. `target`
+/// comes from [`Catalog::writable`]. Omitted columns are null. `ROWTIME` is `now_ms`, unless the
+/// statement sets it.
 pub fn insert_rows(
-    _state: &SessionState,
-    _statement: &Insert,
-    _target: &Relation,
-    _now_ms: i64,
+    state: &SessionState,
+    statement: &Insert,
+    target: &Relation,
+    now_ms: i64,
 ) -> Result<RecordBatch> {
-    Err(Error::new("INSERT is not supported yet"))
+    with_deep_stack(|| values::rows(&Context::new(state), statement, target, now_ms))
 }

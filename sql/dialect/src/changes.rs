@@ -1,0 +1,278 @@
+//! Turns statements into changes of the catalog. These checks run only on the writer, so unlike
+//! those of `Catalog::apply` they can differ between releases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+
+use crate::catalog::{Catalog, Change, Definition, Query};
+use crate::error::Result;
+use crate::name::Name;
+use crate::relation::Relation;
+use crate::statement::{Control, Declare, Destination, DropObject, IfExists, Persist};
+
+impl Catalog {
+    /// The change for a declaration, or `None` if `IF NOT EXISTS` applies. `relation` comes from
+    /// [`Declare::relation`].
+    pub fn declare(&self, statement: &Declare, relation: Relation) -> Result<Option<Change>> {
+        let name = &statement.name;
+        let replaces = self.revision(&relation.name);
+        if replaces.is_some() {
+            if !should_replace(name, statement.if_exists)? {
+                return Ok(None);
+            } else if self.exact_query(&relation.name).is_some() {
+                let message = format!("a query writes {name}; TERMINATE it before you replace it");
+                return Err(name.error(message));
+            }
+            self.check_replacement(name, &relation, false)?;
+        }
+        let definition = Definition {
+            relation,
+            sql: statement.sql.clone(),
+            read_only: statement.read_only,
+            revision: 0,
+        };
+        let change = Change::Create {
+            definition: Some(Box::new(definition)),
+            query: None,
+            replaces,
+            uses: BTreeMap::new(),
+        };
+        self.checked(name, change).map(Some)
+    }
+
+    /// The change for a persistent query, or `None` if `IF NOT EXISTS` applies. `sources` and
+    /// `output` are the input and the result of [`crate::plan_persistent`]. If the new query has
+    /// the id of an existing one, the caller must check that it can use that query's state.
+    pub fn persist(
+        &self,
+        statement: &Persist,
+        sources: Vec<Relation>,
+        output: Relation,
+    ) -> Result<Option<Change>> {
+        let mut query = new_query(statement, sources, output);
+        let replaces = self.revision(&query.name);
+        if replaces.is_some() {
+            if let Destination::Existing(_) = statement.into {
+                let message = format!("{} already exists; choose another QUERY_ID", query.name);
+                return Err(statement.name.error(message));
+            } else if !should_replace(&statement.name, statement.if_exists)? {
+                return Ok(None);
+            }
+            self.take_over(statement, &mut query)?;
+        }
+        self.check_no_cycle(&statement.name, &query)?;
+        let declared = self.relations().filter(|it| query.uses(&it.relation));
+        let uses = declared.map(|it| (it.relation.name.clone(), it.revision));
+        let uses = uses.collect();
+        let definition = matches!(statement.into, Destination::New(_)).then(|| Definition {
+            relation: query.output.clone(),
+            sql: statement.sql.clone(),
+            read_only: false,
+            revision: 0,
+        });
+        let change = Change::Create {
+            definition: definition.map(Box::new),
+            query: Some(Box::new(query)),
+            replaces,
+            uses,
+        };
+        self.checked(&statement.name, change).map(Some)
+    }
+
+    /// The change for `DROP`, or `None` if `IF EXISTS` applies.
+    pub fn drop_object(&self, statement: &DropObject) -> Result<Option<Change>> {
+        let name = &statement.name;
+        let word = |kind: Option<_>| kind.map_or("sink".to_owned(), |it| format!("{it}"));
+        let relation = self.relation(name);
+        let sink = name.find(self.queries().filter(|it| it.sink.is_some()), |it| &it.name);
+        let (exact_name, revision, kind) = match (relation, sink) {
+            (Some(it), _) if statement.kind.is_some() || sink.is_none() => {
+                (&it.relation.name, it.revision, Some(it.relation.kind))
+            }
+            (_, Some(it)) => (&it.name, it.revision, None),
+            _ if statement.if_exists => return Ok(None),
+            _ => return Err(name.error(format!("there is no {} {name}", word(statement.kind)))),
+        };
+        if kind != statement.kind {
+            let (word, keyword) = (word(kind), word(kind).to_uppercase());
+            return Err(name.error(format!("{exact_name} is a {word}; use DROP {keyword}")));
+        }
+        let change = Change::Drop {
+            name: exact_name.clone(),
+            revision,
+        };
+        let change = self.checked(name, change)?;
+        if statement.delete_topic {
+            self.check_topic_is_unused(name, relation.filter(|_| kind.is_some()))?;
+        }
+        Ok(Some(change))
+    }
+
+    /// The change for `PAUSE`, `RESUME` or `TERMINATE`. Without a name it covers all queries.
+    pub fn control(&self, action: Control, name: Option<&Name>) -> Result<Change> {
+        let ids = match name {
+            None => self.queries().map(|it| it.id.clone()).collect(),
+            Some(name) => {
+                let missing = || name.error(format!("there is no query {name}; see SHOW QUERIES"));
+                vec![self.query(name).ok_or_else(missing)?.id.clone()]
+            }
+        };
+        Ok(Change::Control { action, ids })
+    }
+
+    fn exact_query(&self, name: &str) -> Option<&Query> {
+        self.queries().find(|it| it.name == name)
+    }
+
+    /// A record that readers cannot decode would block the catalog for good. Types that are nested
+    /// too deeply can cause that.
+    fn checked(&self, name: &Name, change: Change) -> Result<Change> {
+        self.check(&change).map_err(|it| it.at(name.position))?;
+        let too_deep = |_| name.error(format!("the types of {name} have too many levels to store"));
+        Change::decode(&change.encode()).map_err(too_deep)
+    }
+
+    /// Prepares `query` to replace the object with its name.
+    fn take_over(&self, statement: &Persist, query: &mut Query) -> Result<()> {
+        let name = &statement.name;
+        let previous = self.exact_query(&query.name);
+        let definition = self.relations().find(|it| it.relation.name == query.name);
+        let is_same_sort = match &query.sink {
+            Some(_) => previous.is_some_and(|it| it.sink.is_some()),
+            None => definition.is_some_and(|it| !it.read_only),
+        };
+        if !is_same_sort {
+            let message = format!("{name} exists, and is another kind of object; drop it first");
+            return Err(name.error(message));
+        }
+        let kept = previous.filter(|_| !statement.reset);
+        if let Some(previous) = kept {
+            if previous.sink != query.sink {
+                let message = "cannot change a sink's TARGET or TABLE without RESET=true";
+                return Err(name.error(message));
+            }
+            query.id.clone_from(&previous.id);
+            query.options.start = previous.options.start;
+        }
+        self.check_replacement(name, &query.output, kept.is_some())
+    }
+
+    /// While queries use a relation, or its own query continues, it can only gain columns.
+    fn check_replacement(&self, name: &Name, new: &Relation, continues: bool) -> Result<()> {
+        let mut definitions = self.relations().map(|it| &it.relation);
+        let Some(old) = definitions.find(|it| it.name == new.name) else {
+            return Ok(());
+        };
+        if old.kind != new.kind {
+            return Err(name.error(format!("{name} is a {}; drop it first", old.kind)));
+        }
+        let Some(difference) = difference(old, new) else {
+            return Ok(());
+        };
+        let users = self.users(old);
+        let remedy = if !users.is_empty() {
+            format!(
+                "drop or terminate the queries that use it: {}",
+                users.join(", ")
+            )
+        } else if continues {
+            "add WITH (RESET=true), which restarts the query from scratch".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(name.error(format!("cannot change {difference} of {name}; {remedy}")))
+    }
+
+    /// A query that receives its own output would never stop.
+    fn check_no_cycle(&self, name: &Name, query: &Query) -> Result<()> {
+        let mut reached = BTreeSet::from([&query.output.topic]);
+        let mut pending = vec![&query.output.topic];
+        while let Some(topic) = pending.pop() {
+            let reads = |it: &Query| it.sources.iter().any(|it| it.topic == *topic);
+            if reads(query) {
+                return Err(name.error(format!(
+                    "the query would read its own output through the topic {topic}; write to \
+                     another topic"
+                )));
+            }
+            let readers = self
+                .queries()
+                .filter(|it| it.name != query.name && reads(it));
+            let outputs = readers.map(|it| &it.output.topic);
+            pending.extend(outputs.filter(|it| reached.insert(it)));
+        }
+        Ok(())
+    }
+
+    fn check_topic_is_unused(&self, name: &Name, dropped: Option<&Definition>) -> Result<()> {
+        let Some(Definition {
+            relation,
+            read_only: false,
+            ..
+        }) = dropped
+        else {
+            let message = "DELETE TOPIC is not allowed for a sink, or after CREATE SOURCE";
+            return Err(name.error(message));
+        };
+        let topic = &relation.topic;
+        let declared = self.relations().map(|it| &it.relation);
+        let declared = declared.filter(|it| it.topic == *topic).map(|it| &it.name);
+        let reads = |it: &&Query| it.sources.iter().any(|it| it.topic == *topic);
+        let mut users = declared.chain(self.queries().filter(reads).map(|it| &it.name));
+        match users.find(|it| **it != relation.name) {
+            Some(user) => Err(name.error(format!(
+                "cannot delete the topic {topic}, because {user} also uses it; drop that first"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn should_replace(name: &Name, if_exists: IfExists) -> Result<bool> {
+    match if_exists {
+        IfExists::Replace => Ok(true),
+        IfExists::Skip => Ok(false),
+        IfExists::Fail => Err(name.error(format!(
+            "{} already exists; use CREATE OR REPLACE or IF NOT EXISTS, or drop it first",
+            name.folded()
+        ))),
+    }
+}
+
+fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Query {
+    // The operating system seeds `RandomState`.
+    let id = format!("{:012x}", RandomState::new().hash_one(&statement.sql) >> 16);
+    let (name, sink) = match &statement.into {
+        Destination::New(_) => (statement.name.folded(), None),
+        Destination::Sink(sink) => (statement.name.folded(), Some(sink.clone())),
+        Destination::Existing(Some(name)) => (name.clone(), None),
+        Destination::Existing(None) => (format!("INSERTQUERY_{}", id.to_uppercase()), None),
+    };
+    Query {
+        name,
+        id,
+        sql: statement.sql.clone(),
+        sources,
+        output,
+        sink,
+        options: statement.options,
+        paused: false,
+        revision: 0,
+    }
+}
+
+/// Names the first thing in which `new` is not an extension of `old`.
+fn difference(old: &Relation, new: &Relation) -> Option<String> {
+    let formats = |it: &Relation| (it.key_format, it.value_format, it.wraps_single_value);
+    let differences = [
+        (old.topic != new.topic, "the topic"),
+        (!old.keys().eq(new.keys()), "the key"),
+        (old.window != new.window, "the window"),
+        (formats(old) != formats(new), "the formats"),
+        (old.event_time != new.event_time, "the TIMESTAMP"),
+    ];
+    let found = differences.into_iter().find(|(differs, _)| *differs);
+    let lost = old.columns.iter().find(|it| !new.columns.contains(it));
+    let lost = lost.map(|it| format!("the column {}", it.name));
+    found.map(|(_, name)| name.to_owned()).or(lost)
+}

@@ -1,0 +1,23 @@
+//! Bounds on statements. Without them, a short statement could overflow the stack or keep the
+//! planner busy for hours.
+
+/// The default limit on the length of a statement.
+pub const MAX_STATEMENT_BYTES: usize = 64 << 10;
+
+/// Levels of parentheses, brackets, `CASE` and nested types.
+pub(crate) const MAX_NESTING: usize = 32;
+
+/// Operators and keywords on the way to an expression's deepest operand. A chain such as
+/// `a + b + c` parses into a tree of that depth, which every later step visits recursively.
+pub(crate) const MAX_DEPTH: usize = 256;
+
+/// Uses of streams, tables and subqueries. A use of a `WITH` query counts all of its own.
+pub(crate) const MAX_RELATIONS: usize = 64;
+
+/// Operands and operators, after the expansions that copy them, such as that of `COALESCE`.
+pub(crate) const MAX_TERMS: usize = 50_000;
+
+/// Runs a step with enough stack for [`MAX_DEPTH`] in an unoptimized build, on any thread.
+pub(crate) fn with_deep_stack<T>(step: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(32 << 20, 64 << 20, step)
+}

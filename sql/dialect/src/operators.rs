@@ -1,0 +1,234 @@
+//! Plans the operators that depend on their operands' types: the custom ones of `syntax`, and the
+//! standard ones for which ksqlDB has other rules than DataFusion.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use datafusion::common::{DFSchema, Result, ScalarValue, plan_datafusion_err, plan_err};
+use datafusion::functions::core::expr_fn::get_field;
+use datafusion::functions_nested::expr_fn::{array_element, map_extract};
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, TypePlanner};
+use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit, try_cast};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
+
+use crate::name::Name;
+use crate::relation::{ROW_TIME, WINDOW_END, WINDOW_START};
+use crate::types::{SqlType, describe};
+use crate::{literal, syntax};
+
+#[derive(Debug)]
+pub(crate) struct Operators;
+
+impl ExprPlanner for Operators {
+    fn plan_binary_op(
+        &self,
+        RawBinaryExpr { op, left, right }: RawBinaryExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawBinaryExpr>> {
+        use BinaryOperator::{
+            Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
+        };
+        if let BinaryOperator::Custom(operator) = &op {
+            return custom(operator, left, right, schema).map(PlannerResult::Planned);
+        }
+        let is_comparison = matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
+        if !is_comparison && !matches!(op, Plus | Minus | Multiply | Divide | Modulo) {
+            return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
+        }
+        let (left_type, right_type) = (left.get_type(schema)?, right.get_type(schema)?);
+        let (left, right) = if is_comparison {
+            let (is_left_time, is_right_time) = (is_milliseconds(&left), is_milliseconds(&right));
+            (
+                comparable(left, &left_type, &right_type, is_right_time)?,
+                comparable(right, &right_type, &left_type, is_left_time)?,
+            )
+        } else if let (Divide, Some(digits)) = (&op, decimal_digits(&left_type, &right_type)) {
+            return Ok(PlannerResult::Planned(divide(left, right, digits)));
+        } else {
+            (
+                promote(left, &left_type, &right_type),
+                promote(right, &right_type, &left_type),
+            )
+        };
+        Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
+    }
+}
+
+impl TypePlanner for Operators {
+    fn plan_type_field(&self, sql_type: &ast::DataType) -> Result<Option<FieldRef>> {
+        let sql_type = match sql_type {
+            ast::DataType::Time(..) => SqlType::Time,
+            ast::DataType::Timestamp(..) => SqlType::Timestamp,
+            _ => return Ok(None),
+        };
+        Ok(Some(Arc::new(Field::new("", sql_type.to_arrow(), true))))
+    }
+}
+
+fn text(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Literal(value, _) => value.try_as_str().flatten(),
+        _ => None,
+    }
+}
+
+fn custom(operator: &str, left: Expr, right: Expr, schema: &DFSchema) -> Result<Expr> {
+    let left_type = left.get_type(schema)?;
+    match (operator, text(&right), &right) {
+        (syntax::NUMBER, Some(digits), _) => literal::number(digits).map(lit),
+        (syntax::FIELD, Some(name), _) => field(left, &left_type, name, false),
+        (syntax::QUOTED_FIELD, Some(name), _) => field(left, &left_type, name, true),
+        (syntax::ELEMENT, ..) => element(left, &left_type, right, schema),
+        (syntax::CAST, _, Expr::Cast(target)) => Ok(cast(
+            left,
+            cast_target(&left_type, target.field.data_type())?,
+        )),
+        (syntax::CAST, _, Expr::TryCast(target)) => Ok(try_cast(
+            left,
+            cast_target(&left_type, target.field.data_type())?,
+        )),
+        _ => plan_err!("the operator {operator} is not supported"),
+    }
+}
+
+fn field(parent: Expr, parent_type: &DataType, name: &str, quoted: bool) -> Result<Expr> {
+    let DataType::Struct(fields) = parent_type else {
+        let found = describe(parent_type);
+        return plan_err!("->{name} needs a STRUCT, but the type before it is {found}");
+    };
+    let name = Name {
+        quoted,
+        ..Name::unquoted(name)
+    };
+    let field = name.find(fields.iter(), |it| it.name());
+    let missing = || plan_datafusion_err!("{} has no field {name}", describe(parent_type));
+    Ok(get_field(
+        parent,
+        field.ok_or_else(missing)?.name().as_str(),
+    ))
+}
+
+fn element(parent: Expr, parent_type: &DataType, index: Expr, schema: &DFSchema) -> Result<Expr> {
+    let index_type = index.get_type(schema)?;
+    match SqlType::from_arrow(parent_type) {
+        Some(SqlType::Array(_)) if index_type.is_integer() => Ok(array_element(parent, index)),
+        Some(SqlType::Map(key, _)) => match (&index, key.to_arrow()) {
+            (Expr::Literal(value, _), key) if key == index_type => {
+                Ok(get_field(parent, value.clone()))
+            }
+            (_, key) if key == index_type || key.is_numeric() == index_type.is_numeric() => {
+                let found = map_extract(parent, index.cast_to(&key, schema)?);
+                Ok(array_element(found, lit(1_i64)))
+            }
+            _ => plan_err!(
+                "the keys of this MAP are {key}, not {}",
+                describe(&index_type)
+            ),
+        },
+        _ => plan_err!(
+            "[] needs an ARRAY with an integer or a MAP with a key, but it has {} with {}",
+            describe(parent_type),
+            describe(&index_type)
+        ),
+    }
+}
+
+fn cast_target(from: &DataType, to: &DataType) -> Result<DataType> {
+    // Arrow would read the number as microseconds, where ksqlDB's times are milliseconds.
+    if (from.is_numeric() && to.is_temporal()) || (from.is_temporal() && to.is_numeric()) {
+        return plan_err!(
+            "CAST from {} to {} is not supported; use FROM_UNIXTIME, UNIX_TIMESTAMP, FROM_DAYS or \
+             UNIX_DATE",
+            describe(from),
+            describe(to)
+        );
+    }
+    let from_type = SqlType::from_arrow(from);
+    Ok(match (from_type, SqlType::from_arrow(to)) {
+        (Some(from), Some(to)) => respell(&from, to).to_arrow(),
+        _ => to.clone(),
+    })
+}
+
+/// DataFusion casts a struct by the exact names of its fields, so `to` takes those of `from`.
+fn respell(from: &SqlType, to: SqlType) -> SqlType {
+    match (from, to) {
+        (SqlType::Array(from), SqlType::Array(to)) => SqlType::Array(Box::new(respell(from, *to))),
+        (SqlType::Map(_, from), SqlType::Map(key, to)) => {
+            SqlType::Map(key, Box::new(respell(from, *to)))
+        }
+        (SqlType::Struct(from), SqlType::Struct(to)) => {
+            let fields = to.into_iter().map(|(name, to)| {
+                match Name::unquoted(&name).find(from, |it| &it.0) {
+                    Some((name, from)) => (name.clone(), respell(from, to)),
+                    None => (name, to),
+                }
+            });
+            SqlType::Struct(fields.collect())
+        }
+        (_, to) => to,
+    }
+}
+
+fn is_milliseconds(expr: &Expr) -> bool {
+    let names = [ROW_TIME, WINDOW_START, WINDOW_END];
+    matches!(expr, Expr::Column(it) if names.contains(&it.name.trim_start_matches('$')))
+}
+
+/// Converts an operand of a comparison. `ROWTIME` and the bounds compare with dates in strings and
+/// with timestamps. The constant side is converted, so that the comparison can become a seek.
+fn comparable(expr: Expr, own: &DataType, other: &DataType, is_other_time: bool) -> Result<Expr> {
+    Ok(match (text(&expr), own, other) {
+        (Some(date), _, DataType::Int64) if is_other_time => {
+            lit(literal::timestamp_micros(date)?.div_euclid(1_000))
+        }
+        (Some(date), _, DataType::Timestamp(..)) => {
+            let micros = literal::timestamp_micros(date)?;
+            lit(ScalarValue::TimestampMicrosecond(Some(micros), None))
+        }
+        (_, DataType::Timestamp(..) | DataType::Date32, DataType::Int64) if is_other_time => {
+            let milliseconds = DataType::Timestamp(TimeUnit::Millisecond, None);
+            cast(cast(expr, milliseconds), DataType::Int64)
+        }
+        (_, DataType::Decimal128(..), DataType::Float64) => cast(expr, DataType::Float64),
+        _ => expr,
+    })
+}
+
+/// Converts an operand of arithmetic to the type in which ksqlDB computes.
+fn promote(expr: Expr, own: &DataType, other: &DataType) -> Expr {
+    match (own, other) {
+        (DataType::Decimal128(..), DataType::Float64) => cast(expr, DataType::Float64),
+        (DataType::Int64, DataType::Decimal128(..)) => cast(expr, DataType::Decimal128(19, 0)),
+        _ => expr,
+    }
+}
+
+/// The precision and scale of both operands, if one is a decimal and the other is exact.
+fn decimal_digits(left: &DataType, right: &DataType) -> Option<[(i16, i16); 2]> {
+    let digits = |data_type: &DataType| match data_type {
+        DataType::Decimal128(precision, scale) => Some(((*precision).into(), (*scale).into())),
+        DataType::Int32 => Some((10, 0)),
+        DataType::Int64 => Some((19, 0)),
+        _ => None,
+    };
+    let has_decimal = left.is_decimal() || right.is_decimal();
+    has_decimal.then_some([digits(left)?, digits(right)?])
+}
+
+/// ksqlDB's quotient has at least six decimals. Arrow's has four more than the dividend, and is
+/// truncated, so this computes one more than needed and lets the cast round.
+fn divide(left: Expr, right: Expr, digits: [(i16, i16); 2]) -> Expr {
+    let [(left_precision, left_scale), (right_precision, right_scale)] = digits;
+    let decimal = |integer: i16, scale: i16| {
+        DataType::Decimal128((integer + scale).clamp(1, 38) as u8, scale.min(38) as i8)
+    };
+    let integer = left_precision - left_scale + right_scale;
+    let scale = (left_scale + right_precision + 1).min(37 - integer).max(6);
+    let dividend = decimal(left_precision - left_scale, left_scale.max(scale - 3));
+    let divisor = decimal(right_precision - right_scale, right_scale);
+    cast(
+        cast(left, dividend) / cast(right, divisor),
+        decimal(integer, scale),
+    )
+}
