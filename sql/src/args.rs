@@ -10,7 +10,7 @@ use ottla_cli::{Flags, move_leading_flags};
 use ottla_sql_query::Limits;
 
 /// SQL over the topics of any Kafka cluster. Without statements, it starts a shell.
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(
     name = "ottla-sql",
     bin_name = "ottla sql",
@@ -56,7 +56,7 @@ pub(crate) struct Script {
     pub(crate) limits: Limits,
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum Command {
     /// Run the persistent queries, and serve statements over HTTP
     Serve(Box<ottla_sql_worker::Args>),

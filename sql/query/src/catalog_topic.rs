@@ -3,6 +3,8 @@
 //! Every reader applies the same records in the same order, and so rejects the same conflicting
 //! changes. A writer learns the fate of its change by reading up to its own record.
 
+use std::collections::BTreeSet;
+
 use ottla_client::TopicPartition;
 use ottla_sql_dialect::{Catalog, Change};
 
@@ -24,6 +26,7 @@ pub struct CatalogTopic {
     topic_id: Option<String>,
     next_offset: i64,
     catalog: Catalog,
+    dropped: BTreeSet<String>,
 }
 
 impl CatalogTopic {
@@ -35,12 +38,19 @@ impl CatalogTopic {
             topic_id: None,
             next_offset: 0,
             catalog: Catalog::default(),
+            dropped: BTreeSet::new(),
         }
     }
 
     /// The definitions as of the last refresh.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    /// The ids of the queries that a record has removed. A query that is merely absent, as after
+    /// the deletion of the topic, is not among them. The set only grows.
+    pub fn dropped(&self) -> &BTreeSet<String> {
+        &self.dropped
     }
 
     /// Applies the records up to the topic's current end, and returns whether the catalog may have
@@ -105,7 +115,7 @@ impl CatalogTopic {
                 let offset = record.offset;
                 let change = Change::decode(record.value.unwrap_or_default());
                 let invalid = |why| Error::failed(format!("offset {offset} of {topic}: {why}"));
-                let applied = self.catalog.apply(offset, &change.map_err(invalid)?);
+                let applied = self.apply(offset, &change.map_err(invalid)?);
                 self.next_offset = offset + 1;
                 if own == Some(offset) {
                     outcome = Some(applied);
@@ -114,5 +124,15 @@ impl CatalogTopic {
         }
         self.next_offset = self.next_offset.max(end);
         Ok(outcome)
+    }
+
+    fn apply(&mut self, offset: i64, change: &Change) -> ottla_sql_dialect::Result<()> {
+        let mut ids: BTreeSet<String> = self.catalog.queries().map(|it| it.id.clone()).collect();
+        self.catalog.apply(offset, change)?;
+        for query in self.catalog.queries() {
+            ids.remove(&query.id);
+        }
+        self.dropped.extend(ids);
+        Ok(())
     }
 }

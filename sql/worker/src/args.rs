@@ -1,9 +1,66 @@
 //! The flags of `ottla-sql serve`. `docs/sql/serve.md` describes them.
 
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ottla_operations::units::parse_duration;
+use ottla_runtime::address::Address;
+use ottla_sql_query::Limits;
+use ottla_web::{OAUTH, PASSWORD_MECHANISMS};
+
 /// The flags of `ottla-sql serve`, besides the connection flags and `--service`.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, clap::Args)]
+#[command(about = None, long_about = None)]
+#[group(id = "worker")]
 pub struct Args {
-    /// The address of the HTTP server.
+    /// The address of the HTTP server
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8088")]
-    pub listen: String,
+    #[arg(value_parser = Address::parse)]
+    pub(crate) listen: Address,
+
+    /// Serve HTTPS with the private key and the certificate chain in this PEM file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) keystore: Option<PathBuf>,
+
+    /// Accept logins without TLS on any address, behind a proxy that terminates TLS
+    #[arg(long, conflicts_with = "keystore")]
+    pub(crate) plaintext: bool,
+
+    /// The SASL mechanisms for the logins of HTTP callers [default: the worker's own]
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',', value_parser = mechanism)]
+    pub(crate) login_mechanisms: Vec<String>,
+
+    /// The worker's name in the status of its queries [default: the host name and the HTTP port]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<String>,
+
+    /// The interval between a query's transactions
+    #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = interval)]
+    pub(crate) commit_interval: Duration,
+
+    #[command(flatten)]
+    pub(crate) limits: Limits,
+
+    #[command(flatten)]
+    pub(crate) sinks: ottla_sql_sink::Args,
+}
+
+pub(crate) fn mechanism(text: &str) -> Result<String, String> {
+    let name = text.trim().to_ascii_uppercase();
+    match name == OAUTH || PASSWORD_MECHANISMS.contains(&&*name) {
+        true => Ok(name),
+        false => Err(format!(
+            "expected {} or {OAUTH}",
+            PASSWORD_MECHANISMS.join(", ")
+        )),
+    }
+}
+
+/// The maximum stays well below the default of `transaction.timeout.ms`.
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text)?;
+    match (1..=30_000).contains(&interval.as_millis()) {
+        true => Ok(interval),
+        false => Err("expected a duration from 1ms to 30s".into()),
+    }
 }

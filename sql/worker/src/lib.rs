@@ -1,14 +1,85 @@
-//! Runs persistent queries exactly once, and serves statements over HTTP.
+//! Runs persistent queries exactly once, and serves statements over HTTP. `docs/sql/serve.md` is
+//! the manual.
+//!
+//! | Purpose | Modules |
+//! |---|---|
+//! | Choosing the queries to run | `supervisor`, `group`, `topics` |
+//! | Running one query: recovery and transactions | `query` |
+//! | Status | `reports`, `publisher` |
+//! | Statements, metrics and health checks | `http` |
 
 mod args;
+mod backoff;
+mod failure;
+mod group;
+mod http;
+mod log;
+mod publisher;
+mod query;
+mod reports;
+mod supervisor;
+mod topics;
+mod worker;
 
-use ottla_cli::{Context, Error, Result};
+use std::sync::Arc;
+
+use ottla_cli::{Context, Error, Interrupt, Result};
+use ottla_runtime::address::host_name;
+use ottla_sql_query::{Cluster, Resources, Service};
+use ottla_sql_sink::Targets;
 
 pub use args::Args;
+use publisher::Publisher;
+use supervisor::Supervisor;
+use worker::Worker;
+
+/// A dead worker's queries wait for this long. The client's own default is 45 seconds.
+const SESSION_TIMEOUT_MS: &str = "10000";
 
 /// Runs a worker of `service` until SIGTERM or Ctrl-C. It blocks and starts its own threads, so
 /// call it from `ottla_cli::run_with`, outside of any Tokio runtime.
 pub fn run(cx: &Context, service: &str, args: Args) -> Result {
-    let _ = (cx, service, args);
-    Err(Error::failed("`serve` is not supported yet"))
+    let service = Service::new(service).map_err(Error::usage)?;
+    let targets = Targets::open(&args.sinks).map_err(Error::usage)?;
+    let resolved = cx.resolved()?;
+    resolved.check_writable()?;
+    let endpoint = http::Endpoint::bind(&args, &resolved.connection)?;
+    let connection = cx.connection()?;
+    let cluster = Cluster::new(connection.clone(), resolved.registry()?, service);
+    let runtime = ottla_sql_query::runtime().map_err(Error::failed)?;
+    let default_name = || format!("{}:{}", host_name(), endpoint.port());
+    let session_timeout_ms = connection.get("session.timeout.ms");
+    let worker = Arc::new(Worker {
+        name: args.name.unwrap_or_else(default_name),
+        cluster: cluster.map_err(Error::failed)?,
+        resources: Resources::new(args.limits),
+        targets,
+        commit_interval: args.commit_interval,
+        session_timeout_ms: session_timeout_ms.unwrap_or(SESSION_TIMEOUT_MS).to_owned(),
+        runtime: runtime.handle().clone(),
+        reports: reports::Reports::default(),
+    });
+    let created = runtime.block_on(topics::ensure_shared(&worker.cluster));
+    created.map_err(Error::failed)?;
+    let (url, interrupt) = (endpoint.url(), cx.interrupt());
+    let server = endpoint.serve(worker.clone())?;
+    cx.out.write(format!("listening on {url}\n").as_bytes())?;
+    cx.out.flush()?;
+    let result = runtime.block_on(supervise(&worker, &interrupt));
+    drop(server);
+    // A statement may be blocked in a request to the registry.
+    runtime.shutdown_background();
+    result
+}
+
+async fn supervise(worker: &Arc<Worker>, interrupt: &Interrupt) -> Result {
+    let publisher = Publisher::new(worker)?;
+    let mut supervisor = Supervisor::new(worker, &publisher);
+    tokio::select! {
+        () = interrupt.received() => {}
+        never = supervisor.run() => match never {},
+        never = publisher.run() => match never {},
+    }
+    supervisor.shut_down().await;
+    Ok(())
 }

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use futures::future::select_all;
 use ottla_client::Admin;
 use ottla_sql_dialect::{Kind, Start};
-use ottla_sql_engine::Dataflow;
+use ottla_sql_engine::{Dataflow, PartitionId};
 use ottla_sql_formats::Schemas;
 
 use self::topic::TopicFeed;
@@ -52,6 +52,11 @@ impl Feed {
     /// restore. While the feed runs, it fails if one changes.
     pub fn topic_ids(&self) -> BTreeMap<String, String> {
         self.topics.iter().map(TopicFeed::name_and_id).collect()
+    }
+
+    /// The partitions that it reads.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.topics.iter().flat_map(TopicFeed::partitions)
     }
 
     /// Waits up to `timeout` for records, and gives the dataflow their rows and the progress of the

@@ -114,6 +114,10 @@ impl TopicFeed {
         PartitionId { source, partition }
     }
 
+    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        (0..self.partitions.len()).map(|it| self.id(it))
+    }
+
     pub(super) fn name_and_id(&self) -> (String, String) {
         (self.topic.name.clone(), self.topic.id.clone())
     }
@@ -194,7 +198,11 @@ impl TopicFeed {
         self.update_pauses()?;
         for it in self.consumer.status()?.partitions {
             let partition = &mut self.partitions[it.partition as usize];
-            partition.fetched = it.position.unwrap_or(partition.fetched);
+            let position = it.position.unwrap_or(partition.fetched);
+            if position < partition.fetched {
+                return Err(deleted(&self.topic.name));
+            }
+            partition.fetched = position;
             partition.stable_end = partition.fetched + it.lag.unwrap_or(0);
         }
         let stall = self.consumer.check_idle(Duration::ZERO).err();
@@ -216,7 +224,13 @@ impl TopicFeed {
             _ => return Ok(false),
         };
         for slice in batch.slices() {
-            self.partitions[slice.chunk().partition().partition as usize].enqueue(slice);
+            let partition = &mut self.partitions[slice.chunk().partition().partition as usize];
+            // The consumer restarts in a recreated topic before the metadata probe notices that.
+            let first = slice.entries().first();
+            if first.is_some_and(|it| it.offset < partition.fetched) {
+                return Err(deleted(&self.topic.name));
+            }
+            partition.enqueue(slice);
         }
         Ok(true)
     }
@@ -311,10 +325,7 @@ impl TopicFeed {
         let topic = match response.map(|it| it.0) {
             Some(Ok(Some(topic))) if topic.id == self.topic.id => topic,
             Some(Ok(None)) if !std::mem::replace(&mut self.was_missing, true) => return Ok(()),
-            Some(Ok(_)) => {
-                let why = format!("topic {name} was deleted while the query was reading it");
-                return Err(Error::failed(why));
-            }
+            Some(Ok(_)) => return Err(deleted(name)),
             Some(Err(error)) if error.kind == ErrorKind::Denied => return Err(error),
             // The consumer reports an outage.
             Some(Err(_)) | None => return Ok(()),
@@ -327,4 +338,10 @@ impl TopicFeed {
         }
         Ok(())
     }
+}
+
+fn deleted(topic: &str) -> Error {
+    Error::failed(format!(
+        "topic {topic} was deleted while the query was reading it"
+    ))
 }

@@ -1,0 +1,244 @@
+//! Writes a query's transactions. It runs beside the processor on the query's thread, so the next
+//! rows are computed while a commit waits for the brokers.
+//!
+//! Invariants:
+//! - A transaction has exactly the jobs up to its [`Job::Commit`].
+//! - Any error ends the run, so no transaction follows one that has failed.
+//! - A transaction with output for a topic commits only if the query's definition was current after
+//!   all its records were stored. Once a statement has changed the query, the old definition
+//!   therefore processes no new record, and writes nothing to a topic that was created again.
+
+use ottla_client::{Error, Message, Outgoing, Producer, Transaction};
+use ottla_sql_engine::StateEntry;
+use ottla_sql_formats::Encoded;
+use ottla_sql_query::CatalogTopic;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::bad_records::BadRecord;
+use super::offsets::Offsets;
+use super::output_topic::MAX_RECORD_BYTES;
+use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress};
+use super::task::Task;
+use crate::failure::{Failure, Result};
+
+/// The processor stops when this many jobs wait. Each has up to a few thousand rows.
+const QUEUED_JOBS: usize = 8;
+
+pub(super) enum Job {
+    Output(Records),
+    BadRecords(Vec<BadRecord>),
+    Commit(Commit, oneshot::Sender<()>),
+}
+
+/// Records for the output topic.
+pub(super) struct Records {
+    pub encoded: Encoded,
+    /// The time of their encoding.
+    pub now_ms: i64,
+    /// The ascending indexes of the records that the topic would reject.
+    pub skipped: Vec<usize>,
+}
+
+/// The end of a transaction.
+pub(super) struct Commit {
+    pub entries: Vec<StateEntry>,
+    /// `None` if it has not changed.
+    pub progress: Option<Progress>,
+    pub files: Option<ottla_sql_sink::Commit>,
+    pub offsets: Offsets,
+    /// The number of output rows in the transaction.
+    pub rows: u64,
+}
+
+/// The processor's end of the queue. Dropping it ends the committer after the queued jobs.
+pub(super) struct Outbox {
+    jobs: mpsc::Sender<Job>,
+    /// Completes when the last commit has succeeded.
+    committed: Option<oneshot::Receiver<()>>,
+}
+
+impl Outbox {
+    pub fn new() -> (Outbox, mpsc::Receiver<Job>) {
+        let (jobs, receiver) = mpsc::channel(QUEUED_JOBS);
+        let committed = None;
+        (Outbox { jobs, committed }, receiver)
+    }
+
+    pub async fn send(&self, job: Job) -> Result {
+        self.jobs.send(job).await.map_err(|_| committer_ended())
+    }
+
+    pub async fn commit(&mut self, commit: Commit) -> Result {
+        let (done, committed) = oneshot::channel();
+        self.committed = Some(committed);
+        self.send(Job::Commit(commit, done)).await
+    }
+
+    pub fn is_committing(&self) -> bool {
+        self.committed.as_ref().is_some_and(|it| it.is_empty())
+    }
+
+    pub async fn await_commit(&mut self) -> Result {
+        match self.committed.take() {
+            Some(committed) => committed.await.map_err(|_| committer_ended()),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The run returns the committer's own error instead.
+fn committer_ended() -> Failure {
+    Failure::transient("the transaction has failed")
+}
+
+pub(super) struct Committer<'a> {
+    task: &'a Task,
+    /// It precedes the producer, so that it is dropped, and aborts, before that closes.
+    open: Option<Transaction>,
+    producer: Producer,
+    catalog: CatalogTopic,
+    state_topic: String,
+    errors_topic: String,
+}
+
+impl<'a> Committer<'a> {
+    /// Starts to fence the query's earlier runs.
+    pub fn new(task: &'a Task) -> Result<Committer<'a>> {
+        let cluster = &task.worker.cluster;
+        let producer = (cluster.producer())
+            .set("transactional.id", task.worker.client_id_of(&task.query.id))
+            .set("enable.idempotence", true)
+            .set("max.request.size", MAX_RECORD_BYTES)
+            // The broker would create a deleted output topic with its default configs.
+            .set("allow.auto.create.topics", false);
+        Ok(Committer {
+            task,
+            open: None,
+            producer: producer.build()?,
+            catalog: CatalogTopic::new(cluster),
+            state_topic: task.state_topic(),
+            errors_topic: cluster.service().errors_topic(),
+        })
+    }
+
+    /// Commits the marker of this run, and returns its offset.
+    pub async fn commit_marker(&mut self) -> Result<i64> {
+        let transaction = self.producer.begin().await?;
+        self.check_definition().await?;
+        let marker = Message::new(self.task.worker.name.clone()).key(OWNER_KEY);
+        let delivery = self.producer.send(&self.state_topic, marker.partition(0));
+        let offset = delivery.await?.await?.offset;
+        transaction.commit().await?;
+        match offset {
+            0.. => Ok(offset),
+            _ => Err(Failure::transient(
+                "the broker did not return the marker's offset",
+            )),
+        }
+    }
+
+    /// Performs the jobs until the outbox is dropped. `committed` gets the offsets of each commit.
+    pub async fn run(
+        mut self,
+        mut jobs: mpsc::Receiver<Job>,
+        committed: &watch::Sender<Offsets>,
+    ) -> Result {
+        while let Some(job) = jobs.recv().await {
+            if self.open.is_none() {
+                self.open = Some(self.producer.begin().await?);
+            }
+            match job {
+                Job::Output(records) => self.write_output(&records).await?,
+                Job::BadRecords(records) => self.write_bad_records(&records).await?,
+                Job::Commit(commit, done) => {
+                    self.commit(&commit).await?;
+                    committed.send_replace(commit.offsets);
+                    let _processor_has_ended = done.send(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_output(&self, records: &Records) -> Result {
+        let mut skipped = records.skipped.iter().peekable();
+        for (index, record) in records.encoded.records(records.now_ms).enumerate() {
+            if skipped.next_if_eq(&&index).is_none() {
+                self.write(&self.task.query.output.topic, &record).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_bad_records(&self, records: &[BadRecord]) -> Result {
+        let (key, now_ms) = (self.task.query.name.as_bytes(), Producer::now_ms());
+        for record in records {
+            let value = record.encode();
+            let record = outgoing(key, Some(&value), now_ms);
+            self.write(&self.errors_topic, &record).await?;
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self, commit: &Commit) -> Result {
+        let progress = commit
+            .progress
+            .as_ref()
+            .map(|it| (PROGRESS_KEY, it.encode()));
+        let files = commit.files.as_ref().map(|it| (FILES_KEY, it.encode()));
+        let own = progress.iter().chain(&files).map(|it| (it.0, Some(&*it.1)));
+        let entries = commit
+            .entries
+            .iter()
+            .map(|it| (&*it.key, it.value.as_deref()));
+        let now_ms = Producer::now_ms();
+        for (key, value) in entries.chain(own) {
+            self.write(&self.state_topic, &outgoing(key, value, now_ms))
+                .await?;
+        }
+        // A sink that is paused or dropped still commits the rows that it has collected.
+        if self.task.query.sink.is_none() {
+            self.producer
+                .flush(self.task.worker.cluster.timeout())
+                .await?;
+            self.check_definition().await?;
+        }
+        let transaction = self.open.take().expect("each job begins a transaction");
+        transaction.commit().await?;
+        let mut report = self.task.report.lock();
+        report.commits += 1;
+        report.rows_committed += commit.rows;
+        if let Some(progress) = &commit.progress {
+            progress.report(&mut report);
+        }
+        Ok(())
+    }
+
+    /// A failed delivery aborts the transaction, so no record needs a handle.
+    async fn write(&self, topic: &str, record: &Outgoing<'_>) -> std::result::Result<(), Error> {
+        if !self.producer.enqueue(topic, record)? {
+            self.producer.send_outgoing(topic, record).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_definition(&mut self) -> Result {
+        self.catalog.refresh().await.map_err(Failure::transient)?;
+        let (own, mut current) = (&self.task.query, self.catalog.catalog().queries());
+        match current.any(|it| it.id == own.id && it.revision == own.revision) {
+            true => Ok(()),
+            false => Err(Failure::Superseded),
+        }
+    }
+}
+
+/// A record for an internal topic.
+fn outgoing<'a>(key: &'a [u8], value: Option<&'a [u8]>, timestamp: i64) -> Outgoing<'a> {
+    Outgoing {
+        key: Some(key),
+        value,
+        headers: &[],
+        timestamp,
+        partition: Some(0),
+    }
+}

@@ -1,0 +1,158 @@
+//! The place for a query's output rows: a topic, or the files of a sink.
+
+use std::time::Instant;
+
+use datafusion::arrow::array::{Array, AsArray, RecordBatch};
+use datafusion::arrow::datatypes::{Int32Type, Int64Type, Schema};
+use ottla_client::Producer;
+use ottla_sql_engine::{BadRow, Cause, PartitionId, Position};
+use ottla_sql_formats::{Encoder, Schemas};
+use ottla_sql_query::QueryState;
+use ottla_sql_sink::{Commit, Definition, Sink};
+
+use super::committer::Records;
+use super::output_topic::OutputTopic;
+use super::task::Task;
+use crate::backoff::Backoff;
+use crate::failure::{Failure, Result};
+use crate::log;
+use crate::topics::Configs;
+
+pub(super) enum Destination {
+    Topic(Box<Encoder>, OutputTopic),
+    Files(Box<Sink>),
+}
+
+impl Destination {
+    /// `marker` is the offset of this run's marker.
+    pub async fn open(task: &Task, schema: &Schema, marker: i64) -> Result<Destination> {
+        let (cluster, query) = (&task.worker.cluster, &task.query);
+        let Some(sink) = &query.sink else {
+            let schemas = Schemas::new(cluster.registry().cloned());
+            let mut encoder = Encoder::new(&query.output, &schemas)?;
+            encoder.register()?;
+            let configs = Configs::of(cluster, &query.output.topic).await?;
+            return Ok(Destination::Topic(
+                encoder.into(),
+                OutputTopic::new(&configs),
+            ));
+        };
+        // The offsets of the markers start again in a new topic.
+        let state = cluster.describe(&task.state_topic()).await;
+        let state = state.map_err(Failure::transient)?;
+        let state = state.ok_or_else(|| Failure::transient("the state topic does not exist"))?;
+        let definition = Definition {
+            target: &sink.target,
+            table: &sink.table,
+            id: &format!("{}-{}", query.id, state.id),
+            schema,
+        };
+        let sink = Sink::new(&task.worker.targets, definition, marker.unsigned_abs())?;
+        Ok(Destination::Files(sink.into()))
+    }
+
+    /// Takes rows, and returns their records if they go to a topic. Rows that cannot be written are
+    /// added to `bad_rows`.
+    pub fn write(
+        &mut self,
+        rows: &RecordBatch,
+        bad_rows: &mut Vec<BadRow>,
+    ) -> Result<Option<Records>> {
+        let (encoder, topic) = match self {
+            Destination::Topic(encoder, topic) => (encoder, topic),
+            Destination::Files(sink) => {
+                sink.write(rows, Instant::now())?;
+                return Ok(None);
+            }
+        };
+        let (encoded, now_ms) = (encoder.encode(rows)?, Producer::now_ms());
+        let unencodable = encoded.unencodable.iter();
+        bad_rows.extend(
+            unencodable
+                .clone()
+                .map(|it| bad_row(rows, it.row, it.reason.clone())),
+        );
+        let mut gaps = unencodable.map(|it| it.row).peekable();
+        let encoded_rows = (0..rows.num_rows()).filter(|it| gaps.next_if_eq(it).is_none());
+        let mut skipped = Vec::new();
+        for (index, (record, row)) in encoded.records(now_ms).zip(encoded_rows).enumerate() {
+            if let Some(reason) = topic.rejection(&record, now_ms) {
+                skipped.push(index);
+                bad_rows.push(bad_row(rows, row, reason));
+            }
+        }
+        Ok(Some(Records {
+            encoded,
+            now_ms,
+            skipped,
+        }))
+    }
+
+    /// The sink, if it has rows. Until they are staged, the query must commit nothing.
+    pub fn unfinished_sink(&self) -> Option<&Sink> {
+        match self {
+            Destination::Files(sink) if !sink.is_empty() => Some(sink),
+            _ => None,
+        }
+    }
+
+    /// Stores a sink's rows, and returns the record that commits them.
+    pub async fn stage(&mut self, task: &Task) -> Result<Option<Commit>> {
+        match self {
+            Destination::Files(sink) => retry(task, async || sink.stage().await).await,
+            Destination::Topic(..) => Ok(None),
+        }
+    }
+
+    /// Makes the files of a sink's latest commit visible.
+    pub async fn publish(&mut self, task: &Task, commit: Option<&Commit>) -> Result {
+        if let Destination::Files(sink) = self
+            && let Some(warning) = retry(task, async || sink.publish(commit).await).await?
+        {
+            log::warn(format_args!("query {}: {warning}", task.query.name));
+        }
+        Ok(())
+    }
+}
+
+/// Waits out an outage of a sink's target. No transaction is open meanwhile.
+async fn retry<T>(
+    task: &Task,
+    mut call: impl AsyncFnMut() -> std::result::Result<T, ottla_sql_sink::Error>,
+) -> Result<T> {
+    let mut backoff = Backoff::default();
+    loop {
+        match call().await.map_err(Failure::from) {
+            Err(Failure::Transient(why)) => {
+                log::warn(format_args!("query {} is retrying: {why}", task.query.name));
+                let mut report = task.report.lock();
+                (report.state, report.problem) = (QueryState::Retrying, Some(why));
+            }
+            result => return result,
+        }
+        backoff.wait().await;
+    }
+}
+
+/// An output row has a position if it stems from one record of the first source.
+fn bad_row(rows: &RecordBatch, row: usize, reason: String) -> BadRow {
+    let position = || {
+        let [.., partitions, offsets, _tombstones] = rows.columns() else {
+            return None;
+        };
+        let partitions = partitions.as_primitive_opt::<Int32Type>()?;
+        let offsets = offsets.as_primitive_opt::<Int64Type>()?;
+        (partitions.is_valid(row) && offsets.is_valid(row)).then(|| Position {
+            id: PartitionId {
+                source: 0,
+                partition: partitions.value(row),
+            },
+            offset: offsets.value(row),
+        })
+    };
+    BadRow {
+        position: position(),
+        cause: Cause::Failed,
+        reason,
+    }
+}

@@ -1,0 +1,238 @@
+//! Drives a recovered dataflow: feeds it, passes its output to the committer, and ends a transaction
+//! with each checkpoint.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::PartitionOffset;
+use ottla_operations::units::now_ms;
+use ottla_sql_dialect::OnError;
+use ottla_sql_engine::{Dataflow, Output, PartitionId};
+use ottla_sql_query::{Feed, QueryState, Reservation};
+use tokio::task::yield_now;
+
+use super::bad_records::BadRecord;
+use super::committer::{Commit, Job, Outbox};
+use super::destination::Destination;
+use super::offsets::Offsets;
+use super::progress::Progress;
+use super::task::Task;
+use crate::failure::{Failure, Result};
+
+/// The longest wait for records, which bounds the delay of a stop and of the idle clock.
+const LONGEST_WAIT: Duration = Duration::from_millis(100);
+/// The wait for records while a checkpoint waits for the previous commit.
+const SHORTEST_WAIT: Duration = Duration::from_millis(5);
+/// A sink commits early when it holds back this many bad records.
+const HELD_BAD_RECORDS: usize = 10_000;
+
+/// A query as of its last commit.
+pub(super) struct Recovered {
+    pub dataflow: Dataflow,
+    pub feed: Feed,
+    pub destination: Destination,
+    pub memory: Reservation,
+    pub progress: Progress,
+}
+
+pub(super) struct Processor<'a> {
+    task: &'a Task,
+    query: Recovered,
+    outbox: Outbox,
+    /// The progress as of the last commit of this run.
+    stored_progress: Option<Progress>,
+    /// The bad records that the committer does not have yet. A sink holds them back, because its
+    /// transaction would stay open until its files are due.
+    bad_records: Vec<BadRecord>,
+    /// The output rows since the last checkpoint.
+    rows: u64,
+    /// The earliest time for the next checkpoint. It stays in the past while nothing changes, so
+    /// that the next record commits without delay.
+    due: Instant,
+}
+
+impl<'a> Processor<'a> {
+    pub fn new(task: &'a Task, query: Recovered, outbox: Outbox) -> Processor<'a> {
+        Processor {
+            task,
+            query,
+            outbox,
+            stored_progress: None,
+            bad_records: Vec::new(),
+            rows: 0,
+            due: Instant::now(),
+        }
+    }
+
+    /// Returns `Ok` after the last checkpoint of a query that is finishing.
+    pub async fn run(mut self) -> Result {
+        self.report(0);
+        while !self.task.is_finishing() {
+            let wait = self.wait();
+            let Recovered { feed, dataflow, .. } = &mut self.query;
+            let records = feed.pump(dataflow, wait).await?;
+            while !self.task.is_finishing()
+                && let Some(output) = self.query.dataflow.step(now_ms())?
+            {
+                self.emit(output).await?;
+                self.checkpoint_if_due().await?;
+                // The committer shares this thread.
+                yield_now().await;
+            }
+            self.checkpoint_if_due().await?;
+            self.report(records);
+            yield_now().await;
+        }
+        self.checkpoint().await
+    }
+
+    fn wait(&self) -> Duration {
+        match self.due.checked_duration_since(Instant::now()) {
+            Some(left) => left.min(LONGEST_WAIT),
+            None if self.outbox.is_committing() => SHORTEST_WAIT,
+            None => LONGEST_WAIT,
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.due <= Instant::now()
+    }
+
+    fn must_roll(&self) -> bool {
+        let is_full = HELD_BAD_RECORDS <= self.bad_records.len();
+        let sink = self.query.destination.unfinished_sink();
+        sink.is_some_and(|it| is_full || it.is_due(Instant::now()))
+    }
+
+    async fn emit(&mut self, output: Output) -> Result {
+        let Recovered {
+            dataflow,
+            destination,
+            memory,
+            progress,
+            ..
+        } = &mut self.query;
+        let mut bad_rows = output.bad_rows;
+        for rows in &output.rows {
+            let known = bad_rows.len();
+            if let Some(records) = destination.write(rows, &mut bad_rows)? {
+                self.outbox.send(Job::Output(records)).await?;
+            }
+            self.rows += (rows.num_rows() - (bad_rows.len() - known)) as u64;
+        }
+        let sink = destination.unfinished_sink();
+        memory.resize(dataflow.status().state_bytes + sink.map_or(0, |it| it.buffered_bytes()))?;
+
+        let (query, known) = (&self.task.query, self.bad_records.len());
+        let to_record = |row| BadRecord::new(&query.name, dataflow.sources(), row);
+        self.bad_records.extend(bad_rows.into_iter().map(to_record));
+        let new = &self.bad_records[known..];
+        if let Some((first, last)) = new.first().zip(new.last()) {
+            if query.options.on_error == OnError::Fail {
+                return Err(Failure::permanent(format_args!(
+                    "{}; to skip bad records, replace the query without ON_ERROR='fail'",
+                    first.summary()
+                )));
+            }
+            progress.errors += new.len() as u64;
+            progress.last_error = Some(last.summary());
+        }
+        if query.sink.is_none() {
+            self.send_bad_records().await?;
+        }
+        Ok(())
+    }
+
+    async fn send_bad_records(&mut self) -> Result {
+        match std::mem::take(&mut self.bad_records) {
+            records if records.is_empty() => Ok(()),
+            records => self.outbox.send(Job::BadRecords(records)).await,
+        }
+    }
+
+    async fn checkpoint_if_due(&mut self) -> Result {
+        let is_due = match self.query.destination.unfinished_sink() {
+            Some(_) => self.must_roll(),
+            None => self.is_overdue() && !self.outbox.is_committing(),
+        };
+        if is_due {
+            self.checkpoint().await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Ends the transaction, unless nothing has changed.
+    async fn checkpoint(&mut self) -> Result {
+        let started = Instant::now();
+        let checkpoint = self.query.dataflow.checkpoint()?;
+        self.emit(checkpoint.output).await?;
+        let progress = &self.query.progress;
+        let is_new = self.stored_progress.as_ref() != Some(progress);
+        if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
+            return Ok(());
+        }
+        let progress = is_new.then(|| self.stored_progress.insert(progress.clone()).clone());
+        let files = self.query.destination.stage(self.task).await?;
+        self.send_bad_records().await?;
+        let commit = Commit {
+            entries: checkpoint.entries,
+            progress,
+            files: files.clone(),
+            offsets: self.offsets(),
+            rows: std::mem::take(&mut self.rows),
+        };
+        self.outbox.commit(commit).await?;
+        self.due = started + self.task.worker.commit_interval;
+        if files.is_some() {
+            self.outbox.await_commit().await?;
+            self.query
+                .destination
+                .publish(self.task, files.as_ref())
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn topic(&self, id: PartitionId) -> &str {
+        &self.query.dataflow.sources()[id.source].relation.topic
+    }
+
+    /// Two sources may read one topic, and then the slower one counts.
+    fn offsets(&self) -> Offsets {
+        let mut lowest = BTreeMap::new();
+        for id in self.query.feed.partitions() {
+            if let Some(offset) = self.query.dataflow.offset(id) {
+                let known = lowest
+                    .entry((self.topic(id), id.partition))
+                    .or_insert(offset);
+                *known = offset.min(*known);
+            }
+        }
+        let offsets = lowest
+            .into_iter()
+            .map(|((topic, partition), offset)| PartitionOffset {
+                topic: topic.to_owned(),
+                partition,
+                offset,
+            });
+        offsets.collect()
+    }
+
+    fn report(&self, records: usize) {
+        let (status, feed) = (self.query.dataflow.status(), &self.query.feed);
+        let name = |id: PartitionId| format!("{}-{}", self.topic(id), id.partition);
+        let mut report = self.task.report.lock();
+        report.problem = feed.obstacle().map(str::to_owned);
+        report.state = match report.problem {
+            Some(_) => QueryState::Retrying,
+            None => QueryState::Running,
+        };
+        report.records_read += records as u64;
+        report.lag = feed.lag();
+        report.state_bytes = Some(status.state_bytes as u64);
+        report.state_entries = Some(status.state_entries as u64);
+        report.watermark_ms = status.watermark_ms;
+        report.watermark_partition = status.watermark_partition.map(name);
+    }
+}

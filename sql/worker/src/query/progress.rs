@@ -1,0 +1,119 @@
+//! The worker's own records in a state topic. Their keys are ASCII, unlike those of the dataflow.
+//! State topics store them, so they must stay readable.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::failure::{Failure, Result};
+use crate::reports::Report;
+
+/// The marker with which each run starts. Its value is the worker's name.
+pub(super) const OWNER_KEY: &[u8] = b"owner";
+/// The [`Progress`].
+pub(super) const PROGRESS_KEY: &[u8] = b"progress";
+/// A sink's latest `Commit`.
+pub(super) const FILES_KEY: &[u8] = b"files";
+
+/// The advice for a query that cannot continue from its last commit.
+pub(super) const START_OVER: &str = "to start again without state, drop the query and create it \
+                                     again, or use CREATE OR REPLACE with RESET=true";
+
+const VERSION: u32 = 1;
+
+/// The facts that commit with a checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Progress {
+    version: u32,
+    /// The id of each input topic. The stored offsets mean nothing in another topic of that name.
+    topic_ids: BTreeMap<String, String>,
+    /// The number of bad records.
+    pub errors: u64,
+    pub last_error: Option<String>,
+}
+
+impl Default for Progress {
+    fn default() -> Progress {
+        Progress {
+            version: VERSION,
+            topic_ids: BTreeMap::new(),
+            errors: 0,
+            last_error: None,
+        }
+    }
+}
+
+impl Progress {
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys are strings")
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Progress> {
+        let why = match serde_json::from_slice::<Progress>(bytes) {
+            Ok(progress) if progress.version == VERSION => return Ok(progress),
+            Ok(progress) => format!("it has version {}", progress.version),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::permanent(format_args!(
+            "cannot read the query's progress record ({why}): if a newer ottla-sql wrote it, \
+             upgrade this worker"
+        )))
+    }
+
+    /// Takes the current ids of the input topics, and fails if a stored one differs.
+    pub fn adopt_inputs(&mut self, current: BTreeMap<String, String>) -> Result {
+        for (topic, id) in &current {
+            if self.topic_ids.get(topic).is_some_and(|it| it != id) {
+                return Err(Failure::permanent(format_args!(
+                    "input topic {topic} was deleted and created again, so the query's offsets are \
+                     invalid: {START_OVER}"
+                )));
+            }
+        }
+        self.topic_ids = current;
+        Ok(())
+    }
+
+    pub fn report(&self, report: &mut Report) {
+        report.errors = Some(self.errors);
+        report.last_bad_record.clone_from(&self.last_error);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STORED: &str =
+        r#"{"version":1,"topic_ids":{"orders":"AQ"},"errors":2,"last_error":"late"}"#;
+
+    #[test]
+    fn version_1_stays_readable() {
+        let progress = Progress::decode(STORED.as_bytes()).unwrap();
+        assert_eq!(progress.errors, 2);
+        assert_eq!(progress.encode(), STORED.as_bytes());
+    }
+
+    #[test]
+    fn later_versions_and_truncated_records_stop_the_query() {
+        let later = STORED.replace(r#""version":1"#, r#""version":2"#);
+        let truncated = (0..STORED.len()).map(|it| &STORED[..it]);
+        for text in truncated.chain([&*later]) {
+            let result = Progress::decode(text.as_bytes());
+            assert!(matches!(result, Err(Failure::Permanent(_))), "{text}");
+        }
+    }
+
+    #[test]
+    fn recreated_input_stops_the_query() {
+        let mut progress = Progress::decode(STORED.as_bytes()).unwrap();
+        let ids = |id: &str| BTreeMap::from([("orders".to_owned(), id.to_owned())]);
+        assert_eq!(progress.adopt_inputs(ids("AQ")), Ok(()));
+        let failure = progress.adopt_inputs(ids("Ag")).unwrap_err();
+        assert!(
+            failure
+                .to_string()
+                .starts_with("input topic orders was deleted")
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! Reads a state topic into a dataflow, up to the marker of this run.
+//!
+//! The marker follows every transaction of the earlier runs, and this run has fenced them. The
+//! committed records before it are therefore exactly the state after the last commit.
+
+use std::time::{Duration, SystemTime};
+
+use ottla_client::{Polled, Start, TopicPartition};
+use ottla_sql_engine::{Dataflow, StateEntry};
+use ottla_sql_query::Reservation;
+use ottla_sql_sink::Commit;
+
+use super::offsets;
+use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress, START_OVER};
+use super::task::Task;
+use crate::failure::{Failure, Result};
+use crate::topics::{Configs, TOMBSTONE_RETENTION};
+
+const POLL_RECORDS: usize = 16_384;
+const FETCH_BYTES: usize = 4 << 20;
+
+/// The worker's own records.
+pub(super) struct Stored {
+    pub progress: Progress,
+    pub files: Option<Commit>,
+}
+
+/// Their latest values.
+#[derive(Default)]
+struct Values {
+    progress: Option<Vec<u8>>,
+    files: Option<Vec<u8>>,
+}
+
+pub(super) async fn restore(
+    task: &Task,
+    marker: i64,
+    dataflow: &mut Dataflow,
+    memory: &Reservation,
+) -> Result<Stored> {
+    let topic = task.state_topic();
+    let configs = Configs::of(&task.worker.cluster, &topic).await?;
+    if configs.has_policy("delete") {
+        return Err(Failure::permanent(format_args!(
+            "retention may have deleted state from topic {topic}, whose cleanup.policy must be \
+             compact: {START_OVER}"
+        )));
+    }
+    // The wall clock includes the time that the machine was suspended.
+    let started = SystemTime::now();
+    let values = read(task, marker, dataflow, memory).await?;
+    let retention = configs
+        .number("delete.retention.ms")
+        .map(Duration::from_millis);
+    if started.elapsed().unwrap_or_default() >= retention.unwrap_or(TOMBSTONE_RETENTION) {
+        return Err(Failure::transient(format_args!(
+            "compaction may have removed tombstones while the query read topic {topic}: raise that \
+             topic's delete.retention.ms"
+        )));
+    }
+    if values.progress.is_none() && offsets::exist(task).await? {
+        return Err(Failure::permanent(format_args!(
+            "topic {topic} has lost the query's state, so the query would repeat its output: \
+             {START_OVER}"
+        )));
+    }
+    let progress = values.progress.map(|it| Progress::decode(&it));
+    Ok(Stored {
+        progress: progress.transpose()?.unwrap_or_default(),
+        files: values.files.map(|it| Commit::decode(&it)).transpose()?,
+    })
+}
+
+async fn read(
+    task: &Task,
+    marker: i64,
+    dataflow: &mut Dataflow,
+    memory: &Reservation,
+) -> Result<Values> {
+    let (cluster, topic) = (&task.worker.cluster, task.state_topic());
+    let consumer = cluster
+        .consumer()
+        .set("max.partition.fetch.bytes", FETCH_BYTES);
+    let consumer = consumer.build()?;
+    consumer.assign([(TopicPartition::new(topic.as_str(), 0), Start::Earliest)])?;
+    let (mut values, timeout) = (Values::default(), cluster.timeout());
+    loop {
+        let Some(Polled::Records(batch)) = consumer.poll(POLL_RECORDS, timeout).await? else {
+            consumer.check_idle(timeout)?;
+            return Err(Failure::transient(format_args!(
+                "topic {topic} does not return the committed record at offset {marker}"
+            )));
+        };
+        for slice in batch.slices() {
+            let chunk = slice.chunk();
+            for entry in slice.entries() {
+                if entry.offset == marker {
+                    return Ok(values);
+                }
+                // Compaction has replaced the marker with that of a later run.
+                if marker < entry.offset {
+                    return Err(Failure::transient(
+                        "another worker has taken the query over",
+                    ));
+                }
+                let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
+                match key.unwrap_or_default() {
+                    key if StateEntry::is_key(key) => dataflow.restore(key, value)?,
+                    OWNER_KEY => {}
+                    PROGRESS_KEY => values.progress = value.map(<[u8]>::to_vec),
+                    FILES_KEY => values.files = value.map(<[u8]>::to_vec),
+                    _ => return Err(unknown_record(&topic, entry.offset)),
+                }
+            }
+        }
+        memory.resize(dataflow.status().state_bytes)?;
+    }
+}
+
+fn unknown_record(topic: &str, offset: i64) -> Failure {
+    Failure::permanent(format_args!(
+        "topic {topic} has an unknown record at offset {offset}: if a newer ottla-sql wrote it, \
+         upgrade this worker; {START_OVER}"
+    ))
+}

@@ -1,0 +1,73 @@
+//! One run of a query: its recovery, and then its processing.
+
+use std::time::Instant;
+
+use ottla_sql_dialect::plan_stored;
+use ottla_sql_engine::{Dataflow, Options};
+use ottla_sql_query::{Feed, QueryState};
+use tokio::sync::watch;
+
+use super::committer::{Committer, Outbox};
+use super::destination::Destination;
+use super::offsets;
+use super::processor::{Processor, Recovered};
+use super::restore::restore;
+use super::task::{Order, Task};
+use crate::failure::Result;
+use crate::log;
+
+/// Returns `Ok` once the supervisor has finished the query.
+pub(super) async fn run(task: &Task) -> Result {
+    let Some(recovered) = task.until(Order::Finish, recover(task)).await else {
+        return Ok(());
+    };
+    let (committer, recovered) = recovered?;
+    let (outbox, jobs) = Outbox::new();
+    let (committed, mut offsets) = watch::channel(Vec::new());
+    let processor = Processor::new(task, recovered, outbox);
+    let work = async { tokio::try_join!(processor.run(), committer.run(jobs, &committed)) };
+    tokio::select! {
+        result = work => result?,
+        never = offsets::copy_continually(task, &mut offsets) => match never {},
+    };
+    offsets::copy_last(task, &offsets).await;
+    Ok(())
+}
+
+async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
+    let (worker, query, started) = (&task.worker, &task.query, Instant::now());
+    // Fence first: even if this definition cannot run, an open transaction must not block readers.
+    let mut committer = Committer::new(task)?;
+    let marker = committer.commit_marker().await?;
+    let options = Options {
+        is_durable: true,
+        limits: worker.resources.limits().engine(),
+    };
+    let planner = worker.resources.state()?;
+    let mut dataflow = Dataflow::compile(&planner, &plan_stored(&planner, query)?, &options)?;
+    let mut destination = Destination::open(task, dataflow.schema(), marker).await?;
+    task.report.lock().state = QueryState::Restoring;
+    let memory = worker.resources.reserve();
+    let mut stored = restore(task, marker, &mut dataflow, &memory).await?;
+    destination.publish(task, stored.files.as_ref()).await?;
+    let feed = Feed::start(&worker.cluster, &mut dataflow, query.options.start).await?;
+    stored.progress.adopt_inputs(feed.topic_ids())?;
+
+    let (name, entries) = (&query.name, dataflow.status().state_entries);
+    let elapsed = started.elapsed();
+    log::info(format_args!(
+        "query {name} is running: restored {entries} state entries in {} ms",
+        elapsed.as_millis()
+    ));
+    let mut report = task.report.lock();
+    report.restore_time = Some(elapsed);
+    stored.progress.report(&mut report);
+    let recovered = Recovered {
+        dataflow,
+        feed,
+        destination,
+        memory,
+        progress: stored.progress,
+    };
+    Ok((committer, recovered))
+}

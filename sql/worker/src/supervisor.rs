@@ -1,0 +1,217 @@
+//! Follows the catalog and the group, and starts and stops the threads of this worker's queries.
+//!
+//! A query runs here while it is in the catalog, is not paused, and the group has assigned its state
+//! topic to this worker.
+//!
+//! | Event | The query's thread |
+//! |---|---|
+//! | Its topic is revoked, its definition changes, or the worker shuts down | commits, and ends |
+//! | Its topic is lost | ends without a commit |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use ottla_sql_dialect::Query;
+use ottla_sql_query::{CatalogTopic, Result};
+use tokio::time::sleep;
+
+use crate::group::{Change, Member};
+use crate::publisher::Publisher;
+use crate::query::{FINISH_TIMEOUT, QueryThread};
+use crate::worker::Worker;
+use crate::{log, topics};
+
+/// The interval between checks of the catalog.
+const TICK: Duration = Duration::from_millis(200);
+const ERROR_DELAY: Duration = Duration::from_secs(1);
+/// The interval between checks for deleted internal topics, and between attempts at a cleanup.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(crate) struct Supervisor<'a> {
+    worker: &'a Arc<Worker>,
+    publisher: &'a Publisher<'a>,
+    catalog: CatalogTopic,
+    /// `None` while there is no query to run.
+    member: Option<Member>,
+    subscribed: BTreeSet<String>,
+    assigned: BTreeSet<String>,
+    /// By the query's id. A query that has failed stays here.
+    threads: BTreeMap<String, QueryThread>,
+    topics_checked: Instant,
+    /// The number of dropped queries whose cleanup is done or scheduled.
+    dropped: usize,
+    cleanup_at: Option<Instant>,
+}
+
+impl<'a> Supervisor<'a> {
+    pub fn new(worker: &'a Arc<Worker>, publisher: &'a Publisher<'a>) -> Supervisor<'a> {
+        Supervisor {
+            worker,
+            publisher,
+            catalog: CatalogTopic::new(&worker.cluster),
+            member: None,
+            subscribed: BTreeSet::new(),
+            assigned: BTreeSet::new(),
+            threads: BTreeMap::new(),
+            topics_checked: Instant::now(),
+            dropped: 0,
+            cleanup_at: None,
+        }
+    }
+
+    /// Runs until it is dropped. Call [`Supervisor::shut_down`] afterwards.
+    pub async fn run(&mut self) -> Infallible {
+        loop {
+            // Each part continues while another one fails.
+            let catalog = self.catalog.refresh().await.map(drop);
+            self.stop_outdated().await;
+            let subscription = self.subscribe().await;
+            self.start_assigned();
+            self.clean_up().await;
+            let group = self.follow_group().await;
+            let problem = catalog.and(subscription).and(group).err();
+            let problem = problem.map(|it| it.message);
+            let is_new = self.worker.reports.set_problem(problem.clone());
+            if let Some(problem) = problem {
+                if is_new {
+                    log::warn(problem);
+                }
+                sleep(ERROR_DELAY).await;
+            }
+        }
+    }
+
+    /// Commits all queries, and leaves the group.
+    pub async fn shut_down(mut self) {
+        self.finish(|_| true).await;
+        if let Some(member) = self.member {
+            member.leave().await;
+        }
+    }
+
+    fn active(&self) -> impl Iterator<Item = &Query> {
+        self.catalog.catalog().queries().filter(|it| !it.paused)
+    }
+
+    async fn stop_outdated(&mut self) {
+        let current = self.active().map(|it| (it.id.clone(), it.revision));
+        let current: BTreeMap<String, i64> = current.collect();
+        let is_outdated = |it: &Query| current.get(&it.id) != Some(&it.revision);
+        let dropped = self.catalog.dropped();
+        let ran_dropped = self.threads.keys().any(|id| dropped.contains(id));
+        if std::mem::replace(&mut self.dropped, dropped.len()) < dropped.len() {
+            // Another worker may be committing a dropped sink's last files.
+            let delay = if ran_dropped {
+                Duration::ZERO
+            } else {
+                FINISH_TIMEOUT
+            };
+            self.cleanup_at = Some(Instant::now() + delay);
+        }
+        self.finish(is_outdated).await;
+    }
+
+    async fn subscribe(&mut self) -> Result {
+        let is_check_due = UPKEEP_INTERVAL <= self.topics_checked.elapsed();
+        if is_check_due {
+            self.topics_checked = Instant::now();
+        }
+        let (mut wanted, mut result) = (BTreeSet::new(), Ok(()));
+        for query in self.active() {
+            let topic = self.worker.state_topic(&query.id);
+            let is_subscribed = self.subscribed.contains(&topic);
+            let mut created = Ok(());
+            if is_check_due || !is_subscribed {
+                created = topics::ensure_state(self.worker, &query.id).await;
+            }
+            if is_subscribed || created.is_ok() {
+                wanted.insert(topic);
+            }
+            result = result.and(created);
+        }
+        if wanted != self.subscribed {
+            match &self.member {
+                None => self.member = Some(Member::join(self.worker, &wanted)?),
+                Some(member) if !wanted.is_empty() => member.subscribe(&wanted)?,
+                Some(member) => {
+                    member.clone().leave().await;
+                    (self.member, self.assigned) = (None, BTreeSet::new());
+                }
+            }
+            self.subscribed = wanted;
+        }
+        if is_check_due {
+            topics::ensure_shared(&self.worker.cluster).await?;
+        }
+        result
+    }
+
+    fn start_assigned(&mut self) {
+        let Some(member) = &self.member else {
+            return;
+        };
+        let is_assigned = |it: &&Query| self.assigned.contains(&self.worker.state_topic(&it.id));
+        let new = self.active().filter(is_assigned);
+        let new = new.filter(|it| !self.threads.contains_key(&it.id));
+        for query in new.cloned().collect::<Vec<_>>() {
+            let id = query.id.clone();
+            let thread = QueryThread::start(self.worker.clone(), member.clone(), query);
+            self.threads.insert(id, thread);
+        }
+    }
+
+    async fn clean_up(&mut self) {
+        if self.cleanup_at.is_none_or(|at| Instant::now() < at) {
+            return;
+        }
+        self.cleanup_at = None;
+        let dropped = self.catalog.dropped();
+        if let Err(error) = topics::remove_dropped(self.worker, self.publisher, dropped).await {
+            log::warn(format_args!(
+                "cannot delete the state of a dropped query: {error}"
+            ));
+            self.cleanup_at = Some(Instant::now() + UPKEEP_INTERVAL);
+        }
+    }
+
+    async fn follow_group(&mut self) -> Result {
+        let Some(member) = &self.member else {
+            sleep(TICK).await;
+            return Ok(());
+        };
+        let worker = self.worker;
+        match member.poll(TICK).await? {
+            None => {}
+            Some(Change::Assigned(topics)) => self.assigned.extend(topics),
+            Some(Change::Revoked(topics)) => {
+                self.assigned.retain(|it| !topics.contains(it));
+                let is_revoked = |it: &Query| topics.contains(&worker.state_topic(&it.id));
+                self.finish(is_revoked).await;
+            }
+            Some(Change::Lost(topics)) => {
+                self.assigned.retain(|it| !topics.contains(it));
+                let is_lost = |id: &String, _: &mut _| topics.contains(&worker.state_topic(id));
+                let lost: Vec<_> = self.threads.extract_if(.., is_lost).collect();
+                for (id, _) in &lost {
+                    self.publisher.forget(id);
+                }
+                join_all(lost.iter().map(|(_, thread)| thread.abort())).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the selected queries commit and end, all concurrently.
+    async fn finish(&mut self, is_selected: impl Fn(&Query) -> bool) {
+        let selected = self.threads.values().filter(|it| is_selected(it.query()));
+        join_all(selected.map(QueryThread::finish)).await;
+        let ended = self.threads.extract_if(.., |_, it| is_selected(it.query()));
+        let ids: Vec<String> = ended.map(|(id, _)| id).collect();
+        if !ids.is_empty() {
+            self.publisher.release(&ids).await;
+        }
+    }
+}

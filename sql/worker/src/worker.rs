@@ -1,0 +1,39 @@
+//! The parts of a worker that all its threads share.
+
+use std::time::Duration;
+
+use ottla_sql_query::{Cluster, Resources};
+use ottla_sql_sink::Targets;
+use tokio::runtime::Handle;
+
+use crate::reports::Reports;
+
+pub(crate) struct Worker {
+    /// The name in statuses and in the group.
+    pub name: String,
+    /// The cluster, with the worker's own credentials.
+    pub cluster: Cluster,
+    pub resources: Resources,
+    pub targets: Targets,
+    pub commit_interval: Duration,
+    /// The group's `session.timeout.ms`.
+    pub session_timeout_ms: String,
+    pub runtime: Handle,
+    pub reports: Reports,
+}
+
+impl Worker {
+    /// The consumer group that assigns the queries.
+    pub fn group_id(&self) -> String {
+        self.cluster.service().prefix() + "workers"
+    }
+
+    /// A query's `transactional.id`, and the group that has a copy of its offsets.
+    pub fn client_id_of(&self, query_id: &str) -> String {
+        format!("{}query_{query_id}", self.cluster.service().prefix())
+    }
+
+    pub fn state_topic(&self, query_id: &str) -> String {
+        self.cluster.service().state_topic(query_id)
+    }
+}
