@@ -4,10 +4,22 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
 
+use crate::codec::read_i64;
+use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
 use crate::input::{Input, PartitionId, Source};
+use crate::merge::{Merge, Merged};
+use crate::operators::Operators;
 use crate::options::Options;
 use crate::output::{Checkpoint, Output, Status};
+use crate::store::{HEADER, PARTITION, Size, Writer};
+
+/// The version of the state's format.
+const VERSION: u8 = 1;
+/// The most input rows in a step. More rows would not fit the CPU's caches.
+const STEP_ROWS: usize = 4096;
+/// The rows that a join or `EXPLODE` should produce in a step. Steps shrink to stay below it.
+const PRODUCED_ROWS: usize = 65_536;
 
 /// A push query or a persistent query. The caller drives it in this order:
 ///
@@ -17,90 +29,229 @@ use crate::output::{Checkpoint, Output, Status};
 ///    `step` until it returns `None`. Call `step` without new records too, because time passes.
 /// 4. Every 100 ms, `checkpoint`. Commit it in one transaction with the output of the steps.
 pub struct Dataflow {
-    sources: Vec<Source>,
-    schema: SchemaRef,
+    merge: Merge,
+    operators: Operators,
+    options: Options,
+    layout: String,
+    fingerprint: String,
+    /// The rows that `LIMIT` still allows.
+    remaining: Option<u64>,
+    step_rows: usize,
+    is_started: bool,
+    size: Size,
 }
 
-#[allow(unused_variables)]
 impl Dataflow {
     /// Compiles a query, or names the part that is not supported.
-    pub fn compile(state: &SessionState, plan: &StreamingPlan, options: &Options) -> Result<Dataflow> {
-        Err(Error::Unsupported("continuous queries are not supported yet".into()))
+    pub fn compile(
+        state: &SessionState,
+        plan: &StreamingPlan,
+        options: &Options,
+    ) -> Result<Dataflow> {
+        let Compiled {
+            sources,
+            operators,
+            layout,
+            fingerprint,
+        } = compile(state, plan, &options.limits)?;
+        Ok(Dataflow {
+            merge: Merge::new(sources, &plan.options),
+            operators,
+            options: options.clone(),
+            layout,
+            fingerprint,
+            remaining: plan.limit,
+            step_rows: 64,
+            is_started: false,
+            size: Size::default(),
+        })
     }
 
     /// The relations that the query reads.
     pub fn sources(&self) -> &[Source] {
-        &self.sources
+        &self.merge.sources
     }
 
     /// The layout of the output: `Relation::schema()` of the output relation. For a push query, it
     /// has the selected columns, followed by the four pseudo-columns.
     pub fn schema(&self) -> &SchemaRef {
-        &self.schema
+        &self.operators.schema
     }
 
     /// A description of everything that the state depends on. `CREATE OR REPLACE` may keep the
     /// state if both queries have the same one. It may change between releases: do not store it.
     pub fn fingerprint(&self) -> &str {
-        ""
+        &self.fingerprint
     }
 
     /// Applies a record of the state topic for which `StateEntry::is_key` is true. Records must
     /// arrive in log order, compacted or not, and before the first `step`.
     pub fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        assert!(!self.is_started, "the restoration precedes the first step");
+        match key.split_first().ok_or_else(Error::corrupt)? {
+            (&HEADER, _) => self.restore_header(value.unwrap_or_default()),
+            (&PARTITION, key) => self
+                .merge
+                .restore_partition(key, value)
+                .ok_or_else(Error::corrupt),
+            (&prefix, key) => self.operators.restore(prefix, key, value),
+        }
+    }
+
+    fn restore_header(&mut self, value: &[u8]) -> Result<()> {
+        if let Some(version) = value.first().filter(|it| VERSION < **it) {
+            return Err(Error::Failed(format!(
+                "the query's state has version {version}, which a later release wrote; upgrade this worker"
+            )));
+        }
+        let layout = value.get(9..).ok_or_else(Error::corrupt)?;
+        if layout != self.layout.as_bytes() {
+            let stored = String::from_utf8_lossy(layout);
+            let text = format!(
+                "its layout is `{stored}`, but the query needs `{}`",
+                self.layout
+            );
+            return Err(Error::State(text));
+        }
+        self.merge.restore_watermark(read_i64(value, 1));
         Ok(())
     }
 
     /// Adds a partition, unless it is known. The merge waits for it until it has rows or is at its
     /// end, so add all existing partitions before the first `step`.
-    pub fn add_partition(&mut self, id: PartitionId) {}
+    pub fn add_partition(&mut self, id: PartitionId) {
+        self.merge.add(id);
+    }
 
     /// The offset of the first record that the query has not processed, or `None` if it has not
     /// started on the partition. Directly after `checkpoint`, this is the offset that it stores.
     pub fn offset(&self, id: PartitionId) -> Option<i64> {
-        None
+        self.merge.offset(id)
     }
 
     /// Whether the caller should fetch the partition. If not, it has enough rows waiting: pause it.
     pub fn wants(&self, id: PartitionId) -> bool {
-        true
+        self.merge.wants(id)
     }
 
     /// Queues the next records of a partition. `now_ms` is the wall clock.
     pub fn push(&mut self, id: PartitionId, input: Input, now_ms: i64) -> Result<()> {
-        Ok(())
+        self.merge.push(id, input, now_ms)
     }
 
     /// Reports that all records before `position` have been pushed, which moves the offset past
     /// transaction markers. `end` is the high watermark, or `None` if it is unknown or the leader
     /// is unreachable. The merge waits for the partition unless `position` has reached `end`.
-    pub fn set_progress(&mut self, id: PartitionId, position: i64, end: Option<i64>) {}
+    pub fn set_progress(&mut self, id: PartitionId, position: i64, end: Option<i64>) {
+        self.merge.set_progress(id, position, end);
+    }
 
     /// Processes a few thousand queued rows, or the passing of time. Returns `None` if there is
     /// nothing to do. `now_ms` is the wall clock.
     pub fn step(&mut self, now_ms: i64) -> Result<Option<Output>> {
-        Ok(None)
+        self.start()?;
+        if self.is_finished() {
+            return Ok(None);
+        }
+        let mut output = Output::default();
+        let mut has_rows = false;
+        if let Some(merged) = self
+            .merge
+            .step(now_ms, self.step_rows, &mut output.bad_rows)?
+        {
+            has_rows = merged.rows.iter().any(|it| it.len() > 0);
+            self.apply(merged, &mut output)?;
+        }
+        let is_progress = has_rows || !output.rows.is_empty() || !output.bad_rows.is_empty();
+        Ok(is_progress.then_some(output))
     }
 
     /// Moves the watermark forward as if all partitions had reached this time. It is for tests,
     /// where `i64::MAX` closes all windows.
     pub fn advance_watermark(&mut self, watermark_ms: i64) -> Result<Output> {
-        Ok(Output::default())
+        self.start()?;
+        let mut output = Output::default();
+        let merged = self.merge.advance_watermark(watermark_ms)?;
+        self.apply(merged, &mut output)?;
+        Ok(output)
     }
 
     /// Returns the changes since the last checkpoint. A push query needs checkpoints too, because
     /// tables emit only here.
     pub fn checkpoint(&mut self) -> Result<Checkpoint> {
-        Ok(Checkpoint::default())
+        self.start()?;
+        let (mut output, mut writer) = (Output::default(), Writer::new(&self.options));
+        self.merge.advance_offsets(&mut output.bad_rows);
+        self.operators.on_checkpoint(&mut output)?;
+        self.apply_limit(&mut output);
+        for slab in self.operators.slabs() {
+            slab.flush(&mut writer)?;
+        }
+        self.merge.flush(&mut writer)?;
+        // A watermark that has had no effect need not be stored, so an idle query commits nothing.
+        if !writer.is_empty() {
+            let watermark = self.merge.watermark_ms().to_be_bytes();
+            let header = [&[VERSION], &watermark[..], self.layout.as_bytes()].concat();
+            writer.write(HEADER, &[], Some(&header))?;
+        }
+        self.measure()?;
+        Ok(Checkpoint {
+            output,
+            entries: writer.finish(),
+        })
     }
 
     /// Whether the query has returned the rows of its `LIMIT`.
     pub fn is_finished(&self) -> bool {
-        false
+        self.remaining == Some(0)
     }
 
     /// The size of the state, and the watermark.
     pub fn status(&self) -> Status {
-        Status::default()
+        Status {
+            state_bytes: self.size.bytes,
+            state_entries: self.size.entries,
+            watermark_ms: Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN),
+            watermark_partition: self.merge.watermark_partition(),
+        }
+    }
+
+    fn start(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.is_started, true) {
+            self.operators.start();
+            self.measure()?;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<()> {
+        let taken: usize = merged.rows.iter().map(|it| it.len()).sum();
+        let produced = self.operators.apply(merged, output)?;
+        if taken > 0 {
+            let fitting = taken * PRODUCED_ROWS / produced.max(1);
+            self.step_rows = fitting.min(2 * self.step_rows).clamp(1, STEP_ROWS);
+        }
+        self.apply_limit(output);
+        self.measure()
+    }
+
+    fn apply_limit(&mut self, output: &mut Output) {
+        let Some(remaining) = &mut self.remaining else {
+            return;
+        };
+        for rows in std::mem::take(&mut output.rows) {
+            let count = (*remaining).min(rows.num_rows() as u64);
+            *remaining -= count;
+            output.push(rows.slice(0, count as usize));
+        }
+    }
+
+    fn measure(&mut self) -> Result<()> {
+        self.size = self.operators.slabs().into_iter().map(|it| it.size()).sum();
+        let limit = self.options.limits.state_bytes;
+        if limit < self.size.bytes {
+            return Err(Error::memory("the state", limit));
+        }
+        Ok(())
     }
 }

@@ -22,10 +22,31 @@ pub enum Error {
     Failed(String),
 }
 
+impl Error {
+    pub(crate) fn corrupt() -> Error {
+        Error::State("an entry is corrupt".into())
+    }
+
+    pub(crate) fn memory(subject: &str, limit: usize) -> Error {
+        Error::Limit(format!(
+            "{subject} exceeds the query's memory limit of {limit} bytes; raise --max-query-memory, \
+             or use fewer keys, shorter windows or a shorter GRACE PERIOD"
+        ))
+    }
+}
+
+impl From<ottla_sql_dialect::Error> for Error {
+    fn from(error: ottla_sql_dialect::Error) -> Error {
+        Error::Failed(error.to_string())
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Unsupported(text) | Error::Limit(text) | Error::Failed(text) => f.write_str(text),
+            Error::Unsupported(text) | Error::Limit(text) | Error::Failed(text) => {
+                f.write_str(text)
+            }
             Error::State(text) => write!(
                 f,
                 "cannot use the query's stored state: {text}; drop the query and create it again"

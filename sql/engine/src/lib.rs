@@ -1,11 +1,23 @@
 //! The pure operators of continuous queries, with their clock and state. A [`Dataflow`] does no
 //! I/O and reads no clock. STATE.md describes the state that it stores.
 
+mod aggregate;
+mod codec;
+mod compile;
 mod dataflow;
 mod error;
+mod expressions;
 mod input;
+mod join;
+mod merge;
+mod operators;
 mod options;
 mod output;
+mod rows;
+mod shape;
+mod stateless;
+mod store;
+mod upserts;
 
 pub use dataflow::Dataflow;
 pub use error::{Error, Result};

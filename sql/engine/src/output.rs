@@ -14,6 +14,14 @@ pub struct Output {
     pub bad_rows: Vec<BadRow>,
 }
 
+impl Output {
+    pub(crate) fn push(&mut self, rows: RecordBatch) {
+        if rows.num_rows() > 0 {
+            self.rows.push(rows);
+        }
+    }
+}
+
 /// A row that the query could not process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadRow {
@@ -79,7 +87,7 @@ impl StateEntry {
     /// Whether a key of the state topic belongs to the dataflow. The caller may store its own
     /// records under keys that start with an ASCII character or the byte 0xFF.
     pub fn is_key(key: &[u8]) -> bool {
-        matches!(key, [0x80..0xff, ..])
+        matches!(key, [0x80..=0xfe, ..])
     }
 }
 

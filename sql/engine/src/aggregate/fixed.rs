@@ -1,0 +1,113 @@
+//! Tumbling and hopping windows. A window closes when the watermark reaches its end plus the grace
+//! period. As in Kafka Streams, no window starts before 1970.
+
+use std::collections::VecDeque;
+
+use super::groups::{Groups, Rejection, Row, late};
+use crate::error::{Error, Result};
+use crate::store::{Index, Key, Slab};
+
+pub(super) struct FixedWindows {
+    size_ms: i64,
+    advance_ms: i64,
+    grace_ms: i64,
+    /// The groups of each open window, ordered by its start.
+    open: VecDeque<(i64, Index)>,
+}
+
+impl FixedWindows {
+    pub(super) fn new(size_ms: i64, advance_ms: i64, grace_ms: i64) -> FixedWindows {
+        FixedWindows {
+            size_ms,
+            advance_ms,
+            grace_ms,
+            open: VecDeque::new(),
+        }
+    }
+
+    fn is_closed(&self, start: i64, watermark: i64) -> bool {
+        start
+            .saturating_add(self.size_ms)
+            .saturating_add(self.grace_ms)
+            <= watermark
+    }
+
+    /// The index of a window in `open`. It adds the window if that is missing.
+    fn window(&mut self, start: i64, guess: usize) -> usize {
+        if self.open.get(guess).is_some_and(|it| it.0 == start) {
+            return guess;
+        }
+        self.open
+            .binary_search_by_key(&start, |it| it.0)
+            .unwrap_or_else(|index| {
+                self.open.insert(index, (start, Index::default()));
+                index
+            })
+    }
+
+    /// Adds a row to its open windows. If a sum would overflow in one, it changes none.
+    pub(super) fn add(&mut self, groups: &mut Groups, row: &Row) -> Result<Rejection> {
+        let advance = self.advance_ms;
+        let last = row.time - row.time % advance;
+        let count = 1 + (self.size_ms - 1 - (row.time - last)).min(last) / advance;
+        let start = |window: i64| last - (count - 1 - window) * advance;
+        let closed = (0..count).take_while(|it| self.is_closed(start(*it), row.watermark));
+        let closed = closed.count() as i64;
+        // Most rows belong to the newest windows.
+        let first = self.open.len().saturating_sub(count as usize);
+        if groups.functions.can_overflow {
+            let mut guess = first;
+            for window in closed..count {
+                let index = self.window(start(window), guess);
+                let slot = self.open[index].1.find(&groups.slab, row.key);
+                if let Some(rejection) = groups.check(slot.as_slice(), row) {
+                    return Ok(Some(rejection));
+                }
+                guess = index + 1;
+            }
+        }
+        let mut guess = first;
+        for start in (closed..count).map(start) {
+            let index = self.window(start, guess);
+            groups.add(&mut self.open[index].1, &start.to_be_bytes(), row)?;
+            guess = index + 1;
+        }
+        Ok(match (closed, count) {
+            (0, _) => None,
+            (_, 1) => late("the window", row),
+            _ => late(&format!("{closed} of the {count} windows"), row),
+        })
+    }
+
+    pub(super) fn close(&mut self, groups: &mut Groups, watermark: i64) {
+        while self
+            .open
+            .front()
+            .is_some_and(|it| self.is_closed(it.0, watermark))
+        {
+            let keys = self.open.pop_front().unwrap_or_default().1;
+            for slot in keys.into_sorted(&groups.slab) {
+                groups.closed.push((slot, groups.slab.is_changed(slot)));
+                groups.slab.remove(slot);
+            }
+        }
+    }
+
+    pub(super) fn restore(
+        &mut self,
+        slab: &mut Slab,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<()> {
+        let (key, start) = key.split_last_chunk().ok_or_else(Error::corrupt)?;
+        let index = self.window(
+            i64::from_be_bytes(*start),
+            self.open.len().saturating_sub(1),
+        );
+        self.open[index].1.set(slab, Key::new(key), start, value);
+        if self.open[index].1.is_empty() {
+            self.open.remove(index);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,332 @@
+//! The aggregate functions of a query, and the layout of a group's value: a header, the states of
+//! the native functions, and the states of the others.
+
+use std::collections::BTreeMap;
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{Accumulator, Expr};
+
+use super::call::{Call, Evaluated, lower};
+use super::general::General;
+use super::native::{Cell, Native, Values};
+use crate::codec::{Decoder, Encoder, read_i64, signatures, write_i64};
+use crate::error::{Error, Result};
+use crate::rows::{Failure, Rows};
+use crate::store::{Slab, Slot};
+
+/// The index of the greatest event time of a group's rows, which is also the end of a session.
+pub(super) const TIME: usize = 0;
+/// The index of the window's end in the group's last emitted row, or of `HIDDEN`.
+pub(super) const SHOWN: usize = 8;
+/// The output has no row for the group.
+pub(super) const HIDDEN: i64 = -1;
+const HEADER: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Functions {
+    natives: Vec<(Native, Call)>,
+    generals: Vec<(General, Call)>,
+    /// For a table, the number of rows in the group.
+    rows: Option<Native>,
+    /// The value of a group without rows.
+    pub(super) empty: Vec<u8>,
+    pub(super) can_overflow: bool,
+    /// The accumulators of the groups that have changed since their states were encoded.
+    live: BTreeMap<Slot, Vec<Box<dyn Accumulator>>>,
+}
+
+/// The arguments of all functions, for the rows of a batch.
+pub(super) struct Arguments {
+    natives: Vec<Values>,
+    generals: Vec<Evaluated>,
+    /// For a table, an encoder for each of `generals`.
+    encoders: Vec<Encoder>,
+}
+
+impl Functions {
+    pub(super) fn new(
+        state: &SessionState,
+        exprs: &[Expr],
+        input: &DFSchema,
+        is_table: bool,
+    ) -> Result<Functions> {
+        let (mut all, mut at) = (Functions::default(), HEADER);
+        for (column, expr) in exprs.iter().enumerate() {
+            let Expr::AggregateFunction(expr) = expr.clone().unalias_nested().data else {
+                return Err(Error::Unsupported(format!(
+                    "{expr} is not supported as an aggregate"
+                )));
+            };
+            let (name, call) = (expr.func.name(), Call::new(state, &expr, input, column)?);
+            let lowered = lower(state, &expr, input)?;
+            let native = match &call.arguments.types[..] {
+                [argument] if !expr.params.distinct => {
+                    Native::new(name, argument, lowered.field().data_type(), at)
+                }
+                _ => None,
+            };
+            let can_retract;
+            if let Some(function) = native {
+                (at, can_retract) = (function.end(), function.can_subtract());
+                all.can_overflow |= function.can_overflow();
+                all.natives.push((function, call));
+            } else {
+                let function = General::new(lowered, is_table)?;
+                can_retract = function.can_retract();
+                all.generals.push((function, call));
+            }
+            if is_table && !can_retract {
+                let distinct = if expr.params.distinct {
+                    "(DISTINCT)"
+                } else {
+                    ""
+                };
+                return Err(Error::Unsupported(format!(
+                    "{}{distinct} over a table is not supported, because it cannot remove a \
+                     changed row; aggregate a stream instead",
+                    name.to_uppercase()
+                )));
+            }
+        }
+        all.rows = Native::new("count", &DataType::Null, &DataType::Int64, at).filter(|_| is_table);
+        all.empty = vec![0; all.rows.as_ref().map_or(at, Native::end)];
+        write_i64(&mut all.empty, SHOWN, HIDDEN);
+        Ok(all)
+    }
+
+    /// Describes the encoding of a group's value.
+    pub(super) fn signature(&self) -> Result<String> {
+        let mut text = self.empty.len().to_string();
+        for (function, call) in &self.generals {
+            text += &signatures(&function.state_types)?;
+            if self.rows.is_some() {
+                text += &signatures(&call.arguments.types)?;
+            }
+        }
+        Ok(text)
+    }
+
+    /// Evaluates the arguments, and excludes the rows that fail.
+    pub(super) fn arguments(
+        &self,
+        rows: &mut Rows,
+        failures: &mut Vec<Failure>,
+    ) -> Result<Arguments> {
+        let (mut natives, mut generals, mut encoders) = (Vec::new(), Vec::new(), Vec::new());
+        for (function, call) in &self.natives {
+            let Evaluated { columns, mask } = call.evaluate(rows, failures)?;
+            natives.push(function.values(&columns[0], mask.as_ref())?);
+        }
+        natives.extend(self.rows.as_ref().map(|_| Values::ROWS));
+        for (_, call) in &self.generals {
+            let evaluated = call.evaluate(rows, failures)?;
+            if self.rows.is_some() {
+                encoders.push(Encoder::new(&evaluated.columns)?);
+            }
+            generals.push(evaluated);
+        }
+        Ok(Arguments {
+            natives,
+            generals,
+            encoders,
+        })
+    }
+
+    /// Checks that the combination of some groups and a row overflows no sum.
+    pub(super) fn check(
+        &self,
+        slab: &Slab,
+        slots: &[Slot],
+        arguments: &Arguments,
+        row: usize,
+    ) -> Result<(), String> {
+        for (function, values) in self.natives().zip(&arguments.natives) {
+            let cells = slots.iter().map(|it| function.read(slab.value(*it)));
+            let mut cells = cells.chain([values.cell(row)]);
+            let total = cells.try_fold(Cell::default(), |all, it| function.add(all, it));
+            total
+                .filter(|it| function.fits(it))
+                .ok_or_else(|| function.overflow())?;
+        }
+        Ok(())
+    }
+
+    /// Adds a row to a group.
+    pub(super) fn update(
+        &mut self,
+        slab: &mut Slab,
+        slot: Slot,
+        arguments: &Arguments,
+        row: usize,
+        time: i64,
+    ) -> Result<()> {
+        let value = touch(slab, slot, time);
+        for (function, values) in self.natives().zip(&arguments.natives) {
+            function.add_to(value, values.cell(row))?;
+        }
+        self.for_accumulators(slab, slot, |index, _, accumulator| {
+            let Evaluated { columns, .. } = &arguments.generals[index];
+            if arguments.generals[index].includes(row) {
+                accumulator
+                    .update_batch(&Vec::from_iter(columns.iter().map(|it| it.slice(row, 1))))?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Adds a later session to an earlier one.
+    pub(super) fn merge(&mut self, slab: &mut Slab, into: Slot, from: Slot) -> Result<()> {
+        self.seal(slab, from)?;
+        let other = slab.value(from).to_vec();
+        let value = touch(slab, into, read_i64(&other, TIME));
+        self.natives()
+            .try_for_each(|it| it.add_to(value, it.read(&other)))?;
+        let mut states = &other[self.empty.len()..];
+        self.for_accumulators(slab, into, |_, (function, _), it| {
+            function.merge(it, &mut states)
+        })
+    }
+
+    /// Appends all that `retract` needs to remove a table's row from its group.
+    pub(super) fn write_contribution(&self, arguments: &Arguments, row: usize, out: &mut Vec<u8>) {
+        let mut cells = self.empty.clone();
+        for (function, values) in self.natives().zip(&arguments.natives) {
+            function.write(&mut cells, values.cell(row));
+        }
+        out.extend_from_slice(&cells[HEADER..]);
+        for (encoder, evaluated) in arguments.encoders.iter().zip(&arguments.generals) {
+            out.push(evaluated.includes(row).into());
+            encoder.write(row, out);
+        }
+    }
+
+    /// Removes a table's row from its group.
+    pub(super) fn retract(
+        &mut self,
+        slab: &mut Slab,
+        slot: Slot,
+        contribution: &[u8],
+        time: i64,
+    ) -> Result<()> {
+        let split = contribution.split_at_checked(self.empty.len() - HEADER);
+        let (cells, mut rest) = split.ok_or_else(Error::corrupt)?;
+        let (cells, value) = ([&[0; HEADER], cells].concat(), touch(slab, slot, time));
+        self.natives()
+            .try_for_each(|it| it.add_to(value, it.negate(it.read(&cells))))?;
+        self.for_accumulators(slab, slot, |_, (_, call), accumulator| {
+            let is_included = *rest.split_off_first().ok_or_else(Error::corrupt)? != 0;
+            let mut decoder = Decoder::new(&call.arguments.types);
+            rest = decoder.read(rest)?;
+            if is_included {
+                accumulator.retract_batch(&decoder.finish()?)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Whether a table's group has lost all its rows.
+    pub(super) fn is_empty(&self, value: &[u8]) -> bool {
+        self.rows
+            .as_ref()
+            .is_some_and(|it| it.read(value).count == 0)
+    }
+
+    fn natives(&self) -> impl Iterator<Item = &Native> {
+        self.natives.iter().map(|it| &it.0).chain(&self.rows)
+    }
+
+    /// Changes each accumulator of a group, which it first creates from the stored state.
+    fn for_accumulators(
+        &mut self,
+        slab: &Slab,
+        slot: Slot,
+        mut change: impl FnMut(usize, &(General, Call), &mut dyn Accumulator) -> Result<()>,
+    ) -> Result<()> {
+        if self.generals.is_empty() {
+            return Ok(());
+        }
+        let accumulators = self.live.entry(slot).or_default();
+        let mut states = &slab.value(slot)[self.empty.len()..];
+        let is_new = states.is_empty();
+        for (index, general) in self.generals.iter().enumerate() {
+            if accumulators.len() == index {
+                accumulators.push(general.0.create()?);
+                if !is_new {
+                    general.0.merge(accumulators[index].as_mut(), &mut states)?;
+                }
+            }
+            change(index, general, accumulators[index].as_mut())?;
+        }
+        Ok(())
+    }
+
+    /// Moves the state of a group's accumulators into its value.
+    pub(super) fn seal(&mut self, slab: &mut Slab, slot: Slot) -> Result<()> {
+        if let Some(accumulators) = self.live.remove(&slot) {
+            let mut states = Vec::new();
+            for ((function, _), accumulator) in self.generals.iter().zip(accumulators) {
+                function.encode(accumulator, &mut states)?;
+            }
+            slab.replace(slot, self.empty.len(), &states);
+        }
+        Ok(())
+    }
+
+    pub(super) fn seal_all(&mut self, slab: &mut Slab) -> Result<()> {
+        while let Some((&slot, _)) = self.live.first_key_value() {
+            self.seal(slab, slot)?;
+        }
+        Ok(())
+    }
+
+    /// The results of all functions for some sealed values. A missing value gives nulls.
+    pub(super) fn evaluate(
+        &self,
+        values: &[Option<&[u8]>],
+        failures: &mut Vec<Failure>,
+    ) -> Result<Vec<ArrayRef>> {
+        let mut columns = Vec::new();
+        for (function, call) in &self.natives {
+            let results = values.iter().enumerate().map(|(row, value)| {
+                function
+                    .evaluate(function.read((*value)?))
+                    .unwrap_or_else(|reason| {
+                        failures.push((row, reason));
+                        None
+                    })
+            });
+            columns.push((call.column, function.to_array(results.collect())?));
+        }
+        let mut states: Vec<_> = values
+            .iter()
+            .map(|it| Some(&(*it)?[self.empty.len()..]))
+            .collect();
+        for (function, call) in &self.generals {
+            let mut results = Vec::new();
+            for (row, state) in states.iter_mut().enumerate() {
+                results.push(
+                    match state.as_mut().map(|it| function.evaluate(it)).transpose() {
+                        Err(Error::Failed(reason)) => {
+                            failures.push((row, reason));
+                            None
+                        }
+                        other => other?,
+                    },
+                );
+            }
+            columns.push((call.column, function.to_array(results)?));
+        }
+        columns.sort_by_key(|it| it.0);
+        Ok(columns.into_iter().map(|it| it.1).collect())
+    }
+}
+
+/// Raises the time of a group, and returns its value.
+fn touch(slab: &mut Slab, slot: Slot, time: i64) -> &mut [u8] {
+    let value = slab.value_mut(slot);
+    write_i64(value, TIME, read_i64(value, TIME).max(time));
+    value
+}

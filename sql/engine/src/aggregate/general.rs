@@ -1,0 +1,94 @@
+//! The other aggregate functions, which run in DataFusion's accumulators. A group has accumulators
+//! only from its first change to the next checkpoint. Otherwise it has their encoded states.
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Accumulator;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+
+use crate::codec::{Decoder, Encoder, conform};
+use crate::error::Result;
+
+/// The functions that can retract any value. DataFusion's others retract only the oldest one.
+const RETRACTING: [&str; 9] = [
+    "collect_list",
+    "histogram",
+    "corr",
+    "covar_pop",
+    "covar_samp",
+    "stddev",
+    "stddev_pop",
+    "var",
+    "var_pop",
+];
+
+pub(super) struct General {
+    function: AggregateFunctionExpr,
+    /// Whether the input is a table, whose changes retract rows.
+    retracts: bool,
+    pub(super) state_types: Vec<DataType>,
+}
+
+impl General {
+    pub(super) fn new(function: AggregateFunctionExpr, retracts: bool) -> Result<General> {
+        // Invalid arguments must fail the statement, and not the first row.
+        function.create_accumulator()?;
+        let fields = function.state_fields()?;
+        let state_types = fields.iter().map(|it| it.data_type().clone()).collect();
+        Ok(General {
+            function,
+            retracts,
+            state_types,
+        })
+    }
+
+    pub(super) fn can_retract(&self) -> bool {
+        RETRACTING.contains(&self.function.fun().name())
+            && !self.function.is_distinct()
+            && self.create().is_ok_and(|it| it.supports_retract_batch())
+    }
+
+    pub(super) fn create(&self) -> Result<Box<dyn Accumulator>> {
+        Ok(match self.retracts {
+            true => self.function.create_sliding_accumulator()?,
+            false => self.function.create_accumulator()?,
+        })
+    }
+
+    /// Merges the state at the start of `bytes` into an accumulator, and moves past it.
+    pub(super) fn merge(&self, accumulator: &mut dyn Accumulator, bytes: &mut &[u8]) -> Result<()> {
+        let mut decoder = Decoder::new(&self.state_types);
+        *bytes = decoder.read(bytes)?;
+        Ok(accumulator.merge_batch(&decoder.finish()?)?)
+    }
+
+    /// Taking the state consumes an accumulator.
+    pub(super) fn encode(
+        &self,
+        mut accumulator: Box<dyn Accumulator>,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let state = accumulator.state()?;
+        let arrays = state.iter().zip(&self.state_types);
+        let arrays = arrays.map(|(value, data_type)| conform(&value.to_array()?, data_type));
+        Encoder::new(&arrays.collect::<Result<Vec<_>>>()?)?.write(0, out);
+        Ok(())
+    }
+
+    pub(super) fn evaluate(&self, bytes: &mut &[u8]) -> Result<ScalarValue> {
+        let mut accumulator = self.create()?;
+        self.merge(accumulator.as_mut(), bytes)?;
+        Ok(accumulator.evaluate()?)
+    }
+
+    pub(super) fn to_array(&self, results: Vec<Option<ScalarValue>>) -> Result<ArrayRef> {
+        let field = self.function.field();
+        let some_type = results.iter().flatten().next().map(ScalarValue::data_type);
+        let null = ScalarValue::try_new_null(some_type.as_ref().unwrap_or(field.data_type()))?;
+        let results = results
+            .into_iter()
+            .map(|it| it.unwrap_or_else(|| null.clone()));
+        conform(&ScalarValue::iter_to_array(results)?, field.data_type())
+    }
+}

@@ -1,0 +1,68 @@
+//! The groups of an aggregate, which each kind of window finds in its own way.
+
+use super::functions::{Arguments, Functions};
+use crate::error::Result;
+use crate::output::Cause;
+use crate::store::{Index, Key, Slab, Slot};
+
+/// One entry for each key and window. The entry's key ends in the window's start, if there is one.
+pub(super) struct Groups {
+    pub(super) slab: Slab,
+    pub(super) functions: Functions,
+    /// The groups that have closed in this step, and whether each had changed since the last
+    /// checkpoint. They are already removed.
+    pub(super) closed: Vec<(Slot, bool)>,
+}
+
+/// An input row.
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub(super) key: Key<'a>,
+    pub(super) time: i64,
+    /// The watermark before the row.
+    pub(super) watermark: i64,
+    pub(super) arguments: &'a Arguments,
+    pub(super) index: usize,
+}
+
+/// The reason why a row is bad, if it is.
+pub(super) type Rejection = Option<(Cause, String)>;
+
+impl Groups {
+    /// Checks that a row, merged with some groups, overflows no sum.
+    pub(super) fn check(&self, slots: &[Slot], row: &Row) -> Rejection {
+        if !self.functions.can_overflow {
+            return None;
+        }
+        let checked = self
+            .functions
+            .check(&self.slab, slots, row.arguments, row.index);
+        checked.err().map(|reason| (Cause::Failed, reason))
+    }
+
+    /// Adds a row to its group in an index. A new group's key has the suffix.
+    pub(super) fn add(&mut self, keys: &mut Index, suffix: &[u8], row: &Row) -> Result<()> {
+        let Groups {
+            slab, functions, ..
+        } = self;
+        let slot = keys.find(slab, row.key);
+        let slot = slot.unwrap_or_else(|| keys.insert(slab, row.key, suffix, &functions.empty));
+        self.update(slot, row)
+    }
+
+    pub(super) fn update(&mut self, slot: Slot, row: &Row) -> Result<()> {
+        self.functions
+            .update(&mut self.slab, slot, row.arguments, row.index, row.time)
+    }
+}
+
+pub(super) fn late(windows: &str, row: &Row) -> Rejection {
+    let Row {
+        time, watermark, ..
+    } = row;
+    let reason = format!(
+        "{windows} of event time {time} had closed, because the watermark was {watermark}; raise \
+         the GRACE PERIOD to accept such rows"
+    );
+    Some((Cause::Late, reason))
+}

@@ -1,0 +1,266 @@
+//! `GROUP BY` over a stream, with or without windows, or over a table. With `EMIT CHANGES`, a
+//! changed group emits at the next checkpoint, or when its window closes if that is earlier. With
+//! `EMIT FINAL`, every group emits when its window closes.
+
+mod call;
+mod fixed;
+mod functions;
+mod general;
+mod groups;
+mod native;
+mod results;
+mod sessions;
+mod table;
+
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::Aggregate as AggregateNode;
+use ottla_sql_dialect::{Emit, Kind, StreamingPlan, Window, WindowShape};
+
+use crate::codec::{Keys, signatures, write_i64};
+use crate::error::{Error, Result};
+use crate::expressions::Expressions;
+use crate::options::Limits;
+use crate::output::Output;
+use crate::rows::{Change, Rows, Watermarks};
+use crate::stateless::{Filter, Select};
+use crate::store::{FIRST_SLAB, Index, Key, Slab};
+use fixed::FixedWindows;
+use functions::{Functions, HIDDEN, SHOWN};
+use groups::{Groups, Rejection, Row};
+use results::{Bounds, Results};
+use sessions::Sessions;
+use table::TableGroups;
+
+pub(crate) struct Aggregate {
+    keys: Expressions,
+    groups: Groups,
+    grouping: Grouping,
+    results: Results,
+    emit: Emit,
+}
+
+enum Grouping {
+    Stream(Index),
+    Fixed(FixedWindows),
+    Sessions(Sessions),
+    Table(TableGroups),
+}
+
+impl Aggregate {
+    pub(crate) fn new(
+        state: &SessionState,
+        plan: &StreamingPlan,
+        node: &AggregateNode,
+        (having, select): (Option<Filter>, Select),
+        limits: &Limits,
+    ) -> Result<Aggregate> {
+        let is_table = plan.sources[0].relation.kind == Kind::Table;
+        let (grouping, bounds) = match plan.window {
+            None if is_table => (Grouping::Table(TableGroups::new()), Bounds::None),
+            None => (Grouping::Stream(Index::default()), Bounds::None),
+            Some(_) if is_table => {
+                let text = "WINDOW over a table is not supported; aggregate a stream instead";
+                return Err(Error::Unsupported(text.into()));
+            }
+            Some(window) => windows(window, limits)?,
+        };
+        let input = node.input.schema();
+        let keys = node.group_expr.len() - if plan.window.is_some() { 2 } else { 0 };
+        let keys = Expressions::new(state, &node.group_expr[..keys], input)?;
+        let functions = Functions::new(state, &node.aggr_expr, input, is_table)?;
+        let (key_types, schema) = (keys.types.clone(), plan.output.schema());
+        Ok(Aggregate {
+            keys,
+            groups: Groups {
+                slab: Slab::new(FIRST_SLAB),
+                functions,
+                closed: Vec::new(),
+            },
+            grouping,
+            results: Results {
+                key_types,
+                bounds,
+                having,
+                select,
+                schema,
+            },
+            emit: plan.emit,
+        })
+    }
+
+    /// Describes the encoding of the state.
+    pub(crate) fn signature(&self) -> Result<String> {
+        let kind = match self.grouping {
+            Grouping::Stream(_) => "groups",
+            Grouping::Fixed(_) => "windows",
+            Grouping::Sessions(_) => "sessions",
+            Grouping::Table(_) => "table groups",
+        };
+        Ok(format!(
+            "{kind}{}{}",
+            signatures(&self.keys.types)?,
+            self.groups.functions.signature()?
+        ))
+    }
+
+    pub(crate) fn apply(
+        &mut self,
+        mut rows: Rows,
+        watermarks: &Watermarks,
+        output: &mut Output,
+    ) -> Result<()> {
+        let mut failures = Vec::new();
+        let keys = Keys::new(&self.keys.values(&mut rows, &mut failures)?, rows.len())?;
+        for row in (0..rows.len()).filter(|it| keys.has_null(*it)) {
+            if rows.tags[row].has_values() {
+                failures.push((row, "a GROUP BY key is null; use COALESCE or WHERE".into()));
+                rows.exclude(row);
+            }
+        }
+        let arguments = &self.groups.functions.arguments(&mut rows, &mut failures)?;
+        rows.report(failures, &mut output.bad_rows);
+        for (index, tag) in rows.tags.iter().enumerate() {
+            if tag.change != Change::Skip {
+                let (key, watermark) = (Key::new(keys.key(index)), watermarks.before(tag.tick));
+                let row = Row {
+                    key,
+                    time: tag.time,
+                    watermark,
+                    arguments,
+                    index,
+                };
+                if let Some((cause, reason)) = self.add(&rows, &row)? {
+                    output.bad_rows.push(tag.bad_row(cause, reason));
+                }
+            }
+        }
+        self.close(watermarks.last(), output)
+    }
+
+    fn add(&mut self, rows: &Rows, row: &Row) -> Result<Rejection> {
+        let groups = &mut self.groups;
+        match &mut self.grouping {
+            Grouping::Fixed(windows) => return windows.add(groups, row),
+            Grouping::Sessions(sessions) => return sessions.add(groups, row),
+            Grouping::Stream(keys) => {
+                let slot = keys.find(&groups.slab, row.key);
+                match (groups.check(slot.as_slice(), row), slot) {
+                    (None, Some(slot)) => groups.update(slot, row)?,
+                    (None, None) => groups.add(keys, &[], row)?,
+                    (rejection, _) => return Ok(rejection),
+                }
+            }
+            Grouping::Table(table) => {
+                let keys = rows.table_keys.as_ref().expect("the input is a table");
+                let exists = rows.tags[row.index].has_values();
+                table.set(groups, Key::new(keys.key(row.index)), row, exists)?;
+            }
+        }
+        Ok(None)
+    }
+
+    fn close(&mut self, watermark: i64, output: &mut Output) -> Result<()> {
+        let groups = &mut self.groups;
+        match &mut self.grouping {
+            Grouping::Fixed(windows) => windows.close(groups, watermark),
+            Grouping::Sessions(sessions) => sessions.close(groups, watermark),
+            Grouping::Stream(_) | Grouping::Table(_) => {}
+        }
+        let (closed, mut emissions) = (std::mem::take(&mut groups.closed), Vec::new());
+        for &(slot, is_changed) in &closed {
+            groups.functions.seal(&mut groups.slab, slot)?;
+            if is_changed || self.emit == Emit::Final {
+                self.results.plan(&groups.slab, slot, true, &mut emissions);
+            }
+        }
+        self.results.emit(groups, &emissions, output)?;
+        // The last row of a closed window stays in the output.
+        for (slot, _) in closed {
+            write_i64(groups.slab.value_mut(slot), SHOWN, HIDDEN);
+        }
+        Ok(())
+    }
+
+    /// Emits the changed groups, and prepares their entries for the state topic.
+    pub(crate) fn on_checkpoint(&mut self, output: &mut Output) -> Result<()> {
+        let groups = &mut self.groups;
+        groups.functions.seal_all(&mut groups.slab)?;
+        if self.emit == Emit::Final {
+            return Ok(());
+        }
+        if let Grouping::Table(table) = &mut self.grouping {
+            table.remove_empty(groups);
+        }
+        let (slab, mut emissions) = (&groups.slab, Vec::new());
+        for &slot in slab.changed() {
+            self.results
+                .plan(slab, slot, !slab.is_removed(slot), &mut emissions);
+        }
+        self.results.emit(groups, &emissions, output)
+    }
+
+    /// Applies a state entry. Returns `None` if the aggregate does not have its prefix.
+    pub(crate) fn restore(
+        &mut self,
+        prefix: u8,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Option<Result<()>> {
+        let Groups {
+            slab, functions, ..
+        } = &mut self.groups;
+        let restored = match &mut self.grouping {
+            Grouping::Table(table) if prefix == table.members.slab.prefix => {
+                table.members.restore(key, value);
+                Ok(())
+            }
+            _ if prefix != slab.prefix => return None,
+            _ if value.is_some_and(|it| it.len() < functions.empty.len()) => Err(Error::corrupt()),
+            Grouping::Stream(keys) | Grouping::Table(TableGroups { keys, .. }) => {
+                keys.set(slab, Key::new(key), &[], value);
+                Ok(())
+            }
+            Grouping::Fixed(windows) => windows.restore(slab, key, value),
+            Grouping::Sessions(sessions) => sessions.index.restore(slab, key, value),
+        };
+        slab.mark_stored();
+        Some(restored)
+    }
+
+    /// Ends the restoration.
+    pub(crate) fn start(&mut self) {
+        if let Grouping::Sessions(sessions) = &mut self.grouping {
+            sessions.start(&self.groups.slab);
+        }
+    }
+
+    pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
+        match &mut self.grouping {
+            Grouping::Table(table) => vec![&mut self.groups.slab, &mut table.members.slab],
+            _ => vec![&mut self.groups.slab],
+        }
+    }
+}
+
+fn windows(window: Window, limits: &Limits) -> Result<(Grouping, Bounds)> {
+    let (size_ms, advance_ms) = match window.shape {
+        WindowShape::Session { gap_ms } => {
+            let sessions = Sessions::new(gap_ms, window.grace_ms);
+            return Ok((Grouping::Sessions(sessions), Bounds::Session));
+        }
+        WindowShape::Tumbling { size_ms } => (size_ms, size_ms),
+        WindowShape::Hopping {
+            size_ms,
+            advance_ms,
+        } => (size_ms, advance_ms),
+    };
+    let (count, limit) = (1 + (size_ms - 1) / advance_ms, limits.windows_per_row);
+    if count as usize > limit {
+        return Err(Error::Limit(format!(
+            "each row would be in {count} hopping windows, and the limit is {limit}; raise \
+             ADVANCE BY or --max-windows-per-row"
+        )));
+    }
+    let windows = FixedWindows::new(size_ms, advance_ms, window.grace_ms);
+    Ok((Grouping::Fixed(windows), Bounds::Size(size_ms)))
+}

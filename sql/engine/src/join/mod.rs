@@ -1,0 +1,113 @@
+//! The joins. Each adds one source to the rows of the sources before it.
+
+mod interval;
+mod side;
+mod table;
+
+use ottla_sql_dialect::JoinKind;
+
+use crate::error::Result;
+use crate::output::BadRow;
+use crate::rows::{Rows, Watermarks};
+use crate::store::{Map, Slab};
+use interval::IntervalJoin;
+use side::Joined;
+pub(crate) use side::Side;
+
+pub(crate) struct Join {
+    /// The source of the right input.
+    pub(crate) source: usize,
+    sides: [Side; 2],
+    /// The prefix of the left input's state. The right input has the next one.
+    prefix: u8,
+    state: State,
+    max_bytes: usize,
+}
+
+enum State {
+    StreamTable(Map),
+    TableTable(Box<[Map; 2]>),
+    StreamStream(Box<IntervalJoin>),
+}
+
+impl Join {
+    pub(crate) fn new(
+        kind: JoinKind,
+        source: usize,
+        sides: [Side; 2],
+        prefix: u8,
+        max_bytes: usize,
+    ) -> Join {
+        let state = match kind {
+            JoinKind::StreamTable => State::StreamTable(Map::new(prefix + 1)),
+            JoinKind::TableTable => State::TableTable([prefix, prefix + 1].map(Map::new).into()),
+            JoinKind::StreamStream(it) => State::StreamStream(IntervalJoin::new(it, prefix).into()),
+        };
+        Join {
+            source,
+            sides,
+            prefix,
+            state,
+            max_bytes,
+        }
+    }
+
+    /// Joins the rows of a step, and leaves the watermarks that apply to the result.
+    pub(crate) fn apply(
+        &mut self,
+        [left, right]: [Rows; 2],
+        watermarks: &mut Watermarks,
+        bad_rows: &mut Vec<BadRow>,
+    ) -> Result<Rows> {
+        let sides = &self.sides;
+        let inputs = [
+            sides[0].prepare(left, bad_rows)?,
+            sides[1].prepare(right, bad_rows)?,
+        ];
+        let mut joined = Joined::new(sides, self.max_bytes);
+        match &mut self.state {
+            State::StreamTable(table) => table::look_up(sides, table, inputs),
+            State::TableTable(tables) => table::join_tables(sides, tables, inputs, joined),
+            State::StreamStream(join) => {
+                join.apply(sides, &inputs, watermarks, &mut joined, bad_rows)?;
+                joined.finish(sides, None)
+            }
+        }
+    }
+
+    /// Applies a state entry. Returns `None` if the join does not have its prefix.
+    pub(crate) fn restore(
+        &mut self,
+        prefix: u8,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Option<Result<()>> {
+        match (
+            &mut self.state,
+            usize::from(prefix.checked_sub(self.prefix)?),
+        ) {
+            (State::StreamTable(table), 1) => table.restore(key, value),
+            (State::TableTable(tables), side @ 0..2) => tables[side].restore(key, value),
+            (State::StreamStream(join), side @ 0..2) => {
+                return Some(join.restore(side, key, value));
+            }
+            _ => return None,
+        }
+        Some(Ok(()))
+    }
+
+    /// Ends the restoration.
+    pub(crate) fn start(&mut self) {
+        if let State::StreamStream(join) = &mut self.state {
+            join.start();
+        }
+    }
+
+    pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
+        match &mut self.state {
+            State::StreamTable(table) => vec![&mut table.slab],
+            State::TableTable(tables) => tables.iter_mut().map(|it| &mut it.slab).collect(),
+            State::StreamStream(join) => join.buffers.iter_mut().map(|it| &mut it.slab).collect(),
+        }
+    }
+}

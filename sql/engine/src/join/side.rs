@@ -1,0 +1,134 @@
+//! One input of a join, and the joined rows.
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+
+use crate::codec::{Decoder, Encoder, Keys};
+use crate::error::{Error, Result};
+use crate::expressions::Expressions;
+use crate::output::BadRow;
+use crate::rows::{Change, Rows, Tag, unused};
+
+/// The left input. The right one has the index 1.
+pub(super) const LEFT: usize = 0;
+
+/// The definition of an input.
+pub(crate) struct Side {
+    pub(crate) keys: Expressions,
+    /// The index and type of each column that later operators read.
+    pub(crate) kept: Vec<(usize, DataType)>,
+    /// The number of all columns.
+    pub(crate) width: usize,
+    /// Whether the result includes rows without a match.
+    pub(crate) is_outer: bool,
+}
+
+/// The rows of an input in one step.
+pub(super) struct Prepared {
+    pub(super) rows: Rows,
+    pub(super) keys: Keys,
+    pub(super) encoder: Encoder,
+}
+
+impl Side {
+    pub(super) fn prepare(&self, mut rows: Rows, bad_rows: &mut Vec<BadRow>) -> Result<Prepared> {
+        let mut failures = Vec::new();
+        let keys = Keys::new(&self.keys.keys(&mut rows, &mut failures)?, rows.len())?;
+        rows.report(failures, bad_rows);
+        let encoder = Encoder::new(self.kept.iter().map(|it| &rows.columns[it.0]))?;
+        Ok(Prepared {
+            rows,
+            keys,
+            encoder,
+        })
+    }
+
+    pub(super) fn decoder(&self) -> Decoder {
+        Decoder::new(self.kept.iter().map(|it| &it.1))
+    }
+
+    /// All columns of the input, from the decoded ones.
+    pub(super) fn columns(&self, decoder: Decoder, rows: usize) -> Result<Vec<ArrayRef>> {
+        let mut columns = vec![unused(rows); self.width];
+        for ((index, _), column) in self.kept.iter().zip(decoder.finish()?) {
+            columns[*index] = column;
+        }
+        Ok(columns)
+    }
+}
+
+/// The side and index of the rows of both inputs, in the order of their ticks.
+pub(super) fn in_order(inputs: &[Prepared; 2]) -> impl Iterator<Item = (usize, usize)> {
+    let mut next = [0, 0];
+    let all = std::iter::from_fn(move || {
+        let tick = |side: usize| inputs[side].rows.tags.get(next[side]).map(|it| it.tick);
+        let side = match (tick(0), tick(1)) {
+            (None, None) => return None,
+            (Some(left), Some(right)) => usize::from(right < left),
+            (left, _) => usize::from(left.is_none()),
+        };
+        next[side] += 1;
+        Some((side, next[side] - 1))
+    });
+    all.filter(|(side, row)| inputs[*side].rows.tags[*row].change != Change::Skip)
+}
+
+/// Collects pairs of encoded rows.
+pub(super) struct Joined {
+    decoders: [Decoder; 2],
+    tags: Vec<Tag>,
+    bytes: usize,
+    max_bytes: usize,
+}
+
+impl Joined {
+    pub(super) fn new(sides: &[Side; 2], max_bytes: usize) -> Joined {
+        let decoders = sides.each_ref().map(Side::decoder);
+        Joined {
+            decoders,
+            tags: Vec::new(),
+            bytes: 0,
+            max_bytes,
+        }
+    }
+
+    /// Adds a row of one side with a row of the other. A missing row becomes nulls.
+    pub(super) fn push(
+        &mut self,
+        side: usize,
+        own: Option<&[u8]>,
+        other: Option<&[u8]>,
+        tag: Tag,
+    ) -> Result<()> {
+        for (side, row) in [(side, own), (1 - side, other)] {
+            match row {
+                Some(row) => _ = self.decoders[side].read(row)?,
+                None => self.decoders[side].push_nulls(),
+            }
+            self.bytes += row.map_or(0, <[u8]>::len);
+        }
+        self.tags.push(tag);
+        if self.max_bytes < self.bytes + size_of_val(&self.tags[..]) {
+            return Err(Error::memory(
+                "the number of a join's matches",
+                self.max_bytes,
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(self, sides: &[Side; 2], table_keys: Option<Keys>) -> Result<Rows> {
+        let Joined {
+            decoders: [left, right],
+            tags,
+            ..
+        } = self;
+        let mut columns = sides[0].columns(left, tags.len())?;
+        columns.extend(sides[1].columns(right, tags.len())?);
+        Ok(Rows {
+            columns,
+            tags,
+            table_keys,
+        })
+    }
+}

@@ -1,0 +1,280 @@
+//! Merges the input partitions into one sequence, by the event time of each partition's next row.
+//! Ties go to tables, then to the earlier source and the lower partition. The merge waits for a
+//! partition with unread records, so the sequence does not depend on the timing of fetches.
+
+mod clock;
+mod partition;
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, new_empty_array};
+use datafusion::arrow::compute::interleave;
+use datafusion::arrow::datatypes::SchemaRef;
+use ottla_sql_dialect::{Kind, QueryOptions, Role};
+
+use crate::codec::Keys;
+use crate::error::{Error, Result};
+use crate::input::{Input, PartitionId, Source};
+use crate::output::{BadRow, Position};
+use crate::rows::{Change, Rows, Tag, Watermarks, unused};
+use crate::store::Writer;
+use clock::Clock;
+use partition::{Chunk, Head, Partition};
+
+/// The decoded rows that all partitions together may queue before the caller pauses them.
+const QUEUE_BYTES: usize = 16 << 20;
+
+pub(crate) struct Merge {
+    pub(crate) sources: Vec<Source>,
+    schemas: Vec<SchemaRef>,
+    /// Ordered by id.
+    partitions: Vec<Partition>,
+    preloads: bool,
+    clock: Clock,
+}
+
+/// The input of one step.
+pub(crate) struct Merged {
+    /// The rows of each source.
+    pub(crate) rows: Vec<Rows>,
+    pub(crate) watermarks: Watermarks,
+}
+
+/// The rows that a step takes from one source.
+#[derive(Default)]
+struct Picked {
+    chunks: Vec<Arc<Chunk>>,
+    /// The chunk and the row.
+    rows: Vec<(usize, usize)>,
+    tags: Vec<Tag>,
+}
+
+impl Merge {
+    pub(crate) fn new(sources: Vec<Source>, options: &QueryOptions) -> Merge {
+        let has_stream = sources.iter().any(|it| it.relation.kind == Kind::Stream);
+        Merge {
+            schemas: sources.iter().map(|it| it.relation.schema()).collect(),
+            sources,
+            partitions: Vec::new(),
+            preloads: options.preload && has_stream,
+            clock: Clock::new(options.idle_timeout_ms),
+        }
+    }
+
+    fn find(&self, id: PartitionId) -> Result<usize, usize> {
+        self.partitions.binary_search_by_key(&id, |it| it.id)
+    }
+
+    /// Returns the index of a partition, which it adds if it is new.
+    pub(crate) fn add(&mut self, id: PartitionId) -> usize {
+        self.find(id).unwrap_or_else(|index| {
+            let is_stream = self.sources[id.source].relation.kind == Kind::Stream;
+            let partition = Partition::new(id, is_stream, is_stream || !self.preloads);
+            self.partitions.insert(index, partition);
+            index
+        })
+    }
+
+    pub(crate) fn offset(&self, id: PartitionId) -> Option<i64> {
+        self.partitions[self.find(id).ok()?].progress.offset
+    }
+
+    pub(crate) fn wants(&self, id: PartitionId) -> bool {
+        let has_space = |it: &Partition| {
+            it.chunks.is_empty() || it.queued_bytes < QUEUE_BYTES / self.partitions.len()
+        };
+        self.find(id)
+            .map_or(true, |index| has_space(&self.partitions[index]))
+    }
+
+    pub(crate) fn push(&mut self, id: PartitionId, input: Input, now_ms: i64) -> Result<()> {
+        let expected = self.schemas[id.source]
+            .fields()
+            .iter()
+            .map(|it| it.data_type());
+        if !expected.eq(input.rows.columns().iter().map(|it| it.data_type())) {
+            let name = &self.sources[id.source].relation.name;
+            return Err(Error::Failed(format!(
+                "the rows of {name} do not have its columns"
+            )));
+        }
+        let index = self.add(id);
+        self.partitions[index].push(input, now_ms)
+    }
+
+    pub(crate) fn set_progress(&mut self, id: PartitionId, position: i64, end: Option<i64>) {
+        let index = self.add(id);
+        self.partitions[index].set_progress(position, end);
+    }
+
+    pub(crate) fn watermark_ms(&self) -> i64 {
+        self.clock.watermark_ms
+    }
+
+    pub(crate) fn watermark_partition(&self) -> Option<PartitionId> {
+        Some(self.partitions[self.clock.holder()?].id)
+    }
+
+    /// A step without rows.
+    pub(crate) fn advance_watermark(&mut self, watermark_ms: i64) -> Result<Merged> {
+        let before = self.clock.watermark_ms;
+        self.clock.watermark_ms = before.max(watermark_ms);
+        let picked = self.sources.iter().map(|_| Picked::default()).collect();
+        self.assemble(picked, vec![before, self.clock.watermark_ms])
+    }
+
+    /// Takes up to `max_rows` rows. Returns `None` if there is none and the watermark stays.
+    pub(crate) fn step(
+        &mut self,
+        now_ms: i64,
+        max_rows: usize,
+        bad_rows: &mut Vec<BadRow>,
+    ) -> Result<Option<Merged>> {
+        self.advance_offsets(bad_rows);
+        // The first tick has no row. It stands for the passing of time.
+        let mut watermarks = vec![self.clock.watermark_ms];
+        self.clock.on_step(&mut self.partitions, now_ms);
+        watermarks.push(self.clock.watermark_ms);
+        let picked = self.pick(max_rows, &mut watermarks);
+        self.advance_offsets(bad_rows);
+        if watermarks.len() == 2 && watermarks[0] == watermarks[1] {
+            return Ok(None);
+        }
+        self.assemble(picked, watermarks).map(Some)
+    }
+
+    pub(crate) fn advance_offsets(&mut self, bad_rows: &mut Vec<BadRow>) {
+        self.partitions
+            .iter_mut()
+            .for_each(|it| it.advance_offset(bad_rows));
+    }
+
+    fn pick(&mut self, max_rows: usize, watermarks: &mut Vec<i64>) -> Vec<Picked> {
+        let mut picked: Vec<Picked> = self.sources.iter().map(|_| Picked::default()).collect();
+        let is_loading = self.partitions.iter().any(|it| !it.progress.is_loaded);
+        let mut heads = BinaryHeap::new();
+        for (index, partition) in self.partitions.iter().enumerate() {
+            match partition.head(is_loading) {
+                _ if is_loading && partition.progress.is_loaded => {}
+                Head::Row(time) => heads.push(Reverse((time, partition.is_stream, index))),
+                Head::Unread => return picked,
+                Head::End => {}
+            }
+        }
+        // The place of each partition's first chunk in `Picked::chunks`.
+        let mut places = vec![None; self.partitions.len()];
+        for tick in 1..=max_rows as u32 {
+            let Some(mut head) = heads.peek_mut() else {
+                break;
+            };
+            let Reverse((time, is_stream, index)) = *head;
+            let partition = &mut self.partitions[index];
+            let (id, chunk, row) = (partition.id, &partition.chunks[0], partition.row);
+            let picked = &mut picked[id.source];
+            let place = *places[index].get_or_insert_with(|| {
+                picked.chunks.push(chunk.clone());
+                picked.chunks.len() - 1
+            });
+            let change = match (chunk.tombstones.value(row), is_stream) {
+                (false, _) => Change::Insert,
+                (true, true) => Change::NullValue,
+                (true, false) => Change::Delete,
+            };
+            let origin = Some(Position {
+                id,
+                offset: chunk.offsets[row],
+            });
+            picked.rows.push((place, row));
+            picked.tags.push(Tag {
+                tick,
+                change,
+                time,
+                origin,
+            });
+            if partition.pop() {
+                places[index] = None;
+            }
+            self.clock.on_row(index, time);
+            watermarks.push(self.clock.watermark_ms);
+            match partition.head(is_loading) {
+                Head::Row(time) => head.0.0 = time,
+                Head::Unread => break,
+                Head::End => _ = PeekMut::pop(head),
+            }
+        }
+        picked
+    }
+
+    fn assemble(&self, picked: Vec<Picked>, watermarks: Vec<i64>) -> Result<Merged> {
+        let sources = self.sources.iter().zip(&self.schemas).zip(picked);
+        let rows = sources.map(|((source, schema), picked)| picked.into_rows(source, schema));
+        Ok(Merged {
+            rows: rows.collect::<Result<_>>()?,
+            watermarks: Watermarks(watermarks),
+        })
+    }
+
+    pub(crate) fn flush(&mut self, writer: &mut Writer) -> Result<()> {
+        self.partitions
+            .iter_mut()
+            .try_for_each(|it| it.flush(writer))
+    }
+
+    pub(crate) fn restore_watermark(&mut self, watermark_ms: i64) {
+        self.clock.watermark_ms = watermark_ms;
+    }
+
+    pub(crate) fn restore_partition(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<()> {
+        let (&source, partition) = key.split_first()?;
+        let partition = i32::from_be_bytes(partition.try_into().ok()?);
+        self.sources.get(usize::from(source))?;
+        let index = self.add(PartitionId {
+            source: source.into(),
+            partition,
+        });
+        self.partitions[index].restore(value?.try_into().ok()?);
+        Some(())
+    }
+}
+
+impl Picked {
+    fn into_rows(self, source: &Source, schema: &SchemaRef) -> Result<Rows> {
+        let count = self.rows.len();
+        let mut columns = vec![unused(count); schema.fields().len()];
+        for &index in &source.needed {
+            columns[index] = match &self.chunks[..] {
+                [] => new_empty_array(schema.field(index).data_type()),
+                [chunk] => chunk.columns[index].slice(self.rows[0].1, count),
+                chunks => {
+                    let parts = chunks.iter().map(|it| it.columns[index].as_ref());
+                    interleave(&parts.collect::<Vec<&dyn Array>>(), &self.rows)?
+                }
+            };
+        }
+        let table_keys = (source.relation.kind == Kind::Table).then(|| {
+            let keys: Vec<_> = key_columns(source).map(|it| columns[it].clone()).collect();
+            Keys::new(&keys, count)
+        });
+        Ok(Rows {
+            table_keys: table_keys.transpose()?,
+            columns,
+            tags: self.tags,
+        })
+    }
+}
+
+/// The columns that identify a table's row: its keys, and the bounds of its window.
+pub(crate) fn key_columns(source: &Source) -> impl Iterator<Item = usize> {
+    let columns = &source.relation.columns;
+    let keys = (0..columns.len()).filter(|it| columns[*it].role == Role::Key);
+    keys.chain(
+        source
+            .relation
+            .window
+            .iter()
+            .flat_map(|_| columns.len()..columns.len() + 2),
+    )
+}

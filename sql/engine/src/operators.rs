@@ -1,0 +1,128 @@
+//! The operators of a query, in the order in which rows pass them: the joins, `WHERE`, and the
+//! operator that produces the output.
+
+use datafusion::arrow::datatypes::SchemaRef;
+
+use crate::aggregate::Aggregate;
+use crate::error::{Error, Result};
+use crate::join::Join;
+use crate::merge::Merged;
+use crate::output::Output;
+use crate::rows::Change;
+use crate::stateless::{Explode, Filter, Select};
+use crate::store::Slab;
+use crate::upserts::Upserts;
+
+pub(crate) struct Operators {
+    pub(crate) joins: Vec<Join>,
+    pub(crate) filter: Option<Filter>,
+    pub(crate) last: Last,
+    pub(crate) schema: SchemaRef,
+    /// Whether a stream's record with a null value gives an output record with a null value.
+    /// Otherwise it is a row whose value columns are null.
+    pub(crate) keeps_null_values: bool,
+}
+
+/// The operator that produces the output.
+pub(crate) enum Last {
+    Stream(Option<Explode>, Select),
+    Table(Select, Upserts),
+    Aggregate(Box<Aggregate>),
+}
+
+impl Operators {
+    /// Processes a step. Returns the most rows that an operator has produced.
+    pub(crate) fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<usize> {
+        let Merged {
+            rows: inputs,
+            mut watermarks,
+        } = merged;
+        let mut rows = inputs[0].clone();
+        let mut most = rows.len();
+        for join in &mut self.joins {
+            let right = inputs[join.source].clone();
+            rows = join.apply([rows, right], &mut watermarks, &mut output.bad_rows)?;
+            most = most.max(rows.len());
+        }
+        for tag in rows
+            .tags
+            .iter_mut()
+            .filter(|it| it.change == Change::NullValue)
+        {
+            if !self.keeps_null_values {
+                tag.change = Change::Insert;
+            }
+        }
+        let mut failures = Vec::new();
+        if let Some(filter) = &self.filter {
+            filter.apply(&mut rows, &mut failures)?;
+            rows.report(std::mem::take(&mut failures), &mut output.bad_rows);
+            if rows.table_keys.is_none() {
+                rows = rows.without_skipped()?;
+            }
+        }
+        match &mut self.last {
+            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, output)?,
+            Last::Table(select, upserts) => {
+                select.apply(&mut rows, &mut failures)?;
+                rows.report(failures, &mut output.bad_rows);
+                upserts.push(rows);
+            }
+            Last::Stream(explode, select) => {
+                if let Some(explode) = explode {
+                    rows = explode.apply(rows, &mut output.bad_rows)?;
+                    most = most.max(rows.len());
+                }
+                select.apply(&mut rows, &mut failures)?;
+                rows.report(failures, &mut output.bad_rows);
+                output.push(rows.into_batch(&self.schema)?);
+            }
+        }
+        Ok(most)
+    }
+
+    pub(crate) fn on_checkpoint(&mut self, output: &mut Output) -> Result<()> {
+        match &mut self.last {
+            Last::Stream(..) => Ok(()),
+            Last::Table(_, upserts) => upserts.on_checkpoint(&self.schema, output),
+            Last::Aggregate(aggregate) => aggregate.on_checkpoint(output),
+        }
+    }
+
+    pub(crate) fn restore(&mut self, prefix: u8, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        let restored = match &mut self.last {
+            Last::Aggregate(aggregate) => aggregate.restore(prefix, key, value),
+            Last::Table(
+                _,
+                Upserts {
+                    shown: Some(shown), ..
+                },
+            ) if shown.slab.prefix == prefix => {
+                shown.restore(key, value);
+                Some(Ok(()))
+            }
+            _ => None,
+        };
+        let mut joins = self.joins.iter_mut();
+        let restored = restored.or_else(|| joins.find_map(|it| it.restore(prefix, key, value)));
+        restored.unwrap_or_else(|| Err(Error::State("an entry belongs to another query".into())))
+    }
+
+    /// Ends the restoration.
+    pub(crate) fn start(&mut self) {
+        self.joins.iter_mut().for_each(Join::start);
+        if let Last::Aggregate(aggregate) = &mut self.last {
+            aggregate.start();
+        }
+    }
+
+    pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
+        let mut slabs = match &mut self.last {
+            Last::Stream(..) => Vec::new(),
+            Last::Table(_, upserts) => upserts.shown.iter_mut().map(|it| &mut it.slab).collect(),
+            Last::Aggregate(aggregate) => aggregate.slabs(),
+        };
+        slabs.extend(self.joins.iter_mut().flat_map(Join::slabs));
+        slabs
+    }
+}

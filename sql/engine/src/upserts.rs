@@ -1,0 +1,66 @@
+//! The output of a query over tables without an aggregate. It emits the last change of each key at
+//! the next checkpoint.
+
+use std::collections::HashMap;
+
+use datafusion::arrow::datatypes::SchemaRef;
+
+use crate::error::Result;
+use crate::output::Output;
+use crate::rows::{Change, Rows};
+use crate::store::{FIRST_SLAB, Key, Map};
+
+pub(crate) struct Upserts {
+    pending: Vec<Rows>,
+    /// With `WHERE`, the keys that the output has. The other keys need no tombstone.
+    pub(crate) shown: Option<Map>,
+}
+
+impl Upserts {
+    pub(crate) fn new(has_filter: bool) -> Upserts {
+        Upserts {
+            pending: Vec::new(),
+            shown: has_filter.then(|| Map::new(FIRST_SLAB)),
+        }
+    }
+
+    pub(crate) fn push(&mut self, rows: Rows) {
+        if rows.len() > 0 {
+            self.pending.push(rows);
+        }
+    }
+
+    pub(crate) fn on_checkpoint(&mut self, schema: &SchemaRef, output: &mut Output) -> Result<()> {
+        let mut pending = std::mem::take(&mut self.pending);
+        let keys: Vec<_> = pending
+            .iter_mut()
+            .filter_map(|it| it.table_keys.take())
+            .collect();
+        let mut last = HashMap::new();
+        for (batch, rows) in pending.iter().enumerate() {
+            last.extend((0..rows.len()).map(|row| (keys[batch].key(row), (batch, row))));
+        }
+        for (batch, mut rows) in pending.into_iter().enumerate() {
+            for (row, tag) in rows.tags.iter_mut().enumerate() {
+                let key = keys[batch].key(row);
+                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values()) {
+                    tag.change = Change::Skip;
+                }
+            }
+            output.push(rows.into_batch(schema)?);
+        }
+        Ok(())
+    }
+
+    /// Records a change, and returns false if it deletes a key that the output does not have.
+    fn is_needed(&mut self, key: Key, exists: bool) -> bool {
+        let Some(shown) = &mut self.shown else {
+            return true;
+        };
+        let existed = shown.get(key).is_some();
+        if existed != exists {
+            shown.set(key, exists.then_some(&[1]));
+        }
+        existed || exists
+    }
+}
