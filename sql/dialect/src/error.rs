@@ -68,16 +68,41 @@ impl std::error::Error for Error {}
 /// Keeps the root cause, without DataFusion's prefixes and its request for a bug report.
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Error {
-        let span = error.diagnostic().and_then(|it| it.span);
-        let position = span.map(|it| Position {
+        let diagnostic = error.diagnostic();
+        let position = diagnostic.and_then(|it| it.span).map(|it| Position {
             line: it.start.line,
             column: it.start.column,
         });
-        let message = match error.find_root() {
-            DataFusionError::NotImplemented(what) => format!("not supported: {what}"),
-            DataFusionError::Internal(what) => what.clone(),
-            root => root.message().into_owned(),
+        let message = match (error.find_root(), diagnostic) {
+            (_, Some(it)) if it.message.contains("GROUP BY") => it.message.clone(),
+            (DataFusionError::NotImplemented(what), _) => format!("not supported: {what}"),
+            (DataFusionError::Internal(what), _) => what.clone(),
+            (DataFusionError::Plan(what), _) => with_sql_types(what),
+            (root, _) => root.message().into_owned(),
         };
         Error { message, position }
     }
+}
+
+/// Replaces Arrow's names of types, and removes the list of a function's signatures.
+fn with_sql_types(message: &str) -> String {
+    let message = message
+        .split("\n\tCandidate functions")
+        .next()
+        .unwrap_or(message);
+    let pieces = message.split_inclusive(|it: char| !it.is_alphanumeric());
+    let pieces = pieces.flat_map(|piece| {
+        let word = piece.trim_end_matches(|it: char| !it.is_alphanumeric());
+        let name = match word {
+            "Utf8" => "STRING",
+            "Int32" => "INT",
+            "Int64" => "BIGINT",
+            "Float64" => "DOUBLE",
+            "Decimal128" => "DECIMAL",
+            "Date32" => "DATE",
+            other => other,
+        };
+        [name, &piece[word.len()..]]
+    });
+    pieces.collect()
 }

@@ -43,3 +43,6 @@ pub use statement::{
 };
 pub use streaming_plan::{JoinKind, Source, StreamingPlan};
 pub use types::SqlType;
+
+#[cfg(test)]
+mod tests;

@@ -4,11 +4,16 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
-use datafusion::common::{DFSchema, Result, ScalarValue, plan_datafusion_err, plan_err};
+use datafusion::common::{
+    DFSchema, Diagnostic, Result, ScalarValue, Span, plan_datafusion_err, plan_err,
+};
 use datafusion::functions::core::expr_fn::get_field;
+use datafusion::functions::string::expr_fn::replace;
 use datafusion::functions_nested::expr_fn::{array_element, map_extract};
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, TypePlanner};
-use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit, try_cast};
+use datafusion::logical_expr::planner::{
+    ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr, TypePlanner,
+};
+use datafusion::logical_expr::{Expr, ExprSchemable, Like, cast, lit, try_cast};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 
 use crate::name::Name;
@@ -16,41 +21,69 @@ use crate::relation::{ROW_TIME, WINDOW_END, WINDOW_START};
 use crate::types::{SqlType, describe};
 use crate::{literal, syntax};
 
+/// DataFusion would choose 20 digits.
+const BIGINT_AS_DECIMAL: DataType = DataType::Decimal128(19, 0);
+
+/// Functions that convert all arguments to one type.
+const HAVE_ONE_TYPE: [&str; 7] = [
+    "coalesce",
+    "nvl",
+    "ifnull",
+    "nullif",
+    "greatest",
+    "least",
+    "make_array",
+];
+
 #[derive(Debug)]
 pub(crate) struct Operators;
 
 impl ExprPlanner for Operators {
     fn plan_binary_op(
         &self,
-        RawBinaryExpr { op, left, right }: RawBinaryExpr,
+        RawBinaryExpr {
+            op,
+            mut left,
+            mut right,
+        }: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         use BinaryOperator::{
             Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
         };
         if let BinaryOperator::Custom(operator) = &op {
-            return custom(operator, left, right, schema).map(PlannerResult::Planned);
+            let span = first_span(&left);
+            let planned = custom(operator, left, right, schema).map(PlannerResult::Planned);
+            return planned.map_err(|it| it.with_diagnostic(Diagnostic::new_error("", span)));
         }
         let is_comparison = matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
         if !is_comparison && !matches!(op, Plus | Minus | Multiply | Divide | Modulo) {
             return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
         }
         let (left_type, right_type) = (left.get_type(schema)?, right.get_type(schema)?);
-        let (left, right) = if is_comparison {
-            let (is_left_time, is_right_time) = (is_milliseconds(&left), is_milliseconds(&right));
-            (
-                comparable(left, &left_type, &right_type, is_right_time)?,
-                comparable(right, &right_type, &left_type, is_left_time)?,
-            )
+        if is_comparison {
+            convert_date(&mut left, &right, &right_type, schema)?;
+            convert_date(&mut right, &left, &left_type, schema)?;
         } else if let (Divide, Some(digits)) = (&op, decimal_digits(&left_type, &right_type)) {
             return Ok(PlannerResult::Planned(divide(left, right, digits)));
-        } else {
-            (
-                promote(left, &left_type, &right_type),
-                promote(right, &right_type, &left_type),
-            )
-        };
+        } else if left_type.is_decimal() && right_type == DataType::Int64 {
+            right = cast(right, BIGINT_AS_DECIMAL);
+        } else if right_type.is_decimal() && left_type == DataType::Int64 {
+            left = cast(left, BIGINT_AS_DECIMAL);
+        }
+        prefer_double(vec![&mut left, &mut right], schema)?;
         Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
+    }
+
+    fn plan_scalar(
+        &self,
+        mut call: RawScalarExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawScalarExpr>> {
+        if HAVE_ONE_TYPE.contains(&call.func.name()) {
+            prefer_double(call.args.iter_mut().collect(), schema)?;
+        }
+        Ok(PlannerResult::Original(call))
     }
 }
 
@@ -72,12 +105,19 @@ fn text(expr: &Expr) -> Option<&str> {
     }
 }
 
+/// Only columns have a position in DataFusion's expressions.
+fn first_span(expr: &Expr) -> Option<Span> {
+    let columns = expr.column_refs().into_iter();
+    columns.filter_map(|it| it.spans().first()).min()
+}
+
 fn custom(operator: &str, left: Expr, right: Expr, schema: &DFSchema) -> Result<Expr> {
     let left_type = left.get_type(schema)?;
     match (operator, text(&right), &right) {
         (syntax::NUMBER, Some(digits), _) => literal::number(digits).map(lit),
         (syntax::FIELD, Some(name), _) => field(left, &left_type, name, false),
         (syntax::QUOTED_FIELD, Some(name), _) => field(left, &left_type, name, true),
+        (syntax::ADJUST, ..) => adjust(left, schema),
         (syntax::ELEMENT, ..) => element(left, &left_type, right, schema),
         (syntax::CAST, _, Expr::Cast(target)) => Ok(cast(
             left,
@@ -170,38 +210,105 @@ fn respell(from: &SqlType, to: SqlType) -> SqlType {
     }
 }
 
-fn is_milliseconds(expr: &Expr) -> bool {
-    let names = [ROW_TIME, WINDOW_START, WINDOW_END];
-    matches!(expr, Expr::Column(it) if names.contains(&it.name.trim_start_matches('$')))
-}
-
-/// Converts an operand of a comparison. `ROWTIME` and the bounds compare with dates in strings and
-/// with timestamps. The constant side is converted, so that the comparison can become a seek.
-fn comparable(expr: Expr, own: &DataType, other: &DataType, is_other_time: bool) -> Result<Expr> {
-    Ok(match (text(&expr), own, other) {
-        (Some(date), _, DataType::Int64) if is_other_time => {
-            lit(literal::timestamp_micros(date)?.div_euclid(1_000))
+fn adjust(mut expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let (subject, others): (&mut Expr, Vec<&mut Expr>) = match &mut expr {
+        Expr::Between(it) => (&mut it.expr, vec![&mut it.low, &mut it.high]),
+        Expr::InList(it) => (&mut it.expr, it.list.iter_mut().collect()),
+        Expr::Case(case) => {
+            let branches = case.when_then_expr.iter_mut();
+            let (tests, mut results): (Vec<_>, Vec<_>) = branches
+                .map(|(test, result)| (&mut **test, &mut **result))
+                .unzip();
+            results.extend(case.else_expr.as_deref_mut());
+            prefer_double(results, schema)?;
+            match &mut case.expr {
+                Some(subject) => (subject, tests),
+                None => return Ok(expr),
+            }
         }
-        (Some(date), _, DataType::Timestamp(..)) => {
-            let micros = literal::timestamp_micros(date)?;
-            lit(ScalarValue::TimestampMicrosecond(Some(micros), None))
-        }
-        (_, DataType::Timestamp(..) | DataType::Date32, DataType::Int64) if is_other_time => {
-            let milliseconds = DataType::Timestamp(TimeUnit::Millisecond, None);
-            cast(cast(expr, milliseconds), DataType::Int64)
-        }
-        (_, DataType::Decimal128(..), DataType::Float64) => cast(expr, DataType::Float64),
-        _ => expr,
-    })
-}
-
-/// Converts an operand of arithmetic to the type in which ksqlDB computes.
-fn promote(expr: Expr, own: &DataType, other: &DataType) -> Expr {
-    match (own, other) {
-        (DataType::Decimal128(..), DataType::Float64) => cast(expr, DataType::Float64),
-        (DataType::Int64, DataType::Decimal128(..)) => cast(expr, DataType::Decimal128(19, 0)),
-        _ => expr,
+        Expr::Like(like) => return escape_with_backslash(like).map(|()| expr),
+        _ => return Ok(expr),
+    };
+    let subject_type = subject.get_type(schema)?;
+    let mut operands = others;
+    for other in &mut operands {
+        convert_date(other, subject, &subject_type, schema)?;
     }
+    operands.push(subject);
+    prefer_double(operands, schema).map(|()| expr)
+}
+
+/// DataFusion would convert a `DOUBLE` to a decimal, which rounds it or overflows.
+fn prefer_double(operands: Vec<&mut Expr>, schema: &DFSchema) -> Result<()> {
+    let types = operands.iter().map(|it| it.get_type(schema));
+    let types = types.collect::<Result<Vec<_>>>()?;
+    if types.contains(&DataType::Float64) {
+        for (operand, _) in operands
+            .into_iter()
+            .zip(types)
+            .filter(|(_, it)| it.is_decimal())
+        {
+            *operand = cast(std::mem::take(operand), DataType::Float64);
+        }
+    }
+    Ok(())
+}
+
+/// Converts `expr` for a comparison with `other`. `ROWTIME` and the bounds compare with timestamps
+/// and with dates in strings. They stay as they are, so that the comparison can become a seek.
+fn convert_date(
+    expr: &mut Expr,
+    other: &Expr,
+    other_type: &DataType,
+    schema: &DFSchema,
+) -> Result<()> {
+    let names = [ROW_TIME, WINDOW_START, WINDOW_END];
+    let is_milliseconds =
+        matches!(other, Expr::Column(it) if names.contains(&it.name.trim_start_matches('$')));
+    let micros = |date| {
+        let located = Diagnostic::new_error("", first_span(other));
+        literal::timestamp_micros(date).map_err(|it| it.with_diagnostic(located))
+    };
+    *expr = match (text(expr), other_type) {
+        (Some(date), DataType::Int64) if is_milliseconds => lit(micros(date)?.div_euclid(1_000)),
+        (Some(date), DataType::Timestamp(..)) => {
+            lit(ScalarValue::TimestampMicrosecond(Some(micros(date)?), None))
+        }
+        (None, DataType::Int64) if is_milliseconds && expr.get_type(schema)?.is_temporal() => {
+            let milliseconds = DataType::Timestamp(TimeUnit::Millisecond, None);
+            cast(cast(expr.clone(), milliseconds), DataType::Int64)
+        }
+        _ => return Ok(()),
+    };
+    Ok(())
+}
+
+/// In Arrow's patterns, the backslash is always the escape character. In ksqlDB's, there is none
+/// unless `ESCAPE` names one.
+fn escape_with_backslash(like: &mut Like) -> Result<()> {
+    let escape = like.escape_char.take();
+    let Some(pattern) = text(&like.pattern) else {
+        if escape.is_some() {
+            return plan_err!("ESCAPE is supported only with a literal pattern");
+        }
+        let pattern = std::mem::take(&mut *like.pattern);
+        *like.pattern = replace(pattern, lit("\\"), lit("\\\\"));
+        return Ok(());
+    };
+    let (mut converted, mut characters) = (String::new(), pattern.chars());
+    while let Some(mut character) = characters.next() {
+        let is_escaped = Some(character) == escape;
+        if is_escaped {
+            let unfinished = || plan_datafusion_err!("the pattern '{pattern}' ends in its ESCAPE");
+            character = characters.next().ok_or_else(unfinished)?;
+        }
+        if character == '\\' || (is_escaped && ['%', '_'].contains(&character)) {
+            converted.push('\\');
+        }
+        converted.push(character);
+    }
+    *like.pattern = lit(converted);
+    Ok(())
 }
 
 /// The precision and scale of both operands, if one is a decimal and the other is exact.

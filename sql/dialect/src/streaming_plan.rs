@@ -75,7 +75,8 @@ pub struct Source {
     pub join: Option<JoinKind>,
 }
 
-/// The algorithm of a `Join` node. No side of a join has windowed keys, except a stream's.
+/// The algorithm of a `Join` node. If both sides have windowed keys, the join is `Inner` or `Left`,
+/// and `on` ends with the pairs of their bounds. Otherwise only a stream may have windowed keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
     /// An `Inner` or `Left` join of a stream with a table, which gives a stream. The right sides of

@@ -4,14 +4,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    Spanned, Subscript, UnaryOperator, Value, VisitMut, VisitorMut,
+    self, AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Spanned,
+    Subscript, UnaryOperator, Value, VisitMut, VisitorMut,
 };
 
 use super::{Binder, Mode};
 use crate::error::{Error, Result};
 use crate::name::Name;
-use crate::relation::{ROW_TIME, WINDOW_END, WINDOW_START};
 use crate::syntax;
 
 /// Functions whose first argument is a bare unit, such as `DAYS`.
@@ -147,6 +146,14 @@ impl Visitor<'_, '_> {
                     restore_frame(window);
                 }
             }
+            Expr::Case { .. }
+            | Expr::InList { .. }
+            | Expr::Between { .. }
+            | Expr::Like { .. }
+            | Expr::ILike { .. } => {
+                let inner = std::mem::replace(expr, syntax::null());
+                *expr = syntax::custom(inner, syntax::ADJUST, syntax::null());
+            }
             Expr::Lambda(lambda) => {
                 let outer = self.parameters.len() - lambda.params.len();
                 self.parameters.truncate(outer);
@@ -247,32 +254,8 @@ fn lower(expr: &Expr) -> Result<Option<Expr>> {
             }) => Expr::Value(Value::Number(format!("-{digits}"), false).with_span(*span)),
             _ => return Ok(None),
         },
-        // Only comparisons convert a date in a string to milliseconds.
-        Expr::Between {
-            expr: time,
-            negated,
-            low,
-            high,
-        } if is_time_column(time) => {
-            use BinaryOperator::{And, Gt, GtEq, Lt, LtEq, Or};
-            let compare = |op, limit: &Expr| syntax::binary((**time).clone(), op, limit.clone());
-            match negated {
-                false => syntax::binary(compare(GtEq, low), And, compare(LtEq, high)),
-                true => syntax::binary(compare(Lt, low), Or, compare(Gt, high)),
-            }
-        }
         other => return check_supported(other).map(|()| None),
     }))
-}
-
-fn is_time_column(expr: &Expr) -> bool {
-    let name = match expr {
-        Expr::Identifier(name) => Some(name),
-        Expr::CompoundIdentifier(parts) => parts.last(),
-        _ => None,
-    };
-    let mut names = [ROW_TIME, WINDOW_START, WINDOW_END].into_iter();
-    name.is_some_and(|name| names.any(|it| it.eq_ignore_ascii_case(&name.value)))
 }
 
 /// Lowers a chain such as `o.items[1].price`.

@@ -52,7 +52,8 @@ impl Context<'_> {
             let planner = SqlToRel::new(self);
             let expr = planner.sql_to_expr(bound.clone(), schema, &mut PlannerContext::new())?;
             let expr = expr.unalias_nested().data;
-            if !matches!(expr, Expr::Column(_) | Expr::Literal(..)) {
+            // The coercion rejects EXPLODE, which the caller has yet to replace.
+            if !expr.exists(|it| Ok(matches!(it, Expr::Unnest(_))))? {
                 let mut coercion = TypeCoercionRewriter::new(schema);
                 expr.clone().rewrite(&mut coercion)?.data.get_type(schema)?;
             }

@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{self, JoinOperator, Spanned, TableFactor};
 use super::context::{Context, Located};
 use crate::clauses::Within;
 use crate::error::{Error, Result};
-use crate::relation::{Kind, Relation, Role, WindowKey};
+use crate::relation::{Kind, Relation, Role, WINDOW_END, WINDOW_START, WindowKey};
 use crate::streaming_plan::{JoinKind, Source};
 use crate::syntax;
 use crate::types::describe;
@@ -130,6 +130,7 @@ impl Input {
         }
         let keys = on.iter().map(|it| self.key_of(context, it, join_type));
         self.keys = keys.collect::<Result<_>>()?;
+        on.extend(self.match_windows(&right, join_type).map_err(fail)?);
         self.plan = LogicalPlan::Join(Join::try_new(
             Arc::new(self.plan),
             Arc::new(right.plan),
@@ -142,7 +143,6 @@ impl Input {
         )?);
         right.sources[0].join = Some(kind);
         self.sources.append(&mut right.sources);
-        self.window = None;
         Ok(self)
     }
 
@@ -153,13 +153,6 @@ impl Input {
         within: Option<Within>,
     ) -> std::result::Result<JoinKind, String> {
         let name = &right.sources[0].relation.name;
-        let is_windowed_table = |it: &Input| it.window.is_some() && it.kind == Kind::Table;
-        let are_both_windowed = self.window.is_some() && right.window.is_some();
-        if is_windowed_table(self) || is_windowed_table(right) || are_both_windowed {
-            let message =
-                "a join of a windowed table, or of two windowed streams, is not supported";
-            return Err(message.to_owned());
-        }
         match (self.kind, right.kind, within) {
             (Kind::Stream, Kind::Stream, Some(within)) => Ok(JoinKind::StreamStream(within)),
             (Kind::Stream, Kind::Stream, None) => Err(format!(
@@ -181,6 +174,33 @@ impl Input {
             },
             (Kind::Table, Kind::Table, None) => Ok(JoinKind::TableTable),
         }
+    }
+
+    /// As in ksqlDB, rows with windowed keys match only within the same window. A windowed stream
+    /// may also join rows without a window, and then loses its own.
+    fn match_windows(
+        &mut self,
+        right: &Input,
+        join_type: JoinType,
+    ) -> std::result::Result<Vec<(Expr, Expr)>, String> {
+        let is_windowed_table = |it: &Input| it.window.is_some() && it.kind == Kind::Table;
+        let has_both = self.window.is_some() && right.window.is_some();
+        if !has_both && !is_windowed_table(self) && !is_windowed_table(right) {
+            self.window = None;
+            return Ok(Vec::new());
+        }
+        let keeps_left = matches!(join_type, JoinType::Inner | JoinType::Left);
+        if self.window != right.window || self.kind != right.kind || !keeps_left {
+            let message = "windowed keys support only JOIN and LEFT JOIN, of two streams or two \
+                           tables with windows of the same type and size";
+            return Err(message.to_owned());
+        }
+        let bound = |input: &Input, name| {
+            let table = TableReference::bare(input.sources[0].alias.as_str());
+            Expr::Column(Column::new(Some(table), name))
+        };
+        let pairs = [WINDOW_START, WINDOW_END].map(|it| (bound(self, it), bound(right, it)));
+        Ok(pairs.into())
     }
 
     /// Checks that the pairs are exactly the table's key, and puts them in its order.

@@ -27,7 +27,7 @@ pub(super) fn rows(
     let columns = columns(statement, target)?;
     let mut values: Vec<Vec<ScalarValue>> = vec![Vec::new(); columns.len()];
     for row in &statement.rows {
-        let position = Position::of(row[0].span());
+        let position = Position::of(row[0].span()).or(statement.name.position);
         if row.len() != columns.len() {
             let names: Vec<&str> = columns.iter().map(|it| it.name.as_str()).collect();
             let (names, count) = (names.join(", "), row.len());

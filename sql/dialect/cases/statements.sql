@@ -1,0 +1,192 @@
+-- Declarations
+CREATE STREAM a (
+  k INTEGER KEY, `Mixed Case` VARCHAR, "from" BYTES, t STRING, m MAP<STRING, ARRAY<STRUCT<x DATE, y TIME>>>,
+  hs ARRAY<STRUCT<key STRING, value BYTES>> HEADERS, h BYTES HEADER('trace')
+) WITH (kafka_topic='a', value_format='json_sr', partitions='3', replicas=1, retention_ms=-1,
+  timestamp='t', timestamp_format='yyyy-MM-dd''T''HH:mm:ssX');
+--> stream (K INT Key, Mixed Case STRING, from BYTES, T STRING, M MAP<STRING, ARRAY<STRUCT<X DATE, Y TIME>>>, HS ARRAY<STRUCT<KEY STRING, VALUE BYTES>> Headers, H BYTES Header("trace"))
+--> in a: Kafka, JsonSchema, time T
+CREATE SOURCE TABLE b (x INT PRIMARY KEY, y INT PRIMARY KEY, z BOOLEAN)
+  WITH (KAFKA_TOPIC='b', FORMAT='DELIMITED', KEY_DELIMITER='|', WINDOW_TYPE='SESSION');
+--> table (X INT Key, Y INT Key, Z BOOLEAN) Session
+--> in b: Delimited('|'), Delimited(',')
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no');
+--> error: line 1, column 15: the stream no needs WITH (KAFKA_TOPIC='...', VALUE_FORMAT='...')
+CREATE STREAM no (a INT PRIMARY KEY, b INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 19: a stream marks its key a with KEY
+CREATE TABLE no (a INT, b INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 14: the table NO needs a column with PRIMARY KEY
+CREATE STREAM no (a INT, A INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 15: there are two columns named A
+CREATE STREAM no (rowtime BIGINT) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 15: the name ROWTIME is reserved; rename the column
+CREATE STREAM no (a INT HEADERS) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 19: the column a must have the type ARRAY<STRUCT<KEY STRING, VALUE BYTES>>
+CREATE STREAM no (a INT NOT NULL) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 25: expected a comma or ), found NOT
+CREATE STREAM no (a ARRAY<INT>>) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
+--> error: line 1, column 30: the type has an extra >
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='a/b', FORMAT='JSON');
+--> error: line 1, column 32: KAFKA_TOPIC does not support 'a/b'; it takes a name of 1 to 249 letters, digits, '.', '_' and '-'
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='PROTOBUF_NOSR');
+--> error: line 1, column 50: FORMAT does not support 'PROTOBUF_NOSR'; it takes 'JSON', 'JSON_SR', 'AVRO', 'PROTOBUF', 'DELIMITED', 'KAFKA' or 'NONE'
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='AVRO', VALUE_SCHEMA_ID=1);
+--> error: line 1, column 65: the property VALUE_SCHEMA_ID is not supported in a declaration, which takes KAFKA_TOPIC, FORMAT, KEY_FORMAT, VALUE_FORMAT, KEY_DELIMITER, VALUE_DELIMITER, PARTITIONS, REPLICAS, RETENTION_MS, CLEANUP_POLICY, WRAP_SINGLE_VALUE, TIMESTAMP, TIMESTAMP_FORMAT, WINDOW_TYPE, WINDOW_SIZE
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', TIMESTAMP='a');
+--> error: line 1, column 65: the TIMESTAMP column a has the type INT; it must be a BIGINT or TIMESTAMP without a TIMESTAMP_FORMAT, or a STRING with one
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', TIMESTAMP='`a`');
+--> error: line 1, column 65: TIMESTAMP names a, which is not a column
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', WINDOW_TYPE='HOPPING');
+--> error: line 1, column 15: this WINDOW_TYPE needs a WINDOW_SIZE
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', VALUE_DELIMITER=';');
+--> error: line 1, column 15: VALUE_DELIMITER needs the format 'DELIMITED'
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', KAFKA_TOPIC='no');
+--> error: line 1, column 50: the property KAFKA_TOPIC appears twice
+
+-- INSERT
+CREATE STREAM v (k INT KEY, d DECIMAL(4, 2), day DATE, s STRUCT<a BIGINT, b STRING>, h BYTES HEADER('h'))
+  WITH (KAFKA_TOPIC='v', FORMAT='JSON');
+--> stream (K INT Key, D DECIMAL(4, 2), DAY DATE, S STRUCT<A BIGINT, B STRING>, H BYTES Header("h"))
+--> in v: Json, Json
+INSERT INTO v VALUES (1 + 1, -3, '2026-01-31', STRUCT(b := upper('x')));
+SELECT *, ROWTIME FROM v;
+--> K INT | D DECIMAL(4, 2) | DAY DATE | S STRUCT<A BIGINT, B STRING> | H BYTES | ROWTIME BIGINT
+--> 2 | -3.00 | 2026-01-31 | {A: NULL, B: X} | NULL | 1000
+INSERT INTO v VALUES (1, 2);
+--> error: line 1, column 23: the row has 2 values, but it needs one each for K, D, DAY, S
+INSERT INTO v (k) VALUES (2147483648);
+--> error: line 1, column 27: Cast error: Can't cast value 2147483648 to type Int32
+INSERT INTO v (k) VALUES (1.5);
+--> error: line 1, column 27: the column K has the type INT, but the value has the type DECIMAL(2, 1); add a CAST
+INSERT INTO v (d) VALUES (1.234);
+--> error: line 1, column 27: the column D has the type DECIMAL(4, 2), but the value has the type DECIMAL(4, 3); add a CAST
+INSERT INTO v (d) VALUES (100);
+--> error: line 1, column 27: Invalid argument error: 100.00 is too large to store in a Decimal128 of precision 4. Max is 99.99
+INSERT INTO v (s) VALUES (STRUCT(c := 1));
+--> error: line 1, column 13: the column S has the type STRUCT<A BIGINT, B STRING>, but the value has the type STRUCT<C INT>; add a CAST
+INSERT INTO v (k) VALUES (one);
+--> error: line 1, column 27: one is not a value; a string needs single quotes
+INSERT INTO v (k) VALUES (count(*));
+--> error: line 1, column 27: Aggregate function 'count(BIGINT(1))' is not supported in this position. Aggregate functions are supported in the SELECT list, HAVING and ORDER BY of a query with GROUP BY
+INSERT INTO v (h) VALUES (NULL);
+--> error: line 1, column 16: V has no key or value column h
+INSERT INTO v (k, K) VALUES (1, 2);
+--> error: line 1, column 19: the column K appears twice
+INSERT INTO limits (amount) VALUES (1);
+--> error: line 1, column 13: a row of LIMITS needs its primary key ID
+INSERT INTO limits VALUES (NULL, 1);
+--> error: line 1, column 28: ID cannot be NULL
+INSERT INTO hourly VALUES ('eu', 1);
+--> error: line 1, column 13: INSERT is not supported on HOURLY, which has windowed keys
+INSERT INTO b VALUES (1, 2, true);
+--> error: line 1, column 13: cannot insert into b, because CREATE SOURCE made it read-only
+
+-- Replacing
+CREATE STREAM big AS SELECT id, total FROM orders WHERE total > 100;
+--> stream (ID BIGINT Key, TOTAL DECIMAL(12, 2))
+--> in BIG: Kafka, Json
+CREATE STREAM big AS SELECT id, total FROM orders;
+--> error: line 1, column 15: BIG already exists; use CREATE OR REPLACE or IF NOT EXISTS, or drop it first
+CREATE STREAM IF NOT EXISTS big AS SELECT id, note FROM orders;
+--> unchanged
+CREATE OR REPLACE STREAM big AS SELECT id, total, note FROM orders WHERE total > 200;
+--> stream (ID BIGINT Key, TOTAL DECIMAL(12, 2), NOTE STRING)
+--> in BIG: Kafka, Json
+CREATE OR REPLACE STREAM big AS SELECT id, note FROM orders;
+--> error: line 1, column 26: cannot change the column TOTAL of big; add WITH (RESET=true), which restarts the query from scratch
+CREATE OR REPLACE STREAM big WITH (RESET=true) AS SELECT id, note FROM orders;
+--> stream (ID BIGINT Key, NOTE STRING)
+--> in BIG: Kafka, Json
+CREATE STREAM bigger AS SELECT * FROM big;
+--> stream (ID BIGINT Key, NOTE STRING)
+--> in BIGGER: Kafka, Json
+CREATE OR REPLACE STREAM big WITH (RESET=true) AS SELECT id, total FROM orders;
+--> error: line 1, column 26: cannot change the column NOTE of big; drop or terminate the queries that use it: BIGGER
+CREATE OR REPLACE STREAM big AS SELECT * FROM bigger;
+--> error: line 1, column 26: the query would read its own output through the topic BIGGER; write to another topic
+CREATE OR REPLACE STREAM big (a INT) WITH (KAFKA_TOPIC='BIG', FORMAT='JSON');
+--> error: line 1, column 26: a query writes big; TERMINATE it before you replace it
+CREATE OR REPLACE TABLE payments (a INT PRIMARY KEY, b INT) WITH (KAFKA_TOPIC='payments', FORMAT='JSON');
+--> error: line 1, column 25: payments is a stream; drop it first
+CREATE OR REPLACE SINK big WITH (TARGET='lake') AS SELECT id, note FROM orders;
+--> error: line 1, column 24: big exists, and is another kind of object; drop it first
+CREATE STREAM loop WITH (KAFKA_TOPIC='orders') AS SELECT * FROM orders;
+--> error: line 1, column 15: the query would read its own output through the topic orders; write to another topic
+
+-- Dropping
+DROP STREAM big;
+--> error: line 1, column 13: cannot drop BIG, because these queries use it: BIGGER; drop or terminate them first
+DROP TABLE bigger;
+--> error: line 1, column 12: BIGGER is a stream; use DROP STREAM
+DROP STREAM bigger DELETE TOPIC;
+DROP STREAM bigger;
+--> error: line 1, column 13: there is no stream bigger
+DROP STREAM IF EXISTS bigger;
+--> unchanged
+INSERT INTO big WITH (QUERY_ID='extra') SELECT id, customer AS note FROM orders;
+--> stream (ID BIGINT Key, NOTE STRING)
+--> in BIG: Kafka, Json
+DROP STREAM big;
+--> error: line 1, column 13: cannot drop BIG, because these queries use it: EXTRA; drop or terminate them first
+TERMINATE extra;
+TERMINATE extra;
+--> error: line 1, column 11: there is no query extra; see SHOW QUERIES
+CREATE STREAM twin (a INT) WITH (KAFKA_TOPIC='BIG', FORMAT='JSON');
+--> stream (A INT)
+--> in BIG: Json, Json
+DROP STREAM big DELETE TOPIC;
+--> error: line 1, column 13: cannot delete the topic BIG, because TWIN also uses it; drop that first
+DROP STREAM big;
+DROP TABLE b DELETE TOPIC;
+--> error: line 1, column 12: DELETE TOPIC is not allowed for a sink, or after CREATE SOURCE
+CREATE SINK archive WITH (TARGET='lake') AS SELECT id, note FROM orders;
+--> stream (ID BIGINT Key, NOTE STRING)
+--> Sink { target: "lake", table: "archive" }
+CREATE OR REPLACE SINK archive WITH (TARGET='other') AS SELECT id, note FROM orders;
+--> error: line 1, column 24: cannot change a sink's TARGET or TABLE without RESET=true
+DROP STREAM orders;
+--> error: line 1, column 13: cannot drop ORDERS, because these queries use it: ARCHIVE; drop or terminate them first
+DROP SINK archive;
+DROP STREAM orders;
+
+-- Other statements
+LIST STREAMS EXTENDED;
+--> Show(Streams)
+SHOW ALL TOPICS;
+--> Show(AllTopics)
+DESCRIBE shop.orders EXTENDED;
+--> describe shop.orders
+DESCRIBE EXTENDED `page-views`;
+--> describe page-views
+DESCRIBE FUNCTION abs;
+--> describe function abs
+EXPLAIN 12e4ab00ff01;
+--> explain 12e4ab00ff01
+SET 'auto.offset.reset' = 'latest';
+--> SetStart(Latest)
+UNSET 'ksql.streams.auto.offset.reset';
+--> SetStart(Earliest)
+
+-- ksqlDB's other statements are rejected by name.
+SET 'processing.guarantee' = 'at_least_once';
+--> error: line 1, column 5: the setting 'processing.guarantee' is not supported; the only one is 'auto.offset.reset'
+PRINT 'orders' FROM BEGINNING;
+--> error: line 1, column 1: PRINT is not supported; use SELECT * FROM topic EMIT CHANGES, or `ottla consume`
+SHOW CONNECTORS;
+--> error: line 1, column 6: SHOW CONNECTORS is not supported; SHOW takes STREAMS, TABLES, SINKS, QUERIES, TOPICS, ALL TOPICS, FUNCTIONS
+CREATE SOURCE CONNECTOR c WITH ('connector.class' = 'x');
+--> error: line 1, column 15: CREATE CONNECTOR is not supported; CREATE takes STREAM, TABLE or SINK
+CREATE SINK CONNECTOR c WITH ('connector.class' = 'x');
+--> error: line 1, column 8: CREATE CONNECTOR is not supported; CREATE takes STREAM, TABLE or SINK
+CREATE TYPE address AS STRUCT<city STRING>;
+--> error: line 1, column 8: CREATE TYPE is not supported; CREATE takes STREAM, TABLE or SINK
+DROP TYPE address;
+--> error: line 1, column 6: DROP TYPE is not supported; DROP takes STREAM, TABLE or SINK
+ALTER STREAM payments ADD COLUMN x INT;
+--> error: line 1, column 1: ALTER is not supported; use CREATE OR REPLACE
+DEFINE format = 'JSON';
+--> error: line 1, column 1: DEFINE is not supported; substitute variables before you run the statement
+RUN SCRIPT 'more.sql';
+--> error: line 1, column 1: RUN is not supported; pass the script with --file
+ASSERT TOPIC orders;
+--> error: line 1, column 1: ASSERT is not supported; use `ottla sql test`

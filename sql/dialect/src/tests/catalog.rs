@@ -1,0 +1,163 @@
+//! Concurrent writers, the identity of queries, and the stored format.
+
+use super::cases::shop;
+use super::service::Service;
+use crate::{Catalog, Change, Column, Name, Query, Role, SqlType, Statement, parse};
+
+const BIG: &str = "CREATE STREAM big AS SELECT id, total FROM orders";
+const REPLACE_BIG: &str = "CREATE OR REPLACE STREAM big AS SELECT id, total, note FROM orders";
+
+/// Two writers plan on the same catalog. Returns the error of the one that appends second.
+fn race(service: &mut Service, first: &str, second: &str) -> String {
+    let [first, second] = [first, second].map(|it| service.change(it).unwrap().unwrap());
+    service.append(&first).unwrap();
+    let before = service.catalog.clone();
+    let error = service.append(&second).unwrap_err();
+    assert_eq!(service.catalog, before);
+    assert_eq!(replay(&service.log), before);
+    error.message
+}
+
+fn replay(log: &[Vec<u8>]) -> Catalog {
+    let mut catalog = Catalog::default();
+    for (offset, record) in (0..).zip(log) {
+        // Readers skip rejected changes.
+        let _rejected = catalog.apply(offset, &Change::decode(record).unwrap());
+    }
+    catalog
+}
+
+fn big(service: &Service) -> Query {
+    service
+        .catalog
+        .query(&Name::unquoted("big"))
+        .unwrap()
+        .clone()
+}
+
+#[test]
+fn earlier_record_wins_a_conflict() {
+    assert_eq!(race(&mut shop(), BIG, BIG), "BIG already exists");
+    assert!(race(&mut shop(), "DROP STREAM orders", BIG).contains("changed or removed ORDERS"));
+    assert!(race(&mut shop(), BIG, "DROP STREAM orders").contains("these queries use it: BIG"));
+    for (first, second) in [
+        (REPLACE_BIG, REPLACE_BIG),
+        (REPLACE_BIG, "DROP STREAM big"),
+        ("DROP STREAM big", REPLACE_BIG),
+        ("TERMINATE big", REPLACE_BIG),
+        ("TERMINATE big", "PAUSE big"),
+    ] {
+        let mut service = shop();
+        service.run(BIG).unwrap();
+        assert!(race(&mut service, first, second).ends_with("run this one again"));
+    }
+}
+
+#[test]
+fn query_keeps_its_id_until_it_is_reset_or_dropped() {
+    let mut service = shop();
+    service.run(BIG).unwrap();
+    let created = big(&service);
+    service.run(&format!("PAUSE {}", created.id)).unwrap();
+    service.run(REPLACE_BIG).unwrap();
+    let replaced = big(&service);
+    assert_eq!(replaced.id, created.id);
+    assert!(replaced.paused && replaced.revision > created.revision);
+    service.run("RESUME ALL").unwrap();
+    assert!(!big(&service).paused && big(&service).revision > replaced.revision);
+    service
+        .run(&REPLACE_BIG.replace(" AS ", " WITH (RESET=true) AS "))
+        .unwrap();
+    let reset = big(&service);
+    assert_ne!(reset.id, created.id);
+    service.run("DROP STREAM big").unwrap();
+    assert_eq!(service.catalog.queries().count(), 0);
+    service.run(BIG).unwrap();
+    assert!(![created.id, reset.id].contains(&big(&service).id));
+}
+
+#[test]
+fn query_keeps_the_columns_that_its_source_had() {
+    let with = "WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON')";
+    let service = Service::new(&[
+        &format!("CREATE STREAM s (a INT) {with}"),
+        "CREATE STREAM big AS SELECT * FROM s",
+        &format!("CREATE OR REPLACE STREAM s (a INT, b INT) {with}"),
+    ]);
+    assert_eq!(big(&service).sources[0].columns.len(), 1);
+}
+
+#[test]
+fn registry_supplies_only_the_parts_without_declared_columns() {
+    let column = |name: &str, role| Column {
+        name: name.to_owned(),
+        sql_type: SqlType::Int,
+        role,
+    };
+    let inferred = vec![column("userId", Role::Value), column("key", Role::Key)];
+    for (declared, expected) in [
+        ("", ["key", "userId"]),
+        ("(id INT KEY)", ["ID", "userId"]),
+        ("(a INT)", ["key", "A"]),
+    ] {
+        let sql = format!("CREATE STREAM s {declared} WITH (KAFKA_TOPIC='s', FORMAT='AVRO')");
+        let Ok(Statement::Declare(declare)) = parse(&sql) else {
+            panic!("{sql}");
+        };
+        let relation = declare.relation(inferred.clone()).unwrap();
+        assert_eq!(
+            relation
+                .columns
+                .iter()
+                .map(|it| &it.name)
+                .collect::<Vec<_>>(),
+            expected
+        );
+    }
+}
+
+#[test]
+fn type_that_readers_could_not_decode_is_not_stored() {
+    let Ok(Statement::Declare(declare)) =
+        parse("CREATE STREAM s WITH (KAFKA_TOPIC='s', FORMAT='AVRO')")
+    else {
+        panic!("expected a declaration");
+    };
+    let wrap = |inner, _| SqlType::Struct(vec![("a".to_owned(), inner)]);
+    let column = Column {
+        name: "a".to_owned(),
+        sql_type: (0..60).fold(SqlType::Int, wrap),
+        role: Role::Value,
+    };
+    let relation = declare.relation(vec![column]).unwrap();
+    let error = Catalog::default().declare(&declare, relation).unwrap_err();
+    assert!(error.message.contains("too many levels"), "{error}");
+}
+
+/// `catalog-v1.jsonl` has records as version 1 wrote them. Never regenerate it.
+#[test]
+fn records_of_version_1_stay_readable() {
+    let lines = include_str!("../../cases/catalog-v1.jsonl").lines();
+    let log: Vec<Vec<u8>> = lines.map(Vec::from).collect();
+    let catalog = replay(&log);
+    let relations: Vec<_> = catalog.relations().map(|it| &it.relation.name).collect();
+    assert_eq!(relations, ["COUNTS", "EVENTS"]);
+    let queries: Vec<_> = catalog.queries().map(|it| (&*it.name, it.paused)).collect();
+    assert_eq!(queries, [("ARCHIVE", false), ("COUNTS", true)]);
+    let state = crate::session_state(Default::default()).unwrap();
+    for query in catalog.queries() {
+        assert_eq!(
+            crate::plan_stored(&state, query).unwrap().output,
+            query.output
+        );
+    }
+}
+
+#[test]
+fn unreadable_record_is_an_error() {
+    let error = |record: &str| Change::decode(record.as_bytes()).unwrap_err().message;
+    assert!(error(r#"{"version":2,"change":{"rename":{}}}"#).ends_with("upgrade ottla-sql"));
+    for record in ["", "{}", r#"{"version":1,"change":{"rename":{}}}"#] {
+        assert!(error(record).starts_with("the record is not a catalog change"));
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of the crate through its public API.
+
+mod cases;
+mod catalog;
+mod limits;
+mod script;
+mod service;
+mod shape;
