@@ -60,6 +60,8 @@ pub(crate) struct Script {
 pub(crate) enum Command {
     /// Run the persistent queries, and serve statements over HTTP
     Serve(Box<ottla_sql_worker::Args>),
+    /// Run statements on input rows and check their output, without a cluster
+    Test(crate::test_command::Args),
 }
 
 impl Args {

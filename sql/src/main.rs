@@ -4,6 +4,7 @@ mod args;
 mod output;
 mod runner;
 mod shell;
+mod test_command;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
         Some(Command::Serve(args)) => {
             run_with(flags, |cx| ottla_sql_worker::run(cx, &service, *args))
         }
+        Some(Command::Test(args)) => run_with(flags, |cx| test_command::run(cx, &args)),
         None => run_with(flags, |cx| run(cx, &service, &script)),
     })
 }

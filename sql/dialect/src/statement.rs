@@ -158,7 +158,8 @@ pub struct Sink {
 pub struct Insert {
     /// The stream or table.
     pub name: Name,
-    pub(crate) columns: Vec<Name>,
+    /// The listed columns. Without a list, the rows have all key and value columns.
+    pub columns: Vec<Name>,
     pub(crate) rows: Vec<Vec<ast::Expr>>,
 }
 

@@ -40,6 +40,13 @@ impl Schemas {
         Schemas(Source::Memory(Arc::default()))
     }
 
+    /// Adds a schema without references to a subject. `format` is `AVRO`, `PROTOBUF` or `JSON`.
+    pub fn add(&self, subject: &str, format: &str, text: &str) -> crate::error::Result<()> {
+        let format = format.parse().map_err(crate::error::Error::new)?;
+        self.register(subject, &Definition::new(format, text))?;
+        Ok(())
+    }
+
     pub(crate) fn is_configured(&self) -> bool {
         !matches!(self.0, Source::None)
     }

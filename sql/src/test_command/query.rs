@@ -1,0 +1,239 @@
+//! Runs a persistent query on the topics of a test, as a worker does on a cluster.
+
+use std::collections::BTreeMap;
+
+use datafusion::execution::SessionState;
+use ottla_sql_dialect::{
+    Format, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_stored,
+};
+use ottla_sql_engine::{BadRow, Dataflow, Input, Options, Output, PartitionId};
+use ottla_sql_formats::{Decoder, Encoder, Schemas};
+
+use super::command::Pace;
+use super::failure::{Failure, Outcome};
+use super::topics::Topics;
+
+/// Everything that the queries of a test share.
+pub(super) struct Environment {
+    pub(super) state: SessionState,
+    pub(super) schemas: Schemas,
+    pub(super) topics: Topics,
+    /// The bad rows that no assertion has matched.
+    pub(super) errors: Vec<String>,
+    /// The wall clock. It stands still, so no partition ever becomes idle.
+    pub(super) now_ms: i64,
+}
+
+pub(super) struct RunningQuery {
+    pub(super) query: Query,
+    plan: StreamingPlan,
+    dataflow: Dataflow,
+    decoders: Vec<Decoder>,
+    encoder: Encoder,
+    /// The compacted state topic.
+    state: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The offset at which the query has started on each partition, and the next one to fetch.
+    offsets: BTreeMap<PartitionId, (usize, usize)>,
+}
+
+/// The relation with a query's results. A sink writes JSON to a topic whose name no other has.
+pub(super) fn output_of(query: &Query) -> Relation {
+    match query.sink {
+        None => query.output.clone(),
+        Some(_) => Relation {
+            topic: format!("sink {}", query.name),
+            key_format: Format::Json,
+            value_format: Format::Json,
+            wraps_single_value: true,
+            ..query.output.clone()
+        },
+    }
+}
+
+fn compile(state: &SessionState, plan: &StreamingPlan) -> Outcome<Dataflow> {
+    let options = Options {
+        is_durable: true,
+        ..Options::default()
+    };
+    Ok(Dataflow::compile(state, plan, &options)?)
+}
+
+impl RunningQuery {
+    /// Starts a query. It keeps the state of `previous`, which has the same id.
+    pub(super) fn start(
+        query: &Query,
+        previous: Option<RunningQuery>,
+        env: &Environment,
+    ) -> Outcome<RunningQuery> {
+        let plan = plan_stored(&env.state, query)?;
+        let dataflow = compile(&env.state, &plan)?;
+        if previous
+            .as_ref()
+            .is_some_and(|it| it.dataflow.fingerprint() != dataflow.fingerprint())
+        {
+            return Err(Failure::error(format!(
+                "cannot keep the state of {}, because its sources, keys, windows, joins or \
+                 aggregates change: add WITH (RESET=true) to process the input again",
+                query.name
+            )));
+        }
+        let (state, mut offsets) = previous
+            .map(|it| (it.state, it.offsets))
+            .unwrap_or_default();
+        let mut decoders = Vec::new();
+        for (index, source) in dataflow.sources().iter().enumerate() {
+            decoders.push(Decoder::new(
+                &source.relation,
+                Some(&source.needed),
+                &env.schemas,
+            )?);
+            let is_skipped =
+                query.options.start == Start::Latest && source.relation.kind == Kind::Stream;
+            for (partition, end) in (0..).zip(env.topics.ends(&source.relation.topic)) {
+                let start = if is_skipped { end } else { 0 };
+                offsets
+                    .entry(PartitionId {
+                        source: index,
+                        partition,
+                    })
+                    .or_insert((start, start));
+            }
+        }
+        let mut encoder = Encoder::new(&output_of(query), &env.schemas)?;
+        encoder.register()?;
+        let query = query.clone();
+        let mut running = RunningQuery {
+            query,
+            plan,
+            dataflow,
+            decoders,
+            encoder,
+            state,
+            offsets,
+        };
+        running.restore()?;
+        Ok(running)
+    }
+
+    /// Discards the memory, and continues from the last commit.
+    pub(super) fn restart(&mut self, env: &Environment) -> Outcome {
+        self.dataflow = compile(&env.state, &self.plan)?;
+        self.restore()
+    }
+
+    fn restore(&mut self) -> Outcome {
+        for (key, value) in &self.state {
+            self.dataflow.restore(key, Some(value))?;
+        }
+        for (id, (start, next)) in &mut self.offsets {
+            self.dataflow.add_partition(*id);
+            *next = self.dataflow.offset(*id).map_or(*start, |it| it as usize);
+        }
+        Ok(())
+    }
+
+    /// Processes all records that are waiting, and returns whether there were any.
+    pub(super) fn catch_up(&mut self, pace: Pace, env: &mut Environment) -> Outcome<bool> {
+        let (mut has_worked, mut restored) = (false, None);
+        while !self.query.paused && self.fetch(pace.records, env)? {
+            has_worked = true;
+            self.commit(env)?;
+            if pace.restarts {
+                self.restart(env)?;
+                let previous = restored.replace(self.offsets.clone());
+                assert!(previous != restored, "each commit moves an offset");
+            }
+        }
+        Ok(has_worked)
+    }
+
+    /// Moves the watermark forward, which closes windows.
+    pub(super) fn advance(&mut self, time_ms: i64, env: &mut Environment) -> Outcome {
+        if self.query.paused {
+            return Ok(());
+        }
+        let output = self.dataflow.advance_watermark(time_ms)?;
+        self.write(output, env)?;
+        self.commit(env)
+    }
+
+    /// Passes the next records of each partition to the dataflow. Returns false if there are none.
+    fn fetch(&mut self, records: usize, env: &Environment) -> Outcome<bool> {
+        let mut has_fetched = false;
+        for source in 0..self.decoders.len() {
+            let topic = self.dataflow.sources()[source].relation.topic.clone();
+            for (index, end) in env.topics.ends(&topic).into_iter().enumerate() {
+                let id = PartitionId {
+                    source,
+                    partition: index as i32,
+                };
+                self.dataflow.add_partition(id);
+                let (_, next) = self.offsets.entry(id).or_default();
+                if *next < end {
+                    let offsets = *next..end.min(next.saturating_add(records));
+                    (*next, has_fetched) = (offsets.end, true);
+                    let decoded =
+                        env.topics
+                            .decode(&topic, index, offsets, &mut self.decoders[source])?;
+                    let undecodable = decoded
+                        .undecodable
+                        .into_iter()
+                        .map(|it| (it.offset, it.reason));
+                    let input = Input {
+                        rows: decoded.rows,
+                        undecodable: undecodable.collect(),
+                    };
+                    self.dataflow.push(id, input, env.now_ms)?;
+                }
+                self.dataflow
+                    .set_progress(id, *next as i64, Some(end as i64));
+            }
+        }
+        Ok(has_fetched)
+    }
+
+    fn commit(&mut self, env: &mut Environment) -> Outcome {
+        while let Some(output) = self.dataflow.step(env.now_ms)? {
+            self.write(output, env)?;
+        }
+        let checkpoint = self.dataflow.checkpoint()?;
+        for entry in checkpoint.entries {
+            match entry.value {
+                Some(value) => self.state.insert(entry.key.into(), value.into()),
+                None => self.state.remove(&entry.key[..]),
+            };
+        }
+        self.write(checkpoint.output, env)
+    }
+
+    fn write(&mut self, output: Output, env: &mut Environment) -> Outcome {
+        let mut errors: Vec<_> = output.bad_rows.iter().map(|it| self.describe(it)).collect();
+        for rows in &output.rows {
+            let encoded = self.encoder.encode(rows)?;
+            env.topics
+                .append(&output_of(&self.query).topic, &encoded, env.now_ms);
+            let name = &self.query.name;
+            let failed = encoded.unencodable.iter();
+            errors.extend(failed.map(|it| format!("{name}: failed result: {}", it.reason)));
+        }
+        match (self.query.options.on_error, errors.first()) {
+            (OnError::Fail, Some(first)) => {
+                return Err(Failure::error(format!(
+                    "ON_ERROR='fail' stopped query {first}"
+                )));
+            }
+            _ => env.errors.append(&mut errors),
+        }
+        Ok(())
+    }
+
+    fn describe(&self, row: &BadRow) -> String {
+        let (name, cause, reason) = (&self.query.name, row.cause.name(), &row.reason);
+        let Some(at) = row.position else {
+            return format!("{name}: {cause} result: {reason}");
+        };
+        let topic = &self.dataflow.sources()[at.id.source].relation.topic;
+        let (partition, offset) = (at.id.partition, at.offset);
+        format!("{name}: {cause} record {topic}/{partition}@{offset}: {reason}")
+    }
+}
