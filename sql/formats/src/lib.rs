@@ -23,6 +23,8 @@ mod registry;
 mod sampling;
 mod scalar;
 mod schemas;
+#[cfg(test)]
+mod tests;
 mod view;
 
 pub use decoder::{Decoded, Decoder, Undecodable};

@@ -1,0 +1,9 @@
+//! Tests through the public API. `tests/e2e/sql/test_sql_formats.py` compares the registry's
+//! formats with Confluent's serializers.
+
+mod fixtures;
+mod inference;
+mod json;
+mod mutations;
+mod records;
+mod registry;
