@@ -87,8 +87,8 @@ impl<'a> Runner<'a> {
             None => error,
         };
         let statements = self.parse(script).map_err(located)?;
-        let (mut results, count) = (Results::new(self.cx, self.args)?, statements.len());
         let session = self.session()?;
+        let (mut results, count) = (Results::new(self.cx, self.args)?, statements.len());
         if self.args.flink {
             let events = session.translate_to_flink(statements);
             return self.follow(events, &mut results).map(drop).map_err(located);

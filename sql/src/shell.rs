@@ -27,7 +27,10 @@ pub(crate) fn run(cx: &Context, runner: &mut Runner<'_>) -> Result {
         .max_history_size(HISTORY_ENTRIES)
         .map_err(failed)?;
     // The prompt stays out of redirected output.
-    let config = config.behavior(Behavior::PreferTerm).build();
+    let config = match cx.out.is_terminal() {
+        true => config.build(),
+        false => config.behavior(Behavior::PreferTerm).build(),
+    };
     let mut editor = DefaultEditor::with_config(config).map_err(failed)?;
     let mut history = History::open(cx, &mut editor);
     cx.out.note(format!(

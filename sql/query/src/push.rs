@@ -17,7 +17,7 @@ use crate::task::Task;
 
 /// A table emits each changed key once in this time, as it does in a persistent query.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
-/// The least time between two warnings of one kind. A shorter outage is not reported.
+/// The least time between two warnings of one kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until the query's `LIMIT`, an error, or until the future is dropped.
@@ -39,7 +39,7 @@ pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Resu
         dataflow,
         feed,
         skipped: Skipped::default(),
-        outage: None,
+        is_waiting: false,
     };
     let result = push.run().await;
     task.warn(push.skipped.take_all()).await?;
@@ -54,8 +54,8 @@ struct Push<'a> {
     dataflow: Dataflow,
     feed: Feed,
     skipped: Skipped,
-    /// Whether the caller knows of the current outage, if there is one.
-    outage: Option<bool>,
+    /// Whether the caller has been warned of an outage that continues.
+    is_waiting: bool,
 }
 
 impl Push<'_> {
@@ -97,16 +97,15 @@ impl Push<'_> {
         Ok(())
     }
 
+    /// Reports the start and the end of an outage.
     fn outage_warning(&mut self) -> Option<String> {
-        let (warning, outage) = match (self.feed.obstacle(), self.outage) {
-            (None, Some(true)) => (Some("the query is reading again".into()), None),
-            (None, _) => (None, None),
-            (Some(_), None) => (None, Some(false)),
-            (Some(why), Some(false)) => (Some(format!("waiting: {why}")), Some(true)),
-            (Some(_), Some(true)) => (None, Some(true)),
-        };
-        self.outage = outage;
-        warning
+        let obstacle = self.feed.obstacle();
+        let was_waiting = std::mem::replace(&mut self.is_waiting, obstacle.is_some());
+        match (obstacle, was_waiting) {
+            (Some(why), false) => Some(format!("waiting: {why}")),
+            (None, true) => Some("the query is reading again".into()),
+            _ => None,
+        }
     }
 
     async fn forward(&mut self, output: Output) -> Result {

@@ -22,6 +22,8 @@ use crate::reader::{self, POLL_RECORDS};
 const END_INTERVAL: Duration = Duration::from_millis(200);
 /// How often to look for new partitions, and for a deleted topic.
 const METADATA_INTERVAL: Duration = Duration::from_secs(1);
+/// A shorter one is a normal part of connecting or of a leader change.
+const SHORTEST_OUTAGE: Duration = Duration::from_secs(1);
 const REGISTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The bytes of one fetch from all partitions. A merge needs records from each before it starts.
 const FETCH_ROUND_BYTES: usize = 16 << 20;
@@ -75,7 +77,8 @@ pub(super) struct TopicFeed {
     was_missing: bool,
     /// The registry's error, and when to retry.
     registry_outage: Option<(String, Instant)>,
-    cluster_outage: Option<String>,
+    /// The reason the consumer cannot fetch, and since when.
+    cluster_outage: Option<(String, Instant)>,
     lag: Option<u64>,
 }
 
@@ -128,7 +131,9 @@ impl TopicFeed {
 
     pub(super) fn obstacle(&self) -> Option<&str> {
         let registry = self.registry_outage.as_ref().map(|it| it.0.as_str());
-        self.cluster_outage.as_deref().or(registry)
+        let cluster = self.cluster_outage.as_ref();
+        let cluster = cluster.filter(|it| SHORTEST_OUTAGE <= it.1.elapsed());
+        cluster.map(|it| it.0.as_str()).or(registry)
     }
 
     pub(super) fn has_offsets(&self, dataflow: &Dataflow) -> bool {
@@ -206,12 +211,13 @@ impl TopicFeed {
             partition.stable_end = partition.fetched + it.lag.unwrap_or(0);
         }
         let stall = self.consumer.check_idle(Duration::ZERO).err();
+        let since = self.cluster_outage.take().map_or_else(Instant::now, |it| it.1);
         self.cluster_outage = stall.filter(|_| !has_fetched).map(|it| {
             let cause = it
                 .message()
                 .split_once(": ")
                 .map_or(it.message(), |it| it.1);
-            format!("cannot read topic {}: {cause}", self.topic.name)
+            (format!("cannot read topic {}: {cause}", self.topic.name), since)
         });
         self.report_progress(dataflow);
         Ok((records, has_fetched))
