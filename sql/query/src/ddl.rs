@@ -77,11 +77,6 @@ pub(crate) async fn run(task: &Task, topic: &mut CatalogTopic, statement: &State
     task.message(prepared.message).await
 }
 
-/// Fails if the catalog would reject a change.
-fn check(catalog: &Catalog, change: &Change) -> Result {
-    Ok(catalog.clone().apply(i64::MAX, change)?)
-}
-
 fn exists(name: &Name) -> Prepared {
     Prepared::new(None, format!("{} already exists.", name.folded()))
 }
@@ -100,7 +95,6 @@ async fn declare(task: &Task, catalog: &Catalog, statement: &Declare) -> Result<
     let Some(change) = catalog.declare(statement, relation.clone())? else {
         return Ok(exists(&statement.name));
     };
-    check(catalog, &change)?;
     let (properties, topic) = (&statement.properties, &relation.topic);
     if properties.partitions.is_none() && task.cluster.describe(topic).await?.is_none() {
         return Err(Error::invalid(format!(
@@ -124,7 +118,6 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     else {
         unreachable!("the change of a persistent query has that query");
     };
-    check(catalog, &change)?;
     check_state(task, catalog, query, &plan)?;
     let mut topics = Vec::new();
     for source in &sources {
@@ -137,13 +130,6 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
         return Ok(Prepared::new(Some(change), message));
     }
     Service::check_writable(&output.topic)?;
-    if sources.iter().any(|it| it.topic == output.topic) {
-        let why = format!(
-            "the query would read its own output in topic {}",
-            output.topic
-        );
-        return Err(Error::invalid(why + ": set another KAFKA_TOPIC"));
-    }
     Encoder::new(output, &task.schemas)
         .map_err(Error::invalid)?
         .register()?;
@@ -247,8 +233,6 @@ fn drop_object(catalog: &Catalog, statement: &DropObject) -> Result<Prepared> {
     let Change::Drop { name, .. } = &change else {
         unreachable!("DROP makes this change");
     };
-    let mut after = catalog.clone();
-    after.apply(i64::MAX, &change)?;
     let kind = statement.kind.map_or("sink".into(), |it| it.to_string());
     let mut prepared = Prepared::new(Some(change.clone()), format!("Dropped {kind} {name}."));
     let dropped = catalog.relations().find(|it| it.relation.name == *name);
@@ -258,18 +242,6 @@ fn drop_object(catalog: &Catalog, statement: &DropObject) -> Result<Prepared> {
     {
         let topic = &relation.topic;
         Service::check_writable(topic)?;
-        let declared = after
-            .relations()
-            .map(|it| (&it.relation.name, &it.relation));
-        let read = after
-            .queries()
-            .flat_map(|query| query.sources.iter().map(|it| (&query.name, it)));
-        if let Some((user, _)) = declared.chain(read).find(|it| it.1.topic == *topic) {
-            let advice = "drop that first, or leave out DELETE TOPIC";
-            return Err(Error::invalid(format!(
-                "{user} uses topic {topic} too: {advice}"
-            )));
-        }
         prepared.message = format!("Dropped {kind} {name}, and deleted topic {topic}.");
         prepared.deletes = Some(relation.clone());
     }
@@ -313,6 +285,5 @@ fn control(catalog: &Catalog, action: Control, name: Option<&Name>) -> Result<Pr
         Control::Terminate => "Terminated",
     };
     let message = format!("{verb} {}.", names.join(", "));
-    check(catalog, &change)?;
     Ok(Prepared::new(Some(change), message))
 }

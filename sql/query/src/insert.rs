@@ -10,22 +10,7 @@ use crate::task::Task;
 
 pub(crate) async fn run(task: &Task, catalog: &Catalog, statement: &Insert) -> Result {
     let name = &statement.name;
-    let Some(definition) = catalog.relation(name) else {
-        let advice = "declare it with CREATE STREAM or CREATE TABLE";
-        return Err(name
-            .error(format!(
-                "there is no stream or table named {name}: {advice}"
-            ))
-            .into());
-    };
-    let (relation, now_ms) = (&definition.relation, now_ms());
-    if definition.read_only {
-        let why = format!(
-            "cannot insert into {}, because it is a SOURCE",
-            relation.name
-        );
-        return Err(name.error(why).into());
-    }
+    let (relation, now_ms) = (catalog.writable(name)?, now_ms());
     Service::check_writable(&relation.topic)?;
     let rows = insert_rows(&task.resources.state()?, statement, relation, now_ms)?;
     task.cluster.topic_of(relation).await?;

@@ -235,7 +235,7 @@ def test_definitions_are_created_listed_described_and_dropped(broker: Broker, sq
     assert "SUMS" in sql.error("DROP STREAM s", code=2)
     replacement = f"CREATE OR REPLACE TABLE sums WITH (KAFKA_TOPIC='{name}-sums') AS SELECT k, count(n) AS n FROM s GROUP BY k"
     assert "RESET=true" in sql.error(replacement, code=2)
-    assert "T uses topic" in sql.error(replacement.replace("WITH (", "WITH (RESET=true, ") + f"; DROP TABLE sums DELETE TOPIC; {table(name)} DROP STREAM s DELETE TOPIC", code=2)
+    assert "T also uses it" in sql.error(replacement.replace("WITH (", "WITH (RESET=true, ") + f"; DROP TABLE sums DELETE TOPIC; {table(name)} DROP STREAM s DELETE TOPIC", code=2)
     assert f"{name}-sums" not in topics(broker) and name in topics(broker)
 
 

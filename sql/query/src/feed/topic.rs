@@ -211,13 +211,19 @@ impl TopicFeed {
             partition.stable_end = partition.fetched + it.lag.unwrap_or(0);
         }
         let stall = self.consumer.check_idle(Duration::ZERO).err();
-        let since = self.cluster_outage.take().map_or_else(Instant::now, |it| it.1);
+        let since = self
+            .cluster_outage
+            .take()
+            .map_or_else(Instant::now, |it| it.1);
         self.cluster_outage = stall.filter(|_| !has_fetched).map(|it| {
             let cause = it
                 .message()
                 .split_once(": ")
                 .map_or(it.message(), |it| it.1);
-            (format!("cannot read topic {}: {cause}", self.topic.name), since)
+            (
+                format!("cannot read topic {}: {cause}", self.topic.name),
+                since,
+            )
         });
         self.report_progress(dataflow);
         Ok((records, has_fetched))
