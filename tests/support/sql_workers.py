@@ -107,15 +107,15 @@ class Http:
 class Worker:
     """One `ottla-sql serve`. It can be started again after it has ended."""
 
-    def __init__(self, sql: Sql, name: str, flags: list[object]) -> None:
-        self.sql, self.name, self.flags = sql, name, flags
+    def __init__(self, sql: Sql, name: str, flags: list[object], listen: str = "127.0.0.1:0") -> None:
+        self.sql, self.name, self.flags, self.listen = sql, name, flags, listen
         self.log_file = sql.home / f"{name}.log"
         self.start()
 
     def start(self) -> None:
         with open(self.log_file, "ab") as log:
             self.process: subprocess.Popen[bytes] = self.sql.start(
-                "serve", "--listen", "127.0.0.1:0", "--name", self.name, *self.flags, stderr=log)
+                "serve", "--listen", self.listen, "--name", self.name, *self.flags, stderr=log)
         assert self.process.stdout
         with self.process.stdout as stdout:
             line = stdout.readline().decode()

@@ -108,7 +108,7 @@ impl Sink {
         self.buffer.size()
     }
 
-    /// True if the rows have reached `--sink-roll-bytes`, `--sink-roll-ms` or 1,000 days.
+    /// True if the rows have reached `--sink-roll-size`, `--sink-roll-interval` or 1,000 days.
     pub fn is_due(&self, now: Instant) -> bool {
         self.first_write.is_some_and(|first| {
             self.roll_interval <= now.saturating_duration_since(first)

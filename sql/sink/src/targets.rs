@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_machine::StoreFault;
+use ottla_operations::units::{parse_bytes, parse_duration};
 use ottla_store::MovingStore;
 
 use crate::error::Error;
 
 /// The worker's flags for sinks.
 #[derive(Clone, clap::Args)]
+#[command(about = None, long_about = None, next_help_heading = "Sinks")]
 #[group(id = "sinks")]
 pub struct Args {
     /// A place for sinks: a directory or s3://bucket/prefix. Repeatable. The variable
@@ -19,12 +21,19 @@ pub struct Args {
     #[arg(long = "target", value_name = "NAME=URL")]
     pub targets: Vec<String>,
     /// A sink commits when its unfinished files take this much memory
-    #[arg(long, value_name = "BYTES", default_value_t = 128 << 20,
-          value_parser = clap::value_parser!(u32).range(1..=1 << 30))]
-    pub sink_roll_bytes: u32,
+    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = size)]
+    pub sink_roll_size: usize,
     /// A sink commits at most this long after it has received a row
-    #[arg(long, value_name = "MS", default_value_t = 300_000)]
-    pub sink_roll_ms: u64,
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
+    pub sink_roll_interval: Duration,
+}
+
+/// A file is uploaded in one request.
+fn size(text: &str) -> Result<usize, String> {
+    match parse_bytes(text)? {
+        bytes if (1..=1 << 30).contains(&bytes) => Ok(bytes as usize),
+        _ => Err("expected a size from 1 to 1GiB".into()),
+    }
 }
 
 /// A named store.
@@ -70,8 +79,8 @@ impl Targets {
         }
         Ok(Targets {
             by_name,
-            roll_bytes: args.sink_roll_bytes as usize,
-            roll_interval: Duration::from_millis(args.sink_roll_ms),
+            roll_bytes: args.sink_roll_size,
+            roll_interval: args.sink_roll_interval,
         })
     }
 
@@ -125,8 +134,8 @@ mod tests {
     fn open(flags: &[&str]) -> Result<Targets, Error> {
         Targets::open(&Args {
             targets: flags.iter().map(|it| (*it).to_owned()).collect(),
-            sink_roll_bytes: 1,
-            sink_roll_ms: 1,
+            sink_roll_size: 1,
+            sink_roll_interval: Duration::ZERO,
         })
     }
 

@@ -44,12 +44,12 @@ struct Lake {
 }
 
 impl Lake {
-    fn new(roll_bytes: u32) -> Lake {
+    fn new(roll_bytes: usize) -> Lake {
         let dir = TempDir::new().unwrap();
         let args = Args {
             targets: vec![format!("lake={}", dir.path().display())],
-            sink_roll_bytes: roll_bytes,
-            sink_roll_ms: 1000,
+            sink_roll_size: roll_bytes,
+            sink_roll_interval: Duration::from_secs(1),
         };
         let targets = Targets::open(&args).unwrap();
         Lake { dir, targets }
