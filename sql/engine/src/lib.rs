@@ -17,6 +17,8 @@ mod rows;
 mod shape;
 mod stateless;
 mod store;
+#[cfg(test)]
+mod tests;
 mod upserts;
 
 pub use dataflow::Dataflow;

@@ -1,0 +1,271 @@
+//! Aggregates over streams, windows and tables.
+
+use datafusion::common::ScalarValue;
+use datafusion::physical_expr::aggregate::AggregateExprBuilder;
+use datafusion::physical_expr::expressions::col;
+
+use super::run::{NONE, Run, STATE, compile, input, plan};
+use crate::{Error, Limits};
+
+const MAX: i64 = i64::MAX;
+
+#[test]
+fn having_deletes_only_groups_that_were_emitted() {
+    let mut run =
+        Run::new("CREATE TABLE o AS SELECT k, sum(v) AS n FROM s GROUP BY k HAVING sum(v) > 2");
+    assert_eq!(
+        run.send("s", &["1 a 1", "2 b 1", "3 a 2", "4 a 1"]),
+        ["a 4 @4"]
+    );
+    run.restart().unwrap();
+    assert_eq!(run.send("s", &["5 b 1", "6 a -3"]), ["-a null @6"]);
+    assert_eq!(run.send("s", &["7 a 1"]), NONE);
+}
+
+#[test]
+fn row_that_overflows_or_has_a_null_key_changes_no_function() {
+    let mut run =
+        Run::new("SELECT k, count(*), sum(v), collect_list(v) FROM s GROUP BY k EMIT CHANGES");
+    let rows = run.send("s", &[&format!("1 a {MAX}"), "2 a 1", "3 null 1", "4 a -1"]);
+    assert_eq!(rows, [format!("a 2 {} [{MAX}, -1] @4", MAX - 1)]);
+    assert_eq!(run.bad_rows, ["failed s/0@2", "failed s/0@1"]);
+    assert!(run.reasons[1].contains("overflow: SUM exceeds BIGINT"));
+}
+
+#[test]
+fn failing_result_names_its_group() {
+    let mut run = Run::new("CREATE TABLE o AS SELECT k, 6 / sum(v) AS n FROM s GROUP BY k");
+    assert_eq!(run.send("s", &["1 a 2"]), ["a 3 @1"]);
+    assert_eq!(
+        run.send("s", &["2 a -2", "3 b 1"]),
+        ["-a null @2", "b 6 @3"]
+    );
+    assert_eq!(run.bad_rows, ["failed group"]);
+    assert!(run.reasons[0].ends_with("(in the result of the group [a])"));
+}
+
+#[test]
+fn filter_clause_guards_the_argument() {
+    let mut run = Run::new(
+        "SELECT sum(6 / v) FILTER (WHERE v <> 0), count(*) FILTER (WHERE v > 2), count(v),
+             count(DISTINCT k) FILTER (WHERE v > 0), max(k) FROM s EMIT CHANGES",
+    );
+    assert_eq!(
+        run.send("s", &["1 a 2", "2 b 0", "3 a 3", "4 c null"]),
+        ["5 1 3 1 c @4"]
+    );
+    assert_eq!(run.bad_rows, NONE);
+}
+
+#[test]
+fn native_functions_agree_with_those_of_ad_hoc_queries() {
+    let records = [
+        "1 a 7 0.5 -1.25 2024-01-02T03:04:05 2024-01-02",
+        "1 a null null null null null",
+        "1 a -9 -2.25 -0.01 1960-01-01T00:00:00 1960-01-01",
+        "1 a 3 -1e3 0.01 2001-01-01T00:00:00 2001-01-01",
+    ];
+    let sums = ["sum", "avg"]
+        .into_iter()
+        .flat_map(|name| ["F", "D"].map(|it| (name, it)));
+    let all = ["I", "F", "D", "T", "DAY"];
+    let others = ["count", "min", "max"]
+        .into_iter()
+        .flat_map(|name| all.map(|it| (name, it)));
+    for (name, column) in sums.chain(others) {
+        for records in [&records[..], &records[1..2]] {
+            let mut run = Run::new(&format!("SELECT {name}({column}) FROM typed EMIT CHANGES"));
+            let rows = input(&run.flow.sources()[0].relation, 0, 0, records).rows;
+            let function = STATE.aggregate_functions()[name].clone();
+            let argument = col(column, rows.schema_ref()).unwrap();
+            let builder = AggregateExprBuilder::new(function, vec![argument]).schema(rows.schema());
+            let mut accumulator = builder
+                .alias(name)
+                .build()
+                .unwrap()
+                .create_accumulator()
+                .unwrap();
+            accumulator.update_batch(&[rows[column].clone()]).unwrap();
+            run.push(run.id("typed", 0), 0, records, records.len() as i64);
+            run.step().unwrap();
+            let result = run.flow.checkpoint().unwrap().output.rows.remove(0);
+            let result = ScalarValue::try_from_array(result.column(0), 0).unwrap();
+            assert_eq!(result, accumulator.evaluate().unwrap(), "{name}({column})");
+        }
+    }
+}
+
+#[test]
+fn tumbling_window_closes_at_its_end_plus_grace() {
+    let mut run = Run::new(
+        "SELECT k, max(v) FROM s WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 100 MILLISECONDS)
+         GROUP BY k EMIT FINAL",
+    );
+    assert_eq!(run.send("s", &["5 b 1", "1099 a 2", "999 a 3"]), NONE);
+    let rows = run.send("s", &["1100 a 4", "999 a 9"]);
+    assert_eq!(rows, ["a 3 0 1000 @999", "b 1 0 1000 @5"]);
+    assert_eq!(run.bad_rows, ["late s/0@4"]);
+    assert_eq!(run.flow.status().state_entries, 1);
+    assert_eq!(run.finish(), ["a 4 1000 2000 @1100"]);
+}
+
+#[test]
+fn window_that_closes_between_checkpoints_emits_its_changes() {
+    let mut run = Run::new(
+        "SELECT k, count(*) FROM s WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS)
+         GROUP BY k EMIT CHANGES",
+    );
+    assert_eq!(
+        run.send("s", &["1 a 1", "2 b 1"]),
+        ["a 1 0 1000 @1", "b 1 0 1000 @2"]
+    );
+    assert_eq!(
+        run.send("s", &["3 a 1", "1000 a 1"]),
+        ["a 2 0 1000 @3", "a 1 1000 2000 @1000"]
+    );
+}
+
+#[test]
+fn hopping_row_that_misses_a_window_counts_in_the_others_and_is_reported() {
+    let mut run = Run::new(
+        "SELECT count(*) FROM s WINDOW HOPPING (SIZE 5 SECONDS, ADVANCE BY 2 SECONDS) EMIT FINAL",
+    );
+    assert_eq!(
+        run.send("s", &["1000 a 1", "5000 a 1", "4999 a 1"]),
+        ["1 0 5000 @1000"]
+    );
+    assert_eq!(run.bad_rows, ["late s/0@2"]);
+    assert!(run.reasons[0].starts_with("1 of the 3 windows"));
+    assert_eq!(run.finish(), ["2 2000 7000 @5000", "2 4000 9000 @5000"]);
+}
+
+#[test]
+fn row_between_two_sessions_merges_them() {
+    let mut run = Run::new(
+        "CREATE TABLE o AS SELECT k, sum(v) AS n, collect_list(v) AS l FROM s
+         WINDOW SESSION (10 MILLISECONDS) GROUP BY k",
+    );
+    assert_eq!(
+        run.send("s", &["100 a 1", "120 a 2"]),
+        ["a 1 [1] 100 100 @100", "a 2 [2] 120 120 @120"]
+    );
+    run.restart().unwrap();
+    let rows = run.send("s", &["110 a 4"]);
+    assert_eq!(
+        rows,
+        [
+            "-a null null 120 120 @120",
+            "-a null null 100 100 @120",
+            "a 7 [1, 2, 4] 100 120 @120"
+        ]
+    );
+    assert_eq!(
+        run.send("s", &["90 a 8"]),
+        ["-a null null 100 120 @120", "a 15 [1, 2, 4, 8] 90 120 @120"]
+    );
+    assert_eq!(run.finish(), NONE);
+}
+
+#[test]
+fn session_closes_after_its_gap() {
+    let mut run = Run::new(
+        "SELECT k, count(*) FROM s WINDOW SESSION (10 MILLISECONDS) GROUP BY k EMIT FINAL",
+    );
+    assert_eq!(
+        run.send("s", &["100 a 1", "110 b 1", "110 a 1", "120 c 1"]),
+        NONE
+    );
+    assert_eq!(
+        run.send("s", &["121 c 1", "110 a 1", "110 c 1"]),
+        ["a 2 100 110 @110", "b 1 110 110 @110"]
+    );
+    assert_eq!(run.bad_rows, ["late s/0@5"]);
+    assert_eq!(run.finish(), ["c 3 110 121 @121"]);
+}
+
+#[test]
+fn change_of_a_table_moves_its_row_between_groups() {
+    let mut run = Run::new(
+        "CREATE TABLE o AS SELECT x % 2 AS g, count(*) AS n, sum(x) AS total, avg(x) AS mean,
+             collect_list(k) AS l FROM t WHERE x < 10 GROUP BY x % 2",
+    );
+    assert_eq!(
+        run.send("t", &["1 a 1", "2 b 3", "3 c 2"]),
+        ["1 2 4 2.0 [a, b] @2", "0 1 2 2.0 [c] @3"]
+    );
+    run.restart().unwrap();
+    assert_eq!(
+        run.send("t", &["4 b 4"]),
+        ["1 1 1 1.0 [a] @4", "0 2 6 3.0 [c, b] @4"]
+    );
+    assert_eq!(run.send("t", &["5 a 5"]), ["1 1 5 5.0 [a] @5"]);
+    assert_eq!(
+        run.send("t", &["6 a 11", "7 b -"]),
+        ["-1 null null null null @6", "0 1 2 2.0 [c] @7"]
+    );
+    assert_eq!(run.flow.status().state_entries, 2);
+}
+
+#[test]
+fn sum_over_a_table_recovers_from_an_overflow() {
+    let mut run = Run::new("SELECT sum(x) FROM t EMIT CHANGES");
+    assert_eq!(run.send("t", &[&format!("1 a {MAX}"), "2 b 1"]), NONE);
+    assert_eq!(run.bad_rows, ["failed group"]);
+    assert_eq!(run.send("t", &["3 a -"]), ["1 @3"]);
+}
+
+#[test]
+fn functions_that_cannot_retract_are_rejected_over_tables() {
+    for (call, name) in [
+        ("max(x)", "MAX"),
+        ("min(k)", "MIN"),
+        ("count(DISTINCT x)", "COUNT(DISTINCT)"),
+    ] {
+        let error = compile(
+            &plan(&format!("SELECT {call} FROM t EMIT CHANGES")),
+            Limits::default(),
+        );
+        assert!(
+            matches!(error, Err(Error::Unsupported(it)) if it.starts_with(name)),
+            "{call}"
+        );
+    }
+}
+
+#[test]
+fn limits_name_their_settings() {
+    let names =
+        |error: Option<Error>, flag| matches!(error, Some(Error::Limit(it)) if it.contains(flag));
+    let hopping = plan(
+        "SELECT count(*) FROM s WINDOW HOPPING (SIZE 7 SECONDS, ADVANCE BY 2 SECONDS) EMIT FINAL",
+    );
+    let windows = |windows_per_row| {
+        compile(
+            &hopping,
+            Limits {
+                windows_per_row,
+                ..Limits::default()
+            },
+        )
+    };
+    assert!(names(windows(3).err(), "--max-windows-per-row") && windows(4).is_ok());
+
+    let limits = Limits {
+        state_bytes: 2000,
+        entry_bytes: 200,
+        ..Limits::default()
+    };
+    let start = |key: fn(usize) -> usize| {
+        let mut run = Run::without_partitions(
+            plan("SELECT k, collect_list(v) FROM s GROUP BY k EMIT CHANGES"),
+            limits,
+        );
+        let records: Vec<_> = (0..50).map(|it| format!("1 {} 1", key(it))).collect();
+        run.push(run.id("s", 0), 0, &records, 50);
+        run
+    };
+    assert!(names(start(|it| it).step().err(), "--max-query-memory"));
+    let mut run = start(|_| 0);
+    run.step().unwrap();
+    assert!(names(run.checkpoint().err(), "--max-state-entry"));
+}

@@ -1,0 +1,123 @@
+//! The order of rows, the watermark, and idle partitions.
+
+use super::run::{NONE, Run, input, plan};
+use crate::{Limits, PartitionId};
+
+const COUNT: &str =
+    "SELECT k, count(*) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL";
+
+fn with_two_partitions(sql: &str) -> (Run, [PartitionId; 2]) {
+    let mut run = Run::without_partitions(plan(sql), Limits::default());
+    let ids = [0, 1].map(|it| run.id("s", it));
+    ids.iter().for_each(|it| run.flow.add_partition(*it));
+    (run, ids)
+}
+
+#[test]
+fn merge_waits_for_a_partition_with_unread_records() {
+    let (mut run, [first, second]) = with_two_partitions("SELECT k FROM s EMIT CHANGES");
+    run.push(first, 0, &["10 a 1", "?", "30 c 1"], 3);
+    assert_eq!(run.commit(), NONE);
+    run.push(second, 0, &["5 x 1"], 2);
+    assert_eq!(run.commit(), ["x @5"]);
+    assert_eq!(
+        (run.flow.offset(first), &run.bad_rows[..]),
+        (Some(0), &[][..])
+    );
+    run.push(second, 1, &["10 y 1"], 2);
+    assert_eq!(run.commit(), ["a @10", "y @10", "c @30"]);
+    assert_eq!(run.bad_rows, ["undecodable s/0@1"]);
+}
+
+#[test]
+fn offset_passes_transaction_markers() {
+    let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
+    run.send("s", &["1 a 1"]);
+    run.flow.set_progress(run.id("s", 0), 2, Some(2));
+    run.commit();
+    run.restart().unwrap();
+    assert_eq!(run.flow.offset(run.id("s", 0)), Some(2));
+}
+
+#[test]
+fn slowest_partition_holds_the_watermark_until_it_is_idle() {
+    let (mut run, [busy, slow]) = with_two_partitions(COUNT);
+    run.push(busy, 0, &["100 a 1", "1500 a 1"], 2);
+    run.push(slow, 0, &["200 a 1"], 1);
+    assert_eq!(run.commit(), NONE);
+    let status = run.flow.status();
+    assert_eq!(
+        (status.watermark_ms, status.watermark_partition),
+        (Some(200), Some(slow))
+    );
+    run.now_ms += 9_999;
+    run.push(busy, 2, &["1600 a 1"], 3);
+    assert_eq!(run.commit(), NONE);
+    run.now_ms += 1;
+    assert_eq!(run.commit(), ["a 2 0 1000 @200"]);
+    run.push(slow, 1, &["300 a 1"], 2);
+    assert_eq!(run.commit(), NONE);
+    assert_eq!(run.bad_rows, ["late s/1@1"]);
+    assert_eq!(run.flow.status().watermark_ms, Some(1600));
+}
+
+#[test]
+fn watermark_follows_elapsed_time_when_all_partitions_are_idle() {
+    let mut run = Run::new(COUNT);
+    run.send("s", &["400 a 1"]);
+    let stored = run.state_topic.len();
+    for elapsed_ms in [10_000, 599] {
+        run.now_ms += elapsed_ms;
+        assert_eq!(run.commit(), NONE);
+    }
+    assert_eq!(
+        run.state_topic.len(),
+        stored,
+        "an idle query commits nothing"
+    );
+    run.now_ms += 1;
+    assert_eq!(run.commit(), ["a 1 0 1000 @400"]);
+}
+
+#[test]
+fn outage_and_open_transaction_are_not_idleness() {
+    for end in [None, Some(2)] {
+        let mut run = Run::new(COUNT);
+        run.send("s", &["400 a 1"]);
+        run.flow.set_progress(run.id("s", 0), 1, end);
+        for _ in 0..3 {
+            run.now_ms += 60_000;
+            assert_eq!(run.commit(), NONE);
+        }
+    }
+}
+
+#[test]
+fn idle_timeout_never_keeps_windows_open() {
+    let mut run = Run::new(&format!(
+        "CREATE TABLE o WITH (IDLE_TIMEOUT='never') AS {COUNT}"
+    ));
+    run.send("s", &["400 a 1"]);
+    for _ in 0..3 {
+        run.now_ms += 60_000;
+        assert_eq!(run.commit(), NONE);
+    }
+}
+
+#[test]
+fn partition_with_a_full_queue_is_not_wanted() {
+    let (mut run, [full, empty]) = with_two_partitions("SELECT v FROM s EMIT CHANGES");
+    run.push(full, 0, &[format!("1 {} 1", "k".repeat(9 << 20))], 5);
+    assert_eq!([run.flow.wants(full), run.flow.wants(empty)], [false, true]);
+    run.flow.set_progress(empty, 0, Some(0));
+    assert_eq!(run.commit(), ["1 @1"]);
+    assert!(run.flow.wants(full));
+}
+
+#[test]
+fn repeated_offsets_are_an_error() {
+    let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
+    run.send("s", &["1 a 1"]);
+    let again = input(&run.flow.sources()[0].relation, 0, 0, &["1 a 1"]);
+    assert!(run.flow.push(run.id("s", 0), again, run.now_ms).is_err());
+}

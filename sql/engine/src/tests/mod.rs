@@ -1,0 +1,9 @@
+//! Tests that drive a dataflow as a worker does, with statements, records and a state topic.
+
+mod aggregates;
+mod encoding;
+mod joins;
+mod merging;
+mod recovery;
+mod run;
+mod stateless;

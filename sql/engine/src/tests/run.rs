@@ -1,0 +1,299 @@
+//! Runs a query over rows that are written as text.
+
+use std::sync::{Arc, LazyLock};
+
+use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
+use datafusion::execution::SessionState;
+use ottla_sql_dialect::{
+    Catalog, MAX_STATEMENT_BYTES, Relation, Statement, StreamingPlan, plan_persistent, plan_push,
+    session_state, split,
+};
+
+use crate::{Dataflow, Input, Limits, Options, Output, PartitionId, Result, StateEntry};
+
+pub(super) static STATE: LazyLock<SessionState> =
+    LazyLock::new(|| session_state(Arc::default()).unwrap());
+
+/// The wall clock at the start of a run.
+pub(super) const NOW_MS: i64 = 1_000_000_000;
+
+const DECLARATIONS: &str = "
+    CREATE STREAM s (k STRING KEY, v BIGINT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
+    CREATE STREAM r (k STRING KEY, w BIGINT) WITH (KAFKA_TOPIC='r', VALUE_FORMAT='JSON');
+    CREATE TABLE t (k STRING PRIMARY KEY, x BIGINT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');
+    CREATE TABLE u (k STRING PRIMARY KEY, y BIGINT) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');
+    CREATE TABLE windowed (k STRING PRIMARY KEY, n BIGINT) WITH (KAFKA_TOPIC='windowed',
+        VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
+    CREATE STREAM typed (k STRING KEY, i INT, f DOUBLE, d DECIMAL(6,2), t TIMESTAMP, day DATE)
+        WITH (KAFKA_TOPIC='typed', VALUE_FORMAT='JSON');";
+
+fn statements(script: &str) -> impl Iterator<Item = Statement> {
+    split(script)
+        .into_iter()
+        .map(|it| it.parse(MAX_STATEMENT_BYTES).unwrap())
+}
+
+static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| {
+    let relation = |statement| match statement {
+        Statement::Declare(it) => it.relation(Vec::new()).unwrap(),
+        other => panic!("{other:?} is not a declaration"),
+    };
+    statements(DECLARATIONS).map(relation).collect()
+});
+
+/// Plans a push query or a persistent query.
+pub(super) fn plan(sql: &str) -> StreamingPlan {
+    let resolve = |names: &[ottla_sql_dialect::Name]| -> Vec<Relation> {
+        names
+            .iter()
+            .map(|name| name.find(RELATIONS.iter(), |it| &it.name).unwrap().clone())
+            .collect()
+    };
+    let plan = match statements(sql).next().unwrap() {
+        Statement::Select(it) => plan_push(&STATE, &it, &resolve(&it.sources)),
+        Statement::Persist(it) => plan_persistent(
+            &STATE,
+            &it,
+            &resolve(&it.select.sources),
+            &Catalog::default(),
+        ),
+        other => panic!("{other:?} is not a query"),
+    };
+    plan.unwrap_or_else(|error| panic!("{sql}: {error}"))
+}
+
+pub(super) fn compile(plan: &StreamingPlan, limits: Limits) -> Result<Dataflow> {
+    Dataflow::compile(
+        &STATE,
+        plan,
+        &Options {
+            is_durable: true,
+            limits,
+        },
+    )
+}
+
+/// Decodes records, which start at an offset. A record is its time and its columns, such as
+/// `10 a null`. `10 a -` has a null value, and `?` is undecodable.
+pub(super) fn input(
+    relation: &Relation,
+    partition: i32,
+    first: i64,
+    records: &[impl AsRef<str>],
+) -> Input {
+    let schema = relation.schema();
+    let (mut rows, mut undecodable) = (Vec::new(), Vec::new());
+    for (offset, record) in (first..).zip(records) {
+        let mut row: Vec<String> = record.as_ref().split(' ').map(str::to_owned).collect();
+        let (time, is_tombstone) = (row.remove(0), row.iter().any(|it| it == "-"));
+        if time == "?" {
+            undecodable.push((offset, "garbage".to_owned()));
+            continue;
+        }
+        row.resize(schema.fields().len() - 4, "null".into());
+        row.extend([
+            time,
+            partition.to_string(),
+            offset.to_string(),
+            is_tombstone.to_string(),
+        ]);
+        rows.push(row);
+    }
+    let column = |index: usize| -> ArrayRef {
+        let values = rows
+            .iter()
+            .map(|it| Some(&it[index]).filter(|it| *it != "null" && *it != "-"));
+        cast(
+            &StringArray::from_iter(values),
+            schema.field(index).data_type(),
+        )
+        .unwrap()
+    };
+    let columns = (0..schema.fields().len()).map(column).collect();
+    Input {
+        rows: RecordBatch::try_new(schema, columns).unwrap(),
+        undecodable,
+    }
+}
+
+/// A dataflow with its state topic, and its output as text.
+pub(super) struct Run {
+    plan: StreamingPlan,
+    pub(super) flow: Dataflow,
+    pub(super) now_ms: i64,
+    pub(super) state_topic: Vec<StateEntry>,
+    /// The columns, any window, and the time after an `@`. A tombstone starts with `-`.
+    pub(super) rows: Vec<String>,
+    /// The cause and the position, such as `late s/0@3`.
+    pub(super) bad_rows: Vec<String>,
+    pub(super) reasons: Vec<String>,
+}
+
+impl Run {
+    /// Starts a query whose sources have one empty partition each.
+    pub(super) fn new(sql: &str) -> Run {
+        let mut run = Run::without_partitions(plan(sql), Limits::default());
+        run.catch_up();
+        run
+    }
+
+    pub(super) fn without_partitions(plan: StreamingPlan, limits: Limits) -> Run {
+        let flow = compile(&plan, limits).unwrap();
+        let (state_topic, rows, bad_rows, reasons) = Default::default();
+        Run {
+            plan,
+            flow,
+            now_ms: NOW_MS,
+            state_topic,
+            rows,
+            bad_rows,
+            reasons,
+        }
+    }
+
+    pub(super) fn catch_up(&mut self) {
+        for source in 0..self.flow.sources().len() {
+            let id = PartitionId {
+                source,
+                partition: 0,
+            };
+            let offset = self.flow.offset(id).unwrap_or(0);
+            self.flow.set_progress(id, offset, Some(offset));
+        }
+    }
+
+    pub(super) fn id(&self, topic: &str, partition: i32) -> PartitionId {
+        let source = self
+            .flow
+            .sources()
+            .iter()
+            .position(|it| it.relation.topic == topic);
+        PartitionId {
+            source: source.unwrap(),
+            partition,
+        }
+    }
+
+    /// Queues records, and reports the partition's high watermark.
+    pub(super) fn push(
+        &mut self,
+        id: PartitionId,
+        first: i64,
+        records: &[impl AsRef<str>],
+        end: i64,
+    ) {
+        let input = input(
+            &self.flow.sources()[id.source].relation,
+            id.partition,
+            first,
+            records,
+        );
+        self.flow.push(id, input, self.now_ms).unwrap();
+        self.flow
+            .set_progress(id, first + records.len() as i64, Some(end));
+    }
+
+    /// Appends records to a topic's first partition, commits, and returns the new output rows.
+    pub(super) fn send(&mut self, topic: &str, records: &[&str]) -> Vec<String> {
+        let id = self.id(topic, 0);
+        let first = self.flow.offset(id).unwrap_or(0);
+        self.push(id, first, records, first + records.len() as i64);
+        self.commit()
+    }
+
+    /// Runs all steps, commits, and returns the new output rows.
+    pub(super) fn commit(&mut self) -> Vec<String> {
+        while self.step().unwrap() {}
+        self.checkpoint().unwrap();
+        std::mem::take(&mut self.rows)
+    }
+
+    /// Closes all windows, commits, and returns the new output rows.
+    pub(super) fn finish(&mut self) -> Vec<String> {
+        let output = self.flow.advance_watermark(i64::MAX).unwrap();
+        self.record(output);
+        self.commit()
+    }
+
+    pub(super) fn step(&mut self) -> Result<bool> {
+        let output = self.flow.step(self.now_ms)?;
+        Ok(output.map(|it| self.record(it)).is_some())
+    }
+
+    pub(super) fn checkpoint(&mut self) -> Result<()> {
+        let checkpoint = self.flow.checkpoint()?;
+        self.record(checkpoint.output);
+        self.state_topic.extend(checkpoint.entries);
+        Ok(())
+    }
+
+    /// Replaces the dataflow with one that is restored from the state topic.
+    pub(super) fn restart(&mut self) -> Result<()> {
+        self.flow = compile(&self.plan, Limits::default())?;
+        let mut entries = self.state_topic.iter();
+        entries.try_for_each(|it| self.flow.restore(&it.key, it.value.as_deref()))
+    }
+
+    /// Keeps only the last record of each key in the state topic, and no tombstones.
+    pub(super) fn compact(&mut self) {
+        let mut seen = std::collections::HashSet::new();
+        self.state_topic.reverse();
+        self.state_topic
+            .retain(|it| seen.insert(it.key.clone()) && it.value.is_some());
+        self.state_topic.reverse();
+    }
+
+    fn record(&mut self, output: Output) {
+        let options = FormatOptions::new().with_null("null");
+        for batch in &output.rows {
+            assert_eq!(batch.schema_ref(), self.flow.schema());
+            let at = batch.num_columns() - 4;
+            let formatter = |it: &'_ ArrayRef, row| {
+                ArrayFormatter::try_new(it, &options)
+                    .unwrap()
+                    .value(row)
+                    .to_string()
+            };
+            for row in 0..batch.num_rows() {
+                let values: Vec<_> = batch
+                    .columns()
+                    .iter()
+                    .map(|it| formatter(it, row))
+                    .collect();
+                let sign = if batch.column(at + 3).as_boolean().value(row) {
+                    "-"
+                } else {
+                    ""
+                };
+                self.rows
+                    .push(format!("{sign}{} @{}", values[..at].join(" "), values[at]));
+            }
+        }
+        for row in output.bad_rows {
+            let position = row.position.map_or("group".to_owned(), |it| {
+                let topic = &self.flow.sources()[it.id.source].relation.topic;
+                format!("{topic}/{}@{}", it.id.partition, it.offset)
+            });
+            self.bad_rows
+                .push(format!("{} {position}", row.cause.name()));
+            self.reasons.push(row.reason);
+        }
+    }
+}
+
+/// No rows.
+pub(super) const NONE: [&str; 0] = [];
+
+/// A seeded generator (SplitMix64).
+pub(super) struct Random(pub(super) u64);
+
+impl Random {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ mixed >> 31) as usize % bound
+    }
+}
