@@ -160,9 +160,6 @@ impl Compiler<'_> {
                 )));
             }
         };
-        if kind == JoinKind::TableTable {
-            self.expect_keys_without_nulls(index)?;
-        }
         let (left, right): (Vec<Expr>, Vec<Expr>) = node.on.iter().cloned().unzip();
         let (read, width) = (
             self.read_after(index + 1),
@@ -212,30 +209,6 @@ impl Compiler<'_> {
             prefix,
             self.limits.state_bytes,
         ))
-    }
-
-    /// The key of a join of tables identifies its rows, so no earlier outer join may make it null.
-    fn expect_keys_without_nulls(&self, index: usize) -> Result<()> {
-        let node = self.shape.joins[index];
-        for key in columns(node.on.iter().map(|it| &it.0), node.left.schema()) {
-            let pads = |join: &&logical::Join| {
-                let is_left = key < join.left.schema().fields().len();
-                match join.join_type {
-                    _ if join.schema.fields().len() <= key => false,
-                    JoinType::Left => !is_left,
-                    JoinType::Right => is_left,
-                    other => other == JoinType::Full,
-                }
-            };
-            if self.shape.joins[..index].iter().any(pads) {
-                return Err(Error::Unsupported(format!(
-                    "joining tables on {}, which an earlier outer join can make null, is not \
-                     supported; store that join in its own table",
-                    column(node.left.schema(), key)
-                )));
-            }
-        }
-        Ok(())
     }
 
     fn filter(&self, node: Option<&logical::Filter>) -> Result<Option<Filter>> {

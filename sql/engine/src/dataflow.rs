@@ -72,8 +72,7 @@ impl Dataflow {
         &self.merge.sources
     }
 
-    /// The layout of the output: `Relation::schema()` of the output relation. For a push query, it
-    /// has the selected columns, followed by the four pseudo-columns.
+    /// The layout of the output: `Relation::schema()` of the plan's output relation.
     pub fn schema(&self) -> &SchemaRef {
         &self.operators.schema
     }
@@ -88,14 +87,15 @@ impl Dataflow {
     /// arrive in log order, compacted or not, and before the first `step`.
     pub fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         assert!(!self.is_started, "the restoration precedes the first step");
-        match key.split_first().ok_or_else(Error::corrupt)? {
+        let restored = match key.split_first().ok_or_else(Error::corrupt)? {
             (&HEADER, _) => self.restore_header(value.unwrap_or_default()),
             (&PARTITION, key) => self
                 .merge
                 .restore_partition(key, value)
                 .ok_or_else(Error::corrupt),
             (&prefix, key) => self.operators.restore(prefix, key, value),
-        }
+        };
+        restored.and_then(|()| self.measure())
     }
 
     fn restore_header(&mut self, value: &[u8]) -> Result<()> {
@@ -149,7 +149,7 @@ impl Dataflow {
     /// Processes a few thousand queued rows, or the passing of time. Returns `None` if there is
     /// nothing to do. `now_ms` is the wall clock.
     pub fn step(&mut self, now_ms: i64) -> Result<Option<Output>> {
-        self.start()?;
+        self.start();
         if self.is_finished() {
             return Ok(None);
         }
@@ -169,7 +169,7 @@ impl Dataflow {
     /// Moves the watermark forward as if all partitions had reached this time. It is for tests,
     /// where `i64::MAX` closes all windows.
     pub fn advance_watermark(&mut self, watermark_ms: i64) -> Result<Output> {
-        self.start()?;
+        self.start();
         let mut output = Output::default();
         let merged = self.merge.advance_watermark(watermark_ms)?;
         self.apply(merged, &mut output)?;
@@ -179,7 +179,7 @@ impl Dataflow {
     /// Returns the changes since the last checkpoint. A push query needs checkpoints too, because
     /// tables emit only here.
     pub fn checkpoint(&mut self) -> Result<Checkpoint> {
-        self.start()?;
+        self.start();
         let (mut output, mut writer) = (Output::default(), Writer::new(&self.options));
         self.merge.advance_offsets(&mut output.bad_rows);
         self.operators.on_checkpoint(&mut output)?;
@@ -216,12 +216,10 @@ impl Dataflow {
         }
     }
 
-    fn start(&mut self) -> Result<()> {
+    fn start(&mut self) {
         if !std::mem::replace(&mut self.is_started, true) {
             self.operators.start();
-            self.measure()?;
         }
-        Ok(())
     }
 
     fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<()> {

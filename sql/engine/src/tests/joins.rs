@@ -126,3 +126,19 @@ fn self_join_reads_one_source_and_matches_each_pair_once() {
         ["1 1 @1", "2 1 @2", "1 2 @2", "2 2 @2"]
     );
 }
+
+#[test]
+fn windowed_streams_match_within_one_window_unless_on_compares_bounds() {
+    let join =
+        "SELECT a.k, a.n AS l, b.n AS r FROM counts a JOIN counts b WITHIN 1 HOUR ON a.k = b.k";
+    let records = ["1 a 1 0 1000", "2 a 2 1000 2000"];
+    let mut run = Run::new(&format!("CREATE STREAM o AS {join}"));
+    assert_eq!(
+        run.send("counts", &records),
+        ["a 1 1 0 1000 @1", "a 2 2 1000 2000 @2"]
+    );
+    let mut run = Run::new(&format!(
+        "{join} AND a.WINDOWEND = b.WINDOWSTART EMIT CHANGES"
+    ));
+    assert_eq!(run.send("counts", &records), ["a 1 2 @2"]);
+}
