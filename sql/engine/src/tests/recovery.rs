@@ -281,16 +281,6 @@ fn state_of_version_1_is_restored() {
             .collect()
     };
     let states: Vec<&str> = include_str!("version_1.txt").split("\n\n").collect();
-    if states.len() == 1 {
-        for (sql, first, ..) in STORED {
-            let mut run = Run::new(sql);
-            run.send(first[0], &first[1..]);
-            for e in &run.state_topic {
-                println!("GOLD {:x} {:x}", e.key, e.value.as_ref().unwrap());
-            }
-            println!("GOLD ");
-        }
-    } // TEMP
     assert_eq!(states.len(), STORED.len());
     for ((sql, _, [topic, next], expected), state) in STORED.into_iter().zip(states) {
         let mut run = Run::new(sql);
