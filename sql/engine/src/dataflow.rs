@@ -12,7 +12,7 @@ use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
 use crate::options::Options;
 use crate::output::{Checkpoint, Output, Status};
-use crate::store::{HEADER, PARTITION, Size, Writer};
+use crate::store::{HEADER, PARTITION, Size, Slab, Writer};
 
 /// The version of the state's format.
 const VERSION: u8 = 1;
@@ -230,6 +230,7 @@ impl Dataflow {
             self.step_rows = fitting.min(2 * self.step_rows).clamp(1, STEP_ROWS);
         }
         self.apply_limit(output);
+        self.operators.slabs().into_iter().for_each(Slab::reclaim);
         self.measure()
     }
 

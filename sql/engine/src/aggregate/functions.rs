@@ -24,6 +24,9 @@ pub(super) const SHOWN: usize = 8;
 /// The output has no row for the group.
 pub(super) const HIDDEN: i64 = -1;
 const HEADER: usize = 16;
+/// The most groups that keep their accumulators after a step. The memory limit counts only encoded
+/// states, and accumulators are much larger.
+const MAX_LIVE_GROUPS: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct Functions {
@@ -271,6 +274,13 @@ impl Functions {
                 function.encode(accumulator, &mut states)?;
             }
             slab.replace(slot, self.empty.len(), &states);
+        }
+        Ok(())
+    }
+
+    pub(super) fn seal_if_many(&mut self, slab: &mut Slab) -> Result<()> {
+        if MAX_LIVE_GROUPS < self.live.len() {
+            self.seal_all(slab)?;
         }
         Ok(())
     }

@@ -69,10 +69,14 @@ impl Aggregate {
         let keys = Expressions::new(state, &node.group_expr[..keys], input)?;
         let functions = Functions::new(state, &node.aggr_expr, input, is_table)?;
         let (key_types, schema) = (keys.types.clone(), plan.output.schema());
+        let slab = match grouping {
+            Grouping::Sessions(_) => Slab::for_timeline(FIRST_SLAB),
+            _ => Slab::new(FIRST_SLAB),
+        };
         Ok(Aggregate {
             keys,
             groups: Groups {
-                slab: Slab::new(FIRST_SLAB),
+                slab,
                 functions,
                 closed: Vec::new(),
             },
@@ -134,7 +138,8 @@ impl Aggregate {
                 }
             }
         }
-        self.close(watermarks.last(), output)
+        self.close(watermarks.last(), output)?;
+        self.groups.functions.seal_if_many(&mut self.groups.slab)
     }
 
     fn add(&mut self, rows: &Rows, row: &Row) -> Result<Rejection> {

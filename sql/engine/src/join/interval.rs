@@ -47,7 +47,7 @@ pub(super) struct IntervalJoin {
 impl IntervalJoin {
     pub(super) fn new(within: Within, prefix: u8) -> IntervalJoin {
         let buffer = |prefix, reach_ms| Buffer {
-            slab: Slab::new(prefix),
+            slab: Slab::for_timeline(prefix),
             index: Timeline::default(),
             reach_ms,
             closing: Timers::default(),

@@ -6,12 +6,14 @@ use std::ops::Add;
 use super::writer::Writer;
 use crate::error::Result;
 
-/// The address of an entry. It stays valid until the first flush after the entry's removal.
+/// The address of an entry. After the entry's removal, it stays valid during the same step.
 pub(crate) type Slot = u32;
 
-/// The memory of an entry besides its bytes: its slot, its share of an index and of the timers,
-/// and the allocator's rounding.
+/// The estimated memory of an entry besides its bytes: its slot, its share of an `Index`, and the
+/// allocator's rounding.
 const OVERHEAD_BYTES: usize = 64;
+/// The same with a `Timeline`, which allocates for each key, and with timers.
+const TIMELINE_OVERHEAD_BYTES: usize = 128;
 
 /// The size of some state.
 #[derive(Clone, Copy, Default)]
@@ -55,6 +57,9 @@ pub(crate) struct Slab {
     free: Vec<Slot>,
     /// In the order of the first change, so a key's removal precedes its reinsertion.
     changed: Vec<Slot>,
+    /// The number of removed entries that no checkpoint has seen.
+    garbage: usize,
+    overhead_bytes: usize,
     size: Size,
 }
 
@@ -66,8 +71,14 @@ impl Slab {
             entries,
             free,
             changed,
+            garbage: 0,
+            overhead_bytes: OVERHEAD_BYTES,
             size: Size::default(),
         }
+    }
+
+    pub(crate) fn for_timeline(prefix: u8) -> Slab {
+        Slab { overhead_bytes: TIMELINE_OVERHEAD_BYTES, ..Slab::new(prefix) }
     }
 
     pub(crate) fn size(&self) -> Size {
@@ -108,7 +119,7 @@ impl Slab {
             ..Entry::default()
         };
         self.size.entries += 1;
-        self.size.bytes += entry.bytes.len() + OVERHEAD_BYTES;
+        self.size.bytes += entry.bytes.len() + self.overhead_bytes;
         let slot = self.free.pop().unwrap_or_else(|| {
             self.entries.push(Entry::default());
             self.entries.len() as Slot - 1
@@ -135,10 +146,11 @@ impl Slab {
         self.size.bytes = self.size.bytes + rest.len() - old_length;
     }
 
-    /// Removes an entry. It stays readable until the next flush.
+    /// Removes an entry. It stays readable until the next `reclaim` or `flush`.
     pub(crate) fn remove(&mut self, slot: Slot) {
         self.change(slot).is_removed = true;
         self.size.entries -= 1;
+        self.garbage += usize::from(!self.entries[slot as usize].is_stored);
     }
 
     fn change(&mut self, slot: Slot) -> &mut Entry {
@@ -165,14 +177,32 @@ impl Slab {
 
     /// Records that the state topic has all changes.
     pub(crate) fn mark_stored(&mut self) {
-        for slot in self.changed.drain(..) {
-            let entry = &mut self.entries[slot as usize];
+        self.retain_changes(|entry| {
             (entry.is_changed, entry.is_stored) = (false, true);
-            if entry.is_removed {
-                self.size.bytes -= std::mem::take(&mut entry.bytes).len() + OVERHEAD_BYTES;
+            false
+        });
+    }
+
+    /// Frees the entries that have come and gone since the last checkpoint, which for a sink can be
+    /// minutes ago. It waits until they are a quarter of the changes, to spread the scan's cost.
+    pub(crate) fn reclaim(&mut self) {
+        if self.changed.len() < 4 * self.garbage {
+            self.retain_changes(|entry| entry.is_stored || !entry.is_removed);
+        }
+    }
+
+    /// Forgets some changes, including all garbage, and frees the entries that they removed.
+    fn retain_changes(&mut self, mut is_retained: impl FnMut(&mut Entry) -> bool) {
+        self.garbage = 0;
+        self.changed.retain(|&slot| {
+            let entry = &mut self.entries[slot as usize];
+            let is_retained = is_retained(entry);
+            if entry.is_removed && !is_retained {
+                self.size.bytes -= std::mem::take(&mut entry.bytes).len() + self.overhead_bytes;
                 entry.key_length = 0;
                 self.free.push(slot);
             }
-        }
+            is_retained
+        });
     }
 }

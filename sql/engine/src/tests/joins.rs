@@ -128,17 +128,23 @@ fn self_join_reads_one_source_and_matches_each_pair_once() {
 }
 
 #[test]
-fn windowed_streams_match_within_one_window_unless_on_compares_bounds() {
-    let join =
-        "SELECT a.k, a.n AS l, b.n AS r FROM counts a JOIN counts b WITHIN 1 HOUR ON a.k = b.k";
-    let records = ["1 a 1 0 1000", "2 a 2 1000 2000"];
-    let mut run = Run::new(&format!("CREATE STREAM o AS {join}"));
-    assert_eq!(
-        run.send("counts", &records),
-        ["a 1 1 0 1000 @1", "a 2 2 1000 2000 @2"]
+fn windowed_keys_match_only_within_their_window() {
+    for (kind, topic, within) in [("STREAM", "counts", "WITHIN 1 HOUR"), ("TABLE", "windowed", "")] {
+        let mut run = Run::new(&format!(
+            "CREATE {kind} o AS SELECT a.k, a.n + b.n AS n FROM {topic} a JOIN {topic} b {within} ON a.k = b.k"
+        ));
+        let rows = run.send(topic, &["1 a 1 0 1000", "2 a 2 1000 2000"]);
+        assert_eq!(rows, ["a 2 0 1000 @1", "a 4 1000 2000 @2"]);
+    }
+}
+
+#[test]
+fn tables_join_on_the_key_of_an_earlier_full_join() {
+    let mut run = Run::new(
+        "SELECT t.x, y, c.x FROM t FULL JOIN u ON t.k = u.k JOIN t c ON COALESCE(t.k, u.k) = c.k
+         EMIT CHANGES",
     );
-    let mut run = Run::new(&format!(
-        "{join} AND a.WINDOWEND = b.WINDOWSTART EMIT CHANGES"
-    ));
-    assert_eq!(run.send("counts", &records), ["a 1 2 @2"]);
+    assert_eq!(run.send("u", &["1 a 5"]), NONE);
+    assert_eq!(run.send("t", &["2 a 1"]), ["1 5 1 @2"]);
+    assert_eq!(run.send("t", &["3 a -"]), ["-null null null @3"]);
 }

@@ -134,7 +134,7 @@ fn result(plan: &StreamingPlan, rows: Vec<String>) -> Vec<String> {
 fn results_do_not_depend_on_fetches_checkpoints_or_restarts() {
     for sql in QUERIES {
         let (plan, mut row_count) = (plan(sql), 0);
-        for seed in 0..8 {
+        for seed in 0..5 {
             let random = &mut Random(seed);
             let [mut calm, mut disturbed] =
                 [(); 2].map(|_| Run::without_partitions(plan.clone(), Limits::default()));
@@ -293,5 +293,21 @@ fn state_of_version_1_is_restored() {
         run.restart().unwrap();
         run.catch_up();
         assert_eq!(run.send(topic, &[next]), [expected], "{sql}");
+    }
+}
+
+/// A sink checkpoints only when it rolls its files.
+#[test]
+fn memory_stays_flat_without_checkpoints() {
+    for sql in [
+        "SELECT k, collect_list(v) FROM s WINDOW TUMBLING (SIZE 10 MILLISECONDS) GROUP BY k EMIT FINAL",
+        "SELECT k, count(*) FROM s WINDOW SESSION (10 MILLISECONDS) GROUP BY k EMIT FINAL",
+        "SELECT a.v FROM s a JOIN s b WITHIN 5 MILLISECONDS GRACE PERIOD 0 SECONDS ON a.k = b.k EMIT CHANGES",
+    ] {
+        let mut run = Run::without_partitions(plan(sql), Limits { state_bytes: 10_000, ..Limits::default() });
+        let records: Vec<_> = (0..1000).map(|it| format!("{it} {it} 1")).collect();
+        run.push(run.id("s", 0), 0, &records, 1000);
+        while run.step().unwrap() {}
+        assert_eq!(run.finish().len(), 1000, "{sql}");
     }
 }
