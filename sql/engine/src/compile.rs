@@ -202,13 +202,7 @@ impl Compiler<'_> {
         self.fingerprint
             .push(format!("{kind:?} {}", node.join_type));
         let prefix = FIRST_SLAB + 2 + 2 * index as u8;
-        Ok(Join::new(
-            kind,
-            source,
-            sides,
-            prefix,
-            self.limits.state_bytes,
-        ))
+        Ok(Join::new(kind, source, sides, prefix))
     }
 
     fn filter(&self, node: Option<&logical::Filter>) -> Result<Option<Filter>> {
@@ -272,7 +266,6 @@ impl Compiler<'_> {
                 is_read: (0..self.shape.input.fields().len())
                     .map(|it| read.contains(&it))
                     .collect(),
-                max_bytes: self.limits.state_bytes,
             });
         }
         Ok(Last::Stream(explode, self.select(false)?))

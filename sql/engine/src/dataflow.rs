@@ -4,6 +4,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
 
+use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
@@ -18,8 +19,8 @@ use crate::store::{HEADER, PARTITION, Size, Slab, Writer};
 const VERSION: u8 = 1;
 /// The most input rows in a step. More rows would not fit the CPU's caches.
 const STEP_ROWS: usize = 4096;
-/// The rows that a join or `EXPLODE` should produce in a step. Steps shrink to stay below it.
-const PRODUCED_ROWS: usize = 65_536;
+/// The bytes that joins and `EXPLODE` should produce in a step. Steps shrink to stay below it.
+const PRODUCED_BYTES: usize = 8 << 20;
 
 /// A push query or a persistent query. The caller drives it in this order:
 ///
@@ -101,7 +102,8 @@ impl Dataflow {
     fn restore_header(&mut self, value: &[u8]) -> Result<()> {
         if let Some(version) = value.first().filter(|it| VERSION < **it) {
             return Err(Error::Failed(format!(
-                "the query's state has version {version}, which a later release wrote; upgrade this worker"
+                "the query's state has version {version}, which a later release wrote; \
+                 upgrade this worker"
             )));
         }
         let layout = value.get(9..).ok_or_else(Error::corrupt)?;
@@ -224,9 +226,14 @@ impl Dataflow {
 
     fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<()> {
         let taken: usize = merged.rows.iter().map(|it| it.len()).sum();
-        let produced = self.operators.apply(merged, output)?;
+        let limit_bytes = self.options.limits.state_bytes;
+        let mut budget = Budget {
+            used_bytes: 0,
+            limit_bytes,
+        };
+        self.operators.apply(merged, &mut budget, output)?;
         if taken > 0 {
-            let fitting = taken * PRODUCED_ROWS / produced.max(1);
+            let fitting = taken * PRODUCED_BYTES.min(limit_bytes / 8) / budget.used_bytes.max(1);
             self.step_rows = fitting.min(2 * self.step_rows).clamp(1, STEP_ROWS);
         }
         self.apply_limit(output);
@@ -249,7 +256,10 @@ impl Dataflow {
         self.size = self.operators.slabs().into_iter().map(|it| it.size()).sum();
         let limit = self.options.limits.state_bytes;
         if limit < self.size.bytes {
-            return Err(Error::memory("the state", limit));
+            return Err(Error::Limit(format!(
+                "the state exceeds the query's memory limit of {limit} bytes; raise \
+                 --max-query-memory, or use fewer keys, shorter windows or a shorter GRACE PERIOD"
+            )));
         }
         Ok(())
     }

@@ -26,13 +26,6 @@ impl Error {
     pub(crate) fn corrupt() -> Error {
         Error::State("an entry is corrupt".into())
     }
-
-    pub(crate) fn memory(subject: &str, limit: usize) -> Error {
-        Error::Limit(format!(
-            "{subject} exceeds the query's memory limit of {limit} bytes; raise --max-query-memory, \
-             or use fewer keys, shorter windows or a shorter GRACE PERIOD"
-        ))
-    }
 }
 
 impl From<ottla_sql_dialect::Error> for Error {

@@ -2,6 +2,7 @@
 //! I/O and reads no clock. STATE.md describes the state that it stores.
 
 mod aggregate;
+mod budget;
 mod codec;
 mod compile;
 mod dataflow;

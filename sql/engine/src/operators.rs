@@ -4,6 +4,7 @@
 use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::aggregate::Aggregate;
+use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::join::Join;
 use crate::merge::Merged;
@@ -31,18 +32,21 @@ pub(crate) enum Last {
 }
 
 impl Operators {
-    /// Processes a step. Returns the most rows that an operator has produced.
-    pub(crate) fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<usize> {
+    /// Processes a step.
+    pub(crate) fn apply(
+        &mut self,
+        merged: Merged,
+        budget: &mut Budget,
+        output: &mut Output,
+    ) -> Result<()> {
         let Merged {
             rows: inputs,
             mut watermarks,
         } = merged;
         let mut rows = inputs[0].clone();
-        let mut most = rows.len();
         for join in &mut self.joins {
             let right = inputs[join.source].clone();
-            rows = join.apply([rows, right], &mut watermarks, &mut output.bad_rows)?;
-            most = most.max(rows.len());
+            rows = join.apply([rows, right], &mut watermarks, budget, &mut output.bad_rows)?;
         }
         for tag in rows
             .tags
@@ -70,15 +74,14 @@ impl Operators {
             }
             Last::Stream(explode, select) => {
                 if let Some(explode) = explode {
-                    rows = explode.apply(rows, &mut output.bad_rows)?;
-                    most = most.max(rows.len());
+                    rows = explode.apply(rows, budget, &mut output.bad_rows)?;
                 }
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
                 output.push(rows.into_batch(&self.schema)?);
             }
         }
-        Ok(most)
+        Ok(())
     }
 
     pub(crate) fn on_checkpoint(&mut self, output: &mut Output) -> Result<()> {

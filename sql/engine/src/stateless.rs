@@ -4,6 +4,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt32Array}
 use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::DataType;
 
+use crate::budget::Budget;
 use crate::codec::{Encoder, conform};
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
@@ -49,11 +50,15 @@ pub(crate) struct Explode {
     pub(crate) arrays: Expressions,
     /// For each input column, whether the `SELECT` list reads it.
     pub(crate) is_read: Vec<bool>,
-    pub(crate) max_bytes: usize,
 }
 
 impl Explode {
-    pub(crate) fn apply(&self, mut rows: Rows, bad_rows: &mut Vec<BadRow>) -> Result<Rows> {
+    pub(crate) fn apply(
+        &self,
+        mut rows: Rows,
+        budget: &mut Budget,
+        bad_rows: &mut Vec<BadRow>,
+    ) -> Result<Rows> {
         let mut failures = Vec::new();
         let arrays = self.arrays.values(&mut rows, &mut failures)?;
         rows.report(failures, bad_rows);
@@ -66,17 +71,13 @@ impl Explode {
             false => 0,
         };
         let encoder = Encoder::new(&rows.columns)?;
-        let (mut repeated, mut encoded, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut repeated, mut encoded) = (Vec::new(), Vec::new());
         let mut elements = vec![Vec::new(); lists.len()];
         for row in (0..rows.len()).filter(|it| rows.tags[*it].has_values()) {
             let count = lists.iter().map(|it| length(it, row)).max().unwrap_or(0);
-            // One record with a long array and a long string could exhaust the process's memory.
             encoded.clear();
             encoder.write(row, &mut encoded);
-            bytes += count * encoded.len();
-            if bytes > self.max_bytes {
-                return Err(Error::memory("the result of EXPLODE", self.max_bytes));
-            }
+            budget.spend(count, encoded.len())?;
             repeated.resize(repeated.len() + count, row as u32);
             for (list, elements) in lists.iter().zip(&mut elements) {
                 let (start, length) = (list.value_offsets()[row] as usize, length(list, row));

@@ -6,6 +6,7 @@ mod table;
 
 use ottla_sql_dialect::JoinKind;
 
+use crate::budget::Budget;
 use crate::error::Result;
 use crate::output::BadRow;
 use crate::rows::{Rows, Watermarks};
@@ -21,7 +22,6 @@ pub(crate) struct Join {
     /// The prefix of the left input's state. The right input has the next one.
     prefix: u8,
     state: State,
-    max_bytes: usize,
 }
 
 enum State {
@@ -31,13 +31,7 @@ enum State {
 }
 
 impl Join {
-    pub(crate) fn new(
-        kind: JoinKind,
-        source: usize,
-        sides: [Side; 2],
-        prefix: u8,
-        max_bytes: usize,
-    ) -> Join {
+    pub(crate) fn new(kind: JoinKind, source: usize, sides: [Side; 2], prefix: u8) -> Join {
         let state = match kind {
             JoinKind::StreamTable => State::StreamTable(Map::new(prefix + 1)),
             JoinKind::TableTable => State::TableTable([prefix, prefix + 1].map(Map::new).into()),
@@ -48,7 +42,6 @@ impl Join {
             sides,
             prefix,
             state,
-            max_bytes,
         }
     }
 
@@ -57,6 +50,7 @@ impl Join {
         &mut self,
         [left, right]: [Rows; 2],
         watermarks: &mut Watermarks,
+        budget: &mut Budget,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Rows> {
         let sides = &self.sides;
@@ -64,11 +58,13 @@ impl Join {
             sides[0].prepare(left, bad_rows)?,
             sides[1].prepare(right, bad_rows)?,
         ];
-        let mut joined = Joined::new(sides, self.max_bytes);
         match &mut self.state {
-            State::StreamTable(table) => table::look_up(sides, table, inputs),
-            State::TableTable(tables) => table::join_tables(sides, tables, inputs, joined),
+            State::StreamTable(table) => table::look_up(sides, table, inputs, budget),
+            State::TableTable(tables) => {
+                table::join_tables(sides, tables, inputs, Joined::new(sides, budget))
+            }
             State::StreamStream(join) => {
+                let mut joined = Joined::new(sides, budget);
                 join.apply(sides, &inputs, watermarks, &mut joined, bad_rows)?;
                 joined.finish(sides, None)
             }

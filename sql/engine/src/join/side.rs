@@ -3,8 +3,9 @@
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 
+use crate::budget::Budget;
 use crate::codec::{Decoder, Encoder, Keys};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::expressions::Expressions;
 use crate::output::BadRow;
 use crate::rows::{Change, Rows, Tag, unused};
@@ -74,21 +75,19 @@ pub(super) fn in_order(inputs: &[Prepared; 2]) -> impl Iterator<Item = (usize, u
 }
 
 /// Collects pairs of encoded rows.
-pub(super) struct Joined {
+pub(super) struct Joined<'a> {
     decoders: [Decoder; 2],
     tags: Vec<Tag>,
-    bytes: usize,
-    max_bytes: usize,
+    budget: &'a mut Budget,
 }
 
-impl Joined {
-    pub(super) fn new(sides: &[Side; 2], max_bytes: usize) -> Joined {
+impl<'a> Joined<'a> {
+    pub(super) fn new(sides: &[Side; 2], budget: &'a mut Budget) -> Joined<'a> {
         let decoders = sides.each_ref().map(Side::decoder);
         Joined {
             decoders,
             tags: Vec::new(),
-            bytes: 0,
-            max_bytes,
+            budget,
         }
     }
 
@@ -105,16 +104,12 @@ impl Joined {
                 Some(row) => _ = self.decoders[side].read(row)?,
                 None => self.decoders[side].push_nulls(),
             }
-            self.bytes += row.map_or(0, <[u8]>::len);
         }
         self.tags.push(tag);
-        if self.max_bytes < self.bytes + size_of_val(&self.tags[..]) {
-            return Err(Error::memory(
-                "the number of a join's matches",
-                self.max_bytes,
-            ));
-        }
-        Ok(())
+        self.budget.spend(
+            1,
+            own.unwrap_or_default().len() + other.unwrap_or_default().len(),
+        )
     }
 
     pub(super) fn finish(self, sides: &[Side; 2], table_keys: Option<Keys>) -> Result<Rows> {

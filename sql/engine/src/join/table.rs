@@ -1,6 +1,7 @@
 //! Joins a stream or a table with a table, on the table's key.
 
 use super::side::{Joined, LEFT, Prepared, Side, in_order};
+use crate::budget::Budget;
 use crate::codec::Keys;
 use crate::error::Result;
 use crate::rows::{Change, Rows, Tag, unused};
@@ -16,7 +17,12 @@ fn encode<'a>(input: &Prepared, row: usize, buffer: &'a mut Vec<u8>) -> Option<&
 }
 
 /// Joins each row of a stream with the table's row at that moment.
-pub(super) fn look_up(sides: &[Side; 2], table: &mut Map, inputs: [Prepared; 2]) -> Result<Rows> {
+pub(super) fn look_up(
+    sides: &[Side; 2],
+    table: &mut Map,
+    inputs: [Prepared; 2],
+    budget: &mut Budget,
+) -> Result<Rows> {
     let (mut matched, mut decoder, mut buffer) = (Vec::new(), sides[1].decoder(), Vec::new());
     for (side, row) in in_order(&inputs) {
         let keys = &inputs[side].keys;
@@ -26,7 +32,10 @@ pub(super) fn look_up(sides: &[Side; 2], table: &mut Map, inputs: [Prepared; 2])
             continue;
         }
         match table.get(key).filter(|_| !keys.has_null(row)) {
-            Some(other) => _ = decoder.read(other)?,
+            Some(other) => {
+                budget.spend(1, other.len())?;
+                decoder.read(other)?;
+            }
             None if sides[LEFT].is_outer => decoder.push_nulls(),
             None => continue,
         }

@@ -78,7 +78,10 @@ impl Slab {
     }
 
     pub(crate) fn for_timeline(prefix: u8) -> Slab {
-        Slab { overhead_bytes: TIMELINE_OVERHEAD_BYTES, ..Slab::new(prefix) }
+        Slab {
+            overhead_bytes: TIMELINE_OVERHEAD_BYTES,
+            ..Slab::new(prefix)
+        }
     }
 
     pub(crate) fn size(&self) -> Size {

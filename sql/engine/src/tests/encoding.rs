@@ -10,6 +10,17 @@ use datafusion::arrow::datatypes::{Field, Int64Type};
 
 use crate::codec::{Decoder, Encoder, Keys};
 
+fn maps() -> ArrayRef {
+    let mut maps = MapBuilder::new(None, StringBuilder::new(), Int32Builder::new());
+    for (key, value) in [("a", Some(1)), ("b", None), ("c", Some(3))] {
+        maps.keys().append_value(key);
+        maps.values().append_option(value);
+        maps.append(true).unwrap();
+    }
+    maps.append(false).unwrap();
+    Arc::new(maps.finish())
+}
+
 fn columns() -> Vec<ArrayRef> {
     let lists = [
         Some(vec![Some(0)]),
@@ -18,13 +29,6 @@ fn columns() -> Vec<ArrayRef> {
         Some(vec![]),
     ];
     let long = "é".repeat(100);
-    let mut maps = MapBuilder::new(None, StringBuilder::new(), Int32Builder::new());
-    for (key, value) in [("a", Some(1)), ("b", None), ("c", Some(3))] {
-        maps.keys().append_value(key);
-        maps.values().append_option(value);
-        maps.append(true).unwrap();
-    }
-    maps.append(false).unwrap();
     let mut columns: Vec<ArrayRef> = vec![
         Arc::new(NullArray::new(4)),
         Arc::new(BooleanArray::from(vec![
@@ -69,7 +73,7 @@ fn columns() -> Vec<ArrayRef> {
         Arc::new(LargeListArray::from_iter_primitive::<Int64Type, _, _>(
             lists,
         )),
-        Arc::new(maps.finish()),
+        maps(),
     ];
     let field = |(index, it): (usize, &ArrayRef)| {
         Field::new(index.to_string(), it.data_type().clone(), true)

@@ -30,7 +30,8 @@ fn stream_sees_the_table_as_of_its_own_time() {
 fn new_query_loads_the_table_first_unless_preload_is_off() {
     for (preload, expected) in [(true, &["a 1 7 @5"][..]), (false, &[])] {
         let sql = format!(
-            "CREATE STREAM o WITH (PRELOAD={preload}) AS SELECT s.k, v, x FROM s JOIN t ON s.k = t.k"
+            "CREATE STREAM o WITH (PRELOAD={preload}) AS SELECT s.k, v, x FROM s JOIN t
+             ON s.k = t.k"
         );
         let mut run = Run::without_partitions(plan(&sql), Limits::default());
         let (stream, table) = (run.id("s", 0), run.id("t", 0));
@@ -66,7 +67,8 @@ fn table_join_emits_the_changes_of_both_tables() {
 #[test]
 fn interval_join_includes_both_bounds() {
     let mut run = Run::new(
-        "SELECT v, w FROM s JOIN r WITHIN (10 MILLISECONDS, 20 MILLISECONDS) ON s.k = r.k EMIT CHANGES",
+        "SELECT v, w FROM s JOIN r WITHIN (10 MILLISECONDS, 20 MILLISECONDS)
+         ON s.k = r.k EMIT CHANGES",
     );
     run.send("r", &["89 a 1", "90 a 2", "95 b 3", "95 null 3"]);
     assert_eq!(run.send("s", &["100 a 0", "100 null 9"]), ["0 2 @100"]);
@@ -94,7 +96,8 @@ fn outer_rows_appear_when_their_windows_close() {
 #[test]
 fn row_that_is_not_late_finds_all_its_matches() {
     let mut run = Run::new(
-        "SELECT v, w FROM s JOIN r WITHIN 10 MILLISECONDS GRACE PERIOD 0 SECONDS ON s.k = r.k EMIT CHANGES",
+        "SELECT v, w FROM s JOIN r WITHIN 10 MILLISECONDS GRACE PERIOD 0 SECONDS
+         ON s.k = r.k EMIT CHANGES",
     );
     run.send("s", &["100 a 1", "120 z 0"]);
     run.send("r", &["120 y 0"]);
@@ -129,9 +132,13 @@ fn self_join_reads_one_source_and_matches_each_pair_once() {
 
 #[test]
 fn windowed_keys_match_only_within_their_window() {
-    for (kind, topic, within) in [("STREAM", "counts", "WITHIN 1 HOUR"), ("TABLE", "windowed", "")] {
+    for (kind, topic, within) in [
+        ("STREAM", "counts", "WITHIN 1 HOUR"),
+        ("TABLE", "windowed", ""),
+    ] {
         let mut run = Run::new(&format!(
-            "CREATE {kind} o AS SELECT a.k, a.n + b.n AS n FROM {topic} a JOIN {topic} b {within} ON a.k = b.k"
+            "CREATE {kind} o AS SELECT a.k, a.n + b.n AS n
+             FROM {topic} a JOIN {topic} b {within} ON a.k = b.k"
         ));
         let rows = run.send(topic, &["1 a 1 0 1000", "2 a 2 1000 2000"]);
         assert_eq!(rows, ["a 2 0 1000 @1", "a 4 1000 2000 @2"]);

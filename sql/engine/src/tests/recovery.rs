@@ -16,7 +16,8 @@ const QUERIES: [&str; 13] = [
      ADVANCE BY 20 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS) GROUP BY k EMIT FINAL",
     "SELECT k, min(v) FROM s WINDOW TUMBLING (SIZE 30 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)
      GROUP BY k HAVING count(*) % 2 = 1 EMIT CHANGES",
-    "SELECT k, count(DISTINCT v), collect_list(v) FROM s WINDOW SESSION (15 MILLISECONDS) GROUP BY k EMIT FINAL",
+    "SELECT k, count(DISTINCT v), collect_list(v) FROM s WINDOW SESSION (15 MILLISECONDS)
+     GROUP BY k EMIT FINAL",
     "SELECT k, sum(v) FROM s WINDOW SESSION (20 MILLISECONDS, GRACE PERIOD 10 MILLISECONDS)
      GROUP BY k HAVING sum(v) % 3 <> 0 EMIT CHANGES",
     "SELECT v, x, y FROM s LEFT JOIN t ON s.k = t.k JOIN u ON s.k = u.k EMIT CHANGES",
@@ -24,11 +25,13 @@ const QUERIES: [&str; 13] = [
      GRACE PERIOD 3 MILLISECONDS ON s.k = r.k EMIT CHANGES",
     "SELECT s.v, w, b.v FROM s LEFT JOIN r WITHIN 9 MILLISECONDS GRACE PERIOD 0 SECONDS ON s.k = r.k
      LEFT JOIN s b WITHIN 20 MILLISECONDS GRACE PERIOD 0 SECONDS ON s.v = b.v EMIT CHANGES",
-    "SELECT s.k, count(w), collect_list(v) FROM s LEFT JOIN r WITHIN 9 MILLISECONDS GRACE PERIOD 0 SECONDS
+    "SELECT s.k, count(w), collect_list(v) FROM s LEFT JOIN r
+     WITHIN 9 MILLISECONDS GRACE PERIOD 0 SECONDS
      ON s.k = r.k WINDOW SESSION (20 MILLISECONDS) GROUP BY s.k EMIT FINAL",
     "CREATE TABLE o AS SELECT k, 12 / x AS q FROM t WHERE x <> 2",
     "CREATE TABLE o AS SELECT t.k, x, y FROM t JOIN u ON t.k = u.k WHERE x <= y",
-    "SELECT y, count(*), sum(12 / x), collect_list(x) FROM t FULL JOIN u ON t.k = u.k GROUP BY y EMIT CHANGES",
+    "SELECT y, count(*), sum(12 / x), collect_list(x) FROM t FULL JOIN u ON t.k = u.k
+     GROUP BY y EMIT CHANGES",
 ];
 
 type Log = (PartitionId, Vec<String>);
@@ -261,15 +264,46 @@ fn fingerprint_changes_only_with_the_meaning_of_the_state() {
 /// Queries, their first record, their next record and its output. `version_1.txt` has the state
 /// after the first record. Never regenerate it: add a file for a new version.
 const STORED: [(&str, [&str; 2], [&str; 2], &str); 6] = [
-    ("SELECT k, count(*), sum(v), avg(v), min(v), latest_by_offset(v), collect_list(v), count(DISTINCT v)
-      FROM s GROUP BY k EMIT CHANGES", ["s", "1 a -5"], ["s", "2 a null"], "a 2 -5 -5.0 -5 -5 [-5, null] 1 @2"),
-    ("SELECT k, max(v) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL",
-     ["s", "1001 a 5"], ["s", "2000 a 1"], "a 5 1000 2000 @1001"),
-    ("SELECT k, count(*) FROM s WINDOW SESSION (1 SECOND) GROUP BY k EMIT FINAL",
-     ["s", "7 a 5"], ["s", "2000 a 1"], "a 1 7 7 @7"),
-    ("SELECT v, w FROM s LEFT JOIN r WITHIN 1 SECOND ON s.k = r.k EMIT CHANGES", ["s", "1 a 5"], ["r", "2 a 6"], "5 6 @2"),
-    ("SELECT v, x FROM s JOIN t ON s.k = t.k EMIT CHANGES", ["t", "1 a 5"], ["s", "2 a 6"], "6 5 @2"),
-    ("SELECT sum(x) FROM t EMIT CHANGES", ["t", "1 a 5"], ["t", "2 a 6"], "6 @2"),
+    (
+        "SELECT k, count(*), sum(v), avg(v), min(v), latest_by_offset(v), collect_list(v),
+    count(DISTINCT v)
+      FROM s GROUP BY k EMIT CHANGES",
+        ["s", "1 a -5"],
+        ["s", "2 a null"],
+        "a 2 -5 -5.0 -5 -5 [-5, null] 1 @2",
+    ),
+    (
+        "SELECT k, max(v) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL",
+        ["s", "1001 a 5"],
+        ["s", "2000 a 1"],
+        "a 5 1000 2000 @1001",
+    ),
+    (
+        "SELECT k, count(*) FROM s WINDOW SESSION (1 SECOND) GROUP BY k EMIT FINAL",
+        ["s", "7 a 5"],
+        ["s", "2000 a 1"],
+        "a 1 7 7 @7",
+    ),
+    (
+        "SELECT v, w FROM s LEFT JOIN r WITHIN 1 SECOND
+    ON s.k = r.k EMIT CHANGES",
+        ["s", "1 a 5"],
+        ["r", "2 a 6"],
+        "5 6 @2",
+    ),
+    (
+        "SELECT v, x FROM s JOIN t
+    ON s.k = t.k EMIT CHANGES",
+        ["t", "1 a 5"],
+        ["s", "2 a 6"],
+        "6 5 @2",
+    ),
+    (
+        "SELECT sum(x) FROM t EMIT CHANGES",
+        ["t", "1 a 5"],
+        ["t", "2 a 6"],
+        "6 @2",
+    ),
 ];
 
 #[test]
@@ -300,11 +334,19 @@ fn state_of_version_1_is_restored() {
 #[test]
 fn memory_stays_flat_without_checkpoints() {
     for sql in [
-        "SELECT k, collect_list(v) FROM s WINDOW TUMBLING (SIZE 10 MILLISECONDS) GROUP BY k EMIT FINAL",
+        "SELECT k, collect_list(v) FROM s WINDOW TUMBLING (SIZE 10 MILLISECONDS)
+         GROUP BY k EMIT FINAL",
         "SELECT k, count(*) FROM s WINDOW SESSION (10 MILLISECONDS) GROUP BY k EMIT FINAL",
-        "SELECT a.v FROM s a JOIN s b WITHIN 5 MILLISECONDS GRACE PERIOD 0 SECONDS ON a.k = b.k EMIT CHANGES",
+        "SELECT a.v FROM s a JOIN s b WITHIN 5 MILLISECONDS GRACE PERIOD 0 SECONDS
+         ON a.k = b.k EMIT CHANGES",
     ] {
-        let mut run = Run::without_partitions(plan(sql), Limits { state_bytes: 10_000, ..Limits::default() });
+        let mut run = Run::without_partitions(
+            plan(sql),
+            Limits {
+                state_bytes: 10_000,
+                ..Limits::default()
+            },
+        );
         let records: Vec<_> = (0..1000).map(|it| format!("{it} {it} 1")).collect();
         run.push(run.id("s", 0), 0, &records, 1000);
         while run.step().unwrap() {}
