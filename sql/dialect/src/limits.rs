@@ -14,8 +14,12 @@ pub(crate) const MAX_DEPTH: usize = 256;
 /// Uses of streams, tables and subqueries. A use of a `WITH` query counts all of its own.
 pub(crate) const MAX_RELATIONS: usize = 64;
 
-/// Operands and operators, after the expansions that copy them, such as that of `COALESCE`.
-pub(crate) const MAX_TERMS: usize = 50_000;
+/// Operands and operators, after the expansions that copy them, such as that of `COALESCE`. An
+/// unoptimized DataFusion plans this many in a few seconds.
+pub(crate) const MAX_TERMS: usize = 20_000;
+
+/// Columns of a `SELECT`. Planning is quadratic in their number.
+pub(crate) const MAX_COLUMNS: usize = 1_000;
 
 /// Runs a step with enough stack for [`MAX_DEPTH`] in an unoptimized build, on any thread.
 pub(crate) fn with_deep_stack<T>(step: impl FnOnce() -> T) -> T {

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     Subscript, UnaryOperator, Value, VisitMut, VisitorMut,
 };
 
+use super::cost::Place;
 use super::{Binder, Mode};
 use crate::error::{Error, Result};
 use crate::name::Name;
@@ -23,16 +24,13 @@ const TAKE_A_UNIT: [&str; 6] = [
     "timesub",
 ];
 
-/// Functions whose arguments DataFusion copies, so that nested calls grow exponentially.
-const COPY_ARGUMENTS: [&str; 5] = ["coalesce", "ifnull", "nvl", "nvl2", "nullif"];
-
 impl Binder<'_> {
     /// Binds the expressions in a node, in the innermost scope.
     pub(super) fn expressions(&mut self, node: &mut impl VisitMut) -> Result<()> {
         let mut visitor = Visitor {
             binder: self,
             skipping: 0,
-            copies: Vec::new(),
+            enclosing: Vec::new(),
             parameters: Vec::new(),
         };
         match node.visit(&mut visitor) {
@@ -94,8 +92,8 @@ struct Visitor<'a, 'b> {
     binder: &'a mut Binder<'b>,
     /// Positive inside a subquery, which is already bound, and inside an interval.
     skipping: usize,
-    /// For each enclosing expression, how often its operands will be copied.
-    copies: Vec<usize>,
+    /// The place inside each enclosing expression.
+    enclosing: Vec<Place>,
     /// The parameters of the enclosing lambdas.
     parameters: Vec<String>,
 }
@@ -105,15 +103,8 @@ impl Visitor<'_, '_> {
         if let Some(lowered) = lower(expr)? {
             *expr = lowered;
         }
-        let mut factor = 1;
         match expr {
-            Expr::Function(function) => {
-                self.binder.function(function)?;
-                factor += usize::from(COPY_ARGUMENTS.contains(&&*function.name.to_string()));
-            }
-            Expr::Between { .. } => factor = 2,
-            Expr::InList { list, .. } if list.len() <= 3 => factor = list.len().max(1),
-            Expr::Cube(columns) => factor = 1 << columns.len().min(20),
+            Expr::Function(function) => self.binder.function(function)?,
             Expr::Lambda(lambda) => {
                 let ast::OneOrManyWithParens::Many(parameters) = &mut lambda.params else {
                     return Err(Error::new("this form of a lambda is not supported"));
@@ -125,13 +116,13 @@ impl Visitor<'_, '_> {
             }
             _ => {}
         }
-        let copies = self.copies.last().copied().unwrap_or(1);
-        self.copies.push(copies.saturating_mul(factor));
-        self.binder.charge(copies)
+        let place = self.enclosing.last().copied().unwrap_or(Place::ROOT);
+        self.enclosing.push(place.inside(expr));
+        self.binder.charge(place.cost())
     }
 
     fn leave(&mut self, expr: &mut Expr) -> Result<()> {
-        let copies = self.copies.pop().unwrap_or(1);
+        let copies = self.enclosing.pop().unwrap_or(Place::ROOT).copies;
         match expr {
             Expr::Identifier(name) => *expr = self.reference(std::slice::from_ref(name), copies)?,
             Expr::CompoundIdentifier(parts) => *expr = self.reference(parts, copies)?,

@@ -2,6 +2,7 @@
 //! names exactly, so the binder resolves every name itself. In its result, each source and each
 //! selected column has a quoted alias, each column is `"source"."column"`, and there is no `*`.
 
+mod cost;
 mod expression;
 mod from;
 mod scope;
@@ -113,7 +114,8 @@ impl Binder<'_> {
         self.terms = self.terms.saturating_add(terms);
         if self.terms > MAX_TERMS {
             return Err(Error::new(format!(
-                "the query expands to more than {MAX_TERMS} terms; simplify it"
+                "the query is too complex to plan: it expands to more than {MAX_TERMS} terms; \
+                 shorten its longest expressions"
             )));
         }
         Ok(())
@@ -203,6 +205,7 @@ impl Binder<'_> {
                 let fields = columns.map(|n| Field {
                     name: format!("column{n}"),
                     sql_type: None,
+                    terms: 1,
                     part: Part::Value,
                 });
                 Ok(fields.collect())
@@ -261,6 +264,7 @@ impl Binder<'_> {
         let fields = scope.outputs.iter().map(|it| Field {
             name: it.name.clone(),
             sql_type: scope.type_of(&it.expr).cloned(),
+            terms: it.terms,
             part: Part::Value,
         });
         Ok(fields.collect())

@@ -30,6 +30,8 @@ pub(super) struct Field {
     pub(super) name: String,
     /// The type of a computed column of a subquery is not known yet.
     pub(super) sql_type: Option<SqlType>,
+    /// The size of a subquery's expression, which the optimizer may copy into each reference.
+    pub(super) terms: usize,
     pub(super) part: Part,
 }
 
@@ -57,6 +59,7 @@ impl Table {
         let field = |name: &str, sql_type, part| Field {
             name: name.to_owned(),
             sql_type: Some(sql_type),
+            terms: 1,
             part,
         };
         let columns = relation.columns.iter().map(|it| {
@@ -97,10 +100,11 @@ impl Scope {
         let (first, span) = (Name::from(&parts[0]), parts[0].span);
         let qualified = parts.get(1).and_then(|second| {
             let table = self.table(&first)?;
-            Some(table.column(&table.field(&second.into())?.name, span))
+            let field = table.field(&second.into())?;
+            Some((table.column(&field.name, span), field.terms))
         });
         let ((root, terms), fields) = match qualified {
-            Some(column) => ((column, 1), &parts[2..]),
+            Some(found) => (found, &parts[2..]),
             None => match self.unqualified(&first, span)? {
                 Some(found) => (found, &parts[1..]),
                 None => return Ok(None),
@@ -121,7 +125,9 @@ impl Scope {
         let mut matches = tables.filter_map(|table| Some((table, table.field(name)?)));
         match (matches.next(), matches.next()) {
             (None, _) => Ok(among(&self.outputs)),
-            (Some((table, field)), None) => Ok(Some((table.column(&field.name, span), 1))),
+            (Some((table, field)), None) => {
+                Ok(Some((table.column(&field.name, span), field.terms)))
+            }
             (Some((one, _)), Some((other, _))) => Err(name.error(format!(
                 "the column {name} is ambiguous; write {}.{name} or {}.{name}",
                 one.alias, other.alias

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use super::scope::{Computed, Part, Table};
 use super::{Binder, Mode};
 use crate::error::{Error, Result};
+use crate::limits::MAX_COLUMNS;
 use crate::name::Name;
 use crate::syntax;
 use crate::types::SqlType;
@@ -43,7 +44,6 @@ impl Binder<'_> {
         let mut items = Vec::new();
         let mut has_star = false;
         for item in list {
-            let before = items.len();
             match item {
                 SelectItem::Wildcard(options) => {
                     has_star = true;
@@ -75,7 +75,11 @@ impl Binder<'_> {
                     return Err(Error::spanning(other.span(), message));
                 }
             }
-            self.charge(items.len() - before)?;
+            if items.len() > MAX_COLUMNS {
+                let message =
+                    format!("a SELECT can have at most {MAX_COLUMNS} columns; select fewer");
+                return Err(Error::new(message));
+            }
         }
         for key in partition_by.iter().filter(|_| has_star) {
             if *key != syntax::null() && items.iter().all(|it| it.expr != *key) {
@@ -167,7 +171,7 @@ impl Binder<'_> {
             fields.sort_by_key(|it| (it.part == Part::Key && !partition_by.is_empty(), it.part));
             items.extend(fields.into_iter().map(|field| Item {
                 expr: table.column(&field.name, span),
-                terms: 1,
+                terms: field.terms,
                 label: Label::Column {
                     table: table.alias.clone(),
                     name: field.name.clone(),

@@ -19,16 +19,18 @@ struct Level {
     depth: usize,
 }
 
-/// Checks an upper bound on the depth. Every keyword counts as an operator.
+/// Checks an estimate of the depth. Any keyword may be an operator, unless it follows one: many
+/// names of columns are keywords too.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
     let mut outer: Vec<Level> = Vec::new();
     let mut level = Level::default();
-    let mut set_operations = 0;
+    let (mut set_operations, mut follows_operator) = (0, false);
     for TokenWithSpan { token, span } in tokens {
         let keyword = match token {
             Token::Word(word) => word.keyword,
             _ => Keyword::NoKeyword,
         };
+        let is_operand = std::mem::take(&mut follows_operator) || keyword == Keyword::NoKeyword;
         match (token, keyword) {
             (Token::LParen | Token::LBracket | Token::LBrace, _) | (_, Keyword::CASE) => {
                 level.operators += 1;
@@ -49,9 +51,9 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
                 set_operations += 1;
                 (level.operators, level.inner) = (0, 0);
             }
-            (Token::Word(_), Keyword::NoKeyword) => {}
+            (Token::Word(_), _) if is_operand => {}
             (Token::Number(..) | Token::SingleQuotedString(_), _) => {}
-            _ => level.operators += 1,
+            _ => (level.operators, follows_operator) = (level.operators + 1, true),
         }
         level.depth = level.depth.max(level.operators + level.inner);
         let problem = if outer.len() > MAX_NESTING {

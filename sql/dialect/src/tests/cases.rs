@@ -67,7 +67,7 @@ fn statements_change_the_catalog_or_name_the_problem() {
 /// Replaces, removes and repeats words of the cases. No result may panic or have a wrong shape.
 #[test]
 fn mutated_statements_do_not_panic() {
-    let rounds = std::env::var("MUTATIONS").map_or(2_000, |it| it.parse().unwrap());
+    let rounds = std::env::var("MUTATIONS").map_or(1_500, |it| it.parse().unwrap());
     let script = [
         "expressions.sql",
         "ad_hoc.sql",

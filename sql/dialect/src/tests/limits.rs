@@ -77,6 +77,10 @@ fn exponential_expansions_are_rejected() {
     assert_rejected(&sql, "more than 64 sources");
     let pairs = [
         ("coalesce(", ", 1)"),
+        ("transform(tags, x => ", ")"),
+        ("filter(", ", x => true)"),
+        ("CASE WHEN ", " IS NOT NULL THEN id END"),
+        ("(", " > ALL(tags))"),
         ("(", " BETWEEN false AND true)"),
         ("(", " IN (id, total))"),
     ];
@@ -84,11 +88,20 @@ fn exponential_expansions_are_rejected() {
         let sql = format!("SELECT {} FROM orders", nest(open, "id", close, 30));
         assert_rejected(&sql, "expands to more than");
     }
+    let sql = format!("SELECT id{} FROM orders", " + 1".repeat(240));
+    assert_rejected(&sql, "expands to more than");
     let cube = "id, ".repeat(25);
     let sql = format!("SELECT count(*) FROM orders GROUP BY CUBE ({cube}id)");
     assert_rejected(&sql, "expands to more than");
     let sql = format!("SELECT {}* FROM orders", "*,".repeat(30_000));
-    assert_rejected(&sql, "expands to more than");
+    assert_rejected(&sql, "at most 1000 columns");
+    let tripling = nest(
+        "SELECT id + id + id AS id FROM (",
+        "SELECT id FROM orders",
+        ")",
+        25,
+    );
+    assert_rejected(&tripling, "expands to more than");
 }
 
 #[test]
@@ -125,7 +138,12 @@ fn statements_at_the_limits_work() {
         let sql = format!("SELECT {expr} FROM orders ORDER BY id");
         service.run(&sql).unwrap().swap_remove(1)
     };
-    assert_eq!(first_row(format!("id{}", " + 1".repeat(240))), "241");
+    assert_eq!(first_row(format!("id{}", " + 1".repeat(50))), "51");
+    assert_eq!(
+        first_row(format!("id = 0{}", " OR id = 1".repeat(120))),
+        "true"
+    );
+    assert_eq!(first_row(format!("{}true", "NOT ".repeat(40))), "true");
     assert_eq!(first_row(nest("abs(", "id", ")", 32)), "1");
     assert_eq!(
         first_row(nest("CASE WHEN id > 0 THEN ", "id", " END", 32)),
