@@ -39,12 +39,14 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
             Statement::Persist(mut it) => {
                 it.options.start = start;
                 let (sources, plan) = definitions::plan(task, &catalog, &it).await?;
+                observe(task, &mut translator, &sources).await?;
                 text = Some(translator.persistent(&it.name.folded(), &plan)?);
                 change = catalog.persist(&it, sources, plan.output)?;
             }
             Statement::ExplainQuery(name) => {
                 let query = explain::find_query(&catalog, &name)?;
                 let plan = plan_stored(&task.resources.state()?, query)?;
+                observe(task, &mut translator, &query.sources).await?;
                 text = Some(translator.persistent(&query.name, &plan)?);
             }
             _ => {
@@ -64,6 +66,16 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
     Ok(())
 }
 
+/// Flink needs the spelling that fields have in the records.
+async fn observe(task: &Task, translator: &mut Translator, relations: &[Relation]) -> Result {
+    for relation in relations {
+        if let Some(inferred) = sources::observe(task, relation).await? {
+            translator.observe(inferred);
+        }
+    }
+    Ok(())
+}
+
 async fn select(
     task: &Task,
     catalog: &Catalog,
@@ -72,6 +84,7 @@ async fn select(
     start: Start,
 ) -> Result<String> {
     let relations = sources::relations(task, catalog, &select.sources).await?;
+    observe(task, translator, &relations).await?;
     let state = task.resources.state()?;
     if select.emit.is_some() {
         let mut plan = plan_push(&state, select, &relations)?;

@@ -69,6 +69,15 @@ pub(crate) async fn resolve(task: &Task, catalog: &Catalog, name: &Name) -> Resu
     })
 }
 
+/// The columns in the records of a relation's topic. `None` if the topic does not exist yet.
+pub(crate) async fn observe(task: &Task, relation: &Relation) -> Result<Option<Relation>> {
+    let Some(topic) = task.cluster.describe(&relation.topic).await? else {
+        return Ok(None);
+    };
+    let stored = reader::stored(&task.cluster, &reader::partitions(&topic)).await?;
+    infer(task, &topic.name, &stored).await.map(Some)
+}
+
 async fn find_topic(task: &Task, name: &Name) -> Result<TopicDescription> {
     // A listing is expensive on a large cluster, so the exact spelling is tried first.
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);

@@ -11,8 +11,11 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use datafusion::arrow::row::{RowConverter, Rows, SortField};
 use datafusion::common::{Result, internal_err, plan_err};
 use datafusion::functions::core::coalesce;
-use datafusion::functions_nested::{array_compact, extract, length, map, remove, sort, string};
-use datafusion::logical_expr::{self, Expr, lit};
+use datafusion::functions_nested::{
+    array_compact, except, extract, length, map, remove, sort, string,
+};
+use datafusion::logical_expr::binary::comparison_coercion;
+use datafusion::logical_expr::{self, Expr, ScalarFunctionArgs, lit};
 use indexmap::IndexMap;
 
 use super::parameter::Parameter::{self, Any, Boolean, Integer, Map, Text};
@@ -27,6 +30,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("ifnull", &[Any, Any], Body::Rewrite(|it, _| coalesce().call(it))).optional(1),
     Function::new("array_length", &[ARRAY], Body::Rewrite(array_length)),
     Function::new("array_join", &[ARRAY, Text], Body::Rewrite(array_join)).optional(1),
+    Function::new("array_intersect", &[ARRAY, ARRAY], Body::Rewrite(array_intersect)),
     Function::new("array_remove", &[ARRAY, Any], Body::Rewrite(array_remove)),
     Function::new("array_sort", &[ARRAY, Text], Body::Rewrite(array_sort)).optional(1),
     Function::new("slice", &[ARRAY, Integer, Integer], Body::Rewrite(|it, _| extract::array_slice_udf().call(it))),
@@ -43,6 +47,38 @@ fn array_join(mut arguments: Vec<Expr>, _: &[DataType]) -> Expr {
     arguments.resize(2, lit(","));
     arguments.push(lit("null"));
     string::array_to_string_udf().call(arguments)
+}
+
+static INTERSECTION: Function = Function::new(
+    "intersection",
+    &[ARRAY, ARRAY],
+    Body::Batch(|types| Ok(types[0].clone()), intersection),
+);
+
+/// DataFusion's result has the order of the longer array, and ksqlDB's that of the first.
+fn array_intersect(mut arguments: Vec<Expr>, types: &[DataType]) -> Expr {
+    let common = comparison_coercion(&types[0], &types[1]).unwrap_or(types[0].clone());
+    arguments = arguments
+        .into_iter()
+        .map(|it| logical_expr::cast(it, common.clone()))
+        .collect();
+    INTERSECTION.udf().call(arguments)
+}
+
+fn intersection(arguments: &[ArrayRef], _: &DataType) -> Result<ArrayRef> {
+    let except = except::array_except_udf();
+    let except = |first: &ArrayRef, second: &ArrayRef| {
+        let field = Arc::new(Field::new("", first.data_type().clone(), true));
+        let call = ScalarFunctionArgs {
+            args: vec![first.clone().into(), second.clone().into()],
+            arg_fields: vec![field.clone(); 2],
+            number_rows: first.len(),
+            return_field: field,
+            config_options: Arc::default(),
+        };
+        except.invoke_with_args(call)?.into_array(first.len())
+    };
+    except(&arguments[0], &except(&arguments[0], &arguments[1])?)
 }
 
 fn array_remove(mut arguments: Vec<Expr>, types: &[DataType]) -> Expr {

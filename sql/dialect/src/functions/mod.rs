@@ -27,7 +27,7 @@ mod zone;
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
+use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::optimizer::analyzer::function_rewrite::ApplyFunctionRewrites;
 
 pub use checked::checked_operator;
@@ -46,18 +46,12 @@ const REMOVED: [&str; 6] = [
 /// Adds the functions, and the analyzer rule that makes overflow an error. `state` must already
 /// have DataFusion's functions and planners. Some of the functions are replaced or removed.
 pub fn register(state: &mut SessionState) -> Result<()> {
-    // The first planner that accepts `SUBSTRING` wins, and only a builder can put one first.
-    let mut builder = SessionStateBuilder::new_from_existing(state.clone());
-    builder
-        .expr_planners()
-        .get_or_insert_default()
-        .insert(0, Arc::new(planner::Planner));
+    state.register_expr_planner(Arc::new(planner::Planner))?;
     let rewrites = ApplyFunctionRewrites::new(vec![
         Arc::new(casts::StringToBoolean),
         Arc::new(checked::CheckOverflow),
     ]);
-    *state = builder.with_analyzer_rule(Arc::new(rewrites)).build();
-
+    state.add_analyzer_rule(Arc::new(rewrites));
     for name in REMOVED {
         state.deregister_udf(name)?;
     }
@@ -89,8 +83,5 @@ fn scalar_functions() -> impl Iterator<Item = &'static scalar::Function> {
         times::FUNCTIONS,
         urls::FUNCTIONS,
     ];
-    tables
-        .into_iter()
-        .flatten()
-        .chain([&strings::SUBSTRING, &json::TO_JSON])
+    tables.into_iter().flatten().chain([&json::TO_JSON])
 }

@@ -11,7 +11,6 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use super::collect::Collect;
 use super::scalar::Function;
-use super::strings::SUBSTRING;
 
 #[derive(Debug)]
 pub(super) struct Planner;
@@ -38,10 +37,6 @@ impl ExprPlanner for Planner {
             collect.validate(&call.args, call.distinct)?;
         }
         Ok(PlannerResult::Original(call))
-    }
-
-    fn plan_substring(&self, arguments: Vec<Expr>) -> Result<PlannerResult<Vec<Expr>>> {
-        Ok(PlannerResult::Planned(SUBSTRING.udf().call(arguments)))
     }
 
     /// `+` concatenates strings.

@@ -15,19 +15,13 @@ use super::scalar::{Body, Function};
 const REGEX: Parameter = Syntax(|source| regex(source).map(drop));
 const PARTIAL_MASK: &[Parameter] = &[Text, Integer, Text, Text, Text, Text];
 
-pub(super) static SUBSTRING: Function = Function::new(
-    "substring",
-    &[Text, Integer, Integer],
-    Body::Text(substring),
-)
-.optional(1);
-
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("ucase", &[Text], Body::Rewrite(|it, _| string::upper().call(it))),
     Function::new("lcase", &[Text], Body::Rewrite(|it, _| string::lower().call(it))),
     Function::new("len", &[Any], Body::Rewrite(len)),
     Function::new("chr", &[Any], Body::Rewrite(chr)),
+    Function::new("substring", &[Text, Integer, Integer], Body::Text(substring)).optional(1),
     Function::new("initcap", &[Text], Body::Text(initcap)),
     Function::new("instr", &[Text, Text, Integer, Integer], Body::Int(instr)).optional(2),
     Function::new("lpad", &[Text, Integer, Text], Body::Text(|row| pad(row, true))).optional(1),

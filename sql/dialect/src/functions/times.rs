@@ -3,11 +3,9 @@
 use std::rc::Rc;
 
 use chrono::{DateTime, NaiveDateTime};
-use datafusion::arrow::datatypes::{
-    DataType, Date32Type, Time64MicrosecondType, TimestampMicrosecondType,
-};
+use datafusion::arrow::datatypes::{Date32Type, Time64MicrosecondType, TimestampMicrosecondType};
 use datafusion::functions::datetime::expr_fn::now;
-use datafusion::logical_expr::{Expr, cast};
+use datafusion::logical_expr::Expr;
 
 use super::date_pattern::DatePattern;
 use super::parameter::Parameter::{self, Date, Integer, Syntax, Text, Time, Timestamp};
@@ -23,7 +21,7 @@ const UNIT: Parameter = Syntax(|name| unit_micros(name).map(drop));
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("unix_timestamp", &[Timestamp], Body::Rewrite(|it, _| TO_MILLIS.udf().call(vec![or_now(it)]))).optional(1),
-    Function::new("unix_date", &[Date], Body::Rewrite(|it, _| cast(cast(or_now(it), DataType::Date32), DataType::Int32))).optional(1),
+    Function::new("unix_date", &[Date], Body::Rewrite(|it, _| TO_DAYS.udf().call(vec![or_now(it)]))).optional(1),
     Function::new("from_unixtime", &[Integer], Body::Timestamp(from_millis)),
     Function::new("from_days", &[Integer], Body::Date(|row| to_date(row.integer(0)?))),
     Function::new("convert_tz", &[Timestamp, ZONE, ZONE], Body::Timestamp(convert)),
@@ -49,6 +47,12 @@ static TO_MILLIS: Function = Function::new(
     "to_millis",
     &[Timestamp],
     Body::BigInt(|row| Ok(timestamp(row, 0)?.div_euclid(1000))),
+);
+
+static TO_DAYS: Function = Function::new(
+    "to_days",
+    &[Date],
+    Body::Int(|row| row.primitive::<Date32Type>(0)),
 );
 
 fn or_now(mut arguments: Vec<Expr>) -> Expr {

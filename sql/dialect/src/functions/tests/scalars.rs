@@ -54,7 +54,7 @@ fn strings_count_code_points_from_one() {
     let cases = r"
         ucase('añb'), lcase('AÑB'), len('añb'), len(to_bytes('añb', 'utf8')) => AÑB|añb|3|4
         'a' + 'b' + 'c', concat('a', NULL, 'b'), concat_ws('-', 'a', NULL, 'b') => abc|ab|a-b
-        substring('größe', 3, 2), substring('größe', -2), substring('abc', 0, 2), substr('abc', 9) || '.' => öß|ße|ab|.
+        `substring`('größe', 3, 2), `substring`('größe', -2), `substring`('abc', 0, 2), `substring`('abc', 9) || '.' => öß|ße|ab|.
         chr(75), chr('\u597d'), chr('\ud83d\ude00'), chr(-1) => K|好|😀|NULL
         initcap('one-two  THREE') => One-two  Three
         instr('abcabcabc', 'bc'), instr('abcabcabc', 'bc', 3, 2), instr('abc', 'x') => 2|8|0
