@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs::{File, Permissions};
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -35,7 +35,11 @@ impl OutputFile {
             .tempfile_in(directory.unwrap_or(Path::new(".")));
         Ok(OutputFile {
             path: path.to_owned(),
-            staged: staged.map_err(|why| unwritable(path, why.kind()))?,
+            staged: staged.map_err(|why| match why.kind() {
+                ErrorKind::NotFound => unwritable(path, "its directory does not exist"),
+                // The error itself would name the temporary file.
+                kind => unwritable(path, kind),
+            })?,
             parquet: None,
         })
     }

@@ -132,8 +132,7 @@ def test_shell_survives_errors_and_ctrl_c_and_keeps_its_history(sql: Sql, tmp_pa
         for _ in range(2):
             shell.type("SELECT n * 111 FROM notes EMIT CHANGES;\r", "333")
             shell.type("\x03", "(3 rows", "sql> ")
-        shell.type("SELECT sum(n) * 111\r", "...> ")
-        shell.type("FROM notes;\r", "666", "sql> ")
+        shell.type("SELECT 5 * 111;\rSELECT sum(n) * 111\rFROM notes;\r", "555", "666", "sql> ")
         shell.type("\x04")
         assert shell.process.wait(DEADLINE_SECONDS) == 0
     assert (tmp_path / ".local/state/ottla/sql-history").stat().st_mode & 0o077 == 0

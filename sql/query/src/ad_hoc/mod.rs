@@ -6,10 +6,7 @@ mod scan;
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
-use datafusion::common::DFSchema;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
@@ -69,8 +66,7 @@ pub(crate) async fn run(task: &Task, select: &Select, sources: Vec<Source>) -> R
         .build_arc()?;
     let context = TaskContext::from(&state).with_runtime(runtime);
     let batches = execute_stream(physical, Arc::new(context))?;
-    let schema = with_distinct_names(&batches.schema(), plan.schema());
-    let forwarded = forward(task, batches, schema, &work).await;
+    let forwarded = forward(task, batches, &work).await;
     // Skipped records may explain a failure too.
     let (warnings, notes) = {
         let mut work = work.lock();
@@ -88,11 +84,10 @@ pub(crate) async fn run(task: &Task, select: &Select, sources: Vec<Source>) -> R
 async fn forward(
     task: &Task,
     mut batches: SendableRecordBatchStream,
-    schema: SchemaRef,
     work: &SharedWork,
 ) -> Result {
     let columns = Event::Columns {
-        schema: schema.clone(),
+        schema: batches.schema(),
         is_push: false,
     };
     task.emit(columns).await?;
@@ -108,13 +103,10 @@ async fn forward(
                 continue;
             }
         };
-        let Some(batch) = batch.transpose()? else {
+        let Some(rows) = batch.transpose()? else {
             return Ok(());
         };
-        if 0 < batch.num_rows() {
-            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-            let columns = batch.columns().to_vec();
-            let rows = RecordBatch::try_new_with_options(schema.clone(), columns, &options)?;
+        if 0 < rows.num_rows() {
             task.emit(Event::Rows {
                 rows,
                 deleted: None,
@@ -130,20 +122,4 @@ fn progress(work: &SharedWork) -> Event {
         records: work.done,
         total: Some(work.total),
     }
-}
-
-/// Qualifies the names that occur twice, as after `SELECT *` on a join. JSON objects and Parquet
-/// files need distinct names.
-fn with_distinct_names(physical: &Schema, logical: &DFSchema) -> SchemaRef {
-    let fields = physical.fields().iter().zip(logical.iter());
-    let fields = fields.map(|(field, (qualifier, named))| {
-        let name = named.name();
-        let namesakes = logical.fields().iter().filter(|it| it.name() == name);
-        let name = match qualifier.filter(|_| 1 < namesakes.count()) {
-            Some(qualifier) => format!("{}.{name}", qualifier.table()),
-            None => name.clone(),
-        };
-        Field::new(name, field.data_type().clone(), true)
-    });
-    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
