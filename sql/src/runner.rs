@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::StreamExt;
 use indicatif::ProgressBar;
 use ottla_cli::{Context, Error, Result, input, watch_reader};
-use ottla_sql_dialect::Statement;
 use ottla_sql_query::{Cluster, ErrorKind, Event, Events, Resources, Service, Session};
 use tokio::runtime::Runtime;
 
@@ -86,7 +85,12 @@ impl<'a> Runner<'a> {
             Some(path) => error.within(input::name(path)),
             None => error,
         };
-        let statements = self.parse(script).map_err(located)?;
+        let statements = self.resources.parse(script);
+        let statements = statements.map_err(convert).map_err(located)?;
+        if let Some(path) = file.filter(|_| statements.is_empty()) {
+            let name = input::name(path);
+            self.cx.out.warn(format!("{name} has no statements"));
+        }
         let session = self.session()?;
         let (mut results, count) = (Results::new(self.cx, self.args)?, statements.len());
         if self.args.flink {
@@ -108,16 +112,6 @@ impl<'a> Runner<'a> {
             }
         }
         results.close()
-    }
-
-    /// Parses on a thread whose stack is large enough for deeply nested expressions.
-    fn parse(&self, script: &str) -> Result<Vec<Statement>> {
-        let (resources, script) = (self.resources.clone(), script.to_owned());
-        let parsing = self
-            .runtime()
-            .spawn_blocking(move || resources.parse(&script));
-        let parsed = self.runtime().block_on(parsing).map_err(Error::failed)?;
-        parsed.map_err(convert)
     }
 
     fn follow(&self, mut events: Events, results: &mut Results<'_>) -> Result<End> {

@@ -46,6 +46,7 @@ def test_script_stops_at_an_error_and_runs_nothing_after_a_syntax_error(sql: Sql
 
 def test_invalid_arguments_and_an_unreachable_cluster_are_explained(sql: Sql, tmp_path: Path) -> None:
     assert "cannot read missing.sql" in sql.error("-f", "missing.sql", code=2)
+    assert "standard input has no statements" in sql.run(stdin="-- nothing").stderr
     assert ".parquet" in sql.error("SELECT 1", "-o", "rows.xlsx", code=2)
     assert "--csv cannot precede `serve`" in sql.error("--csv", "serve", "--listen", "127.0.0.1:0", code=2)
     address = f"127.0.0.1:{free_port()}"

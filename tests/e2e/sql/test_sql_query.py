@@ -177,10 +177,10 @@ def test_push_query_on_a_table_marks_deletions_and_fails_if_its_topic_is_deleted
 
 def test_push_query_merges_skewed_partitions_by_event_time(broker: Broker, sql: Sql, name: str) -> None:
     """Partition 0 is later than all of partition 1, and large enough to be paused meanwhile."""
-    late = [record({"n": n, "pad": "x" * 400}, timestamp=n) for n in range(4000, 8000)]
+    late = [record({"n": n, "pad": "x" * 400}, timestamp=n) for n in range(4000, 10_000)]
     early = [record({"n": n, "pad": "x" * 400}, timestamp=n) for n in range(4000)]
     fill(broker, name, late, early, *[[]] * 126)
-    assert sql.rows(stream(name) + "SELECT n FROM s EMIT CHANGES LIMIT 8000") == [(n,) for n in range(8000)]
+    assert sql.rows(stream(name, "n INT, pad STRING") + "SELECT n FROM s WHERE pad <> '' EMIT CHANGES LIMIT 10000") == [(n,) for n in range(10_000)]
 
 
 def test_open_transaction_holds_back_later_records(broker: Broker, sql: Sql, name: str) -> None:

@@ -81,11 +81,7 @@ pub(crate) async fn run(task: &Task, select: &Select, sources: Vec<Source>) -> R
     Ok(())
 }
 
-async fn forward(
-    task: &Task,
-    mut batches: SendableRecordBatchStream,
-    work: &SharedWork,
-) -> Result {
+async fn forward(task: &Task, mut batches: SendableRecordBatchStream, work: &SharedWork) -> Result {
     let columns = Event::Columns {
         schema: batches.schema(),
         is_push: false,
