@@ -81,6 +81,17 @@ INSERT INTO hourly VALUES ('eu', 1);
 INSERT INTO b VALUES (1, 2, true);
 --> error: line 1, column 13: cannot insert into b, because CREATE SOURCE made it read-only
 
+-- Statements can only read the topics of a service.
+CREATE STREAM log (change STRING) WITH (KAFKA_TOPIC='_ottla_sql_default_catalog', FORMAT='JSON');
+--> stream (CHANGE STRING)
+--> in _ottla_sql_default_catalog: Json, Json
+INSERT INTO log VALUES ('x');
+--> error: line 1, column 13: the topic _ottla_sql_default_catalog belongs to Ottla SQL, so statements can only read it
+DROP STREAM log DELETE TOPIC;
+--> error: line 1, column 13: the topic _ottla_sql_default_catalog belongs to Ottla SQL, so statements can only read it
+CREATE STREAM no WITH (KAFKA_TOPIC='_ottla_sql_default_catalog') AS SELECT * FROM orders;
+--> error: line 1, column 15: the topic _ottla_sql_default_catalog belongs to Ottla SQL, so statements can only read it
+
 -- Replacing
 CREATE STREAM big AS SELECT id, total FROM orders WHERE total > 100;
 --> stream (ID BIGINT Key, TOTAL DECIMAL(12, 2))
@@ -190,3 +201,7 @@ RUN SCRIPT 'more.sql';
 --> error: line 1, column 1: RUN is not supported; pass the script with --file
 ASSERT TOPIC orders;
 --> error: line 1, column 1: ASSERT is not supported; use `ottla sql test`
+DESCRIBE STREAMS;
+--> error: line 1, column 10: DESCRIBE STREAMS is not supported; use SHOW STREAMS, or put a name in backticks
+SELECT * FROM ${source};
+--> error: line 1, column 15: variables such as ${name} are not supported; substitute them first

@@ -153,7 +153,10 @@ impl Catalog {
             Some(found) if found.read_only => Err(name.error(format!(
                 "cannot insert into {name}, because CREATE SOURCE made it read-only"
             ))),
-            Some(found) => Ok(&found.relation),
+            Some(found) => found
+                .relation
+                .check_writable(name)
+                .map(|()| &found.relation),
         }
     }
 

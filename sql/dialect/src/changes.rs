@@ -214,6 +214,7 @@ impl Catalog {
             let message = "DELETE TOPIC is not allowed for a sink, or after CREATE SOURCE";
             return Err(name.error(message));
         };
+        relation.check_writable(name)?;
         let topic = &relation.topic;
         let declared = self.relations().map(|it| &it.relation);
         let declared = declared.filter(|it| it.topic == *topic).map(|it| &it.name);

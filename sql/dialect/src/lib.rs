@@ -32,8 +32,8 @@ pub use name::{Name, quote};
 pub use parse::parse;
 pub use plan::{insert_rows, plan_ad_hoc, plan_persistent, plan_push, plan_stored};
 pub use relation::{
-    Column, EventTime, Format, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME, Relation, Role,
-    TOMBSTONE, WINDOW_END, WINDOW_START, WindowKey,
+    Column, EventTime, Format, INTERNAL_TOPIC_PREFIX, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME,
+    Relation, Role, TOMBSTONE, WINDOW_END, WINDOW_START, WindowKey,
 };
 pub use script::{StatementText, is_complete, split};
 pub use session::{physical_expr, session_state};

@@ -7,7 +7,12 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
+use crate::error::Result;
+use crate::name::Name;
 use crate::types::SqlType;
+
+/// The start of the names of the catalog, state, status and error topics.
+pub const INTERNAL_TOPIC_PREFIX: &str = "_ottla_sql_";
 
 /// The start of a row's window, in milliseconds.
 pub const WINDOW_START: &str = "WINDOWSTART";
@@ -158,6 +163,17 @@ impl fmt::Display for Format {
 }
 
 impl Relation {
+    /// Rejects a change to a service's own topic. One foreign record would block its catalog.
+    pub(crate) fn check_writable(&self, name: &Name) -> Result<()> {
+        if !self.topic.starts_with(INTERNAL_TOPIC_PREFIX) {
+            return Ok(());
+        }
+        Err(name.error(format!(
+            "the topic {} belongs to Ottla SQL, so statements can only read it",
+            self.topic
+        )))
+    }
+
     /// The key columns, in their order.
     pub fn keys(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|it| it.role == Role::Key)

@@ -13,7 +13,7 @@ pub struct Service(String);
 
 impl Service {
     /// The start of the names of all services' internal topics.
-    pub const TOPIC_PREFIX: &str = "_ottla_sql_";
+    pub const TOPIC_PREFIX: &str = ottla_sql_dialect::INTERNAL_TOPIC_PREFIX;
 
     /// Validates a name. It has no underscore, so that no service's prefix starts with another's.
     pub fn new(name: &str) -> Result<Service> {

@@ -5,6 +5,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, visit_expressions};
 
+use crate::syntax;
+
 const COPY_ARGUMENTS: [&str; 4] = ["coalesce", "ifnull", "nvl", "nvl2"];
 
 /// The place of a term within its expression.
@@ -36,12 +38,15 @@ impl Place {
                 let copies = has_lambda || COPY_ARGUMENTS.contains(&&*function.name.to_string());
                 (1 + usize::from(copies), 1)
             }
-            // Checked arithmetic, casts and fields become calls, and a decimal's division three.
-            Expr::BinaryOp { op, .. } => match op {
-                BinaryOperator::And | BinaryOperator::Or => (1, 0),
-                BinaryOperator::Divide => (1, 3),
-                _ => (1, 1),
-            },
+            Expr::BinaryOp {
+                op: BinaryOperator::And | BinaryOperator::Or,
+                ..
+            } => (1, 0),
+            // Checked arithmetic, casts and fields become calls.
+            Expr::BinaryOp { left, right, .. } => {
+                let is_nested = casts(expr) && (contains(left, casts) || contains(right, casts));
+                (1 + usize::from(is_nested), 1)
+            }
             Expr::UnaryOp { .. } | Expr::Map(_) | Expr::Dictionary(_) => (1, 1),
             Expr::Case { conditions, .. } => {
                 let is_case = |it: &Expr| matches!(it, Expr::Case { .. });
@@ -59,6 +64,12 @@ impl Place {
             depth: self.depth + calls,
         }
     }
+}
+
+/// A division of decimals also casts. A compiled cast asks its operand for its type twice.
+fn casts(expr: &Expr) -> bool {
+    let divides = matches!(expr, Expr::BinaryOp { op, .. } if *op == BinaryOperator::Divide);
+    divides || syntax::operands(expr, syntax::CAST).is_some()
 }
 
 fn contains(expr: &Expr, test: impl Fn(&Expr) -> bool) -> bool {

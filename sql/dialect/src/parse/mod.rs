@@ -41,6 +41,12 @@ impl StatementText<'_> {
         }
         let tokens = self.tokens()?;
         depth::check(&tokens)?;
+        let is_variable =
+            |it: &&TokenWithSpan| matches!(&it.token, Token::Placeholder(it) if it == "$");
+        if let Some(variable) = tokens.iter().find(is_variable) {
+            let message = "variables such as ${name} are not supported; substitute them first";
+            return Err(Error::spanning(variable.span, message));
+        }
         // Errors at the end of the text have no token, and so no position.
         let end = tokens.last().map(|it| Span::new(it.span.end, it.span.end));
         let creates =
@@ -166,6 +172,14 @@ fn show(parser: &mut Parser) -> Result<Statement> {
 }
 
 fn describe(parser: &mut Parser) -> Result<Statement> {
+    if let Some(all) = ["STREAMS", "TABLES"]
+        .iter()
+        .find(|it| parser.is_word(0, it))
+    {
+        let message =
+            format!("DESCRIBE {all} is not supported; use SHOW {all}, or put a name in backticks");
+        return Err(Error::spanning(parser.span(), message));
+    }
     if matches!(parser.token(1), Token::Word(_)) && !parser.is_word(1, "EXTENDED") {
         if parser.eat("FUNCTION") {
             return Ok(Statement::DescribeFunction(parser.name()?));

@@ -109,6 +109,7 @@ impl Body {
             let message = "this name is not a valid topic name; set the property KAFKA_TOPIC";
             return Err(statement.name.error(message));
         }
+        output.check_writable(&statement.name)?;
         definition::complete(output, properties).map_err(|it| it.at(statement.name.position))
     }
 

@@ -64,6 +64,15 @@ fn statements_change_the_catalog_or_name_the_problem() {
     check("statements.sql");
 }
 
+#[test]
+fn examples_of_the_reference_run_in_their_order() {
+    let blocks = include_str!("../../../../docs/sql/reference.md").split("```sql\n");
+    let blocks = blocks.skip(1).map(|it| it.split_once("```").unwrap().0);
+    let statements: Vec<&str> = blocks.flat_map(split).map(|it| it.sql).collect();
+    assert!(statements.len() > 10);
+    Service::new(&statements);
+}
+
 /// Replaces, removes and repeats words of the cases. No result may panic or have a wrong shape.
 #[test]
 fn mutated_statements_do_not_panic() {

@@ -78,6 +78,8 @@ fn exponential_expansions_are_rejected() {
     let pairs = [
         ("coalesce(", ", 1)"),
         ("transform(tags, x => ", ")"),
+        ("(", " / 2.0)"),
+        ("CAST(1 + ", " AS DOUBLE)"),
         ("filter(", ", x => true)"),
         ("CASE WHEN ", " IS NOT NULL THEN id END"),
         ("(", " > ALL(tags))"),

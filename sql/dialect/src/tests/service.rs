@@ -35,7 +35,7 @@ impl Service {
             rows: HashMap::new(),
         };
         for sql in statements {
-            service.run(sql).unwrap();
+            service.run(sql).unwrap_or_else(|it| panic!("{sql}: {it}"));
         }
         service
     }
