@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ottla_operations::connection::Connection;
 use ottla_operations::units::parse_duration;
 use ottla_runtime::address::Address;
 use ottla_sql_query::Limits;
@@ -45,6 +46,19 @@ pub struct Args {
     pub(crate) sinks: ottla_sql_sink::Args,
 }
 
+impl Args {
+    /// A transaction stays open for an interval, and would time out again after each recovery.
+    pub(crate) fn check_timeout(&self, connection: &Connection) -> Result<(), String> {
+        let timeout_ms = connection.get("transaction.timeout.ms");
+        match timeout_ms.and_then(|it| it.trim().parse::<u128>().ok()) {
+            Some(ms) if ms < 2 * self.commit_interval.as_millis() => Err(format!(
+                "transaction.timeout.ms is {ms}: set it to at least twice --commit-interval"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
 pub(crate) fn mechanism(text: &str) -> Result<String, String> {
     let name = text.trim().to_ascii_uppercase();
     match name == OAUTH || PASSWORD_MECHANISMS.contains(&&*name) {
@@ -56,7 +70,7 @@ pub(crate) fn mechanism(text: &str) -> Result<String, String> {
     }
 }
 
-/// The maximum stays well below the default of `transaction.timeout.ms`.
+/// The maximum is half the default of `transaction.timeout.ms`.
 fn interval(text: &str) -> Result<Duration, String> {
     let interval = parse_duration(text)?;
     match (1..=30_000).contains(&interval.as_millis()) {

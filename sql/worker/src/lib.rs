@@ -14,6 +14,8 @@ mod failure;
 mod group;
 mod http;
 mod log;
+#[cfg(test)]
+mod mutations;
 mod publisher;
 mod query;
 mod reports;
@@ -43,6 +45,8 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
     let targets = Targets::open(&args.sinks).map_err(Error::usage)?;
     let resolved = cx.resolved()?;
     resolved.check_writable()?;
+    args.check_timeout(&resolved.connection)
+        .map_err(Error::usage)?;
     let endpoint = http::Endpoint::bind(&args, &resolved.connection)?;
     let connection = cx.connection()?;
     let cluster = Cluster::new(connection.clone(), resolved.registry()?, service);

@@ -35,8 +35,9 @@ impl StatementText<'_> {
     pub fn parse(&self, max_bytes: usize) -> Result<Statement> {
         if self.sql.len() > max_bytes {
             let length = self.sql.len();
-            let message =
-                format!("the statement has {length} bytes, and the limit is {max_bytes}; split it");
+            let message = format!(
+                "the statement has {length} bytes, and the limit is {max_bytes}: split it, or raise --max-statement-size"
+            );
             return Err(Error::new(message).at(Some(self.start)));
         }
         let tokens = self.tokens()?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescription};
-use ottla_client::{Consumer, Polled, Recovery, Start, TopicPartition};
+use ottla_client::{Consumer, ErrorCode, Polled, Recovery, Start, TopicPartition};
 use ottla_operations::units::now_ms;
 use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
 use ottla_sql_formats::{Decoder, Record, Schemas};
@@ -232,6 +232,14 @@ impl TopicFeed {
     fn fetch(&mut self) -> Result<bool> {
         let batch = match self.consumer.try_poll(POLL_RECORDS) {
             Ok(Some(Polled::Records(batch))) => batch,
+            // The client advises a seek, which a statement cannot do.
+            Err(error) if error.is(ErrorCode::OffsetOutOfRange) => {
+                let (cause, _) = error.message().split_once(": ").unwrap_or_default();
+                return Err(Error::failed(format!(
+                    "{cause}: retention or a truncation has deleted records that the query had not \
+                     read; start it again, with RESET=true if it is persistent"
+                )));
+            }
             Err(error) if error.recovery() != Recovery::Retry => return Err(error.into()),
             _ => return Ok(false),
         };
