@@ -180,9 +180,9 @@ class Service:
         with closing(self._consumer()) as consumer:
             return sorted(it for it in consumer.list_topics(timeout=30).topics if it.startswith(self.topic("state_")))
 
-    def committed(self, topic: str) -> list[Message]:
+    def committed(self, topic: str, with_aborted: bool = False) -> list[Message]:
         """A topic's records up to its first open transaction, as librdkafka reads them with `read_committed`."""
-        with closing(self._consumer()) as consumer:
+        with closing(self._consumer("read_uncommitted" if with_aborted else "read_committed")) as consumer:
             unfinished = set(consumer.list_topics(topic, timeout=30).topics[topic].partitions)
             consumer.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in unfinished])
             records = []
@@ -217,6 +217,6 @@ class Service:
             raise
         return values
 
-    def _consumer(self) -> Consumer:
+    def _consumer(self, isolation: str = "read_committed") -> Consumer:
         return Consumer({**self.servers, "group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True,
-                         "isolation.level": "read_committed", "fetch.wait.max.ms": 10})
+                         "isolation.level": isolation, "fetch.wait.max.ms": 10})
