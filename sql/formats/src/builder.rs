@@ -9,8 +9,8 @@ use std::sync::Arc;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
 use datafusion::arrow::array::{
-    ArrayRef, ArrowPrimitiveType, BinaryArray, BooleanArray, ListArray, MapArray,
-    NullBufferBuilder, PrimitiveArray, StringArray, StructArray,
+    ArrayRef, ArrowPrimitiveType, BinaryArray, BooleanArray, BooleanBufferBuilder, ListArray,
+    MapArray, PrimitiveArray, StringArray, StructArray,
 };
 use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::{
@@ -36,7 +36,9 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 pub struct Builder {
     sql_type: SqlType,
     data_type: DataType,
-    nulls: NullBufferBuilder,
+    len: usize,
+    /// The positions of the nulls. Unlike a bitmap, they cost the other values nothing.
+    nulls: Vec<usize>,
     /// The end of each string, array or map, after a leading zero.
     offsets: Vec<i32>,
     pub values: Values,
@@ -105,7 +107,8 @@ impl Builder {
         Builder {
             sql_type: sql_type.clone(),
             data_type: sql_type.to_arrow(),
-            nulls: NullBufferBuilder::new(0),
+            len: 0,
+            nulls: Vec::new(),
             offsets: vec![0],
             values,
         }
@@ -113,7 +116,7 @@ impl Builder {
 
     #[inline]
     pub fn len(&self) -> usize {
-        self.nulls.len()
+        self.len
     }
 
     pub fn sql_type(&self) -> &SqlType {
@@ -128,7 +131,8 @@ impl Builder {
     }
 
     pub fn push_null(&mut self) {
-        self.nulls.append_null();
+        self.nulls.push(self.len);
+        self.len += 1;
         fixed!(&mut self.values, it => it.push(Default::default()),
             Values::Struct(fields) => fields.needed().for_each(Builder::push_null),
             _ => self.offsets.push(self.offsets[self.offsets.len() - 1]),
@@ -160,20 +164,20 @@ impl Builder {
             Values::Array(_) | Values::Map(_) | Values::Struct(_) => Err(Misfit::Type),
         };
         pushed.map_err(|misfit| self.misfit(scalar, misfit))?;
-        self.nulls.append_non_null();
+        self.len += 1;
         Ok(())
     }
 
     /// Completes a string, array, map or struct whose content the caller has appended to `values`.
     #[inline]
     pub fn end_value(&mut self) -> Converted {
-        self.nulls.append_non_null();
+        self.len += 1;
         let end = match &mut self.values {
             Values::String(data) | Values::Bytes(data) => data.len(),
             Values::Array(elements) => elements.len(),
             Values::Map(entries) => entries[0].len(),
             Values::Struct(fields) => {
-                fields.pad(self.nulls.len());
+                fields.pad(self.len);
                 return Ok(());
             }
             _ => unreachable!("a value of a fixed size is complete when it is pushed"),
@@ -212,7 +216,7 @@ impl Builder {
         let row = self
             .len()
             .checked_sub(1)
-            .filter(|it| self.nulls.is_valid(*it))?;
+            .filter(|it| self.nulls.last() != Some(it))?;
         match &self.values {
             Values::BigInt(values) => Some(Scalar::Integer(values[row])),
             Values::Timestamp(values) => Some(Scalar::Timestamp(values[row])),
@@ -226,7 +230,9 @@ impl Builder {
 
     /// Keeps the first `len` values, and drops the rest, including an incomplete one.
     pub fn truncate(&mut self, len: usize) {
-        self.nulls.truncate(len);
+        self.len = self.len.min(len);
+        self.nulls
+            .truncate(self.nulls.partition_point(|it| *it < len));
         self.offsets.truncate(len + 1);
         let end = self.offsets[self.offsets.len() - 1] as usize;
         fixed!(&mut self.values, it => it.truncate(len),
@@ -239,8 +245,15 @@ impl Builder {
 
     /// Takes the values, and leaves the builder empty.
     pub fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
-        let len = self.len();
-        let nulls = self.nulls.finish().filter(|it| 0 < it.null_count());
+        let len = take(&mut self.len);
+        let nulls = (!self.nulls.is_empty()).then(|| {
+            let mut bitmap = BooleanBufferBuilder::new(len);
+            bitmap.append_n(len, true);
+            self.nulls
+                .drain(..)
+                .for_each(|it| bitmap.set_bit(it, false));
+            NullBuffer::new(bitmap.finish())
+        });
         let mut offsets = || OffsetBuffer::new(replace(&mut self.offsets, vec![0]).into());
         Ok(match (&mut self.values, &self.data_type) {
             (Values::Boolean(it), _) => {

@@ -30,20 +30,18 @@ pub struct Registered {
     pub wraps_single_value: bool,
 }
 
-/// The columns of the schema with this `id`, or else of the latest version of the subject
-/// `TOPIC-key` or `TOPIC-value`. Returns `None` if that subject does not exist. It blocks.
+/// The columns of the latest version of the subject `TOPIC-key` or `TOPIC-value`, or `None` if that
+/// subject does not exist. It blocks.
 pub fn registered_columns(
     schemas: &Schemas,
     topic: &str,
     part: Part,
-    id: Option<i32>,
 ) -> Result<Option<Registered>> {
-    let id = match id {
-        Some(id) => Some(id),
-        None => schemas.latest(&part.subject(topic))?,
-    };
     let columns = |id: i32| columns_of(schemas, &schemas.by_id(id.into())?, None, part);
-    id.map(columns).transpose()
+    schemas
+        .latest(&part.subject(topic))?
+        .map(columns)
+        .transpose()
 }
 
 /// A stream for an undeclared topic, from some of its records: the columns of the schemas that they
@@ -88,7 +86,7 @@ fn infer(schemas: &Schemas, topic: &str, records: &[Record<'_>], part: Part) -> 
     let samples: Vec<Sample<'_>> = samples.collect();
     let registered = match schemas.is_configured() {
         true if samples.is_empty() && (part == Part::Value || records.is_empty()) => {
-            registered_columns(schemas, topic, part, None)?
+            registered_columns(schemas, topic, part)?
         }
         true => named_columns(schemas, topic, &samples, part)?,
         false => None,

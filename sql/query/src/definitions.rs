@@ -30,7 +30,7 @@ pub fn declared_relation(schemas: &Schemas, statement: &Declare) -> Result<Relat
             continue;
         };
         let subject = part.subject(topic);
-        match registered_columns(schemas, topic, part, None)? {
+        match registered_columns(schemas, topic, part)? {
             Some(found) if found.format != format => {
                 return Err(Error::invalid(format!(
                     "subject {subject} has the format {}, and the statement declares {format}",

@@ -134,6 +134,12 @@ async fn infer(task: &Task, topic: &str, stored: &Ranges) -> Result<Relation> {
         samples = sample(task, middle).await?;
     }
     samples.sort_by_key(|it| it.place);
+    // A `BIGINT` can start like a schema id.
+    let has_id = |it: &Sample| matches!(it.value.as_deref(), Some(all @ [0, 0, _, _, _, ..]) if all.len() != 8);
+    if task.cluster.registry().is_none() && samples.iter().all(has_id) && !samples.is_empty() {
+        let warning = format!("topic {topic} seems to use a Schema Registry: pass --registry URL");
+        task.warn(Some(warning)).await?;
+    }
     let headers: Vec<Vec<_>> = samples.iter().map(Sample::headers).collect();
     let records = samples.iter().zip(&headers).map(|(it, headers)| Record {
         partition: it.place.0,

@@ -1,6 +1,6 @@
 //! Converts between Avro schemas and types.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use ottla_schema_client::{Schema, Value};
 use ottla_sql_dialect::SqlType;
@@ -181,11 +181,16 @@ fn namespace_of(name: &str) -> &str {
 
 /// A schema in which every field and element is nullable.
 pub fn text(sql_type: &SqlType) -> String {
-    schema(sql_type, RECORD_NAME).to_string()
+    schema(sql_type, RECORD_NAME, &mut HashSet::new()).to_string()
 }
 
-fn schema(sql_type: &SqlType, name: &str) -> serde_json::Value {
-    let nullable = |sql_type: &SqlType, name: &str| json!(["null", schema(sql_type, name)]);
+fn schema(sql_type: &SqlType, name: &str, taken: &mut HashSet<String>) -> serde_json::Value {
+    let mut name = name.to_owned();
+    // The paths `A_B` and `A->B` would give two records the same name.
+    while matches!(sql_type, SqlType::Struct(_)) && !taken.insert(name.clone()) {
+        name.push('_');
+    }
+    let mut nullable = |of: &SqlType, name: &str| json!(["null", schema(of, name, taken)]);
     match sql_type {
         SqlType::Boolean => json!("boolean"),
         SqlType::Int => json!("int"),
@@ -199,8 +204,8 @@ fn schema(sql_type: &SqlType, name: &str) -> serde_json::Value {
         SqlType::Date => json!({"type": "int", "logicalType": "date"}),
         SqlType::Time => json!({"type": "int", "logicalType": "time-millis"}),
         SqlType::Timestamp => json!({"type": "long", "logicalType": "timestamp-millis"}),
-        SqlType::Array(element) => json!({"type": "array", "items": nullable(element, name)}),
-        SqlType::Map(_, value) => json!({"type": "map", "values": nullable(value, name)}),
+        SqlType::Array(element) => json!({"type": "array", "items": nullable(element, &name)}),
+        SqlType::Map(_, value) => json!({"type": "map", "values": nullable(value, &name)}),
         SqlType::Struct(fields) => {
             let fields = fields.iter().map(|(field, sql_type)| {
                 let of = nullable(sql_type, &format!("{name}_{field}"));

@@ -1,6 +1,9 @@
 //! The formats `AVRO`, `PROTOBUF` and `JSON_SR`, with a registry in memory.
 
-use ottla_schema_client::Value;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use ottla_schema_client::{Registry, Settings, Value};
 use ottla_sql_dialect::Relation;
 
 use super::fixtures::*;
@@ -49,7 +52,7 @@ fn generated_schemas_preserve_all_types_and_values() {
             shown(&rows),
             "{format}"
         );
-        let found = registered_columns(&schemas, "t", Part::Value, None)
+        let found = registered_columns(&schemas, "t", Part::Value)
             .unwrap()
             .unwrap();
         assert_eq!(
@@ -79,7 +82,7 @@ fn keys_have_subjects_of_their_own() {
                 shown(&decode_pairs(&relation, &schemas, &pairs).rows),
                 [r#"[1,"a",2]"#]
             );
-            let key = registered_columns(&schemas, "t", Part::Key, None)
+            let key = registered_columns(&schemas, "t", Part::Key)
                 .unwrap()
                 .unwrap();
             let expected = match (format, inferred) {
@@ -263,4 +266,40 @@ fn a_missing_registry_is_an_error_and_not_a_bad_record() {
         shown(&decoder.decode([tombstone]).unwrap().rows),
         [r#"["k",null]"#]
     );
+}
+
+#[test]
+fn an_outage_of_the_registry_is_retriable_and_a_missing_schema_is_not() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        for (status, code) in [(503, 50003), (404, 40403)] {
+            let mut socket = listener.accept().unwrap().0;
+            let mut lines = BufReader::new(&socket).lines();
+            lines.find(|it| it.as_ref().unwrap().is_empty());
+            let body = format!(r#"{{"error_code":{code},"message":"no"}}"#);
+            let headers = format!("Connection: close\r\nContent-Length: {}", body.len());
+            write!(socket, "HTTP/1.1 {status} No\r\n{headers}\r\n\r\n{body}").unwrap();
+        }
+    });
+    let registry = Registry::new(Settings {
+        retries: 0,
+        ..Settings::new(&url)
+    });
+    let schemas = Schemas::new(Some(registry.unwrap()));
+    let mut decoder = Decoder::new(&stream("a INT", "AVRO"), None, &schemas).unwrap();
+    let records = [record(None, None), record(None, Some(&[0, 0, 0, 0, 1, 2]))];
+    assert!(decoder.decode(records).unwrap_err().is_retriable());
+    let decoded = decoder.decode(records).unwrap();
+    assert_eq!((decoded.rows.num_rows(), decoded.undecodable.len()), (1, 1));
+    server.join().unwrap();
+}
+
+#[test]
+fn nested_avro_records_get_distinct_names() {
+    let columns = "a_b STRUCT<x INT>, a STRUCT<b STRUCT<y INT>>";
+    let (schemas, relation) = (Schemas::in_memory(), stream(columns, "AVRO"));
+    let rows = rows(columns, &[r#"{"a_b":{"x":1},"a":{"b":{"y":2}}}"#]);
+    let decoded = decode_pairs(&relation, &schemas, &encode(&relation, &schemas, &rows));
+    assert_eq!(shown(&decoded.rows), shown(&rows));
 }
