@@ -3,9 +3,12 @@
 import json
 import os
 import queue
+import select
+import socket
 import subprocess
 import threading
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
@@ -113,3 +116,11 @@ def append(broker: Broker, topic: str, values: Iterable[Any], partition: int = 0
         for start in range(0, len(records), 2000):
             response = connection.produce(topic, records[start:start + 2000], partition)
             assert response.error_code == 0, response
+
+
+@contextmanager
+def offline(home: Path) -> Iterator[Sql]:
+    """`ottla-sql` for a command that needs no cluster. It checks that the program never connects to its address."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield Sql(home, f"127.0.0.1:{listener.getsockname()[1]}")
+        assert not select.select([listener], [], [], 0)[0], "the program connected"

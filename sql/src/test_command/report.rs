@@ -8,8 +8,8 @@ use unicode_width::UnicodeWidthStr;
 use super::failure::{Failure, Row};
 use super::script::Test;
 
-/// The differing rows that the text shows. JSON has them all.
-const MAX_ROWS: usize = 20;
+/// The missing rows, and the unexpected ones, that the text shows. JSON has them all.
+const MAX_ROWS: usize = 10;
 
 pub(super) fn print(out: &Output, test: &Test, failure: Option<&Failure>) -> Result {
     out.object(&object(test, failure))?;
@@ -69,10 +69,12 @@ fn table(failure: &Failure) -> Vec<String> {
     }
     let line = |first: &str, cells: &[String]| [&[first.to_owned()], cells].concat();
     let mut lines = vec![line("", &failure.columns)];
-    for (status, row) in failure.rows.iter().take(MAX_ROWS) {
+    let groups = failure.rows.chunk_by(|a, b| a.0 == b.0);
+    for (status, row) in groups.flat_map(|it| it.iter().take(MAX_ROWS)) {
         let suffix = if row.is_tombstone { " tombstone" } else { "" };
         lines.push(line(&format!("{status}{suffix}"), &row.cells));
     }
+    let hidden = failure.rows.len() + 1 - lines.len();
     if let [("expected", expected), ("actual", actual)] = &failure.rows[..] {
         let pairs = expected.cells.iter().zip(&actual.cells);
         let carets =
@@ -87,7 +89,6 @@ fn table(failure: &Failure) -> Vec<String> {
             cells.map(|(cell, width)| format!("{cell}{}", " ".repeat(width + 2 - cell.width())));
         cells.collect::<String>().trim_end().to_owned()
     });
-    let hidden = failure.rows.len().saturating_sub(MAX_ROWS);
     let more = (0 < hidden).then(|| format!("and {hidden} more, which --json lists"));
     aligned.filter(|it| !it.is_empty()).chain(more).collect()
 }

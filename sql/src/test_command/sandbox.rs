@@ -163,15 +163,16 @@ impl Sandbox {
     }
 
     fn execute(&mut self, command: Command, file: &Path) -> Outcome {
-        let is_input = matches!(
+        let is_batchable = matches!(
             command,
-            Command::Sql(Statement::Insert(_))
+            Command::Sql(_)
                 | Command::InsertTombstones(_)
                 | Command::Produce { .. }
+                | Command::Commit(_)
         );
-        if self.is_batching && !is_input && !matches!(command, Command::Commit(_)) {
+        if self.is_batching && !is_batchable {
             return Err(Failure::error(
-                "only INSERT and PRODUCE may follow BEGIN: add COMMIT",
+                "this statement cannot follow BEGIN: add COMMIT before it",
             ));
         }
         match command {
