@@ -162,9 +162,10 @@ function runStatements(form) {
     if (!event.repeat) form.requestSubmit()
   })
   cancel.addEventListener('click', () => running.abort())
+  // A double click must not insert a row twice.
+  one('.primary', form).addEventListener('click', (event) => event.detail > 1 && event.preventDefault())
   form.addEventListener('submit', async (event) => {
     event.preventDefault()
-    // A double click must not insert a row twice.
     if (running?.sql === editor.value) return
     running?.abort()
     const run = Object.assign(new AbortController(), { sql: editor.value })
@@ -174,13 +175,13 @@ function runStatements(form) {
     one('#results').replaceChildren()
     one('#scan').replaceChildren('Running…')
     one('#output').hidden = cancel.hidden = false
-    one('#output').setAttribute('aria-busy', 'true')
+    one('#results').setAttribute('aria-busy', 'true')
     const lost = 'The connection to the console was lost. A statement that had started may have taken effect.'
     const status = await showResults(form, run.signal).catch(() => (run.signal.aborted ? 'Cancelled.' : lost))
     if (run !== running) return
     running = undefined
     one('#scan').replaceChildren(status)
-    one('#output').removeAttribute('aria-busy')
+    one('#results').removeAttribute('aria-busy')
     if (document.activeElement === cancel) editor.focus()
     cancel.hidden = true
     refresh()

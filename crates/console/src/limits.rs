@@ -48,7 +48,9 @@ pub const SQL_CALLS: usize = 2 * SCANS;
 /// The size of one row from the SQL worker, and of its list of queries.
 pub const SQL_LINE_BYTES: usize = 8 << 20;
 /// The rows of a SQL result that a page shows. The rest is counted.
-pub const SQL_ROWS: u64 = 1_000;
+pub const SQL_ROWS: usize = 1_000;
+/// The latest rows of a push query that a page shows. The script has the same number.
+pub const SQL_PUSH_ROWS: usize = 200;
 /// How much of a value in a SQL result a page shows.
 pub const SQL_VALUE_BYTES: usize = 1 << 10;
 

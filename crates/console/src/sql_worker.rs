@@ -318,6 +318,9 @@ impl Call {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::Blocking;
+    use ottla_runtime::address::Address;
+
     use super::*;
 
     /// The values of the rows, and the error.
@@ -363,17 +366,31 @@ mod tests {
         }
     }
 
+    /// The check precedes the work, which here makes no request.
     #[test]
-    fn only_loopback_names_are_private() {
-        assert!(
-            ["localhost", "127.0.0.2", "[::1]"]
-                .into_iter()
-                .all(is_loopback)
-        );
-        assert!(
-            !["localhost.example", "0.0.0.0", ""]
-                .into_iter()
-                .any(is_loopback)
-        );
+    fn credentials_need_tls_or_loopback() {
+        let call = |url: &str, user| {
+            let settings = ConsoleSettings {
+                address: (Address::parse("127.0.0.1:0").unwrap(), String::new()),
+                url: None,
+                keystore: None,
+                sql: Some((url.into(), String::new())),
+                sql_truststore: None,
+            };
+            let worker = SqlWorker::new(&settings, "").unwrap().unwrap();
+            let header = worker.call(user, |call| Ok(call.authorization.clone()));
+            header.wait().map_err(|it| it.message)
+        };
+        let user = Some(Credentials {
+            mechanism: "PLAIN",
+            user: "a",
+            secret: "b",
+        });
+        for url in ["http://localhost:1", "http://127.0.0.2", "http://[::1]:1/"] {
+            assert_eq!(call(url, user), Ok(Some("Basic YTpi".into())));
+        }
+        let remote = "http://localhost.example";
+        assert!(call(remote, user).unwrap_err().contains("unencrypted"));
+        assert_eq!(call(remote, None), Ok(None));
     }
 }

@@ -48,7 +48,7 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
         (editor(visit))
         section #output .card aria-label="Results" hidden {
             #results {}
-            footer #scan role="status" {}
+            #scan .pager role="status" {}
         }
         (live(queries))
     };

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use crate::limits::{PAGE_ROWS, SQL_ROWS, TAIL_TIME};
+use crate::limits::{PAGE_ROWS, SQL_PUSH_ROWS, SQL_ROWS, TAIL_TIME};
 use crate::problem::Problem;
 use crate::response::{Events, Response};
 use crate::sql_worker::{Column, Output, Progress, Row};
@@ -100,10 +100,9 @@ async fn show(
 #[derive(Default)]
 struct Results {
     /// The number of rows, unless the statement returns none.
-    rows: Option<u64>,
+    rows: Option<usize>,
     is_push: bool,
     unsent: VecDeque<Row>,
-    skipped: u64,
     progress: Option<Progress>,
 }
 
@@ -113,15 +112,11 @@ impl Results {
             Output::Row(row) => {
                 let rows = self.rows.get_or_insert(0);
                 *rows += 1;
-                if !self.is_push && SQL_ROWS < *rows {
-                    self.skipped += 1;
-                    return;
-                }
-                if self.unsent.len() == PAGE_ROWS && self.is_push {
-                    self.unsent.pop_front();
-                    self.skipped += 1;
-                } else if self.unsent.len() == PAGE_ROWS {
-                    self.flush(events).await;
+                match self.is_push {
+                    true if self.unsent.len() == SQL_PUSH_ROWS => _ = self.unsent.pop_front(),
+                    false if SQL_ROWS < *rows => return,
+                    false if self.unsent.len() == PAGE_ROWS => self.flush(events).await,
+                    _ => {}
                 }
                 self.unsent.push_back(row);
             }
@@ -156,19 +151,28 @@ impl Results {
     /// Ends a result that another follows. The status line covers only the last one.
     async fn finish(&mut self, events: &Events) {
         self.flush(events).await;
-        if self.skipped != 0 {
+        if self.is_partial() {
             send_notice(events, notice(Tone::Neutral, self.summary())).await;
         }
         *self = Results::default();
+    }
+
+    fn is_partial(&self) -> bool {
+        let shown = if self.is_push {
+            SQL_PUSH_ROWS
+        } else {
+            SQL_ROWS
+        };
+        Some(shown) < self.rows
     }
 
     fn summary(&self) -> Markup {
         html! {
             @if let Some(rows) = self.rows {
                 (count(rows, "row")) @if self.is_push { ", newest first" } "."
-                @if self.skipped != 0 && self.is_push {
-                    " They arrive too fast to list: " (number(self.skipped)) " skipped."
-                } @else if self.skipped != 0 {
+                @if self.is_partial() && self.is_push {
+                    " Showing the latest " (number(SQL_PUSH_ROWS)) "."
+                } @else if self.is_partial() {
                     " Showing the first " (number(SQL_ROWS)) "."
                 }
             }
