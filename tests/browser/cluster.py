@@ -1,4 +1,4 @@
-"""Runs the nodes of console.test.mjs with the shared launcher, in the working directory.
+"""Runs the nodes of the browser tests with the shared launcher, in the working directory.
 
 Each line of input is a JSON array with a command's name and arguments. Each line of output is the
 JSON result of one command. The end of the input kills all nodes.
@@ -7,10 +7,13 @@ JSON result of one command. The end of the input kills all nodes.
 import json
 import re
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
-from brokers import Broker, free_port
+from brokers import Broker, Ottla, free_port
 from launcher import Cluster
+from sql import Sql
+from sql_workers import BROKER_SETTINGS, Worker
 
 CONSOLE = ["--console", "127.0.0.1:0"]
 SETTINGS = {"offsets.topic.num.partitions": "3", "share.coordinator.state.topic.num.partitions": "3"}
@@ -37,9 +40,21 @@ def start_secured(cluster: Cluster, config: str) -> str:
     return console_url(node)
 
 
+def start_sql(running: ExitStack) -> tuple[dict[str, str], Worker]:
+    """Starts one node with a console, and the SQL worker that the console calls."""
+    listen = f"127.0.0.1:{free_port()}"
+    node = Ottla(Path.cwd() / "sql", BROKER_SETTINGS, [*CONSOLE, "--console-sql", f"http://{listen}"]).start()
+    running.callback(node.kill)
+    worker = Worker(Sql(Path.cwd(), node.address), "worker-1", [], listen)
+    running.callback(worker.kill)
+    return {"url": console_url(node), "bootstrap": node.address}, worker
+
+
 def main() -> None:
     cluster, secured = Cluster.static(Path.cwd(), settings=SETTINGS), Cluster(Path.cwd() / "secured")
-    try:
+    with ExitStack() as running:
+        running.callback(cluster.kill)
+        running.callback(secured.kill)
         for line in sys.stdin:
             result: object = None
             match json.loads(line):
@@ -47,6 +62,10 @@ def main() -> None:
                     result = start_cluster(cluster)
                 case ["start-secured", config]:
                     result = start_secured(secured, config)
+                case ["start-sql"]:
+                    result, worker = start_sql(running)
+                case ["kill-worker"]:
+                    worker.kill()
                 case ["start", node_id]:
                     cluster.start(node_id)
                 case ["kill", node_id]:
@@ -54,9 +73,6 @@ def main() -> None:
                 case _:
                     sys.exit(f"unknown command {line.strip()}: see {__file__}")
             print(json.dumps(result), flush=True)
-    finally:
-        cluster.kill()
-        secured.kill()
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ const running = new Set()
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url))
 const launcher = spawn(path('../../.cache/venv/bin/python'), ['-B', path('cluster.py')], {
   cwd: home,
-  env: { HOME: home, OTTLA_BIN: process.env.OTTLA_BIN, PYTHONPATH: path('../support') },
+  env: { HOME: home, OTTLA_BIN: process.env.OTTLA_BIN, OTTLA_SQL_BIN: process.env.OTTLA_SQL_BIN, PYTHONPATH: path('../support') },
   stdio: ['pipe', 'pipe', 'inherit'],
 })
 const launcherExit = once(launcher, 'exit')
