@@ -77,6 +77,10 @@ fn watermark_follows_elapsed_time_when_all_partitions_are_idle() {
     );
     run.now_ms += 1;
     assert_eq!(run.commit(), ["a 1 0 1000 @400"]);
+    // The window must not reopen, although no row has passed its end.
+    run.restart().unwrap();
+    assert_eq!(run.send("s", &["500 a 1"]), NONE);
+    assert_eq!(run.bad_rows, ["late s/0@1"]);
 }
 
 #[test]
