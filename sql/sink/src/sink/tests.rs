@@ -238,7 +238,10 @@ async fn interleaved_owners_publish_each_committed_row_once() {
                 }
                 _ => match owner.sink.stage().await {
                     // Its transaction fails, so it stops.
-                    Ok(_) if is_fenced => Ok(drop(owners.remove(index))),
+                    Ok(_) if is_fenced => {
+                        owners.remove(index);
+                        Ok(())
+                    }
                     staged => staged.map(|commit| {
                         (last, committed) = (commit.clone(), owner.next_id);
                         owner.commit = commit;
