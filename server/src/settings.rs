@@ -119,15 +119,12 @@ fn add_secret_files(settings: &mut Settings, variables: &[(String, String)]) {
 
 fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
     let list = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
+    let switch = |is_set: bool| is_set.then(|| "true".to_owned());
     let by_flag = [
         ("data-dir", "--data-dir", flags.data_dir.clone()),
         ("listen", "--listen", list(&flags.listen)),
         ("advertise", "--advertise", list(&flags.advertise)),
-        (
-            "in-memory",
-            "--in-memory",
-            flags.in_memory.then(|| "true".to_owned()),
-        ),
+        ("in-memory", "--in-memory", switch(flags.in_memory)),
         ("metrics", "--metrics", flags.metrics.clone()),
         ("console", "--console", flags.console.clone()),
         ("console-url", "--console-url", flags.console_url.clone()),
@@ -156,12 +153,12 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
         (
             "http-avro-json",
             "--http-avro-json",
-            flags.http_avro_json.then(|| "true".to_owned()),
+            switch(flags.http_avro_json),
         ),
         (
             "http-plaintext",
             "--http-plaintext",
-            flags.http_plaintext.then(|| "true".to_owned()),
+            switch(flags.http_plaintext),
         ),
         ("log", "--log", flags.log.clone()),
     ];
