@@ -51,11 +51,11 @@ const LAYERS: &[(&str, u32)] = &[
     ("sql/dialect", 1),
     ("sql/engine", 2),
     ("sql/flink", 2),
-    ("sql/formats", 4),
-    ("sql/sink", 4),
-    ("sql/query", 7),
-    ("sql/worker", 8),
-    ("sql", 9),
+    ("sql/formats", 7),
+    ("sql/sink", 7),
+    ("sql/query", 8),
+    ("sql/worker", 9),
+    ("sql", 10),
 ];
 
 /// The layers of the crates that are not shipped. Product crates may use them only in tests.
@@ -143,7 +143,7 @@ fn dependencies(manifest: &Source) -> Vec<Dependency> {
                 let field = |key: &str| value.get_ref().get(key)?.get_ref().as_str();
                 let rest_of_line = manifest.text[value.span().end..].lines().next();
                 let directory = match value.get_ref().get("workspace") {
-                    Some(_) => workspace_path(name.get_ref()),
+                    Some(_) => workspace_path(manifest, name.get_ref()),
                     None => field("path").map(|path| resolve(manifest, path)),
                 };
                 found.push(Dependency {
@@ -159,14 +159,17 @@ fn dependencies(manifest: &Source) -> Vec<Dependency> {
 }
 
 /// The path of a crate in `[workspace.dependencies]`, unless it is an external one.
-fn workspace_path(name: &str) -> Option<String> {
-    let text = std::fs::read_to_string(root().join("Cargo.toml")).expect("Cargo.toml");
-    let path = "Cargo.toml".to_owned();
+fn workspace_path(member: &Source, name: &str) -> Option<String> {
+    let path = match member.path.starts_with("sql/") {
+        true => "sql/Cargo.toml".to_owned(),
+        false => "Cargo.toml".to_owned(),
+    };
+    let text = std::fs::read_to_string(root().join(&path)).expect("Cargo.toml");
     let manifest = Source { path, text };
     let document = parse(&manifest);
     let keys = ["workspace", "dependencies", name, "path"];
     let value = (keys.iter()).try_fold(&document, |value, key| Some(value.get(*key)?.get_ref()))?;
-    value.as_str().map(str::to_owned)
+    value.as_str().map(|path| resolve(&manifest, path))
 }
 
 fn resolve(manifest: &Source, path: &str) -> String {
