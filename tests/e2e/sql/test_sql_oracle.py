@@ -67,7 +67,7 @@ class Case:
 def fixed_window(size: int, advance: int, grace: int, emit: str) -> Case:
     shape = f"TUMBLING (SIZE {size} MILLISECONDS" if size == advance else f"HOPPING (SIZE {size} MILLISECONDS, ADVANCE BY {advance} MILLISECONDS"
     windows = f"""(SELECT *, windowstart + {size} AS windowend FROM a
-                   JOIN (SELECT range AS windowstart FROM range(0, 7000, {advance})) ON windowstart <= ts AND ts < windowstart + {size})"""
+                   JOIN (SELECT range AS windowstart FROM range(0, 4000, {advance})) ON windowstart <= ts AND ts < windowstart + {size})"""
     return Case(
         "a",
         f"CREATE TABLE r AS SELECT k, {SHARED}, {ORDERED} FROM a WINDOW {shape}, GRACE PERIOD {grace} MILLISECONDS) GROUP BY k EMIT {emit}",
@@ -145,18 +145,18 @@ CASES = {
     "aggregate of an aggregate": Case(
         "a", "CREATE TABLE counts AS SELECT k, count(*) AS c FROM a GROUP BY k; CREATE TABLE r AS SELECT c % 3 AS rest, sum(c) AS total FROM counts GROUP BY c % 3",
         "SELECT c % 3 AS rest, sum(c) AS total FROM (SELECT count(*) AS c FROM a GROUP BY k) GROUP BY ALL"),
-    "tumbling": fixed_window(100, 100, 20, "CHANGES"),
+    "tumbling": fixed_window(30, 30, 10, "CHANGES"),
     "tumbling final": fixed_window(50, 50, 0, "FINAL"),
-    "hopping": fixed_window(100, 40, 10, "CHANGES"),
+    "hopping": fixed_window(50, 20, 10, "CHANGES"),
     "hopping final": fixed_window(90, 30, 30, "FINAL"),
-    "session": session_window(40, 20, "CHANGES"),
+    "session": session_window(20, 10, "CHANGES"),
     "session final": session_window(30, 0, "FINAL"),
     "session without late rows": Case(
         "a", "CREATE TABLE r AS SELECT k, count(*) AS c, sum(n) AS total FROM a WINDOW SESSION (30 MILLISECONDS) GROUP BY k",
         """WITH gaps AS (SELECT *, coalesce(ts - lag(ts) OVER (PARTITION BY k ORDER BY ts, seq) > 30, true) AS is_first FROM a),
                 islands AS (SELECT *, sum(is_first::INT) OVER (PARTITION BY k ORDER BY ts, seq) AS island FROM gaps)
            SELECT k, min(ts) AS windowstart, max(ts) AS windowend, count(*) AS c, sum(n) AS total FROM islands GROUP BY k, island"""),
-    **{f"{kind.lower()} stream join": interval_join(kind, *bounds) for kind, bounds in zip(JOINS, [(30, 30, 0), (10, 40, 20), (40, 0, 10), (20, 10, 0)])},
+    **{f"{kind.lower()} stream join": interval_join(kind, *bounds) for kind, bounds in zip(JOINS, [(20, 20, 0), (0, 10, 10), (10, 0, 10), (20, 10, 0)])},
     **{f"{kind.lower()} stream-table join{' with preload' * preload}": stream_table_join(kind, preload) for kind in JOINS[:2] for preload in (False, True)},
     **{f"{kind.lower()} table join": table_join(kind) for kind in JOINS},
     "self-join": Case(
@@ -181,19 +181,19 @@ CASES = {
 
 
 def generate(topic: str, rng: random.Random, count: int) -> Iterator[dict[str, Any]]:
-    """Records whose times are multiples of ten, so that many are at the edge of a window. A fifth of them are out of order."""
-    partitions, now, is_stream = rng.randint(1, 3), rng.randrange(0, 100, 10), topic not in TABLES
+    """Records whose times are multiples of ten, so that many are at the edge of a window. Two fifths of them are out of order."""
+    partitions, now, is_stream = rng.choice([1, 1, 2, 3]), rng.randrange(0, 40, 10), topic not in TABLES
     ends = [0] * partitions
     for number in range(count):
-        now += rng.choice([0, 10, 10, 20, 40])
+        now += rng.choice([0, 10, 10, 10, 20])
         key = number if number < partitions else rng.randrange(4 if is_stream else 8)
         part = key % partitions if number < partitions or not is_stream else rng.randrange(partitions)
-        maybe = lambda value: None if rng.random() < 0.15 else value
-        value = {"id": number, "g": maybe(rng.choice("pqr")), "n": maybe(rng.randrange(10)), "d": maybe(rng.randrange(20) / 4), "m": maybe(rng.randrange(9999) / 100)}
+        value = {"g": rng.choice("pqr"), "n": rng.randrange(10), "d": rng.randrange(20) / 4, "m": rng.randrange(9999) / 100}
+        value = {"id": number} | {name: None if rng.random() < 0.15 else it for name, it in value.items()}
         is_deleted = not is_stream and rng.random() < 0.2
         yield {
             "topic": topic, "part": part, "pos": ends[part], "is_stream": is_stream, "k": f"k{key}", "deleted": is_deleted,
-            "ts": max(0, now - rng.randrange(0, 250, 10) * (rng.random() < 0.2)), "corrupt": partitions <= number and rng.random() < 0.03,
+            "ts": max(0, now - rng.choice([10, 10, 20, 20, 30, 40, 60, 90, 150]) * (rng.random() < 0.4)), "corrupt": partitions <= number and rng.random() < 0.03,
             **(dict.fromkeys(value) if is_deleted else value),
         }
         ends[part] += 1
