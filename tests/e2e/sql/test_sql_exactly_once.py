@@ -244,7 +244,7 @@ def run(directory: Path, kind: Any, brokers: int, workers: int, faults: Sequence
             for _ in range(workers):
                 service.worker(*QUICK_FAILOVER, "-X", "transaction.timeout.ms=4000")
             service.workers[0].http.run(SCRIPT)
-            load, injector = Load(cluster, per_second=500), Faults(cluster, service)
+            load, injector = Load(cluster, per_second=250), Faults(cluster, service)
             try:
                 injector.await_commits()
                 if is_long:

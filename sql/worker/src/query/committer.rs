@@ -74,10 +74,6 @@ impl Outbox {
         self.send(Job::Commit(commit, done)).await
     }
 
-    pub fn is_committing(&self) -> bool {
-        self.committed.as_ref().is_some_and(|it| it.is_empty())
-    }
-
     pub async fn await_commit(&mut self) -> Result {
         match self.committed.take() {
             Some(committed) => committed.await.map_err(|_| committer_ended()),

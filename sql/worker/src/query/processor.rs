@@ -21,8 +21,6 @@ use crate::failure::{Failure, Result};
 
 /// The longest wait for records, which bounds the delay of a stop and of the idle clock.
 const LONGEST_WAIT: Duration = Duration::from_millis(100);
-/// The wait for records while a checkpoint waits for the previous commit.
-const SHORTEST_WAIT: Duration = Duration::from_millis(5);
 /// A sink commits early when it holds back this many bad records.
 const HELD_BAD_RECORDS: usize = 10_000;
 
@@ -87,15 +85,8 @@ impl<'a> Processor<'a> {
     }
 
     fn wait(&self) -> Duration {
-        match self.due.checked_duration_since(Instant::now()) {
-            Some(left) => left.min(LONGEST_WAIT),
-            None if self.outbox.is_committing() => SHORTEST_WAIT,
-            None => LONGEST_WAIT,
-        }
-    }
-
-    fn is_overdue(&self) -> bool {
-        self.due <= Instant::now()
+        let left = self.due.checked_duration_since(Instant::now());
+        left.map_or(LONGEST_WAIT, |it| it.min(LONGEST_WAIT))
     }
 
     fn must_roll(&self) -> bool {
@@ -153,7 +144,7 @@ impl<'a> Processor<'a> {
     async fn checkpoint_if_due(&mut self) -> Result {
         let is_due = match self.query.destination.unfinished_sink() {
             Some(_) => self.must_roll(),
-            None => self.is_overdue() && !self.outbox.is_committing(),
+            None => self.due <= Instant::now(),
         };
         if is_due {
             self.checkpoint().await
@@ -164,6 +155,9 @@ impl<'a> Processor<'a> {
 
     /// Ends the transaction, unless nothing has changed.
     async fn checkpoint(&mut self) -> Result {
+        let interval = self.task.worker.commit_interval;
+        let is_late = self.due + interval < Instant::now();
+        self.outbox.await_commit().await?;
         let started = Instant::now();
         let checkpoint = self.query.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
@@ -183,9 +177,14 @@ impl<'a> Processor<'a> {
             rows: std::mem::take(&mut self.rows),
         };
         self.outbox.commit(commit).await?;
-        self.due = started + self.task.worker.commit_interval;
-        if files.is_some() {
+        self.due = started + interval;
+        // The committer advances only between steps. Slow steps would stretch the commit until its
+        // transaction times out, and would do so again after each recovery.
+        if is_late || files.is_some() {
             self.outbox.await_commit().await?;
+            self.due = Instant::now() + interval;
+        }
+        if files.is_some() {
             self.query
                 .destination
                 .publish(self.task, files.as_ref())
