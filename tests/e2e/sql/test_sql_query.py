@@ -10,11 +10,12 @@ from typing import Any
 import confluent_kafka
 import pytest
 from brokers import Broker, wait_until
-from certificates import Authority
+from certificates import Authority, password_of
 from commands import Cli
 from registries import WITH_REGISTRY, Registry, avro, registry_url
 from secured import Acl, Operation, Resource, grant, sasl_login, secure
 from sql import Sql, append, fill, record
+from sql_workers import Http, Service
 
 SETTINGS = {"transaction.state.log.num.partitions": "1"}
 ORDERS = [{"customer": "ann", "total": 5}, {"customer": "bob", "total": 7}, {"customer": "ann", "total": 30}]
@@ -288,3 +289,20 @@ def test_user_without_access_to_the_catalog_queries_only_own_topics(own: Callabl
     assert result.stdout == "n\n1\n\nn\n1\n" and result.stderr.count("cannot read the catalog") == 1
     assert "TOPIC_AUTHORIZATION_FAILED" in alice.error("SELECT * FROM secret").splitlines()[-1]
     assert "TOPIC_AUTHORIZATION_FAILED" in alice.error(stream("open"))
+
+
+@pytest.mark.ottla_only
+def test_cached_index_needs_read_permission_and_follows_retention(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
+    node = secure(own(), authority).start()
+    fill(node, "secret", [record({"n": 1}, "a"), record({"n": 2}, "b")])
+    with Service(tmp_path, node.address) as service, node.connect() as connection:
+        grant(connection, [Acl("User:alice", Operation.DESCRIBE, Resource.TOPIC, "secret"),
+                           Acl("User:alice", Operation.READ, Resource.TOPIC, service.topic("catalog"))])
+        url = service.worker("--command-config", sasl_login(authority, "admin").java(tmp_path)).url
+        admin, alice = (Http(url, (user, password_of(user))) for user in ("admin", "alice"))
+        assert admin.run(table("secret") + "SELECT * FROM t") == [["a", 1], ["b", 2]]
+        assert "TOPIC_AUTHORIZATION_FAILED" in alice.error("SELECT * FROM t")
+        append(node, "secret", [record({"n": 3}, "c")])
+        assert "TOPIC_AUTHORIZATION_FAILED" in alice.error("SELECT * FROM t")
+        connection.ask("DeleteRecords", 2, timeout_ms=30_000, topics=[{"name": "secret", "partitions": [{"partition_index": 0, "offset": 1}]}])
+        assert admin.run("SELECT * FROM t") == [["b", 2], ["c", 3]]
