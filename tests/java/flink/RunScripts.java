@@ -16,7 +16,8 @@ import org.apache.flink.util.ExceptionUtils;
  * end of a line.
  *
  * <p>Arguments are files and settings (key=value). Each line of the output is a JSON object with
- * "script", and with "submitted" (a job's id), "kind" and "row" (a SELECT's result), or "error".
+ * "script", and with "submitted" (a job's id), "finished" (after an INSERT), "kind" and "row" (a
+ * SELECT's result), or "error".
  */
 public class RunScripts {
     static final Pattern SET = Pattern.compile("SET\\s+'([^']*)'\\s*=\\s*'([^']*)'");
@@ -65,6 +66,7 @@ public class RunScripts {
             print(Map.of("script", script, "submitted", result.getJobClient().get().getJobID().toString()));
             if (statement.matches("(?is)(INSERT|EXECUTE)\\b.*")) {
                 result.await();
+                print(Map.of("script", script, "finished", true));
                 continue;
             }
             for (var rows = result.collect(); rows.hasNext(); ) {
