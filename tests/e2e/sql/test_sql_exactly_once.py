@@ -11,6 +11,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from itertools import accumulate
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -217,13 +218,14 @@ def check_output(service: Service, load: Load) -> None:
 def check_totals(service: Service, load: Load) -> None:
     """Every update of a key is the sum of a longer prefix of its events, and the last one covers them all."""
     events = by_key([it for it in load.events if it.n > 0])
+    sums = {key: list(accumulate(it.n for it in group)) for key, group in events.items()}
 
     def counts() -> dict[str, int]:
         latest: dict[str, int] = defaultdict(int)
         for message in service.committed("TOTALS"):
             key, value = message.key().decode(), json.loads(message.value())
             assert latest[key] < value["C"] <= len(events[key]), (key, value)
-            assert value["TOTAL"] == sum(it.n for it in events[key][:value["C"]]), (key, value)
+            assert value["TOTAL"] == sums[key][value["C"] - 1], (key, value)
             latest[key] = value["C"]
         return latest
 
