@@ -149,7 +149,8 @@ impl Dataflow {
     }
 
     /// Processes a few thousand queued rows, or the passing of time. Returns `None` if there is
-    /// nothing to do. `now_ms` is the wall clock.
+    /// nothing to do. `now_ms` is the wall clock from before the last `set_progress`, because a
+    /// partition at its end counts as idle up to that time.
     pub fn step(&mut self, now_ms: i64) -> Result<Option<Output>> {
         self.start();
         if self.is_finished() {

@@ -66,9 +66,12 @@ impl Push<'_> {
         let [mut checkpointed, mut reported, mut warned] = [Instant::now(); 3];
         while 0 < self.rows_left {
             let wait = CHECKPOINT_INTERVAL.saturating_sub(checkpointed.elapsed());
+            // The steps must not see a later time than the partitions' ends, or they would take a
+            // wait for the reader for idleness.
+            let now_ms = now_ms();
             records += self.feed.pump(&mut self.dataflow, wait).await? as u64;
             while 0 < self.rows_left
-                && let Some(output) = self.dataflow.step(now_ms())?
+                && let Some(output) = self.dataflow.step(now_ms)?
             {
                 self.forward(output).await?;
             }

@@ -41,9 +41,8 @@ pub(crate) struct Supervisor<'a> {
     /// By the query's id. A query that has failed stays here.
     threads: BTreeMap<String, QueryThread>,
     topics_checked: Instant,
-    /// The number of dropped queries whose cleanup is done or scheduled.
-    dropped: usize,
-    cleanup_at: Option<Instant>,
+    /// For the id of each dropped query, the time of its cleanup, or `None` once that is done.
+    cleanups: BTreeMap<String, Option<Instant>>,
 }
 
 impl<'a> Supervisor<'a> {
@@ -57,8 +56,7 @@ impl<'a> Supervisor<'a> {
             assigned: BTreeSet::new(),
             threads: BTreeMap::new(),
             topics_checked: Instant::now(),
-            dropped: 0,
-            cleanup_at: None,
+            cleanups: BTreeMap::new(),
         }
     }
 
@@ -100,16 +98,16 @@ impl<'a> Supervisor<'a> {
         let current = self.active().map(|it| (it.id.clone(), it.revision));
         let current: BTreeMap<String, i64> = current.collect();
         let is_outdated = |it: &Query| current.get(&it.id) != Some(&it.revision);
-        let dropped = self.catalog.dropped();
-        let ran_dropped = self.threads.keys().any(|id| dropped.contains(id));
-        if std::mem::replace(&mut self.dropped, dropped.len()) < dropped.len() {
-            // Another worker may be committing a dropped sink's last files.
-            let delay = if ran_dropped {
-                Duration::ZERO
-            } else {
-                FINISH_TIMEOUT
-            };
-            self.cleanup_at = Some(Instant::now() + delay);
+        for id in self.catalog.dropped() {
+            if !self.cleanups.contains_key(id) {
+                // Another worker may be committing a dropped sink's last files.
+                let delay = match self.threads.contains_key(id) {
+                    true => Duration::ZERO,
+                    false => FINISH_TIMEOUT,
+                };
+                self.cleanups
+                    .insert(id.clone(), Some(Instant::now() + delay));
+            }
         }
         self.finish(is_outdated).await;
     }
@@ -164,17 +162,20 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn clean_up(&mut self) {
-        if self.cleanup_at.is_none_or(|at| Instant::now() < at) {
+        let (now, all) = (Instant::now(), self.cleanups.iter());
+        let due = all.filter(|(_, at)| at.is_some_and(|it| it <= now));
+        let due: BTreeSet<String> = due.map(|(id, _)| id.clone()).collect();
+        if due.is_empty() {
             return;
         }
-        self.cleanup_at = None;
-        let dropped = self.catalog.dropped();
-        if let Err(error) = topics::remove_dropped(self.worker, self.publisher, dropped).await {
+        let mut next = None;
+        if let Err(error) = topics::remove_dropped(self.worker, self.publisher, &due).await {
             log::warn(format_args!(
                 "cannot delete the state of a dropped query: {error}"
             ));
-            self.cleanup_at = Some(Instant::now() + UPKEEP_INTERVAL);
+            next = Some(Instant::now() + UPKEEP_INTERVAL);
         }
+        self.cleanups.extend(due.into_iter().map(|id| (id, next)));
     }
 
     async fn follow_group(&mut self) -> Result {

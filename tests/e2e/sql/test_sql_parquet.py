@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from decimal import Decimal
@@ -218,3 +219,39 @@ def test_sink_writes_to_s3_and_shows_no_secret(service: Service, broker: Broker,
         download(store, "/buckets/ottla/lake", tmp_path / "all")
         assert not list((tmp_path / "all").rglob("*.staged"))
         assert SECRET not in worker.log() and "lacks" not in worker.log()
+
+
+def test_dropped_sinks_commit_their_rows_on_each_worker(service: Service, broker: Broker, name: str, tmp_path: Path) -> None:
+    lake = tmp_path / "lake"
+    fast, slow = (service.worker("--target", f"lake={lake}", "-X", "heartbeat.interval.ms=200", "-X", "session.timeout.ms=60000") for _ in range(2))
+    create_sink(fast, fill(broker, name))
+    fast.http.run("CREATE SINK other WITH (TARGET='lake', TABLE='other') AS SELECT * FROM input")
+    wait_until(lambda: {(it["worker"], it["state"]) for it in fast.http.queries().values()} == {(fast.name, "running"), (slow.name, "running")},
+               "a sink on each worker", pause=0.1)
+    append(broker, name, events(range(30)))
+    wait_until(lambda: all(list(it.http.metric("records_read_total").values()) == [30] for it in (fast, slow)), "the rows", pause=0.1)
+    with frozen(slow.process):
+        fast.http.run("TERMINATE ALL")
+        wait_until(lambda: len(service.state_topics()) < 2, "the cleanup of the first sink", pause=0.1)
+    for table in ("shop", "other"):
+        await_ids(lake / table, 30)
+
+
+@pytest.mark.nightly
+def test_outage_of_the_target_does_not_make_rows_late(service: Service, broker: Broker, name: str, tmp_path: Path) -> None:
+    lake = tmp_path / "lake"
+    lake.mkdir()
+    worker = service.worker("--target", f"lake={lake}", "--sink-roll-size", "1")
+    worker.http.run(f"""CREATE STREAM input (id BIGINT) WITH (KAFKA_TOPIC='{fill(broker, name)}', VALUE_FORMAT='JSON');
+        CREATE SINK archive WITH (TARGET='lake', TABLE='windows', IDLE_TIMEOUT='1 SECOND') AS
+        SELECT id, count(*) AS c FROM input WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY id EMIT FINAL""")
+    worker.http.await_status("ARCHIVE", state="running")
+    with outage(lake):
+        # The idle clock closes the first window, and the sink then stalls.
+        append(broker, name, [record({"id": 0}, timestamp=999)])
+        worker.http.await_status("ARCHIVE", state="retrying")
+        append(broker, name, [record({"id": 1}, timestamp=5999)])
+        # The length of the outage is the input of this test: it outlasts the second window.
+        time.sleep(5.5)
+    await_ids(lake, 2)
+    assert service.values(service.topic("errors")) == []

@@ -66,11 +66,13 @@ impl<'a> Processor<'a> {
     pub async fn run(mut self) -> Result {
         self.report(0);
         while !self.task.is_finishing() {
-            let wait = self.wait();
+            // The steps must not see a later time than the partitions' ends, or they would take a
+            // wait for the committer or a sink's target for idleness.
+            let (wait, now_ms) = (self.wait(), now_ms());
             let Recovered { feed, dataflow, .. } = &mut self.query;
             let records = feed.pump(dataflow, wait).await?;
             while !self.task.is_finishing()
-                && let Some(output) = self.query.dataflow.step(now_ms())?
+                && let Some(output) = self.query.dataflow.step(now_ms)?
             {
                 self.emit(output).await?;
                 self.checkpoint_if_due().await?;
