@@ -255,7 +255,10 @@ impl Compiler<'_> {
         if is_table {
             let has_filter = self.shape.filter.is_some();
             self.layout.extend(has_filter.then(|| "shown".to_owned()));
-            return Ok(Last::Table(self.select(true)?, Upserts::new(has_filter)));
+            return Ok(Last::Table(
+                self.select(true)?,
+                Upserts::new(has_filter, self.limits),
+            ));
         }
         let mut explode = None;
         if !self.shape.exploded.is_empty() {

@@ -70,7 +70,7 @@ impl Operators {
             Last::Table(select, upserts) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                upserts.push(rows);
+                upserts.push(rows, &self.schema, output)?;
             }
             Last::Stream(explode, select) => {
                 if let Some(explode) = explode {

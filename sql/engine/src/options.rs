@@ -20,6 +20,14 @@ pub struct Limits {
     pub windows_per_row: usize,
 }
 
+impl Limits {
+    /// The input that an operator may hold outside of its state, in bytes. The next checkpoint may
+    /// be minutes away, and `state_bytes` does not count that input.
+    pub(crate) fn held_bytes(&self) -> usize {
+        (self.state_bytes / 8).min(32 << 20)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Limits {
         Limits {

@@ -1,36 +1,53 @@
 //! The output of a query over tables without an aggregate. It emits the last change of each key at
-//! the next checkpoint.
+//! the next checkpoint, or earlier if the changes take too much memory.
 
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::error::Result;
+use crate::options::Limits;
 use crate::output::Output;
 use crate::rows::{Change, Rows};
 use crate::store::{FIRST_SLAB, Key, Map};
 
 pub(crate) struct Upserts {
     pending: Vec<Rows>,
+    pending_bytes: usize,
+    max_pending_bytes: usize,
     /// With `WHERE`, the keys that the output has. The other keys need no tombstone.
     pub(crate) shown: Option<Map>,
 }
 
 impl Upserts {
-    pub(crate) fn new(has_filter: bool) -> Upserts {
+    pub(crate) fn new(has_filter: bool, limits: &Limits) -> Upserts {
         Upserts {
             pending: Vec::new(),
+            pending_bytes: 0,
+            max_pending_bytes: limits.held_bytes(),
             shown: has_filter.then(|| Map::new(FIRST_SLAB)),
         }
     }
 
-    pub(crate) fn push(&mut self, rows: Rows) {
+    pub(crate) fn push(
+        &mut self,
+        rows: Rows,
+        schema: &SchemaRef,
+        output: &mut Output,
+    ) -> Result<()> {
         if rows.len() > 0 {
+            let columns = rows.columns.iter().map(|it| it.get_array_memory_size());
+            self.pending_bytes += columns.sum::<usize>() + size_of_val(&rows.tags[..]);
             self.pending.push(rows);
         }
+        if self.max_pending_bytes < self.pending_bytes {
+            self.on_checkpoint(schema, output)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn on_checkpoint(&mut self, schema: &SchemaRef, output: &mut Output) -> Result<()> {
+        self.pending_bytes = 0;
         let mut pending = std::mem::take(&mut self.pending);
         let keys: Vec<_> = pending
             .iter_mut()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Accumulator, Expr};
 
@@ -14,6 +14,7 @@ use super::general::General;
 use super::native::{Cell, Native, Values};
 use crate::codec::{Decoder, Encoder, read_i64, signatures, write_i64};
 use crate::error::{Error, Result};
+use crate::options::Limits;
 use crate::rows::{Failure, Rows};
 use crate::store::{Slab, Slot};
 
@@ -39,6 +40,9 @@ pub(super) struct Functions {
     pub(super) can_overflow: bool,
     /// The accumulators of the groups that have changed since their states were encoded.
     live: BTreeMap<Slot, Vec<Box<dyn Accumulator>>>,
+    /// An estimate of the arguments that `live` has received.
+    live_bytes: usize,
+    max_live_bytes: usize,
 }
 
 /// The arguments of all functions, for the rows of a batch.
@@ -47,6 +51,8 @@ pub(super) struct Arguments {
     generals: Vec<Evaluated>,
     /// For a table, an encoder for each of `generals`.
     encoders: Vec<Encoder>,
+    /// The mean size of a row of `generals`, as an accumulator would retain it.
+    row_bytes: usize,
 }
 
 impl Functions {
@@ -55,8 +61,10 @@ impl Functions {
         exprs: &[Expr],
         input: &DFSchema,
         is_table: bool,
+        limits: &Limits,
     ) -> Result<Functions> {
         let (mut all, mut at) = (Functions::default(), HEADER);
+        all.max_live_bytes = limits.held_bytes();
         for (column, expr) in exprs.iter().enumerate() {
             let Expr::AggregateFunction(expr) = expr.clone().unalias_nested().data else {
                 return Err(Error::Unsupported(format!(
@@ -131,7 +139,10 @@ impl Functions {
             }
             generals.push(evaluated);
         }
+        let columns = generals.iter().flat_map(|it| &it.columns);
+        let sizes = columns.map(|it| it.get_buffer_memory_size() / it.len().max(1));
         Ok(Arguments {
+            row_bytes: sizes.map(|it| it + size_of::<ScalarValue>()).sum(),
             natives,
             generals,
             encoders,
@@ -170,6 +181,7 @@ impl Functions {
         for (function, values) in self.natives().zip(&arguments.natives) {
             function.add_to(value, values.cell(row))?;
         }
+        self.live_bytes += arguments.row_bytes;
         self.for_accumulators(slab, slot, |index, _, accumulator| {
             let Evaluated { columns, .. } = &arguments.generals[index];
             if arguments.generals[index].includes(row) {
@@ -279,13 +291,14 @@ impl Functions {
     }
 
     pub(super) fn seal_if_many(&mut self, slab: &mut Slab) -> Result<()> {
-        if MAX_LIVE_GROUPS < self.live.len() {
+        if MAX_LIVE_GROUPS < self.live.len() || self.max_live_bytes < self.live_bytes {
             self.seal_all(slab)?;
         }
         Ok(())
     }
 
     pub(super) fn seal_all(&mut self, slab: &mut Slab) -> Result<()> {
+        self.live_bytes = 0;
         while let Some((&slot, _)) = self.live.first_key_value() {
             self.seal(slab, slot)?;
         }

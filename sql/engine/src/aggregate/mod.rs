@@ -67,7 +67,7 @@ impl Aggregate {
         let input = node.input.schema();
         let keys = node.group_expr.len() - if plan.window.is_some() { 2 } else { 0 };
         let keys = Expressions::new(state, &node.group_expr[..keys], input)?;
-        let functions = Functions::new(state, &node.aggr_expr, input, is_table)?;
+        let functions = Functions::new(state, &node.aggr_expr, input, is_table, limits)?;
         let (key_types, schema) = (keys.types.clone(), plan.output.schema());
         let slab = match grouping {
             Grouping::Sessions(_) => Slab::for_timeline(FIRST_SLAB),

@@ -269,3 +269,17 @@ fn limits_name_their_settings() {
     run.step().unwrap();
     assert!(names(run.checkpoint().err(), "--max-state-entry"));
 }
+
+#[test]
+fn accumulators_count_towards_the_memory_limit_before_a_checkpoint() {
+    let limits = Limits {
+        state_bytes: 10_000,
+        ..Limits::default()
+    };
+    let plan = plan("SELECT k, count(DISTINCT v) FROM s GROUP BY k EMIT CHANGES");
+    let mut run = Run::without_partitions(plan, limits);
+    let records: Vec<_> = (0..2000).map(|it| format!("1 a {it}")).collect();
+    run.push(run.id("s", 0), 0, &records, 2000);
+    let end = std::iter::repeat_with(|| run.step()).find(|it| !matches!(it, Ok(true)));
+    assert!(matches!(end, Some(Err(Error::Limit(it))) if it.contains("--max-query-memory")));
+}

@@ -101,3 +101,18 @@ fn windowed_table_keeps_its_windows_apart_without_state() {
     assert_eq!(rows, ["a 6 1000 2000 @2", "-a null 0 1000 @3"]);
     assert_eq!(run.flow.status().state_entries, 0);
 }
+
+#[test]
+fn table_emits_early_instead_of_holding_unlimited_changes() {
+    let limits = Limits {
+        state_bytes: 100_000,
+        ..Limits::default()
+    };
+    let plan = plan("CREATE TABLE o AS SELECT k, x FROM t");
+    let mut run = Run::without_partitions(plan, limits);
+    let records: Vec<_> = (0..2000).map(|it| format!("1 {it} 1")).collect();
+    run.push(run.id("t", 0), 0, &records, 2000);
+    while run.step().unwrap() {}
+    assert!(1800 < run.rows.len(), "{}", run.rows.len());
+    assert_eq!(run.commit().len(), 2000);
+}
