@@ -207,6 +207,24 @@ def test_lost_state_stops_the_query(service: Service, broker: Broker, admin: Adm
     assert service.values(f"{name}-out") == numbers(1, 2)
 
 
+def test_state_topic_recreated_under_a_running_query_stops_it(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
+    fill(broker, name, numbers(1), numbers(1))
+    worker = service.worker()
+    worker.http.run(f"{declare(name)} CREATE {copy(name)}")
+    await_output(service, name, 1, 1)
+    [state] = service.state_topics()
+    with frozen(worker.process):
+        admin.delete_topics([state])[state].result(30)
+        fill(broker, state, cleanup_policy="compact")
+    # A commit to the new topic has the offset of only one partition, and the count of errors.
+    append(broker, name, [b"{"])
+    wait_until(lambda: (it := worker.http.queries()["COPY"])["errors"] or it["state"] == "failed", "the next commit", pause=0.1)
+    worker.stop()
+    worker.start()
+    assert "lost the query's state" in worker.http.await_status("COPY", state="failed")["last_error"]
+    assert service.values(f"{name}-out") == numbers(1, 1)
+
+
 def test_query_reads_new_partitions_and_only_committed_input(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
     start_copy(service, broker, name)
     admin.create_partitions([NewPartitions(name, 2)])[name].result(30)

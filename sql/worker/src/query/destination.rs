@@ -38,13 +38,11 @@ impl Destination {
             ));
         };
         // The offsets of the markers start again in a new topic.
-        let state = cluster.describe(&task.state_topic()).await;
-        let state = state.map_err(Failure::transient)?;
-        let state = state.ok_or_else(|| Failure::transient("the state topic does not exist"))?;
+        let state_topic_id = task.state_topic_id().await?;
         let definition = Definition {
             target: &sink.target,
             table: &sink.table,
-            id: &format!("{}-{}", query.id, state.id),
+            id: &format!("{}-{state_topic_id}", query.id),
             schema,
         };
         let sink = Sink::new(&task.worker.targets, definition, marker.unsigned_abs())?;

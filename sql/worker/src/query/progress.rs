@@ -27,6 +27,9 @@ pub(super) struct Progress {
     version: u32,
     /// The id of each input topic. The stored offsets mean nothing in another topic of that name.
     topic_ids: BTreeMap<String, String>,
+    /// The id of the state topic from which the writer of this record was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_topic_id: Option<String>,
     /// The number of bad records.
     pub errors: u64,
     pub last_error: Option<String>,
@@ -37,6 +40,7 @@ impl Default for Progress {
         Progress {
             version: VERSION,
             topic_ids: BTreeMap::new(),
+            state_topic_id: None,
             errors: 0,
             last_error: None,
         }

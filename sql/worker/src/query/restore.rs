@@ -46,6 +46,7 @@ pub(super) async fn restore(
              compact: {START_OVER}"
         )));
     }
+    let topic_id = Some(task.state_topic_id().await?);
     // The wall clock includes the time that the machine was suspended.
     let started = SystemTime::now();
     let values = read(task, marker, dataflow, memory).await?;
@@ -58,15 +59,23 @@ pub(super) async fn restore(
              topic's delete.retention.ms"
         )));
     }
-    if values.progress.is_none() && offsets::exist(task).await? {
+    let progress = values.progress.map(|it| Progress::decode(&it));
+    let progress = progress.transpose()?;
+    // A run may outlive its topic, and then commits only its changes to the new one.
+    let is_lost = match &progress {
+        Some(it) => it.state_topic_id.is_some() && it.state_topic_id != topic_id,
+        None => offsets::exist(task).await?,
+    };
+    if is_lost {
         return Err(Failure::permanent(format_args!(
             "topic {topic} has lost the query's state, so the query would repeat its output: \
              {START_OVER}"
         )));
     }
-    let progress = values.progress.map(|it| Progress::decode(&it));
+    let mut progress = progress.unwrap_or_default();
+    progress.state_topic_id = topic_id;
     Ok(Stored {
-        progress: progress.transpose()?.unwrap_or_default(),
+        progress,
         files: values.files.map(|it| Commit::decode(&it)).transpose()?,
     })
 }

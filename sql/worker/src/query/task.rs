@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_sql_dialect::Query;
 use tokio::sync::watch;
 
+use crate::failure::{Failure, Result};
 use crate::reports::SharedReport;
 use crate::worker::Worker;
 
@@ -28,6 +29,12 @@ pub(super) struct Task {
 impl Task {
     pub fn state_topic(&self) -> String {
         self.worker.state_topic(&self.query.id)
+    }
+
+    pub async fn state_topic_id(&self) -> Result<String> {
+        let topic = self.worker.cluster.describe(&self.state_topic()).await;
+        let id = topic.map_err(Failure::transient)?.map(|it| it.id);
+        id.ok_or_else(|| Failure::transient("the state topic does not exist"))
     }
 
     pub fn is_finishing(&self) -> bool {
