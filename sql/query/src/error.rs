@@ -25,7 +25,7 @@ pub enum ErrorKind {
     Invalid,
     /// The caller's login failed, or lacks a permission.
     Denied,
-    /// The cluster or the registry is unavailable, so a retry may succeed.
+    /// The cluster, the registry or memory is unavailable, so a retry may succeed.
     Unavailable,
     /// Any other cause, such as an exceeded limit or deleted input.
     Failed,

@@ -10,7 +10,7 @@ use datafusion::execution::memory_pool::{
 };
 use ottla_operations::units;
 
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 
 /// Bytes in use, with the limit that a flag has set.
 #[derive(Debug)]
@@ -35,6 +35,8 @@ impl Account {
 #[derive(Debug)]
 pub(crate) struct Memory {
     total: Arc<Account>,
+    /// The part of `total` that persistent queries use. It has the same limit.
+    persistent: Arc<Account>,
     query_limit: usize,
 }
 
@@ -42,31 +44,56 @@ impl Memory {
     pub(crate) fn new(query_limit: usize, total_limit: usize) -> Memory {
         Memory {
             total: Arc::new(Account::new(total_limit)),
+            persistent: Arc::new(Account::new(total_limit)),
             query_limit,
         }
     }
 
     /// The pool of one query.
     pub(crate) fn pool(&self) -> Arc<dyn MemoryPool> {
+        self.pool_within(&self.total)
+    }
+
+    fn pool_within(&self, total: &Arc<Account>) -> Arc<dyn MemoryPool> {
         Arc::new(QueryPool {
             own: Account::new(self.query_limit),
-            total: self.total.clone(),
+            total: total.clone(),
         })
     }
 
     pub(crate) fn reserve(&self) -> Reservation {
-        Reservation(MemoryConsumer::new("state").register(&self.pool()))
+        Reservation {
+            total: MemoryConsumer::new("state").register(&self.pool()),
+            persistent: None,
+        }
+    }
+
+    pub(crate) fn reserve_persistent(&self) -> Reservation {
+        let pool = self.pool_within(&self.persistent);
+        Reservation {
+            persistent: Some(MemoryConsumer::new("state").register(&pool)),
+            ..self.reserve()
+        }
     }
 }
 
 /// The memory of one query's state. Dropping it releases the memory.
 #[derive(Debug)]
-pub struct Reservation(MemoryReservation);
+pub struct Reservation {
+    total: MemoryReservation,
+    persistent: Option<MemoryReservation>,
+}
 
 impl Reservation {
-    /// Sets the size. If that exceeds a limit, the error names its flag.
+    /// Sets the size. If that exceeds a limit, the error names its flag. For a persistent query,
+    /// it is [`ErrorKind::Unavailable`] if interactive statements hold the missing memory.
     pub fn resize(&self, bytes: usize) -> Result {
-        Ok(self.0.try_resize(bytes)?)
+        let Some(persistent) = &self.persistent else {
+            return Ok(self.total.try_resize(bytes)?);
+        };
+        persistent.try_resize(bytes)?;
+        let resized = self.total.try_resize(bytes);
+        resized.map_err(|why| Error::new(ErrorKind::Unavailable, Error::from(why)))
     }
 }
 

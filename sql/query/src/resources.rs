@@ -46,6 +46,11 @@ impl Resources {
         self.0.memory.reserve()
     }
 
+    /// An empty reservation for the state of a persistent query.
+    pub fn reserve_persistent(&self) -> Reservation {
+        self.0.memory.reserve_persistent()
+    }
+
     /// Splits and parses a script. Errors count lines from its start.
     pub fn parse(&self, script: &str) -> Result<Vec<Statement>> {
         let parse = |text: &StatementText<'_>| Ok(text.parse(self.0.limits.max_statement_size)?);

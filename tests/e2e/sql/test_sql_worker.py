@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -151,6 +152,34 @@ def test_bad_records_go_to_the_error_topic(service: Service, broker: Broker, nam
     worker.stop()
     worker.start()
     assert f"{name}-0 at offset" in worker.http.await_status("COPY", state="running", errors=3)["last_error"]
+
+
+def test_rejected_row_of_a_join_names_no_wrong_record(service: Service, broker: Broker, name: str) -> None:
+    fill(broker, name, [record({"n": 1}, timestamp=1)])
+    fill(broker, f"{name}-right", [record({"n": n, "s": "x" * 3000}, timestamp=2) for n in (0, 1)])
+    fill(broker, f"{name}-out", max_message_bytes=2000)
+    service.worker().http.run(f"""{declare(name)}
+        CREATE STREAM other (n BIGINT, s STRING) WITH (KAFKA_TOPIC='{name}-right', VALUE_FORMAT='JSON');
+        CREATE STREAM pairs WITH (KAFKA_TOPIC='{name}-out') AS
+        SELECT a.n, b.s FROM source a JOIN other b WITHIN 1 HOUR ON a.n = b.n""")
+    [error] = service.await_values(service.topic("errors"), bool)
+    assert (error["topic"], error["offset"]) == (None, None)
+    assert "offset 1 of partition 0 of a joined topic" in error["reason"]
+
+
+def test_query_waits_for_memory_that_a_statement_holds(service: Service, broker: Broker, name: str) -> None:
+    fill(broker, name, numbers(*range(500)))
+    worker, counts = service.worker("--max-total-memory", "80KiB"), "SELECT n, count(*) AS c FROM source GROUP BY n"
+    worker.http.run(declare(name))
+    with worker.http.open("POST", "/query", {"sql": f"{counts} EMIT CHANGES"}) as response:
+        assert len(list(islice((it for it in response if b'"row"' in it), 500))) == 500
+        worker.http.run(f"CREATE TABLE counts WITH (KAFKA_TOPIC='{name}-out') AS {counts}")
+        status = wait_until(lambda: (it := worker.http.queries()["COUNTS"])["last_error"] and it, "the error", pause=0.1)
+        assert status["state"] != "failed" and "--max-total-memory" in status["last_error"]
+    assert len(service.await_values(f"{name}-out", lambda it: len(it) >= 500)) == 500
+
+    worker.http.run(f"CREATE TABLE more WITH (KAFKA_TOPIC='{name}-more') AS {counts}")
+    assert "--max-total-memory" in worker.http.await_status("MORE", state="failed")["last_error"]
 
 
 def test_failing_queries_stop_alone(service: Service, broker: Broker, name: str) -> None:

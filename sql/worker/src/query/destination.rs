@@ -5,6 +5,7 @@ use std::time::Instant;
 use datafusion::arrow::array::{Array, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Int32Type, Int64Type, Schema};
 use ottla_client::Producer;
+use ottla_sql_dialect::{Kind, Relation};
 use ottla_sql_engine::{BadRow, Cause, PartitionId, Position};
 use ottla_sql_formats::{Encoder, Schemas};
 use ottla_sql_query::QueryState;
@@ -19,8 +20,26 @@ use crate::log;
 use crate::topics::Configs;
 
 pub(super) enum Destination {
-    Topic(Box<Encoder>, OutputTopic),
+    Topic(Box<Encoder>, OutputTopic, Origin),
     Files(Box<Sink>),
+}
+
+/// The source of the records that cause output rows. A row has only their partition and offset.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    FirstSource,
+    AnySource,
+}
+
+impl Origin {
+    fn of(sources: &[Relation]) -> Origin {
+        // A table's records cause no output in a join with a stream.
+        let is_lookup = |it: &Relation| (sources[0].kind, it.kind) == (Kind::Stream, Kind::Table);
+        match sources[1..].iter().all(is_lookup) {
+            true => Origin::FirstSource,
+            false => Origin::AnySource,
+        }
+    }
 }
 
 impl Destination {
@@ -35,6 +54,7 @@ impl Destination {
             return Ok(Destination::Topic(
                 encoder.into(),
                 OutputTopic::new(&configs),
+                Origin::of(&query.sources),
             ));
         };
         // The offsets of the markers start again in a new topic.
@@ -56,8 +76,8 @@ impl Destination {
         rows: &RecordBatch,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Records>> {
-        let (encoder, topic) = match self {
-            Destination::Topic(encoder, topic) => (encoder, topic),
+        let (encoder, topic, origin) = match self {
+            Destination::Topic(encoder, topic, origin) => (encoder, topic, *origin),
             Destination::Files(sink) => {
                 sink.write(rows, Instant::now())?;
                 return Ok(None);
@@ -68,7 +88,7 @@ impl Destination {
         bad_rows.extend(
             unencodable
                 .clone()
-                .map(|it| bad_row(rows, it.row, it.reason.clone())),
+                .map(|it| bad_row(rows, it.row, origin, it.reason.clone())),
         );
         let mut gaps = unencodable.map(|it| it.row).peekable();
         let encoded_rows = (0..rows.num_rows()).filter(|it| gaps.next_if_eq(it).is_none());
@@ -76,7 +96,7 @@ impl Destination {
         for (index, (record, row)) in encoded.records(now_ms).zip(encoded_rows).enumerate() {
             if let Some(reason) = topic.rejection(&record, now_ms) {
                 skipped.push(index);
-                bad_rows.push(bad_row(rows, row, reason));
+                bad_rows.push(bad_row(rows, row, origin, reason));
             }
         }
         Ok(Some(Records {
@@ -133,7 +153,7 @@ async fn retry<T>(
 }
 
 /// An output row has a position if it stems from one record of the first source.
-fn bad_row(rows: &RecordBatch, row: usize, reason: String) -> BadRow {
+fn bad_row(rows: &RecordBatch, row: usize, origin: Origin, mut reason: String) -> BadRow {
     let position = || {
         let [.., partitions, offsets, _tombstones] = rows.columns() else {
             return None;
@@ -148,8 +168,16 @@ fn bad_row(rows: &RecordBatch, row: usize, reason: String) -> BadRow {
             offset: offsets.value(row),
         })
     };
+    let mut position = position();
+    if let Some(Position { id, offset }) = position.take_if(|_| matches!(origin, Origin::AnySource))
+    {
+        let partition = id.partition;
+        reason += &format!(
+            " (in a result of offset {offset} of partition {partition} of a joined topic)"
+        );
+    }
     BadRow {
-        position: position(),
+        position,
         cause: Cause::Failed,
         reason,
     }

@@ -47,7 +47,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let mut dataflow = Dataflow::compile(&planner, &plan_stored(&planner, query)?, &options)?;
     let mut destination = Destination::open(task, dataflow.schema(), marker).await?;
     task.report.lock().state = QueryState::Restoring;
-    let memory = worker.resources.reserve();
+    let memory = worker.resources.reserve_persistent();
     let mut stored = restore(task, marker, &mut dataflow, &memory).await?;
     destination.publish(task, stored.files.as_ref()).await?;
     let feed = Feed::start(&worker.cluster, &mut dataflow, query.options.start).await?;
