@@ -7,6 +7,9 @@ use crate::expression::Scope;
 use crate::select::{Select, Time, field_names};
 use crate::syntax::{interval, name, to_millis, untranslatable};
 
+/// State expires by the wall clock, so it must also outlast a restart.
+const STATE_MARGIN_MS: i64 = 86_400_000;
+
 /// Whether the aggregate's result depends on the order of its rows.
 pub(crate) fn is_ordered(expr: &Expr) -> bool {
     match expr {
@@ -28,24 +31,26 @@ pub(crate) fn plain(mut input: Select, node: &Aggregate) -> Result<Select> {
     })
 }
 
-/// A window function takes a table whose columns include the keys, so the input becomes `WITH`.
-pub(crate) fn windowed(
-    mut input: Select,
-    node: &Aggregate,
-    window: Window,
-    plan: &StreamingPlan,
-) -> Result<Select> {
+/// The rows that a window function reads.
+struct Input {
+    subquery: String,
+    /// The names of the keys' columns.
+    keys: Vec<String>,
+    /// The calls over the subquery's columns.
+    aggregates: Vec<String>,
+}
+
+/// A window function takes a table whose columns include the keys, so the input is a subquery.
+fn window_input(mut input: Select, node: &Aggregate) -> Result<Input> {
     let Some(Time::Attribute(time)) = input.time.take() else {
         return Err(untranslatable(
             "a window after a join of two streams; write the join to a stream of its own first",
         ));
     };
-    check(node, window.shape, plan.emit)?;
     let schema = node.input.schema();
     // The last two are the placeholders of the bounds.
-    let keys = input
-        .scope(schema)
-        .all(&node.group_expr[..node.group_expr.len() - 2])?;
+    let keys = &node.group_expr[..node.group_expr.len() - 2];
+    let keys = input.scope(schema).all(keys)?;
     let key_names: Vec<String> = (1..=keys.len()).map(|it| format!("$key{it}")).collect();
     let used: Vec<_> = node.aggr_expr.iter().flat_map(Expr::column_refs).collect();
     for (column, sql) in schema.columns().iter().zip(&mut input.columns) {
@@ -66,7 +71,26 @@ pub(crate) fn windowed(
         columns: &columns,
     }
     .all(&node.aggr_expr)?;
-    let keys: Vec<String> = key_names.iter().map(|it| name(it)).collect();
+    let keys = key_names.iter().map(|it| name(it)).collect();
+    Ok(Input {
+        subquery,
+        keys,
+        aggregates,
+    })
+}
+
+pub(crate) fn windowed(
+    input: Select,
+    node: &Aggregate,
+    window: Window,
+    plan: &StreamingPlan,
+) -> Result<Select> {
+    check(node, window.shape, plan.emit)?;
+    let Input {
+        subquery,
+        keys,
+        aggregates,
+    } = window_input(input, node)?;
     let (start, end) = (to_millis("window_start"), to_millis("window_end"));
     let bounds = match window.shape {
         // Flink's session ends one gap after its last row.
@@ -114,9 +138,6 @@ pub(crate) fn windowed(
     }
     Ok(select)
 }
-
-/// State expires by the wall clock, so it must also outlast a restart.
-const STATE_MARGIN_MS: i64 = 86_400_000;
 
 fn check(node: &Aggregate, shape: WindowShape, emit: Emit) -> Result<()> {
     let merges = emit == Emit::Final && !matches!(shape, WindowShape::Tumbling { .. });

@@ -1,7 +1,9 @@
 //! The Flink table over the topic of a stream or table: its definition, and the expressions that
 //! read and write the relation's columns.
 
-use ottla_sql_dialect::{Column, Format, Kind, Relation, Result, Role, SqlType, Start, WindowKey};
+use ottla_sql_dialect::{
+    Column, Error, Format, Kind, Relation, Result, Role, SqlType, Start, WindowKey,
+};
 
 use crate::field::{self, Field};
 use crate::syntax::{self, name, string, untranslatable};
@@ -64,13 +66,10 @@ impl<'a> Table<'a> {
 
     /// The key's fields, if Flink can read them.
     pub(crate) fn key(&self) -> Result<Vec<Field>> {
-        if self.relation.window.is_some() {
-            let name = &self.relation.name;
-            return Err(untranslatable(format!(
-                "the keys of {name}, because Flink cannot read windowed keys"
-            )));
+        match self.relation.window {
+            Some(_) => Err(windowed_source()),
+            None => self.part(Role::Key).cloned().collect(),
         }
-        self.part(Role::Key).cloned().collect()
     }
 
     /// The expressions for the columns of `Relation::schema`. `prefix` is the alias and a dot.
@@ -78,7 +77,7 @@ impl<'a> Table<'a> {
         let relation = self.relation;
         let columns = (0..self.fields.len()).map(|index| self.column(prefix, index));
         let bounds = relation.window.iter().flat_map(|_| [(), ()]);
-        let bounds = bounds.map(|()| self.key().map(|_| String::new()));
+        let bounds = bounds.map(|()| Err(windowed_source()));
         let time = match self.time_column() {
             Some((index, column)) if column.sql_type == SqlType::BigInt => {
                 self.column(prefix, index)
@@ -218,8 +217,7 @@ impl<'a> Table<'a> {
             part.push((field.write(value), field));
         }
         if let Some(window) = self.relation.window {
-            let bounds =
-                bounds.ok_or_else(|| self.key().err().unwrap_or(untranslatable("this window")))?;
+            let bounds = bounds.ok_or_else(windowed_source)?;
             key = vec![self.windowed_key(&key, window, bounds)?];
         }
         let mut lines: Vec<String> = key
@@ -355,6 +353,12 @@ impl<'a> Table<'a> {
             name(&relation.name)
         ))
     }
+}
+
+fn windowed_source() -> Error {
+    untranslatable(
+        "the keys or bounds of a windowed source, because Flink cannot read windowed keys",
+    )
 }
 
 /// The format of a part of the records, and whether an object encloses its columns.

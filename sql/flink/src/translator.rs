@@ -50,6 +50,7 @@ impl Translator {
     /// Supplies the columns that were inferred from a topic's records. Flink matches the names of
     /// fields exactly, so the definitions need the records' spelling rather than the declared one.
     pub fn observe(&mut self, inferred: Relation) {
+        // An empty topic has no fields, and an earlier statement may be about to write it.
         if inferred.value_format != Format::Kafka {
             self.observed.insert(inferred.topic.clone(), inferred);
         }
@@ -168,9 +169,9 @@ impl Translator {
                 .settings
                 .push(("table.exec.source.idle-timeout", format!("{timeout_ms}ms")));
         }
-        if plan.options.preload && joins.contains(&JoinKind::StreamTable) {
-            let note =
-                "Flink joins a row with the table as of that row's time, as with PRELOAD=false.";
+        if joins.contains(&JoinKind::StreamTable) {
+            let note = "Flink joins a row with the table as of that row's time, as with PRELOAD=false. \
+                        A later deletion can hide the table's row.";
             preamble.notes.push(note.to_owned());
         }
         Ok((preamble, select))

@@ -34,6 +34,7 @@ CREATE STREAM returns (id INT KEY, reason STRING, refund DECIMAL(6,2), seen TIME
 INSERT INTO returns VALUES (1, 'broken', 12.50, '2023-11-14T22:13:20.123'), (2, NULL, 3.00, '2023-11-15T00:00:00'), (3, 'late', 0.10, NULL);
 """
 
+# On a slow machine, Flink would take a source that is still starting for an idle one.
 STRICT = "IDLE_TIMEOUT='never'"
 # The kind of the output, its properties, and the query.
 PERSISTENT = {
@@ -57,8 +58,8 @@ PERSISTENT = {
         WINDOW HOPPING (SIZE 50 SECONDS, ADVANCE BY 20 SECONDS) WHERE quantity > 0 GROUP BY customer EMIT CHANGES"""),
     "session": ("TABLE", STRICT, """SELECT customer, COUNT(*) AS n, WINDOWEND - WINDOWSTART AS ms FROM orders
         WINDOW SESSION (10 SECONDS, GRACE PERIOD 5 SECONDS) WHERE quantity > 0 GROUP BY customer EMIT FINAL"""),
-    "stream_table": ("STREAM", "PRELOAD=false", """SELECT o.customer, o.id, c.region, r.stars FROM orders o
-        LEFT JOIN customers c ON o.customer = c.name JOIN ratings r ON o.customer = r.name"""),
+    "stream_table": ("STREAM", f"PRELOAD=false, {STRICT}", """SELECT o.customer, o.id, c.region, r.stars FROM orders o
+        LEFT JOIN customers c ON o.customer = c.name LEFT JOIN ratings r ON o.customer = r.name"""),
     "stream_table_window": ("TABLE", f"PRELOAD=false, {STRICT}", """SELECT c.region, SUM(o.total) AS total FROM orders o
         JOIN customers c ON o.customer = c.name WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 5 SECONDS)
         WHERE o.quantity > 0 GROUP BY c.region EMIT FINAL"""),
@@ -98,8 +99,8 @@ INTERACTIVE = {
         placed > '2023-11-14T22:15:00', ROWTIME < FROM_UNIXTIME(1700000100000), UNIX_TIMESTAMP() > ROWTIME FROM orders""",
     "top": """SELECT customer, n, spread FROM (SELECT customer, COUNT(*) AS n, STDDEV_SAMP(weight) AS spread FROM orders o
         JOIN payments p ON o.id = p.order_id AND p.cents > 100 GROUP BY customer) t WHERE n > 1 ORDER BY n DESC, customer LIMIT 3 OFFSET 1""",
-    "union": """SELECT DISTINCT EXPLODE(sizes) AS n FROM orders
-        UNION ALL SELECT COUNT(*) FROM payments WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY payer""",
+    "union": "SELECT DISTINCT EXPLODE(sizes) AS n FROM orders UNION ALL SELECT COUNT(*) FROM payments GROUP BY payer",
+    "window": "SELECT payer, WINDOWSTART, COUNT(*) FROM payments WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY payer",
     "table": "SELECT name, credit FROM customers WHERE region = 'eu'",
     "push": "SELECT id, AS_VALUE(id) AS copy, address->city FROM orders WHERE total > 50 EMIT CHANGES",
 }
@@ -118,15 +119,17 @@ def order(rng: random.Random, number: int, time: int, quantity: int) -> Any:
 
 def write_inputs(broker: Broker) -> None:
     rng = random.Random(61)
-    # Rows are out of order by less than the shortest grace period.
+    # The two partitions overlap by less than the shortest grace period.
     times = [START + 2000 * number + rng.randrange(4000) for number in range(120)]
     orders = [order(rng, number, time, rng.randrange(1, 6)) for number, time in enumerate(times)]
     fill(broker, "orders", *([*orders[it::2], order(rng, 1000 + it, END, 0)] for it in range(2)))
     paid = sorted((time + rng.randrange(-15_000, 30_000), number) for number, time in enumerate(times) if rng.random() < 0.8)
     payments = [record(f"{number},{rng.randrange(1, 500)}".encode(), f'"p{number % 4}"', time) for time, number in paid]
     fill(broker, "payments", [*payments, record(b"2000,0", '"p0"', END)])
-    customers = [record({"region": rng.choice(["eu", "us"]), "credit": rng.randrange(100)} if rng.random() < 0.8 else None,
-                        f"c{rng.randrange(6)}", START + 9000 * step - 50_000) for step in range(30)]
+    # The deletion precedes all orders, because Flink's join gives it the time of the row that it deletes.
+    customers = [record({"region": "eu", "credit": 50}, "c5", START - 60_001), record(None, "c5", START - 60_000)]
+    customers += [record({"region": rng.choice(["eu", "us"]), "credit": rng.randrange(100)}, f"c{rng.randrange(5)}", START + 9000 * step - 50_000)
+                  for step in range(30)]
     fill(broker, "customers", customers)
     fill(broker, "ratings", [record({"stars": it + 1}, f'"c{it}"', START - 1) for it in range(4)])
 
@@ -171,7 +174,7 @@ class Engines:
         """A stream's records with their timestamps, or a table's current rows. Keys must have the same bytes."""
         topic = f"{engine}_{name}".upper()
         if name == "avro":
-            return unordered(self.service.sql.json(f'SELECT *, ROWTIME FROM "{topic}"'))
+            return unordered(self.service.sql.rows(f'SELECT *, ROWTIME FROM "{topic}"'))
         decode = bytes.decode if name == "delimited" else json.loads
         records = [((it.key() or b"").hex(), it.value() and decode(it.value()), it.timestamp()[1]) for it in self.service.committed(topic)]
         if PERSISTENT[name][0] == "STREAM":
@@ -183,7 +186,8 @@ class Engines:
 def engines(request: pytest.FixtureRequest, shared: Callable[..., Broker], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Engines]:
     """Runs the queries of all selected tests, because a JVM is expensive to start."""
     names = [it.callspec.params["case"] for it in request.session.items if it.module is request.module and hasattr(it, "callspec")]
-    broker = shared(settings=BROKER_SETTINGS, arguments=WITH_REGISTRY)
+    # The output has the old timestamps of the input, which retention would delete.
+    broker = shared(settings={**BROKER_SETTINGS, "log.retention.ms": "-1"}, arguments=WITH_REGISTRY)
     broker.start()
     write_inputs(broker)
     home = tmp_path_factory.mktemp("flink")
@@ -211,9 +215,13 @@ def test_persistent_query_writes_the_same_records_on_flink(engines: Engines, cas
     query = f"ottla_{case}".upper()
     wait_until(lambda: query in engines.worker.http.queries(), f"query {query}")
     engines.worker.http.await_status(query, state="running", lag=0, errors=0)
-    expected = engines.output(case, "ottla")
+    expected = engines.output(case, "flink")
     assert len(expected) > 1
-    assert engines.output(case, "flink") == expected
+    try:
+        # The lag reaches zero before the last commit.
+        wait_until(lambda: engines.output(case, "ottla") == expected, f"the output of {query}", pause=0.2)
+    finally:
+        assert engines.output(case, "ottla") == expected
 
 
 @pytest.mark.nightly

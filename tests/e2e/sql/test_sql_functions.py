@@ -1,9 +1,10 @@
 """Functions in ksqlDB's syntax. The unit tests in sql/dialect/src/functions cover their results."""
 
+import subprocess
 from pathlib import Path
 
 from brokers import Broker
-from sql import Sql, fill
+from sql import SQL_BINARY, Sql, fill
 
 
 def test_calls_in_ksqldb_syntax_give_the_documented_results(broker: Broker, tmp_path: Path) -> None:
@@ -18,7 +19,7 @@ def test_calls_in_ksqldb_syntax_give_the_documented_results(broker: Broker, tmp_
         "TRANSFORM(FILTER(sizes, x => x > 1), x => x * 10)": [20, 30],
         "ARRAY_INTERSECT(ARRAY[3, 1], sizes)": [3, 1],
         "ENTRIES(MAP_UNION(MAP('b' := 1), MAP('a' := 2)), true)[1]->k": "a",
-        "TO_JSON_STRING(STRUCT(id := 1, tags := SPLIT('a,b', ',')))": '{"ID":1,"TAGS":["a","b"]}',
+        "TO_JSON_STRING(STRUCT(ID := 1, TAGS := SPLIT('a,b', ',')))": '{"ID":1,"TAGS":["a","b"]}',
     }
     [row] = Sql(tmp_path, broker.address).rows(f"SELECT {', '.join(cases)} FROM calls")
     assert dict(zip(cases, row, strict=True)) == cases
@@ -37,3 +38,22 @@ def test_overflow_and_invalid_literals_are_errors(broker: Broker, tmp_path: Path
     for statement, message in cases.items():
         done = sql.run(statement, code=None)
         assert done.returncode != 0 and message in done.stderr, statement
+
+
+def test_aggregates_survive_restarts_and_subtract_the_rows_of_tables(tmp_path: Path) -> None:
+    script = """
+        CREATE STREAM s (k STRING KEY, n INT, tag STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);
+        CREATE TABLE t (id INT PRIMARY KEY, k STRING, n INT, tag STRING) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', PARTITIONS=1);
+        CREATE TABLE of_stream AS SELECT k, LATEST_BY_OFFSET(n, 2) AS last, EARLIEST_BY_OFFSET(tag) AS first, TOPK(n, 2) AS best,
+            COLLECT_SET(tag) AS tags, SUM(DISTINCT n) AS total FROM s GROUP BY k;
+        CREATE TABLE of_table AS SELECT k, COLLECT_LIST(n) AS every, HISTOGRAM(tag) AS tags, ROUND(STDDEV_SAMP(n)) AS spread FROM t GROUP BY k;
+        BEGIN;
+        INSERT INTO s VALUES ('a', 5, NULL), ('a', 9, 'x'), ('a', 5, 'y'), ('a', NULL, 'x');
+        INSERT INTO t VALUES (1, 'a', 90, 'x'), (2, 'a', 2, 'y'), (3, 'a', 4, 'y'), (1, 'a', 6, 'z');
+        COMMIT EVERY 1 RECORDS AND RESTART;
+        ASSERT ROWS of_stream VALUES ('a', ARRAY[9, 5], 'x', ARRAY[9, 5], ARRAY[NULL, 'x', 'y'], 14);
+        ASSERT ROWS of_table VALUES ('a', ARRAY[2, 4, 6], MAP('y' := 2, 'z' := 1), 2);
+    """
+    (tmp_path / "aggregates.sql").write_text(script)
+    done = subprocess.run([SQL_BINARY, "test", tmp_path / "aggregates.sql"], capture_output=True, text=True)
+    assert done.returncode == 0 and "1 test passed" in done.stdout, done

@@ -56,13 +56,12 @@ static INTERSECTION: Function = Function::new(
 );
 
 /// DataFusion's result has the order of the longer array, and ksqlDB's that of the first.
-fn array_intersect(mut arguments: Vec<Expr>, types: &[DataType]) -> Expr {
+fn array_intersect(arguments: Vec<Expr>, types: &[DataType]) -> Expr {
     let common = comparison_coercion(&types[0], &types[1]).unwrap_or(types[0].clone());
-    arguments = arguments
-        .into_iter()
-        .map(|it| logical_expr::cast(it, common.clone()))
-        .collect();
-    INTERSECTION.udf().call(arguments)
+    let widen = |it| logical_expr::cast(it, common.clone());
+    INTERSECTION
+        .udf()
+        .call(arguments.into_iter().map(widen).collect())
 }
 
 fn intersection(arguments: &[ArrayRef], _: &DataType) -> Result<ArrayRef> {

@@ -1,4 +1,4 @@
-//! `HISTOGRAM`: the count of each distinct string. The state is a list of strings and one of counts.
+//! `HISTOGRAM`: the count of each distinct string. The state is two lists: strings and counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
