@@ -246,6 +246,13 @@ INSERT INTO payments SELECT id AS order_id, note AS method FROM orders;
 --> error: line 1, column 22: the query must select a column named paidAt
 INSERT INTO payments SELECT total AS order_id, note AS method, id AS paidat FROM orders;
 --> error: line 1, column 29: the column ORDER_ID has the type INT, but the value has the type DECIMAL(12, 2); add a CAST
+CREATE STREAM places (address STRUCT<`city` STRING, zipcode BIGINT, lines ARRAY<STRUCT<`text` STRING>>>)
+  WITH (KAFKA_TOPIC='places', VALUE_FORMAT='JSON');
+--> stream (ADDRESS STRUCT<`city` STRING, ZIPCODE BIGINT, LINES ARRAY<STRUCT<`text` STRING>>>)
+--> in places: Kafka, Json
+INSERT INTO places SELECT address FROM orders;
+--> stream (ADDRESS STRUCT<`city` STRING, ZIPCODE BIGINT, LINES ARRAY<STRUCT<`text` STRING>>>)
+--> in places: Kafka, Json
 INSERT INTO customers SELECT * FROM customers;
 --> error: line 1, column 23: INSERT INTO ... SELECT needs a stream as its target, and a query whose result is a stream
 INSERT INTO payments SELECT * FROM c;

@@ -142,3 +142,40 @@ SELECT id FROM orders WHERE customer = "ann";
 --> error: line 1, column 40: there is no column ann; the columns are ID, CUSTOMER, TOTAL, NOTE, WEIGHT, PLACED, TAGS, COUNTS, ADDRESS, ROWTIME, ROWPARTITION, ROWOFFSET; a string needs single quotes
 SELECT 1 +;
 --> error: line 1, column 11: expected an expression, found the end of the statement
+
+-- The fields of structs match in any case
+SELECT CASE WHEN id = 1 THEN STRUCT(a := 1, B := customer) ELSE STRUCT(b := 'other', a := NULL) END FROM orders;
+--> KSQL_COL_0 STRUCT<B STRING, `a` INT>
+--> {B: ann, a: 1}
+--> {B: other, a: NULL}
+--> {B: other, a: NULL}
+SELECT STRUCT(a := id, b := 2) = STRUCT(a := 1, B := 2), STRUCT(a := id, b := 2) IN (STRUCT(a := 2, B := 2)) FROM orders;
+--> KSQL_COL_0 BOOLEAN | KSQL_COL_1 BOOLEAN
+--> true | false
+--> false | true
+--> false | false
+SELECT COALESCE(address, STRUCT(city := 'none', zipcode := 0, lines := ARRAY[STRUCT(text := '')])) FROM orders;
+--> KSQL_COL_0 STRUCT<CITY STRING, `zipCode` INT, LINES ARRAY<STRUCT<TEXT STRING>>>
+--> {CITY: Oslo, zipCode: 150, LINES: [{TEXT: Main St}]}
+--> {CITY: none, zipCode: 0, LINES: [{TEXT: }]}
+--> {CITY: none, zipCode: 0, LINES: [{TEXT: }]}
+SELECT ARRAY[MAP('k' := STRUCT(a := id)), MAP('k' := STRUCT(A := 7))] FROM orders WHERE id = 1;
+--> KSQL_COL_0 ARRAY<MAP<STRING, STRUCT<`a` BIGINT>>>
+--> [{k: {a: 1}}, {k: {a: 7}}]
+SELECT CASE WHEN id = 1 THEN address ELSE STRUCT(CITY := 'none') END FROM orders;
+--> error: line 1, column 18: STRUCT<CITY STRING, `zipCode` INT, LINES ARRAY<STRUCT<TEXT STRING>>> and STRUCT<CITY STRING> have different fields; add a CAST
+
+-- Integers keep their type and digits
+SELECT FLOOR(9007199254740993), CEIL(id / 2), TRUNC(-7), FLOOR(weight), CEIL(total) FROM orders WHERE id = 1;
+--> KSQL_COL_0 BIGINT | KSQL_COL_1 BIGINT | KSQL_COL_2 INT | KSQL_COL_3 DOUBLE | KSQL_COL_4 DECIMAL(11, 0)
+--> 9007199254740993 | 0 | -7 | 1.0 | 11
+
+-- Errors in the dialect's terms
+SELECT CAST(counts AS STRING) FROM orders;
+--> error: line 1, column 13: CAST from MAP<STRING, INT> to STRING is not supported; use TO_JSON_STRING
+SELECT CAST(tags AS STRING) FROM orders;
+--> error: line 1, column 13: CAST from ARRAY<STRING> to STRING is not supported; use TO_JSON_STRING
+SELECT FILTER(counts, (k, v) => v > 1) FROM orders;
+--> error: line 1, column 27: a lambda with several parameters is not supported; for a map, use ENTRIES, MAP_KEYS or MAP_VALUES
+SELECT SUM(customer) FROM orders;
+--> error: line 1, column 1: SUM takes one number, not (STRING)

@@ -77,11 +77,18 @@ impl From<DataFusionError> for Error {
             (_, Some(it)) if it.message.contains("GROUP BY") => it.message.clone(),
             (DataFusionError::NotImplemented(what), _) => format!("not supported: {what}"),
             (DataFusionError::Internal(what), _) => what.clone(),
-            (DataFusionError::Plan(what), _) => with_sql_types(what),
+            (DataFusionError::Plan(what), _) => with_sql_types(own_reason(what)),
             (root, _) => root.message().into_owned(),
         };
         Error { message, position }
     }
+}
+
+/// Removes the text that DataFusion puts around a function's reason to reject its arguments.
+fn own_reason(message: &str) -> &str {
+    let wrapped = message.split_once("coercion failed with: Error during planning: ");
+    let reason = wrapped.and_then(|it| it.1.split_once(". No function matches"));
+    reason.map_or(message, |it| it.0)
 }
 
 /// Replaces Arrow's names of types, and removes the list of a function's signatures.

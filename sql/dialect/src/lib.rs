@@ -9,6 +9,7 @@ mod changes;
 mod clauses;
 mod definition;
 mod error;
+mod fields;
 pub mod functions;
 mod limits;
 mod literal;

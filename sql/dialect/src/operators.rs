@@ -19,7 +19,7 @@ use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use crate::name::Name;
 use crate::relation::{ROW_TIME, WINDOW_END, WINDOW_START};
 use crate::types::{SqlType, describe};
-use crate::{literal, syntax};
+use crate::{fields, literal, syntax};
 
 /// DataFusion would choose 20 digits.
 const BIGINT_AS_DECIMAL: DataType = DataType::Decimal128(19, 0);
@@ -71,7 +71,7 @@ impl ExprPlanner for Operators {
         } else if right_type.is_decimal() && left_type == DataType::Int64 {
             left = cast(left, BIGINT_AS_DECIMAL);
         }
-        prefer_double(vec![&mut left, &mut right], schema)?;
+        unify(vec![&mut left, &mut right], schema)?;
         Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
     }
 
@@ -81,7 +81,14 @@ impl ExprPlanner for Operators {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
         if HAVE_ONE_TYPE.contains(&call.func.name()) {
-            prefer_double(call.args.iter_mut().collect(), schema)?;
+            unify(call.args.iter_mut().collect(), schema)?;
+        }
+        // DataFusion would convert an integer to a `DOUBLE`, which has fewer digits.
+        if let ("ceil" | "floor" | "trunc", [number]) = (call.func.name(), &call.args[..])
+            && let integer = number.get_type(schema)?
+            && integer.is_integer()
+        {
+            return Ok(PlannerResult::Planned(cast(number.clone(), integer)));
         }
         Ok(PlannerResult::Original(call))
     }
@@ -183,6 +190,11 @@ fn cast_target(from: &DataType, to: &DataType) -> Result<DataType> {
             describe(to)
         );
     }
+    // Arrow cannot print maps and structs, and prints a null in an array as nothing.
+    if from.is_nested() && to.is_string() {
+        let from = describe(from);
+        return plan_err!("CAST from {from} to STRING is not supported; use TO_JSON_STRING");
+    }
     let from_type = SqlType::from_arrow(from);
     Ok(match (from_type, SqlType::from_arrow(to)) {
         (Some(from), Some(to)) => respell(&from, to).to_arrow(),
@@ -220,7 +232,7 @@ fn adjust(mut expr: Expr, schema: &DFSchema) -> Result<Expr> {
                 .map(|(test, result)| (&mut **test, &mut **result))
                 .unzip();
             results.extend(case.else_expr.as_deref_mut());
-            prefer_double(results, schema)?;
+            unify(results, schema)?;
             match &mut case.expr {
                 Some(subject) => (subject, tests),
                 None => return Ok(expr),
@@ -235,13 +247,15 @@ fn adjust(mut expr: Expr, schema: &DFSchema) -> Result<Expr> {
         convert_date(other, subject, &subject_type, schema)?;
     }
     operands.push(subject);
-    prefer_double(operands, schema).map(|()| expr)
+    unify(operands, schema).map(|()| expr)
 }
 
-/// DataFusion would convert a `DOUBLE` to a decimal, which rounds it or overflows.
-fn prefer_double(operands: Vec<&mut Expr>, schema: &DFSchema) -> Result<()> {
+/// Prepares operands that DataFusion converts to one type. It would convert a `DOUBLE` to a
+/// decimal, which rounds it or overflows, and drop the fields of a struct whose case differs.
+fn unify(mut operands: Vec<&mut Expr>, schema: &DFSchema) -> Result<()> {
     let types = operands.iter().map(|it| it.get_type(schema));
     let types = types.collect::<Result<Vec<_>>>()?;
+    fields::unify(&mut operands, &types, schema)?;
     if types.contains(&DataType::Float64) {
         for (operand, _) in operands
             .into_iter()

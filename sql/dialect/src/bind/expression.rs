@@ -109,6 +109,11 @@ impl Visitor<'_, '_> {
                 let ast::OneOrManyWithParens::Many(parameters) = &mut lambda.params else {
                     return Err(Error::new("this form of a lambda is not supported"));
                 };
+                if let [_, second, ..] = &parameters[..] {
+                    let message = "a lambda with several parameters is not supported; for a map, \
+                                   use ENTRIES, MAP_KEYS or MAP_VALUES";
+                    return Err(Error::spanning(second.name.span, message));
+                }
                 for parameter in parameters {
                     self.parameters.push(parameter.name.value.clone());
                     parameter.name.quote_style = Some('"');
@@ -234,6 +239,13 @@ fn lower(expr: &Expr) -> Result<Option<Expr>> {
             let arguments = [expr, from].into_iter().chain(substring_for);
             syntax::call("substring", arguments.map(|it| (**it).clone()).collect())
         }
+        // DataFusion plans this syntax without calling `Operators`.
+        Expr::Ceil { expr, field } if is_plain(field) => {
+            syntax::call("ceil", vec![(**expr).clone()])
+        }
+        Expr::Floor { expr, field } if is_plain(field) => {
+            syntax::call("floor", vec![(**expr).clone()])
+        }
         // The sign belongs to the number, so that the smallest INT is an INT.
         Expr::UnaryOp {
             op: UnaryOperator::Minus,
@@ -247,6 +259,10 @@ fn lower(expr: &Expr) -> Result<Option<Expr>> {
         },
         other => return check_supported(other).map(|()| None),
     }))
+}
+
+fn is_plain(kind: &ast::CeilFloorKind) -> bool {
+    *kind == ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime)
 }
 
 /// Lowers a chain such as `o.items[1].price`.

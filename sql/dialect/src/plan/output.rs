@@ -10,13 +10,13 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, cas
 use super::context::Context;
 use super::continuous::{Body, Item};
 use crate::clauses::{Emit, QueryOptions};
-use crate::definition;
 use crate::error::{Error, Result};
 use crate::name::{Name, is_topic_name};
 use crate::relation::{Column, Format, Kind, RESERVED, Relation, Role};
 use crate::statement::{Persist, Select};
 use crate::streaming_plan::{Source, StreamingPlan};
 use crate::types::{SqlType, describe};
+use crate::{definition, fields};
 
 impl Body {
     /// The output of a push query or a sink, which has the columns in the order of the select list.
@@ -132,7 +132,7 @@ impl Body {
                 )));
             }
             let item = self.item_for(column)?;
-            let found = item.value.expr.get_type(self.plan.schema())?;
+            let found = self.value_for(column)?.get_type(self.plan.schema())?;
             check_assignable(&found, column).map_err(|it| it.at(item.value.position))?;
         }
         if self.items.len() != target.columns.len() {
@@ -141,6 +141,15 @@ impl Body {
             return Err(Error::new(message));
         }
         Ok(())
+    }
+
+    fn value_for(&self, column: &Column) -> Result<Expr> {
+        let (value, wanted) = (&self.item_for(column)?.value, column.sql_type.to_arrow());
+        Ok(fields::spell_like(
+            value.expr.clone(),
+            &wanted,
+            self.plan.schema(),
+        )?)
     }
 
     fn item_for(&self, column: &Column) -> Result<&Item> {
@@ -157,7 +166,7 @@ impl Body {
         options: QueryOptions,
     ) -> Result<StreamingPlan> {
         let columns = output.columns.iter().map(|column| {
-            let value = self.item_for(column)?.value.expr.clone();
+            let value = self.value_for(column)?;
             let wanted = column.sql_type.to_arrow();
             let value = match value.get_type(self.plan.schema())? == wanted {
                 true => value,
