@@ -5,7 +5,7 @@
 //! writer's record conflicts with it, the statement starts again on the newer catalog.
 
 use ottla_client::ErrorCode;
-use ottla_client::admin::{CreateTopic, DeleteTopic};
+use ottla_client::admin::{CreateTopic, DeleteTopic, TopicDescription};
 use ottla_operations::units::count;
 use ottla_sql_dialect::{
     Catalog, Change, Control, Declare, Destination, DropObject, Kind, Name, Persist, Query,
@@ -16,6 +16,7 @@ use ottla_sql_formats::{Encoder, Part};
 use crate::catalog_topic::CatalogTopic;
 use crate::definitions::{self, has_schema};
 use crate::error::{Error, Result};
+use crate::reader;
 use crate::service::Service;
 use crate::task::Task;
 
@@ -135,7 +136,8 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
         .register()?;
     let object = if let Destination::New(kind) = statement.into {
         let (mut properties, partitions) = (statement.properties.clone(), &topics[0].partitions);
-        if task.cluster.describe(&output.topic).await?.is_none() {
+        let existing = task.cluster.describe(&output.topic).await?;
+        if existing.is_none() {
             properties.partitions.get_or_insert(partitions.len() as i32);
             let replicas = partitions.iter().map(|it| it.replicas.len() as i16).min();
             properties.replicas = properties.replicas.or(replicas);
@@ -143,6 +145,9 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
         let retention_ms = plan.window.and_then(|it| it.retention_ms);
         properties.retention_ms = properties.retention_ms.or(retention_ms);
         create_topic(task, output, &properties).await?;
+        if let Some(topic) = existing.filter(|_| catalog.queries().all(|it| it.id != query.id)) {
+            warn_of_old_records(task, &topic, kind).await?;
+        }
         format!("{kind} {name} on topic {}", output.topic)
     } else {
         task.cluster.topic_of(output).await?;
@@ -150,6 +155,22 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     };
     let message = format!("{verb} {object}. `ottla sql serve` runs it.");
     Ok(Prepared::new(Some(change), message))
+}
+
+/// A query without state writes after the records that its topic has, as after `DROP` or `RESET`.
+async fn warn_of_old_records(task: &Task, topic: &TopicDescription, kind: Kind) -> Result {
+    let stored = reader::stored(&task.cluster, &reader::partitions(topic)).await?;
+    let effect = match kind {
+        Kind::Stream => "the stream has them before the query's rows",
+        Kind::Table => "the table has their rows until the query writes the same keys",
+    };
+    let warning = format!(
+        "topic {} already has records, and {effect}: for an empty {kind}, use DROP ... DELETE \
+         TOPIC, or another KAFKA_TOPIC",
+        topic.name
+    );
+    task.warn((reader::size(&stored) > 0).then_some(warning))
+        .await
 }
 
 /// Checks that the engine can run a query, and with the state that it inherits.

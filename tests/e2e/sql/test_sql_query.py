@@ -240,6 +240,17 @@ def test_definitions_are_created_listed_described_and_dropped(broker: Broker, sq
     assert f"{name}-sums" not in topics(broker) and name in topics(broker)
 
 
+def test_query_that_starts_without_state_warns_of_records_in_its_topic(broker: Broker, sql: Sql, name: str) -> None:
+    output = fill(broker, f"{name}-sums")
+    sql(stream(fill(broker, name), "k STRING KEY, n INT"))
+    create = f"CREATE OR REPLACE TABLE sums WITH (KAFKA_TOPIC='{output}') AS SELECT k, sum(n) AS n FROM s GROUP BY k"
+    assert sql.run(create).stderr == ""
+    append(broker, output, [record({"n": 1}, "old")])
+    assert sql.run(create).stderr == ""
+    assert f"topic {output} already has records" in sql.run(create.replace("WITH (", "WITH (RESET=true, ")).stderr
+    assert f"topic {output} already has records" in sql.run(f"DROP TABLE sums; {create}").stderr
+
+
 def test_log_order_settles_concurrent_definitions(broker: Broker, sql: Sql, name: str) -> None:
     fill(broker, name)
     racers = [sql.start(stream(name, f"c{n} INT")) for n in range(4)]
