@@ -336,3 +336,44 @@ def test_a_share_group_reads_remote_records(single: Ottla, tmp_path: Path) -> No
     cli = Cli(tmp_path, single.address)
     cli("group", "config", "q", "-c", "share.auto.offset.reset=earliest")
     assert cli("consume", "t", "--share-group", "q", "-n", 1500).split() == [value(it).decode() for it in range(1500)]
+
+
+def test_a_corrupt_manifest_does_not_stall_other_partitions(own: Own, store: Path) -> None:
+    settings = {**QUICK, "remote.log.storage.url": store.as_uri(), "remote.log.manager.copier.thread.pool.size": "1"}
+    node = own(settings=settings).start()
+    with node.connect() as raw:
+        raw.create("broken", **TIERED)
+        manifest = wait_until(lambda: list(store.rglob("manifest")), "the first manifest")[0]
+        manifest.write_bytes(b"corrupt")
+        assert raw.produce("broken", batch([b"x"])).error_code == 0
+        wait_until(lambda: list(manifest.parent.glob("*/index")), "the upload that cannot be listed")
+        raw.create("t", **TIERED)
+    produce(node.address, range(100))
+    await_remote(node, 100)
+
+
+def test_an_unclean_leader_does_not_serve_the_remote_records_that_it_has_replaced(tmp_path: Path, store: Path) -> None:
+    cluster = Cluster.static(tmp_path, settings={**QUICK, "remote.log.storage.url": store.as_uri()})
+    try:
+        cluster.start()
+        first, second, cli = cluster.nodes[1], cluster.nodes[2], Cli(tmp_path, cluster.nodes[3].address)
+        configs = {**TIERED, "min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
+        cli("topic", "create", "t", "--assignment", "1:2", *(f"-c{name}={it}" for name, it in configs.items()))
+        produce(cluster.address, range(100))
+        await_remote(first, 100)
+        second.stop()
+        produce(first.address, range(100, 300))
+        await_remote(first, 300)
+        first.kill()
+        second.start()
+        produce(second.address, range(1000, 1300))
+        await_remote(second, 400)
+        expected = [value(it) for it in (*range(100), *range(1000, 1300))]
+        assert consume(second.address) == expected
+
+        first.start()
+        wait_until(cluster.fully_replicated, "the former leader to catch up", 60, 0.1)
+        second.stop()
+        assert consume(first.address) == expected
+    finally:
+        cluster.kill()

@@ -251,6 +251,11 @@ impl<'a> RemoteLog<'a> {
                 .chain([0; limits::READ_AHEAD_CHUNKS]),
         ) {
             match self.index(segment) {
+                // The chunks of the next segment could not start in time without its index.
+                Err(miss) if left == 0 && plan.depth == limits::READ_AHEAD_CHUNKS => {
+                    want(miss);
+                    break;
+                }
                 _ if left == 0 => break,
                 Ok(index) => {
                     for number in (skipped..index.chunks.len()).take(left) {

@@ -189,9 +189,11 @@ impl Tier {
         (self.due_since).map_or(0, |since| now.since(since).as_millis() as i64)
     }
 
-    /// Whether it counts toward the limit of concurrent uploads.
+    /// Whether it counts toward the limit of concurrent uploads. A finished upload whose manifest
+    /// cannot be written does not, so that it cannot stall other partitions.
     pub fn is_uploading(&self) -> bool {
-        self.upload.is_some()
+        let is_stuck = |it: &Upload| self.failure.is_some() && it.finished().is_some();
+        self.upload.as_ref().is_some_and(|it| !is_stuck(it))
             || matches!(self.call, Some((_, Call::Producers(_, Purpose::Upload(_)))))
     }
 
