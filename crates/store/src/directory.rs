@@ -21,6 +21,7 @@ use ottla_machine::{
 };
 
 use crate::MovingStore;
+use crate::download::download;
 
 const MARKER: &str = ".store";
 
@@ -173,8 +174,11 @@ impl DirectoryStore {
         let path = self.path(op.key())?;
         Ok(Ok(match op {
             StoreOp::Put(_, bytes, only_if) => return self.put(&path, bytes, &only_if),
-            StoreOp::Get(_) => match found(fs::read(path))?.map(Bytes::from) {
-                Some(bytes) => StoreOutput::Object(bytes.clone(), Version(bytes)),
+            StoreOp::Get(_) => match found(File::open(path))? {
+                Some(file) => {
+                    let bytes = download(&file, file.metadata()?.len())?;
+                    StoreOutput::Object(bytes.clone(), Version(bytes))
+                }
                 None => StoreOutput::Absent,
             },
             StoreOp::List(_) => {

@@ -20,11 +20,10 @@ use ottla_pki::ClientKeys;
 use ureq::Agent;
 use ureq::http::Request;
 
+use crate::download::download;
+
 /// The largest response. A chunk exceeds 4 MiB only by one batch.
 const MAX_BYTES: u64 = 1 << 31;
-
-/// The most memory that is allocated for a response before it arrives.
-const RESERVED_BYTES: u64 = 8 << 20;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -84,10 +83,9 @@ impl Http {
             all => agent.run(Request::from_parts(head, all.concat())),
         };
         let (head, body) = response.map_err(|it| failed(describe(it)))?.into_parts();
-        let expected = body.content_length().unwrap_or(0).min(RESERVED_BYTES);
-        let mut content = Vec::with_capacity(expected as usize);
-        let read = body.into_reader().take(MAX_BYTES).read_to_end(&mut content);
-        read.map_err(|it| failed(describe(it.into())))?;
+        let expected = body.content_length().unwrap_or(0);
+        let content = download(body.into_reader().take(MAX_BYTES), expected);
+        let mut content = content.map_err(|it| failed(describe(it.into())))?;
         idle().push(agent);
         if !head.status.is_success() {
             let code = error_code(&content);
@@ -95,7 +93,7 @@ impl Http {
             if matches!(&*code, "NoSuchBucket" | "ContainerNotFound") {
                 return Err(failed("the bucket does not exist: create it"));
             }
-            content = code.into_bytes();
+            content = code.into();
         }
         Ok(HttpResponse::from_parts(head, content.into()))
     }

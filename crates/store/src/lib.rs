@@ -9,6 +9,7 @@
 #[cfg(feature = "cloud")]
 mod cloud;
 mod directory;
+mod download;
 #[cfg(feature = "cloud")]
 mod http;
 mod memory;
