@@ -1,17 +1,17 @@
 """Measures tiered storage against an S3 server in memory that delays every request by 30 ms.
 
-The consumers send raw fetches and parse only batch headers, so that they measure the broker.
+The consumers send raw fetches and only count the batches, so that they measure the broker.
 """
 
 import multiprocessing
 import os
 import shutil
-import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import partial
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -23,7 +23,7 @@ from commands import Cli
 from launcher import Cluster
 from measuring import show
 from stores import QUICK, s3_options
-from wire import Connection, batch
+from wire import Connection, batch, response
 
 DELAY_SECONDS = 0.03
 MIB = 1 << 20
@@ -80,11 +80,12 @@ class S3(BaseHTTPRequestHandler):
 
 @contextmanager
 def store() -> Iterator[int]:
-    """Runs the server in its own process, and yields its port."""
+    """Runs the server in its own process with the lowest priority, and yields its port."""
     ThreadingHTTPServer.request_queue_size = 256
     with ThreadingHTTPServer(("127.0.0.1", 0), S3) as server:
         process = multiprocessing.get_context("fork").Process(target=server.serve_forever, daemon=True)
         process.start()
+        os.setpriority(os.PRIO_PROCESS, process.pid or 0, 19)
         try:
             yield server.server_port
         finally:
@@ -124,19 +125,23 @@ def await_remote(node: Ottla, topic: str) -> int:
     return end
 
 
-def read(node: Ottla, offsets: range, pause: float = 0) -> int:
-    """Fetches these offsets of topic `t`, and returns the number of bytes."""
-    size, offset = 0, offsets.start
+def read(node: Ottla, offsets: range, pause: float = 0, topic: str = "t") -> int:
+    """Fetches these offsets, and returns the number of bytes."""
+    offset, buffer = offsets.start, memoryview(bytearray((MIB if pause else 4 * MIB) + len(BATCH)))
     with node.connect(120) as raw:
         while offset < offsets.stop:
-            part = raw.fetch("t", offset, wait=500, partition_most=MIB if pause else 4 * MIB)
-            assert part.error_code == 0, part
-            records, at = part.records or b"", 0
-            while at + len(BATCH) <= len(records):
-                offset, at = struct.unpack_from(">q", records, at)[0] + 1, at + len(BATCH)
-            size += at
+            raw.send_fetch(topic, offset, wait=500, partition_most=len(buffer) - len(BATCH))
+            (name, version, _), size, received = raw.waiting.pop(), int.from_bytes(raw.receive_bytes(4)), 0
+            while received < size:
+                count = raw.socket.recv_into(buffer[received:size])
+                assert count, "the broker closed the connection"
+                received += count
+            if size < len(BATCH):
+                part = response(name, version, bytes(buffer[:size]))[1].responses[0].partitions[0]
+                assert part.error_code == 0, part
+            offset += size // len(BATCH)
             time.sleep(pause)
-    return size
+    return (offset - offsets.start) * len(BATCH)
 
 
 def rate(work: Callable[[], int]) -> float:
@@ -157,7 +162,7 @@ def download(port: int) -> int:
         return sum(pool.map(lambda first: sum(map(len, get(paths[first::PARALLEL]))), range(PARALLEL)))
 
 
-def p99(raw: Connection, seconds: float = 4) -> float:
+def p99(raw: Connection, seconds: float = 3) -> float:
     """The 99th percentile of a small producer's latency, in milliseconds."""
     small, latencies, until = batch([bytes(1000)]), [], time.monotonic() + seconds
     while time.monotonic() < until:
@@ -195,25 +200,38 @@ def measure_reads(node: Ottla, port: int, end: int) -> None:
     show("memory added by 100 remote readers", [(peak - before) / MIB], "MiB", f"<= {CACHE_BYTES // MIB}, the cache")
 
 
-def measure_producer(node: Ottla, cli: Cli, end: int) -> None:
-    """Uploads and reads run at about 50 MB/s each."""
-    ratios: dict[str, list[float]] = {"uploads": [], "remote reads": []}
-    idle = []
+def measure_producer(node: Ottla, cli: Cli, port: int, end: int) -> None:
+    """Uploads and reads run at about 50 MB/s each. The same traffic without tiering gives the floors."""
+    ratios: dict[str, list[float]] = {it: [] for it in ("local reads", "plain downloads", "remote reads", "plain uploads", "uploads")}
+    chunk = bytes(4 * MIB)
+
+    def transfer(method: str, body: bytes | None) -> None:
+        with closing(HTTPConnection("127.0.0.1", port)) as http:
+            http.request(method, "/plain", body)
+            http.getresponse().read()
+        time.sleep(len(chunk) / UPLOAD_BYTES_PER_SECOND - DELAY_SECONDS)
+
+    transfer("PUT", chunk)
+    idle, backlog = [], 4 * UPLOAD_BYTES_PER_SECOND // len(BATCH)
     with node.connect() as raw:
         raw.create("local")
         for number in range(3):
             topic = f"backlog-{number}"
             raw.create(topic, segment_bytes=16 * MIB)
-            fill(node, topic, 4 * UPLOAD_BYTES_PER_SECOND // len(BATCH))
+            fill(node, topic, backlog)
             os.sync()
             idle.append(p99(raw))
-            with background(lambda: read(node, range(end), 0.015)):
-                ratios["remote reads"].append(p99(raw) / idle[-1])
+            for what, work in {"local reads": partial(read, node, range(backlog), 0.015, topic),
+                               "plain downloads": partial(transfer, "GET", None),
+                               "remote reads": partial(read, node, range(end), 0.015),
+                               "plain uploads": partial(transfer, "PUT", chunk)}.items():
+                with background(work):
+                    ratios[what].append(p99(raw) / idle[-1])
             cli("topic", "alter", topic, "-c", "remote.storage.enable=true")
             ratios["uploads"].append(p99(raw) / idle[-1])
     show("producer p99, nothing else running", idle, "ms")
     for what, values in ratios.items():
-        show(f"  change during {what}", [100 * it - 100 for it in values], "%", "<= 20")
+        show(f"  change during {what}", [100 * it - 100 for it in values], "%", "<= 20" if what in ("remote reads", "uploads") else "floor")
 
 
 def measure_growth(directory: Path, settings: dict[str, str], configs: dict[str, Any], batches: int) -> None:
@@ -271,7 +289,7 @@ def measure(directory: Path, gigabytes: float) -> None:
             measure_reads(node, port, end)
             node.settings["remote.log.manager.copy.max.bytes.per.second"] = str(UPLOAD_BYTES_PER_SECOND)
             restart(node)
-            measure_producer(node, Cli(directory, node.address), end)
+            measure_producer(node, Cli(directory, node.address), port, end)
         finally:
             node.kill()
     shutil.rmtree(node.directory)

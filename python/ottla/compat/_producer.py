@@ -157,7 +157,7 @@ class AIOKafkaProducer:
                 raise translate(error, errors.ProducerClosed) from error
             with _translating:
                 delivery = await producer._send_serialized(*record)
-        future = self._loop.create_future()
+        future: asyncio.Future[RecordMetadata] = asyncio.Future(loop=self._loop)
         self._reports.add(delivery, (future, topic, timestamp_ms))
         self._count += 1
         if self._count % _RECORDS_PER_YIELD == 0:

@@ -1,0 +1,217 @@
+"""Measures ottla-sql beside Flink on Nexmark's queries, and verifies both outputs with DuckDB.
+
+The events come from the `nexmark` crate, at 10,000 per second of event time. They are in the topics
+before a query starts. Two last events in each topic, hours later, close all windows.
+"""
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+import duckdb
+import flink
+from brokers import ROOT, Ottla, wait_until
+from commands import Cli
+from measuring import show
+from nexmark_queries import QUERIES, STREAMS, Query
+
+PROGRAM = ROOT / "sql" / "target" / "release" / "ottla-sql"
+GENERATOR = ROOT / ".cache" / "nexmark"
+COMMIT_INTERVAL = "1s"
+HOUR_MS = 3_600_000
+KEYS = 1_000_000
+FLINK_FLAGS = ("-Xmx1g",)
+# The columns of the outputs that show whether a row stems from the last events.
+TIMES = ("date_time", "at_ms", "first_ms")
+
+
+class Cost(NamedTuple):
+    """CPU seconds, and the peak resident memory."""
+
+    seconds: float
+    megabytes: float
+
+
+def cost_of(pid: int) -> Cost:
+    stat = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
+    return Cost((int(stat[11]) + int(stat[12])) / 100, int(peak) * 1024 / 1e6)
+
+
+class Events:
+    """Nexmark's events in a broker's topics and in DuckDB."""
+
+    def __init__(self, directory: Path, count: int) -> None:
+        self.directory, self.count, self.db = directory, count, duckdb.connect()
+        self.node = Ottla(directory / "broker", {"group.initial.rebalance.delay.ms": "0"}).start()
+        self.cli = Cli(directory, self.node.address)
+        start = (time.time_ns() // 1_000_000 // HOUR_MS - 24) * HOUR_MS
+        self.end = start + 6 * HOUR_MS
+        file = directory / "events.json"
+        with file.open("wb") as out:
+            subprocess.run([GENERATOR / "bin" / "nexmark", "--no-wait", "--number", str(count)], stdout=out, check=True)
+        self.db.execute(f"CREATE TABLE events AS FROM read_json('{file}')")
+        for name in STREAMS:
+            self.db.execute(f"""CREATE TABLE {name} AS SELECT * REPLACE (date_time - (SELECT min(Person.date_time) FROM events) + {start} AS date_time)
+                                FROM (SELECT {name}.* FROM events WHERE {name} IS NOT NULL)""")
+            self.db.execute(f"""COPY (FROM {name} UNION ALL SELECT first.* REPLACE ({self.end} + hours * {HOUR_MS} AS date_time)
+                                FROM (FROM {name} LIMIT 1) first, range(1, 3) t(hours) ORDER BY date_time) TO '{file}'""")
+            self.load(name, file)
+
+    def load(self, topic: str, file: Path) -> None:
+        self.cli("topic", "create", topic)
+        with file.open("rb") as lines, self.cli.start("produce", topic, stdin=lines) as producer:
+            assert producer.wait() == 0
+        file.unlink()
+
+    def rows(self, select: str) -> int:
+        return int(self.db.execute(f"SELECT count(*) FROM ({select})").fetchall()[0][0])
+
+    def await_rows(self, topic: str, count: int) -> None:
+        self.cli("consume", topic, "--count", count, "--format", "")
+
+    def verify(self, topic: str, query: Query) -> None:
+        """Compares a topic's committed records with the expected result, and deletes the topic."""
+        file = self.directory / "output.json"
+        file.write_text(self.cli("consume", topic, "--until", "end").lower())
+        columns = dict(it.split(" ", 1) for it in query.columns.replace(", 3)", ",3)").split(", "))
+        real = [f"{it} < {self.end}" for it in TIMES if it in columns] or ["true"]
+        output = f"FROM read_json('{file}', columns={columns}) WHERE {real[0]}"
+        for what, more, fewer in ("unexpected", output, query.expected[-1]), ("missing", query.expected[-1], output):
+            wrong = self.db.execute(f"({more}) EXCEPT ALL ({fewer}) LIMIT 3").fetchall()
+            assert not wrong, f"{topic} has {what} rows: {wrong}"
+        self.cli("topic", "delete", topic, "--yes")
+
+    def command(self, service: str, *arguments: str) -> list[str]:
+        return [str(PROGRAM), *arguments, "--bootstrap", self.node.address, "--service", service]
+
+    def sql(self, service: str, statements: str) -> None:
+        subprocess.run(self.command(service, statements), stdout=subprocess.DEVNULL, check=True)
+
+    @contextmanager
+    def worker(self, service: str, interval: str = COMMIT_INTERVAL) -> Iterator[int]:
+        command = self.command(service, "serve", "--listen", "127.0.0.1:0", "--commit-interval", interval)
+        with (self.directory / "worker.log").open("a") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
+            try:
+                yield process.pid
+            finally:
+                process.terminate()
+
+
+def run_ottla(events: Events, name: str, query: Query) -> Cost:
+    """The cost of a new worker process, from its start until the output is committed."""
+    for stream, columns in STREAMS.items():
+        events.sql(name, f"CREATE STREAM {stream} ({columns}) WITH (KAFKA_TOPIC='{stream}', VALUE_FORMAT='JSON', TIMESTAMP='date_time')")
+    counts, topic = [events.rows(it) for it in query.expected], ""
+    with events.worker(name) as pid:
+        for step, (statement, count) in enumerate(zip(query.ottla, counts, strict=True)):
+            previous, topic = topic, f"{name}_{step}".upper()
+            events.sql(name, statement.format(topic=topic, previous=previous))
+            events.await_rows(topic, count)
+        cost = cost_of(pid)
+    events.verify(topic, query)
+    return cost
+
+
+def flink_script(events: Events, topic: str, query: Query) -> Path:
+    events.cli("topic", "create", topic)
+    kafka = f"'connector'='kafka', 'format'='json', 'properties.bootstrap.servers'='{events.node.address}'"
+    statements = [f"""CREATE TABLE {stream} ({columns}, ts AS TO_TIMESTAMP_LTZ(date_time, 3), WATERMARK FOR ts AS ts - INTERVAL '0.001' SECOND)
+                      WITH ({kafka}, 'topic'='{stream}', 'scan.startup.mode'='earliest-offset', 'scan.bounded.mode'='latest-offset')"""
+                  for stream, columns in STREAMS.items()]
+    statements += [f"""CREATE TABLE sink ({query.columns}) WITH ({kafka}, 'topic'='{topic}', 'sink.delivery-guarantee'='exactly-once',
+                       'sink.transactional-id-prefix'='{topic}', 'properties.transaction.timeout.ms'='600000')""",
+                   f"INSERT INTO sink {query.flink}"]
+    script = events.directory / f"{topic}.sql"
+    script.write_text(";\n".join(statements) + ";\n")
+    return script
+
+
+def run_flink(events: Events) -> dict[str, Cost]:
+    """The cost of each job after its submission, in one JVM that two jobs have warmed up."""
+    jobs = {"warm-q0": QUERIES["q0"], "warm-q5": QUERIES["q5"], **QUERIES}
+    scripts = [flink_script(events, f"flink-{name}", query) for name, query in jobs.items()]
+    settings = {"execution.checkpointing.interval": COMMIT_INTERVAL, "execution.checkpointing.dir": (events.directory / "checkpoints").as_uri(),
+                "table.local-time-zone": "UTC", "pipeline.object-reuse": "true"}
+    # This keeps the JVM alive while its last cost is read.
+    last = events.directory / "last.sql"
+    last.write_text("SELECT 1;\n")
+    costs, before = {}, 0.0
+    with subprocess.Popen(flink.command([*scripts, last], settings, FLINK_FLAGS), stdout=subprocess.PIPE, text=True) as jvm:
+        assert jvm.stdout
+        for line in map(json.loads, jvm.stdout):
+            assert "error" not in line, line["error"]
+            if line["script"] == str(last):
+                continue
+            now = cost_of(jvm.pid)
+            if "submitted" in line:
+                before = now.seconds
+            else:
+                costs[Path(line["script"]).stem.removeprefix("flink-")] = Cost(now.seconds - before, now.megabytes)
+    for name, query in QUERIES.items():
+        events.verify(f"flink-{name}", query)
+    return costs
+
+
+def first_result(events: Events, select: str) -> float:
+    start = time.perf_counter()
+    events.sql("adhoc", select)
+    return (time.perf_counter() - start) * 1e3
+
+
+def measure_restoration(events: Events) -> None:
+    """The time from the start of a worker to its first output, for a query with a million keys."""
+    file = events.directory / "keys.json"
+    events.db.execute(f"COPY (SELECT 'key-' || range AS name FROM range({KEYS})) TO '{file}'")
+    events.load("names", file)
+    events.sql("restore", """CREATE STREAM names (name STRING) WITH (KAFKA_TOPIC='names', VALUE_FORMAT='JSON');
+                             CREATE TABLE tally AS SELECT name, COUNT(*) AS num FROM names GROUP BY name""")
+    with events.worker("restore", "100ms"):
+        events.await_rows("TALLY", KEYS)
+    seconds, megabytes = [], []
+    for count in range(2, 5):
+        events.cli("produce", "names", stdin='{"name": "key-7"}')
+        with events.node.connect() as raw:
+            end, start = raw.list_offset("TALLY", -1).offset, time.perf_counter()
+            with events.worker("restore", "100ms") as pid:
+                wait_until(lambda: end < raw.list_offset("TALLY", -1, isolation=1).offset, "the output", 120, 0.01)  # noqa: B023
+                seconds.append(time.perf_counter() - start)
+                megabytes.append(cost_of(pid).megabytes)
+        assert json.loads(events.cli("consume", "TALLY", "--from", end, "--count", 1)) == {"NUM": count}
+    show("restoring a million keys", seconds, "s", "<= 5")
+    show("  memory", megabytes, "MB")
+
+
+@contextmanager
+def generated(directory: Path, count: int) -> Iterator[Events]:
+    directory.mkdir()
+    events = Events(directory, count)
+    try:
+        yield events
+    finally:
+        events.node.kill()
+
+
+def measure(directory: Path, count: int) -> None:
+    if not PROGRAM.exists():
+        sys.exit(f"{PROGRAM} is not built: run cargo build --release in sql/, then this again.")
+    if not GENERATOR.exists():
+        subprocess.run(["cargo", "install", "nexmark@0.2.0", "--features", "bin", "--root", GENERATOR], check=True)
+    with generated(directory / "small", count // 10) as events:
+        small = run_ottla(events, "q5", QUERIES["q5"])
+    with generated(directory / "full", count) as events:
+        show("first ad-hoc result", [first_result(events, "SELECT * FROM bid LIMIT 1") for _ in range(9)], "ms", "<= 200")
+        ours = {name: run_ottla(events, name, query) for name, query in QUERIES.items()}
+        show("q5 memory with ten times the input", [ours["q5"].megabytes / small.megabytes], "times", "flat")
+        measure_restoration(events)
+        theirs = run_flink(events)
+    print("\n| Query | Events per CPU-second | Flink | Ratio | Memory | Flink | Ratio |\n|---|---:|---:|---:|---:|---:|---:|")
+    for name, (seconds, megabytes) in ours.items():
+        rival = theirs[name]
+        print(f"| {name} | {round(count / seconds, -3):,.0f} | {round(count / rival.seconds, -3):,.0f} | {rival.seconds / seconds:.1f} "
+              f"| {megabytes:.0f} MB | {rival.megabytes:,.0f} MB | {megabytes / rival.megabytes:.2f} |")
