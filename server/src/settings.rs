@@ -121,50 +121,32 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
     let list = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
     let switch = |is_set: bool| is_set.then(|| "true".to_owned());
     let by_flag = [
-        ("data-dir", "--data-dir", flags.data_dir.clone()),
-        ("listen", "--listen", list(&flags.listen)),
-        ("advertise", "--advertise", list(&flags.advertise)),
-        ("in-memory", "--in-memory", switch(flags.in_memory)),
-        ("metrics", "--metrics", flags.metrics.clone()),
-        ("console", "--console", flags.console.clone()),
-        ("console-url", "--console-url", flags.console_url.clone()),
+        ("--data-dir", flags.data_dir.clone()),
+        ("--listen", list(&flags.listen)),
+        ("--advertise", list(&flags.advertise)),
+        ("--in-memory", switch(flags.in_memory)),
+        ("--metrics", flags.metrics.clone()),
+        ("--console", flags.console.clone()),
+        ("--console-url", flags.console_url.clone()),
+        ("--console-keystore", flags.console_keystore.clone()),
+        ("--console-sql", flags.console_sql.clone()),
         (
-            "console-keystore",
-            "--console-keystore",
-            flags.console_keystore.clone(),
-        ),
-        ("console-sql", "--console-sql", flags.console_sql.clone()),
-        (
-            "console-sql-truststore",
             "--console-sql-truststore",
             flags.console_sql_truststore.clone(),
         ),
+        ("--schema-registry", flags.schema_registry.clone()),
         (
-            "schema-registry",
-            "--schema-registry",
-            flags.schema_registry.clone(),
-        ),
-        (
-            "schema-registry-client-config",
             "--schema-registry-client-config",
             flags.schema_registry_client_config.clone(),
         ),
-        ("http", "--http", flags.http.clone()),
-        (
-            "http-avro-json",
-            "--http-avro-json",
-            switch(flags.http_avro_json),
-        ),
-        (
-            "http-plaintext",
-            "--http-plaintext",
-            switch(flags.http_plaintext),
-        ),
-        ("log", "--log", flags.log.clone()),
+        ("--http", flags.http.clone()),
+        ("--http-avro-json", switch(flags.http_avro_json)),
+        ("--http-plaintext", switch(flags.http_plaintext)),
+        ("--log", flags.log.clone()),
     ];
-    for (key, flag, value) in by_flag {
+    for (flag, value) in by_flag {
         if let Some(value) = value {
-            settings.set(key, value, Source::Flag(flag));
+            settings.set(flag.trim_start_matches('-'), value, Source::Flag(flag));
         }
     }
     for pair in &flags.overrides {

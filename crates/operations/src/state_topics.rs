@@ -12,6 +12,11 @@ pub fn warning(topic: &str) -> Option<String> {
         _ if topic.starts_with(STATE_TOPIC_PREFIX) => {
             "a mirror's progress: without its records, that mirror cannot continue"
         }
+        _ if topic.starts_with("_ottla_sql_")
+            && (topic.ends_with("_catalog") || topic.contains("_state_")) =>
+        {
+            "the state of `ottla sql`: without its records, persistent queries are lost or start again"
+        }
         _ => return None,
     };
     Some(format!("topic {topic} is {effect}"))
