@@ -63,7 +63,7 @@ QUERIES = {
             WINDOW TUMBLING (SIZE 10 SECONDS) GROUP BY 1 EMIT FINAL""",
          """CREATE STREAM maxima (top BIGINT, at_ms BIGINT) WITH (KAFKA_TOPIC='{previous}', VALUE_FORMAT='JSON', TIMESTAMP='at_ms');
             CREATE STREAM {topic} AS SELECT m.top AS k, b.auction AS auction, b.bidder AS bidder, AS_VALUE(b.price) AS price, b.date_time AS date_time
-            FROM bid b JOIN maxima m WITHIN 10 SECONDS GRACE PERIOD 0 SECONDS ON b.price = m.top
+            FROM bid b JOIN maxima m WITHIN (10 SECONDS, 0 SECONDS) GRACE PERIOD 0 SECONDS ON b.price = m.top
             WHERE b.date_time >= m.at_ms AND b.date_time < m.at_ms + 10000""",),
         f"""SELECT b.auction, b.bidder, b.price, b.date_time FROM bid b JOIN (
             SELECT MAX(price) AS top, window_time AS ts FROM {tumble("bid")} GROUP BY window_start, window_end, window_time

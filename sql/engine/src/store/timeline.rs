@@ -23,7 +23,8 @@ pub(crate) struct Timeline<const N: usize>(HashTable<Line>);
 
 impl Line {
     fn has(&self, slab: &Slab, key: Key) -> bool {
-        key.matches(self.hash, slab, self.entries[0].1)
+        // Reading the entry is a cache miss.
+        self.hash == key.hash && key.matches(self.hash, slab, self.entries[0].1)
     }
 
     fn search(&self, slab: &Slab, suffix: &[u8]) -> Result<usize, usize> {

@@ -92,9 +92,11 @@ impl TopicFeed {
         let topic = cluster.topic_of(&source.relation).await?;
         let fetch_bytes = FETCH_ROUND_BYTES / topic.partitions.len().max(1);
         let fetch_bytes = fetch_bytes.clamp(64 << 10, 1 << 20);
+        let prefetch_bytes = QUEUED_FETCHES * fetch_bytes * topic.partitions.len().max(1);
         let consumer = cluster
             .consumer()
-            .set("max.partition.fetch.bytes", fetch_bytes);
+            .set("max.partition.fetch.bytes", fetch_bytes)
+            .set("buffer.memory", prefetch_bytes.min(2 * FETCH_ROUND_BYTES));
         Ok(TopicFeed {
             cluster: cluster.clone(),
             source: index,
