@@ -221,10 +221,13 @@ def measure_producer(node: Ottla, cli: Cli, port: int, end: int) -> None:
             fill(node, topic, backlog)
             os.sync()
             idle.append(p99(raw))
-            for what, work in {"local reads": partial(read, node, range(backlog), 0.015, topic),
-                               "plain downloads": partial(transfer, "GET", None),
-                               "remote reads": partial(read, node, range(end), 0.015),
-                               "plain uploads": partial(transfer, "PUT", chunk)}.items():
+            loads: dict[str, Callable[[], object]] = {
+                "local reads": partial(read, node, range(backlog), 0.015, topic),
+                "plain downloads": partial(transfer, "GET", None),
+                "remote reads": partial(read, node, range(end), 0.015),
+                "plain uploads": partial(transfer, "PUT", chunk),
+            }
+            for what, work in loads.items():
                 with background(work):
                     ratios[what].append(p99(raw) / idle[-1])
             cli("topic", "alter", topic, "-c", "remote.storage.enable=true")

@@ -158,10 +158,9 @@ impl Dataflow {
         }
         let mut output = Output::default();
         let mut has_rows = false;
-        if let Some(merged) = self
-            .merge
-            .step(now_ms, self.step_rows, &mut output.bad_rows)?
-        {
+        let is_nearly_full = self.options.limits.state_bytes / 4 * 3 < self.size.bytes;
+        let bad_rows = &mut output.bad_rows;
+        if let Some(merged) = (self.merge).step(now_ms, self.step_rows, is_nearly_full, bad_rows)? {
             has_rows = merged.rows.iter().any(|it| it.len() > 0);
             self.apply(merged, &mut output)?;
         }

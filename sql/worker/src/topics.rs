@@ -16,8 +16,8 @@ use crate::worker::Worker;
 pub(crate) const DEFAULT_MESSAGE_BYTES: usize = 1_048_588;
 /// An upper bound for the bytes that a batch with one record adds to its key and value.
 pub(crate) const BATCH_OVERHEAD: usize = 128;
-/// Windows and joins leave a tombstone for each entry, and a restoration has to read them all.
-pub(crate) const TOMBSTONE_RETENTION: Duration = Duration::from_secs(15 * 60);
+/// Kafka's default. On Apache Kafka, a replica that is offline for longer can miss tombstones.
+pub(crate) const TOMBSTONE_RETENTION: Duration = Duration::from_hours(24);
 
 /// Creates the topics that all queries write to, unless they exist.
 pub(crate) async fn ensure_shared(cluster: &Cluster) -> ottla_sql_query::Result {

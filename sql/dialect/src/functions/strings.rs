@@ -12,6 +12,8 @@ use super::parameter::Parameter::{self, Any, Integer, Syntax, Text};
 use super::row::{Compiled, NoValue, Row, Value, check_length, compiled, or_null};
 use super::scalar::{Body, Function};
 
+/// The largest result of a replacement, whose size is the product of its arguments' sizes.
+const MAX_REPLACED_BYTES: usize = 64 << 20;
 const REGEX: Parameter = Syntax(|source| regex(source).map(drop));
 const PARTIAL_MASK: &[Parameter] = &[Text, Integer, Text, Text, Text, Text];
 
@@ -27,6 +29,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("lpad", &[Text, Integer, Text], Body::Text(|row| pad(row, true))).optional(1),
     Function::new("rpad", &[Text, Integer, Text], Body::Text(|row| pad(row, false))).optional(1),
     Function::new("repeat", &[Text, Integer], Body::Text(repeat)),
+    Function::new("replace", &[Text, Text, Text], Body::Text(replace)),
     Function::new("elt", &[Integer, Text], Body::Text(elt)).repeating(),
     Function::new("field", &[Text, Text], Body::Int(field)).repeating(),
     Function::new("split", &[Text, Text], Body::Texts(split)),
@@ -145,6 +148,24 @@ fn repeat(row: &Row) -> Value<String> {
     let (text, count) = (row.text(0)?, row.integer(1)?.max(0));
     check_length(text.chars().count() as u128 * count as u128)?;
     Ok(text.repeat(count as usize))
+}
+
+/// Rejects a replacement before it allocates too much. `matches` is called only if it may.
+fn check_replacement(text: &str, replacement: &str, matches: impl FnOnce() -> usize) -> Value<()> {
+    let is_small = |bytes: usize| bytes <= MAX_REPLACED_BYTES;
+    // All copies of one group together are no longer than the text.
+    let groups = || text.len().saturating_mul(replacement.matches("${").count());
+    let size = |matches: usize| matches.saturating_mul(replacement.len());
+    match is_small(size(text.len() + 1)) || is_small(size(matches()).saturating_add(groups())) {
+        true => Ok(()),
+        false => Err(format!("the result exceeds the limit of {MAX_REPLACED_BYTES} bytes").into()),
+    }
+}
+
+fn replace(row: &Row) -> Value<String> {
+    let (text, from, to) = (row.text(0)?, row.text(1)?, row.text(2)?);
+    check_replacement(text, to, || text.matches(from).count())?;
+    Ok(text.replace(from, to))
 }
 
 fn elt(row: &Row) -> Value<String> {
@@ -277,6 +298,7 @@ fn regexp_replace(row: &Row) -> Value<String> {
             _ => replacement.push(next),
         }
     }
+    check_replacement(text, &replacement, || regex.find_iter(text).count())?;
     Ok(regex.replace_all(text, replacement).into_owned())
 }
 

@@ -1,10 +1,12 @@
 //! The watermark: the minimum, over the active stream partitions, of their greatest event time. It
 //! never decreases.
 
-use super::partition::Partition;
+use super::partition::{Head, Partition};
 
 /// The time of a partition that does not hold the watermark back.
 const INACTIVE: i64 = i64::MAX;
+/// A partition that is less far behind the others is merely slow, and may never become idle.
+const STRAGGLER_MS: i64 = 60_000;
 
 pub(super) struct Clock {
     /// `i64::MIN` until there is a watermark.
@@ -27,7 +29,8 @@ impl Clock {
     }
 
     /// Decides which partitions are idle. If all are, the watermark follows the elapsed time.
-    pub(super) fn on_step(&mut self, partitions: &mut [Partition], now_ms: i64) {
+    /// With `looks_ahead`, a partition counts as having reached the time of its next row.
+    pub(super) fn on_step(&mut self, partitions: &mut [Partition], now_ms: i64, looks_ahead: bool) {
         self.times.clear();
         let mut greatest = self.watermark_ms;
         for partition in partitions {
@@ -36,8 +39,12 @@ impl Clock {
             let is_over = |timeout: i64| timeout <= now_ms.saturating_sub(since);
             let is_idle = partition.is_drained() && self.idle_timeout_ms.is_some_and(is_over);
             let time = partition.progress.greatest_ms;
+            let reached = match partition.head(false) {
+                Head::Row(next) if looks_ahead => next.max(time),
+                _ => time,
+            };
             self.times.push(if partition.is_stream && !is_idle {
-                time
+                reached
             } else {
                 INACTIVE
             });
@@ -53,6 +60,16 @@ impl Clock {
         let last = self.idle_at_ms.unwrap_or(now_ms);
         self.watermark_ms = greatest.saturating_add(now_ms.saturating_sub(last).max(0));
         self.idle_at_ms = Some(now_ms.max(last));
+    }
+
+    /// Whether the watermark is far behind, because of a partition that is about to become idle.
+    pub(super) fn awaits_idleness(&self, partitions: &[Partition]) -> bool {
+        let holder = self.holder().filter(|it| partitions[*it].is_drained());
+        let (Some(holder), Some(_)) = (holder, self.idle_timeout_ms) else {
+            return false;
+        };
+        let far_ahead = self.times[holder].saturating_add(STRAGGLER_MS)..INACTIVE;
+        self.times.iter().any(|it| far_ahead.contains(it))
     }
 
     pub(super) fn on_row(&mut self, partition: usize, time: i64) {

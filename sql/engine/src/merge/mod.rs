@@ -126,19 +126,22 @@ impl Merge {
         self.assemble(picked, vec![before, self.clock.watermark_ms])
     }
 
-    /// Takes up to `max_rows` rows. Returns `None` if there is none and the watermark stays.
+    /// Takes up to `max_rows` rows. Returns `None` if there is none and the watermark stays. If
+    /// the state `is_nearly_full`, the merge keeps one partition from holding everything open.
     pub(crate) fn step(
         &mut self,
         now_ms: i64,
         max_rows: usize,
+        is_nearly_full: bool,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Merged>> {
         self.advance_offsets(bad_rows);
         // The first tick has no row. It stands for the passing of time.
         let mut watermarks = vec![self.clock.watermark_ms];
-        self.clock.on_step(&mut self.partitions, now_ms);
+        (self.clock).on_step(&mut self.partitions, now_ms, is_nearly_full);
         watermarks.push(self.clock.watermark_ms);
-        let picked = self.pick(max_rows, &mut watermarks);
+        let waits = is_nearly_full && self.clock.awaits_idleness(&self.partitions);
+        let picked = self.pick(if waits { 0 } else { max_rows }, &mut watermarks);
         self.advance_offsets(bad_rows);
         if watermarks.len() == 2 && watermarks[0] == watermarks[1] {
             return Ok(None);

@@ -61,6 +61,36 @@ fn slowest_partition_holds_the_watermark_until_it_is_idle() {
     assert_eq!(run.flow.status().watermark_ms, Some(1600));
 }
 
+/// A small query with 40,000 windows to read in its first partition, and these rows in its second.
+fn backfill(second_rows: &[&str]) -> Run {
+    let limits = Limits {
+        state_bytes: 2_500_000,
+        ..Limits::default()
+    };
+    let mut run = Run::without_partitions(plan(COUNT), limits);
+    let [first, second] = [0, 1].map(|it| run.id("s", it));
+    let rows: Vec<_> = (0..40_000).map(|it| format!("{it}000 a 1")).collect();
+    run.push(first, 0, &rows, 40_000);
+    run.push(second, 0, second_rows, second_rows.len() as i64);
+    run
+}
+
+#[test]
+fn backfill_waits_for_an_empty_partition_to_become_idle_instead_of_filling_memory() {
+    let mut run = backfill(&[]);
+    assert_eq!(run.commit(), NONE);
+    run.now_ms += 10_000;
+    assert_eq!(run.commit().len(), 39_999);
+    assert_eq!(run.bad_rows, NONE);
+}
+
+#[test]
+fn partition_that_starts_late_does_not_fill_memory() {
+    let mut run = backfill(&["90000000 b 1"]);
+    assert_eq!(run.commit().len(), 39_999);
+    assert_eq!(run.bad_rows, NONE);
+}
+
 #[test]
 fn watermark_follows_elapsed_time_when_all_partitions_are_idle() {
     let mut run = Run::new(COUNT);

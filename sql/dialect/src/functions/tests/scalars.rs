@@ -63,6 +63,9 @@ fn strings_count_code_points_from_one() {
         lpad('a', 2000000000, 'x') !! exceeds the limit
         repeat('ab', 2) => abab
         repeat('ab', 9223372036854775807) !! exceeds the limit
+        replace('banana', 'an', '-'), replace('a', NULL, 'b'), len(replace(repeat('x', 9000), 'y', repeat('y', 9000))) => b--a|NULL|9000
+        replace(repeat('x', 9000), 'x', repeat('y', 9000)) !! exceeds the limit
+        regexp_replace(repeat('x', 9000), '.+', repeat('$0', 9000)) !! exceeds the limit
         elt(2, 'a', 'b'), elt(0, 'a'), elt(3, 'a', 'b'), field('b', 'a', NULL, 'b'), field(NULL, 'a') => b|NULL|NULL|3|0
         split(',a,,b', ','), split('añ', ''), split(NULL, ',') => [, a, , b]|[a, ñ]|NULL
         split_to_map('a=1;b=2=3;c;a=4', ';', '='), split_to_map('a', '', '=') => {a: 4, b: 2=3}|NULL
