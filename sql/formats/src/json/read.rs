@@ -20,9 +20,7 @@ pub fn read(
             "it starts with a schema id: use the format AVRO, PROTOBUF or JSON_SR",
         ));
     }
-    // The fast validation does not report the position of an error.
-    let text = simdutf8::basic::from_utf8(bytes).or_else(|_| str::from_utf8(bytes));
-    let text = text.map_err(Invalid::new)?;
+    let text = str::from_utf8(bytes).map_err(Invalid::new)?;
     let mut reader = Reader {
         input: Scanner::new(text),
         scratch,
