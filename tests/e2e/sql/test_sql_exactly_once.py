@@ -19,6 +19,7 @@ import pytest
 from brokers import Apache, Ottla, wait_until
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from jvm import OLDEST_JARS
 from launcher import Cluster
 from sql_workers import BROKER_SETTINGS, QUICK_FAILOVER, Service, Worker, frozen
 
@@ -286,5 +287,11 @@ def test_output_is_exact_through_many_faults_on_three_nodes(tmp_path: Path) -> N
 
 
 @pytest.mark.nightly
-def test_output_is_exact_through_many_faults_on_apache_kafka(tmp_path: Path) -> None:
-    run(tmp_path, Apache, 1, 2, 2 * WORKER_FAULTS + 2 * BROKER_FAULTS, is_long=True)
+def test_output_is_exact_through_many_faults_on_apache_kafka_3(tmp_path: Path) -> None:
+    run(tmp_path, type("Oldest", (Apache,), {"jars": OLDEST_JARS}), 1, 2, 2 * WORKER_FAULTS + 2 * BROKER_FAULTS, is_long=True)
+
+
+@pytest.mark.nightly
+def test_output_is_exact_through_many_faults_on_apache_kafka_4(tmp_path: Path) -> None:
+    """The only broker is not killed: Kafka 4.3.1 skips the transaction markers of partitions without a leader."""
+    run(tmp_path, Apache, 1, 2, 2 * [*WORKER_FAULTS, Faults.freeze_broker], is_long=True)
