@@ -263,8 +263,8 @@ def test_log_order_settles_concurrent_definitions(broker: Broker, sql: Sql, name
 def test_catalog_is_protected_from_statements_and_its_corruption_is_reported(broker: Broker, sql: Sql, name: str) -> None:
     catalog = f"_ottla_sql_{name}_catalog"
     sql(stream(name, properties=", PARTITIONS=1") + table(catalog))
-    assert "is internal" in sql.error("INSERT INTO t VALUES ('a', 1)", code=2)
-    assert "is internal" in sql.error("DROP TABLE t DELETE TOPIC", code=2)
+    assert "can only read it" in sql.error("INSERT INTO t VALUES ('a', 1)", code=2)
+    assert "can only read it" in sql.error("DROP TABLE t DELETE TOPIC", code=2)
     append(broker, catalog, [b"nonsense"])
     assert f"offset 2 of {catalog}" in sql.error("SELECT * FROM s")
 
