@@ -1,6 +1,7 @@
 //! Runs scripts, and handles their progress, their warnings, Ctrl-C and closed pipes.
 
 use std::cell::OnceCell;
+use std::mem::ManuallyDrop;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,8 +28,9 @@ pub(crate) struct Runner<'a> {
     args: &'a Script,
     service: Service,
     resources: Resources,
-    /// `None` only while it is being dropped.
-    runtime: Option<Runtime>,
+    /// It ends with the process. A cancelled statement may still be waiting for the registry, and
+    /// a shutdown that does not wait makes the timers of running tasks panic.
+    runtime: ManuallyDrop<Runtime>,
     session: OnceCell<Session>,
     has_no_reader: Arc<AtomicBool>,
 }
@@ -53,16 +55,10 @@ impl<'a> Runner<'a> {
             args,
             service: Service::new(service).map_err(convert)?,
             resources,
-            runtime: Some(runtime),
+            runtime: ManuallyDrop::new(runtime),
             session: OnceCell::new(),
             has_no_reader: watch_reader(),
         })
-    }
-
-    fn runtime(&self) -> &Runtime {
-        self.runtime
-            .as_ref()
-            .expect("the runner is not being dropped")
     }
 
     /// Connects on first use.
@@ -116,7 +112,7 @@ impl<'a> Runner<'a> {
 
     fn follow(&self, mut events: Events, results: &mut Results<'_>) -> Result<End> {
         let (interrupt, mut bar) = (self.cx.interrupt(), None::<ProgressBar>);
-        let _inside = self.runtime().enter();
+        let _inside = self.runtime.enter();
         let mut is_push_query = false;
         let end = loop {
             let event = match interrupt.until(events.next()) {
@@ -166,15 +162,6 @@ impl<'a> Runner<'a> {
         match end {
             Ok(_) => results.finish().and(end),
             Err(_) => results.flush().and(end),
-        }
-    }
-}
-
-impl Drop for Runner<'_> {
-    fn drop(&mut self) {
-        // A cancelled statement may still be waiting for the registry.
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
         }
     }
 }

@@ -71,8 +71,9 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
     cx.out.flush()?;
     let result = runtime.block_on(supervise(&worker, &interrupt));
     drop(server);
-    // A statement may be blocked in a request to the registry.
-    runtime.shutdown_background();
+    // A statement may be blocked in a request to the registry, and a shutdown that does not wait
+    // makes the timers of running tasks panic. The runtime therefore ends with the process.
+    std::mem::forget(runtime);
     result
 }
 
