@@ -322,7 +322,7 @@ impl Tiering {
             dir: &tier.dir,
             manifest: tier.manifest.as_ref(),
             failure: tier.failure.as_deref(),
-            upload_lag_ms: tier.upload_lag_ms(now),
+            upload_lag_ms: tier.upload_lag_ms(now, log),
             cache: &self.cache,
         })
     }
@@ -403,7 +403,7 @@ impl Tiering {
                 *pending += (tier.manifest.as_ref())
                     .map_or_else(|| log.size(), |it| log.size_beyond(it))
                     as i64;
-                *lag = tier.upload_lag_ms(self.now).max(*lag);
+                *lag = tier.upload_lag_ms(self.now, log).max(*lag);
             }
         }
         let lag = topics.values().map(|it| it[2]).max().unwrap_or(0);

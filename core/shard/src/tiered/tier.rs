@@ -185,8 +185,11 @@ impl Tier {
         }
     }
 
-    pub fn upload_lag_ms(&self, now: Time) -> i64 {
-        (self.due_since).map_or(0, |since| now.since(since).as_millis() as i64)
+    /// A new leader counts from its election, but has no lag if the manifest lists all records.
+    pub fn upload_lag_ms(&self, now: Time, log: &Log) -> i64 {
+        let is_pending = || (self.manifest.as_ref()).is_none_or(|it| it.end() < log.assigned());
+        let since = self.due_since.filter(|_| is_pending());
+        since.map_or(0, |since| now.since(since).as_millis() as i64)
     }
 
     /// Whether it counts toward the limit of concurrent uploads. A finished upload whose manifest
