@@ -147,6 +147,8 @@ pub enum Over {
     WallFreeze,
     /// The disk was full.
     DiskFull(NodeId),
+    /// This process ran without one of its log directories.
+    Offline(u32),
     /// The volume was unmounted.
     Unmount(NodeId),
     /// A client did not read.

@@ -93,6 +93,19 @@ pub enum Command {
         #[arg(long, value_name = "PROGRAM")]
         beside: Option<PathBuf>,
     },
+    /// Measure the work of a large cluster for a start, failures and restarts; exit with 2 if it does
+    /// not recover
+    Scale {
+        /// The number of brokers, besides three controllers
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(4..=1_000))]
+        brokers: u16,
+        /// The number of topics
+        #[arg(long, default_value_t = 100)]
+        topics: usize,
+        /// The partitions of each topic, each with three replicas
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+        partitions: u16,
+    },
     /// Print the trace hash of each seed, for `check-determinism`
     #[command(hide = true)]
     Hashes {

@@ -59,6 +59,11 @@ pub enum Entry {
         /// When space became available.
         until: Nanos,
     },
+    /// The node runs without one of its log directories, after a fault of that disk.
+    Offline {
+        /// When the operator restarts the node.
+        until: Nanos,
+    },
     /// A shutdown was requested. The node completes waiting requests and closes its connections.
     Stops {
         /// When the shutdown times out.
@@ -74,6 +79,20 @@ pub enum Entry {
 }
 
 impl Entry {
+    /// Whether it makes its node unhealthy now.
+    fn ails(&self, now: Nanos) -> bool {
+        let is_serious = match self {
+            Entry::Late { what, .. } => {
+                matches!(what, Slow::Disk | Slow::Dir(_) | Slow::Links | Slow::OneWay)
+            }
+            entry => matches!(
+                entry,
+                Entry::Away { .. } | Entry::Full { .. } | Entry::Offline { .. }
+            ),
+        };
+        is_serious && self.until() > Some(now)
+    }
+
     /// The end of a fault that lasts.
     fn until(&self) -> Option<Nanos> {
         match self {
@@ -81,6 +100,7 @@ impl Entry {
             | Entry::Away { until }
             | Entry::Refuses { until }
             | Entry::Full { until }
+            | Entry::Offline { until }
             | Entry::Stops { until } => Some(*until),
             _ => None,
         }
@@ -94,6 +114,12 @@ pub enum Slow {
     Node,
     /// Its disk.
     Disk,
+    /// The disk of only the log directory with this index, which completes nothing.
+    Dir(usize),
+    /// Its links to some other nodes.
+    Links,
+    /// Its links to all other nodes, in one direction.
+    OneWay,
     /// One kind of request between nodes, by less than any timeout.
     Requests,
     /// The connections of all clients.
@@ -148,11 +174,6 @@ impl Atlas {
 
     /// Since when the only faults are nodes that are away entirely, and which nodes those are.
     pub fn stable_since(&self, now: Nanos) -> (Nanos, Vec<NodeId>) {
-        self.stable_without(now, &[])
-    }
-
-    /// As [`Atlas::stable_since`], but the `stalled` nodes are away while their disk faults last.
-    pub fn stable_without(&self, now: Nanos, stalled: &[NodeId]) -> (Nanos, Vec<NodeId>) {
         let (mut since, mut away) = (0, Vec::new());
         for ((at, entry), node) in self.entries().zip(&self.nodes) {
             since = since.max(match entry {
@@ -160,13 +181,7 @@ impl Atlas {
                     away.extend(*node);
                     at
                 }
-                Entry::Late {
-                    what: Slow::Disk,
-                    until,
-                } if *until > now && node.is_some_and(|it| stalled.contains(&it)) => {
-                    away.extend(*node);
-                    at
-                }
+
                 Entry::Late {
                     what: Slow::Client(_) | Slow::Clients | Slow::Requests,
                     ..
@@ -175,6 +190,39 @@ impl Atlas {
             });
         }
         (since, away)
+    }
+
+    /// The lasting faults that make nodes unhealthy now, each with its node.
+    pub fn ailments(&self, now: Nanos) -> impl Iterator<Item = (NodeId, &Entry)> {
+        let all = self.entries().zip(&self.nodes);
+        all.filter_map(move |((_, entry), node)| {
+            Some(((*node)?, entry)).filter(|_| entry.ails(now))
+        })
+    }
+
+    /// Since when the same nodes are unhealthy, and the others have had no fault.
+    pub fn healthy_since(&self, now: Nanos) -> Nanos {
+        let unhealthy: Vec<NodeId> = self.ailments(now).map(|(node, _)| node).collect();
+        let (mut since, mut counted) = (0, Vec::new());
+        for ((at, entry), node) in self.entries().zip(&self.nodes) {
+            since = since.max(match (entry, node.filter(|it| unhealthy.contains(it))) {
+                (
+                    Entry::Late {
+                        what: Slow::Client(_) | Slow::Clients | Slow::Requests,
+                        ..
+                    },
+                    _,
+                ) => 0,
+                (_, Some(node)) if entry.ails(now) && !counted.contains(&node) => {
+                    counted.push(node);
+                    at
+                }
+                // Further faults of an unhealthy node, such as a restart loop, excuse nothing.
+                (_, Some(_)) => 0,
+                (_, None) => entry.until().unwrap_or(at),
+            });
+        }
+        since
     }
 
     /// When the longest of the faults began that keep a node away now.
@@ -222,6 +270,19 @@ impl Atlas {
         self.last_life().iter().any(failed)
     }
 
+    /// Whether a disk has failed or has been full since the last process ended.
+    pub fn disk_failed_in_this_life(&self) -> bool {
+        let died = self
+            .entries()
+            .filter(|(_, it)| matches!(it, Entry::Died { .. }));
+        let since = died.map(|(at, _)| at).last().unwrap_or(0);
+        self.entries().any(|(at, entry)| match entry {
+            Entry::Failed { .. } => since <= at,
+            Entry::Full { until } => since <= *until,
+            _ => false,
+        })
+    }
+
     /// Whether the disk was ever full while the process that ended last was running.
     pub fn full_in_last_life(&self) -> bool {
         let before = self.entries.len() - self.last_life().len();
@@ -243,7 +304,13 @@ impl Atlas {
 
     /// When the last fault ended that may close or delay this client's connections.
     pub fn connected_since(&self, client: u32) -> Nanos {
-        let between = [Slow::Node, Slow::Clients, Slow::Client(client)];
+        let between = [
+            Slow::Node,
+            Slow::Links,
+            Slow::OneWay,
+            Slow::Clients,
+            Slow::Client(client),
+        ];
         let (mut stops, mut late) = (0, 0);
         for (at, entry) in self.entries() {
             match entry {
@@ -275,7 +342,7 @@ impl Atlas {
     fn stalls(&self) -> impl Iterator<Item = (Nanos, Nanos)> {
         self.entries().filter_map(|(at, entry)| match entry {
             Entry::Late {
-                what: Slow::Disk,
+                what: Slow::Disk | Slow::Dir(_),
                 until,
             } => Some((at, *until)),
             _ => None,
@@ -405,6 +472,17 @@ mod tests {
         assert_eq!([1, 2].map(|of| atlas.quiet_for(of) / SECOND), [9, 4]);
         assert_eq!([1, 2].map(|of| atlas.connected_since(of) / SECOND), [9, 2]);
         assert_eq!(atlas.stalled_until(), 4 * SECOND);
+    }
+
+    #[test]
+    fn restarts_of_an_unhealthy_node_do_not_postpone_the_others() {
+        let mut atlas = Atlas::new(true);
+        atlas.note_for(NodeId(1), 2, Entry::Full { until: 20 });
+        atlas.note_for(NodeId(1), 5, died(1, Death::Kill));
+        atlas.note_for(NodeId(1), 5, Entry::Away { until: 12 });
+        assert_eq!((atlas.healthy_since(10), atlas.healthy_since(30)), (2, 20));
+        atlas.note_for(NodeId(2), 8, died(1, Death::Kill));
+        assert_eq!(atlas.healthy_since(10), 8);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The atlas entry has the first changed byte and, for a segment, the first offset that may be
 //! lost. A truncation or deletion is durable, as if the kernel had written everything back first.
 
-use ottla_media::{Media, Node, SECTOR};
+use ottla_media::{Node, SECTOR};
 use ottla_record::Header;
 
 use crate::atlas::Entry;
@@ -12,6 +12,7 @@ use crate::history::Partition;
 use crate::observer::LogCursor;
 use crate::on_disk;
 use crate::script::{Damage, DamageKind, Target};
+use crate::storage::Storage;
 use ottla_media::Opening;
 
 /// The metadata log's segments are spared, because no oracle would excuse their loss.
@@ -29,7 +30,7 @@ struct Candidate {
 }
 
 /// Corrupts one file. Returns `None` if no such file exists or none can be changed this way.
-pub fn damage(media: &mut Media, damage: &Damage, draw: Draw) -> Option<Entry> {
+pub fn damage(media: &mut Storage, damage: &Damage, draw: Draw) -> Option<Entry> {
     let needs_bytes = damage.kind != DamageKind::Gone;
     let mut candidates = candidates(media, damage.target);
     candidates.retain(|candidate| candidate.len > 0 || !needs_bytes);
@@ -79,7 +80,7 @@ pub fn damage(media: &mut Media, damage: &Damage, draw: Draw) -> Option<Entry> {
 }
 
 /// The files of this kind in the partition directories, sorted by path.
-fn candidates(media: &Media, target: Target) -> Vec<Candidate> {
+fn candidates(media: &Storage, target: Target) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     for dir in on_disk::names(media, "") {
         let index = dir.rsplit_once('-').map(|(_, index)| index.parse::<i32>());
@@ -87,7 +88,7 @@ fn candidates(media: &Media, target: Target) -> Vec<Candidate> {
         if !is_partition || (dir == METADATA && target == Target::Segment) {
             continue;
         }
-        for (name, status) in media.list(&dir, None, usize::MAX).unwrap_or_default() {
+        for (name, status) in media.list(&dir).unwrap_or_default() {
             if is_target(&name, target) && !status.is_dir {
                 candidates.push(Candidate {
                     path: format!("{dir}/{name}"),
@@ -113,7 +114,7 @@ fn is_target(name: &str, target: Target) -> bool {
     base.is_some_and(|base| base.len() == 20 && base.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-fn has_segments(media: &Media, dir: &str) -> bool {
+fn has_segments(media: &Storage, dir: &str) -> bool {
     let files = on_disk::names(media, dir);
     files.iter().any(|name| is_target(name, Target::Segment))
 }
@@ -126,7 +127,7 @@ fn base(path: &str) -> i64 {
 }
 
 /// Flips bits in a few bytes from `at` on, always including the first.
-fn rot(media: &mut Media, chosen: &Candidate, at: u64, stream: &mut Stream) {
+fn rot(media: &mut Storage, chosen: &Candidate, at: u64, stream: &mut Stream) {
     let to = (at + stream.within(1, ROTTEN)).min(chosen.len);
     let mask = |byte| {
         let bits = stream.bits();
@@ -140,7 +141,7 @@ fn rot(media: &mut Media, chosen: &Candidate, at: u64, stream: &mut Stream) {
 /// The bytes of a misdirected write to the sector of `at`, from the same file or another one. Never
 /// a complete producer snapshot or valid foreign batches, which no broker could detect.
 fn stray(
-    media: &Media,
+    media: &Storage,
     target: Target,
     candidates: &[Candidate],
     nth: usize,
@@ -196,12 +197,12 @@ fn first_lost(base: i64, segment: &[u8], from: usize) -> i64 {
 }
 
 /// Whether the replica's directory exists and has no segment.
-pub fn is_empty_replica(media: &Media, dir: &str) -> bool {
+pub fn is_empty_replica(media: &Storage, dir: &str) -> bool {
     on_disk::topic_id(&media.durable_image(), dir).is_some() && !has_segments(media, dir)
 }
 
 /// Gives an empty replica a segment without records at this offset.
-pub fn start_at(media: &mut Media, dir: &str, offset: i64) {
+pub fn start_at(media: &mut Storage, dir: &str, offset: i64) {
     let segment = media.open(
         &format!("{dir}/{offset:020}.log"),
         Opening {
@@ -215,7 +216,7 @@ pub fn start_at(media: &mut Media, dir: &str, offset: i64) {
 
 /// A copy of the disk on which one replica is deleted, or has a corrupt batch in its active
 /// segment. Startup reads only that segment; corruption in an older one waits for a reader.
-pub fn lose_replica(media: &Media, place: u64, corrupt: bool, draw: Draw) -> Media {
+pub fn lose_replica(media: &Storage, place: u64, corrupt: bool, draw: Draw) -> Storage {
     let mut media = media.durable_image();
     crate::journal::settle(&mut media);
     let mut stream = draw.stream(Domain::Damage, place);
@@ -226,13 +227,7 @@ pub fn lose_replica(media: &Media, place: u64, corrupt: bool, draw: Draw) -> Med
     }
     let dir = stream.pick(&dirs);
     if !corrupt {
-        for name in on_disk::names(&media, dir) {
-            media
-                .unlink(&format!("{dir}/{name}"))
-                .expect("the file was listed");
-        }
-        media.remove_dir(dir).expect("the directory is empty");
-        media.sync_dir("").expect("the root exists");
+        media.erase(media.dir_of(dir), Some(dir));
     } else if let Some((_, name)) = on_disk::segments(&media, dir).pop_last()
         && let Ok(segment) = media.status(&format!("{dir}/{name}"))
         && segment.len >= ottla_record::HEADER_LEN as u64
@@ -251,7 +246,7 @@ pub fn lose_replica(media: &Media, place: u64, corrupt: bool, draw: Draw) -> Med
 }
 
 /// Makes the last record of a coordinator's active segment unparsable, with a valid checksum.
-pub fn garble_last_key(media: &mut Media, dir: &str) -> Option<()> {
+pub fn garble_last_key(media: &mut Storage, dir: &str) -> Option<()> {
     const CRC: std::ops::Range<usize> = 17..21;
     crate::journal::settle(media);
     let last = LogCursor::default().read(media, dir, i64::MAX).pop()?;
@@ -272,7 +267,7 @@ pub fn garble_last_key(media: &mut Media, dir: &str) -> Option<()> {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use ottla_media::{Fate, Media};
+    use ottla_media::Fate;
     use ottla_protocol::Uuid;
 
     use super::damage;
@@ -284,11 +279,12 @@ mod tests {
         made::{put, segment},
     };
     use crate::script::{Damage, DamageKind, Target};
+    use crate::storage::Storage;
 
     const TOPIC: [u8; 16] = [7; 16];
 
-    fn disk() -> Media {
-        let mut media = Media::new(1 << 20);
+    fn disk() -> Storage {
+        let mut media = Storage::new(1 << 20);
         for dir in ["t1-0", "t1-12", "__cluster_metadata-0", "t2-0.aa-delete"] {
             media.make_dir(dir).expect("the disk has space");
             let metadata = format!("version: 0\ntopic_id: {}", Uuid(TOPIC));
@@ -318,7 +314,7 @@ mod tests {
         media
     }
 
-    fn files(media: &Media) -> BTreeMap<String, Vec<u8>> {
+    fn files(media: &Storage) -> BTreeMap<String, Vec<u8>> {
         let paths = media.paths().into_keys();
         let files = paths.filter_map(|path| {
             let bytes = on_disk::file(media, &path)?.to_vec();
@@ -374,7 +370,7 @@ mod tests {
 
     #[test]
     fn misdirected_write_never_forms_a_valid_batch() {
-        let mut media = Media::new(1 << 20);
+        let mut media = Storage::new(1 << 20);
         for (dir, of, torn) in [("t1-0", 0, &b""[..]), ("t1-1", 1, b"!")] {
             let segment = segment(of);
             let mut batch = segment[..segment.len() / 10].to_vec();
@@ -436,7 +432,7 @@ mod tests {
 
     #[test]
     fn empty_disk_is_left_alone() {
-        let mut media = Media::new(1 << 20);
+        let mut media = Storage::new(1 << 20);
         let asked = Damage {
             target: Target::Segment,
             place: 5,

@@ -36,11 +36,11 @@ fn configuration(script: &Script) -> String {
         None => "production limits".to_owned(),
     });
     let roles = script.topology.nodes.iter().map(|node| {
-        format!(
-            "{:?}{}",
-            node.role,
-            if node.older { " (older)" } else { "" }
-        )
+        let older = if node.older { " (older)" } else { "" };
+        match node.log_dirs() {
+            1 => format!("{:?}{older}", node.role),
+            dirs => format!("{:?}{older} with {dirs} log directories", node.role),
+        }
     });
     parts.push(roles.collect::<Vec<_>>().join(" + "));
     let flags = [

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_coordinator::{ClassicGroupMetadata, CommittedOffset, StoredMember};
 use ottla_machine::Offset;
-use ottla_media::Media;
 use ottla_protocol::messages::{GroupMetadataValue, GroupRecord};
 use ottla_record::{Batches, COMMIT, control_kind};
 
 use crate::on_disk;
+use crate::storage::Storage;
 
 /// The group coordinator's internal topic.
 pub const TOPIC: &str = "__consumer_offsets";
@@ -28,7 +28,7 @@ pub struct Group {
 }
 
 /// Replays all partitions on a disk.
-pub fn groups(media: &Media) -> Result<BTreeMap<Arc<str>, Group>, String> {
+pub fn groups(media: &Storage) -> Result<BTreeMap<Arc<str>, Group>, String> {
     let mut groups = BTreeMap::new();
     for dir in on_disk::names(media, "") {
         let index = dir
@@ -44,7 +44,7 @@ pub fn groups(media: &Media) -> Result<BTreeMap<Arc<str>, Group>, String> {
 
 /// Replays one partition's batches below `to`, and returns the offset after the last one.
 pub fn fold(
-    media: &Media,
+    media: &Storage,
     dir: &str,
     to: i64,
     groups: &mut BTreeMap<Arc<str>, Group>,
@@ -181,15 +181,15 @@ fn metadata(value: &GroupMetadataValue<'_>) -> ClassicGroupMetadata {
 
 #[cfg(test)]
 pub(crate) mod made {
-    use ottla_media::Media;
     use ottla_protocol::messages::offset_commit_value::OffsetCommitValue;
     use ottla_protocol::messages::{GroupRecord, OffsetCommitKey};
     use ottla_record::{Builder, BuilderSettings};
 
     use crate::on_disk::made::put;
+    use crate::storage::Storage;
 
     /// Writes these commits of group `g1` for `t1-0` to partition 0. `None` is a tombstone.
-    pub(crate) fn commits(media: &mut Media, commits: &[Option<(i64, &str)>]) {
+    pub(crate) fn commits(media: &mut Storage, commits: &[Option<(i64, &str)>]) {
         let mut file = Vec::new();
         for (base, commit) in (0..).zip(commits) {
             let key = OffsetCommitKey {
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn last_record_of_each_key_wins() {
-        let mut media = Media::new(1 << 30);
+        let mut media = Storage::new(1 << 30);
         made::commits(&mut media, &[Some((3, "a")), Some((7, "b"))]);
         let groups = groups(&media).expect("the records are valid");
         let of = (Arc::from("t1"), 0);
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn tombstone_removes_the_commit() {
-        let mut media = Media::new(1 << 30);
+        let mut media = Storage::new(1 << 30);
         made::commits(&mut media, &[Some((3, "a")), None]);
         assert_eq!(groups(&media), Ok(BTreeMap::new()));
     }

@@ -2,20 +2,27 @@
 //! shares only the block parser with the broker.
 
 use ottla_journal::format::{self, Block, DIRECTORY, FILES, HEADER_LEN};
-use ottla_media::{Media, Node};
+use ottla_media::Node;
 
 use crate::on_disk;
+use crate::storage::{Storage, raw_path};
+
+/// The journal's files in each log directory.
+fn files(media: &Storage) -> impl Iterator<Item = (usize, String)> + use<> {
+    let of = |dir| FILES.map(|name| (dir, format!("{DIRECTORY}/{name}")));
+    media.dirs().flat_map(of)
+}
 
 /// Applies the journal to the segments in the page cache. Returns the segments that it names, and
 /// whether any has changed.
-fn apply(media: &mut Media) -> (Vec<Node>, bool) {
+fn apply(media: &mut Storage) -> (Vec<Node>, bool) {
     let (mut segments, mut has_changed) = (Vec::new(), false);
     let (_, capacity) = media.space();
     media.resize(u64::MAX / 2);
-    for name in FILES {
-        let file = on_disk::file(media, &format!("{DIRECTORY}/{name}"));
+    for (dir, path) in files(media) {
+        let file = on_disk::file_in(media, dir, &path);
         for entry in format::entries(file.unwrap_or_default()) {
-            let Ok(segment) = media.status(&entry.path) else {
+            let Ok(segment) = media.raw.status(&raw_path(dir, &entry.path)) else {
                 continue;
             };
             if media.read(segment.node, entry.at, entry.data.len()) != Ok(entry.data.clone()) {
@@ -31,19 +38,19 @@ fn apply(media: &mut Media) -> (Vec<Node>, bool) {
 }
 
 /// A copy of the disk as a replay would leave it, if that differs.
-pub fn replayed(media: &Media) -> Option<Media> {
+pub fn replayed(media: &Storage) -> Option<Storage> {
     media.status(DIRECTORY).ok()?;
     let mut copy = media.clone();
     apply(&mut copy).1.then_some(copy)
 }
 
 /// Replays and removes the journal, as an operator must have the node do before editing its files.
-pub fn settle(media: &mut Media) {
+pub fn settle(media: &mut Storage) {
     for segment in apply(media).0 {
         media.sync(segment).expect("the segment exists");
     }
-    for name in FILES {
-        if let Ok(file) = media.status(&format!("{DIRECTORY}/{name}")) {
+    for (dir, path) in files(media) {
+        if let Ok(file) = media.raw.status(&raw_path(dir, &path)) {
             let erased = media.truncate(file.node, 0).and(media.sync(file.node));
             erased.expect("the file exists");
         }
@@ -66,9 +73,17 @@ pub struct JournalCursor([Generation; 2]);
 
 impl JournalCursor {
     /// Whether the journal has durable copies of `from..to` of a segment in `dir`.
-    pub fn covers(&mut self, media: &Media, dir: &str, segment: Node, from: u64, to: u64) -> bool {
+    pub fn covers(
+        &mut self,
+        media: &Storage,
+        dir: &str,
+        segment: Node,
+        from: u64,
+        to: u64,
+    ) -> bool {
         FILES.iter().zip(&mut self.0).any(|(name, generation)| {
-            let Ok(file) = media.status(&format!("{DIRECTORY}/{name}")) else {
+            let path = format!("{DIRECTORY}/{name}");
+            let Ok(file) = media.raw.status(&raw_path(media.dir_of(dir), &path)) else {
                 return false;
             };
             generation.read_on(media, file.node, dir);
@@ -79,7 +94,7 @@ impl JournalCursor {
 }
 
 impl Generation {
-    fn read_on(&mut self, media: &Media, file: Node, dir: &str) {
+    fn read_on(&mut self, media: &Storage, file: Node, dir: &str) {
         let read = |at, len| media.read(file, at, len).unwrap_or_default();
         if self.header != read(0, HEADER_LEN) {
             *self = Generation::default();

@@ -9,8 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_media::Media;
-
 use crate::atlas::Atlas;
 use crate::group_log;
 use crate::history::{
@@ -22,6 +20,7 @@ use crate::on_disk;
 use crate::script::{NEVER, Nanos, Place, Script, is_compacted};
 use crate::security::accounts::NAMESPACE;
 use crate::share_log;
+use crate::storage::Storage;
 use crate::transactions::{self, TransactionRequest};
 use crate::visited::Transactions;
 
@@ -318,7 +317,7 @@ impl Ledger {
     }
 
     /// Records an event.
-    pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, atlas: &Atlas, media: &Media) {
+    pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, atlas: &Atlas, media: &Storage) {
         match seen {
             Seen::SentRequest(asked) => self.asked(at, asked),
             Seen::Answered(asked, reply) => self.answered(at, asked, reply, atlas),
@@ -590,7 +589,7 @@ impl Ledger {
     }
 
     /// Forgets the unsynced data that a single node may have lost.
-    fn died(&mut self, at: Nanos, how: &Death, atlas: &Atlas, media: &Media) {
+    fn died(&mut self, at: Nanos, how: &Death, atlas: &Atlas, media: &Storage) {
         self.died = Some(at);
         for book in self.books.values_mut() {
             // As in Kafka, segments that retention was deleting may reappear.

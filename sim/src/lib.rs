@@ -40,6 +40,7 @@ pub mod share;
 pub mod share_log;
 pub mod shrink;
 pub mod sites;
+pub mod storage;
 pub mod swarm;
 pub mod tally;
 pub mod text;

@@ -16,7 +16,7 @@ use ottla_sim::hunt::{self, Hunt, Summary};
 use ottla_sim::mutants::{self, Search};
 use ottla_sim::script::Script;
 use ottla_sim::swarm::Profile;
-use ottla_sim::world::{Failure, Report, World};
+use ottla_sim::world::{Failure, Report, World, scale};
 use ottla_sim::{determinism, failing, panics, shrink, sites, text};
 
 use arguments::{Arguments, Command, CoverageArgs, HuntArgs, MutantsArgs, Outputs};
@@ -73,6 +73,15 @@ fn execute(command: Command) -> Outcome {
             generator,
             beside,
         } => check_determinism(seeds, generator.profile, beside.as_deref()),
+        Command::Scale {
+            brokers,
+            topics,
+            partitions,
+        } => measure_scale(scale::Size {
+            brokers: brokers.into(),
+            topics,
+            partitions: partitions.into(),
+        }),
         Command::Hashes {
             seeds,
             generator,
@@ -294,6 +303,9 @@ fn coverage(args: CoverageArgs) -> Outcome {
     for (kind, (answered, done)) in &summary.tally.0 {
         println!("{done:>12}  {kind} succeeded, of {answered}");
     }
+    for (api, [allowed, denied]) in &summary.tally.1 {
+        println!("{allowed:>12}  calls of {api} were allowed, and {denied} denied");
+    }
     let never = rows.iter().filter(|(_, count)| **count == 0).count();
     println!(
         "{} of {} sites reached in {} seeds",
@@ -320,6 +332,52 @@ fn history(seed: u64, planted: Option<&str>) -> Outcome {
         eprintln!("seed {seed}: {}", failure.violation.what);
     }
     Ok(report.failure.is_none())
+}
+
+fn measure_scale(size: scale::Size) -> Outcome {
+    println!(
+        "{:<26} {:>9} {:>9} {:>9} {:>9} {:>9} {:>8} {:>8} {:>8} {:>8} {:>8}",
+        "phase",
+        "virtual s",
+        "records",
+        "events",
+        "disk ops",
+        "requests",
+        "MiB sent",
+        "CPU s",
+        "busiest",
+        "turn ms",
+        "RSS MiB"
+    );
+    scale::measure(size, |phase| {
+        let (work, cpu) = (
+            &phase.work,
+            phase.work.cpu.values().map(Duration::as_secs_f64),
+        );
+        println!(
+            "{:<26} {:>9.1} {:>9} {:>9} {:>9} {:>9} {:>8.1} {:>8.2} {:>8.2} {:>8} {:>8}",
+            phase.name,
+            phase.lasted as f64 / 1e9,
+            phase.records,
+            work.events,
+            work.disk_operations,
+            work.requests.values().sum::<u64>(),
+            work.bytes as f64 / f64::from(1 << 20),
+            cpu.clone().sum::<f64>(),
+            cpu.fold(0.0, f64::max),
+            work.longest_turn.as_millis(),
+            resident_mib().map_or("-".to_owned(), |it| it.to_string())
+        );
+        eprintln!("  {:?}", work.requests);
+    })?;
+    Ok(true)
+}
+
+/// The memory of this process, on Linux.
+fn resident_mib() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|it| it.strip_prefix("VmRSS:"))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? >> 10)
 }
 
 fn check_determinism(

@@ -21,6 +21,7 @@
 mod link;
 mod peers;
 mod pipe;
+mod promises;
 mod tap;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,7 @@ use crate::script::{BreakHow, Nanos, Topology, Weather};
 use link::State;
 use peers::Peers;
 pub use peers::{CONTROLLER_PORT, LISTENERS};
+pub use promises::Promise;
 pub use tap::{IsrBasis, Marker, Rpc, RpcEvent, Vote};
 
 /// The context of a call to the network.

@@ -11,9 +11,10 @@ use ottla_metadata::config::StaticConfig;
 use crate::net::{CONTROLLER_PORT, LISTENERS};
 use crate::script::{MS, Nanos, Role, SECOND, Script};
 use crate::security::accounts;
+use crate::storage::{DIR_NAMES, handle};
 use crate::topology::host;
 
-/// The one log directory.
+/// The first log directory.
 pub const ROOT: Dir = Dir(0);
 
 /// The settings in a node's file.
@@ -52,6 +53,7 @@ pub fn start(script: &Script, node: NodeId, seed: [u8; 32]) -> StartBroker {
         port,
     };
     let is_broker = script.topology.node(node).role.is_broker();
+    let dirs = script.topology.node(node).log_dirs();
     let listeners = if is_broker { &LISTENERS[..] } else { &[] };
     let (settings, quorum) = (settings(script, node), quorum(script, node));
     let security = script.security.as_ref().map(|_| {
@@ -70,8 +72,11 @@ pub fn start(script: &Script, node: NodeId, seed: [u8; 32]) -> StartBroker {
         listeners: listeners.iter().copied().map(address).collect(),
         controller: address(("CONTROLLER", CONTROLLER_PORT)),
         security: Arc::new(security.unwrap_or_default()),
-        dirs: vec![ROOT],
-        dir_names: vec!["data".to_owned()],
+        dirs: (0..dirs).map(handle).collect(),
+        dir_names: DIR_NAMES[..dirs]
+            .iter()
+            .map(|it| (*it).to_owned())
+            .collect(),
         quorum,
         seed,
     }

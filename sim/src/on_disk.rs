@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_media::Media;
 use ottla_protocol::Uuid;
 use ottla_record::{Batch, Batches, Record};
 
 use crate::draw::mix;
 use crate::places::{Partition, Producer};
+use crate::storage::{Storage, raw_path};
 
 /// The position of a batch's attributes, where the checksummed bytes start.
 const COVERED_FROM: usize = 21;
@@ -65,19 +65,23 @@ impl LogOnDisk {
 }
 
 /// The content of a file.
-pub fn file(media: &Media, path: &str) -> Option<Bytes> {
-    let status = media.status(path).ok()?;
+pub fn file(media: &Storage, path: &str) -> Option<Bytes> {
+    file_in(media, media.dir_of(path), path)
+}
+
+/// The content of a file in the log directory with this index.
+pub fn file_in(media: &Storage, dir: usize, path: &str) -> Option<Bytes> {
+    let status = media.raw.status(&raw_path(dir, path)).ok()?;
     media.read(status.node, 0, status.len as usize).ok()
 }
 
 /// The names in a directory.
-pub fn names(media: &Media, dir: &str) -> Vec<String> {
-    let listed = media.list(dir, None, usize::MAX).unwrap_or_default();
-    listed.into_iter().map(|(name, _)| name).collect()
+pub fn names(media: &Storage, dir: &str) -> Vec<String> {
+    media.list(dir).unwrap_or_default().into_keys().collect()
 }
 
 /// The logs of all topics, by the topic id in their `partition.metadata`.
-pub fn logs(media: &Media, compacted: &BTreeSet<Arc<str>>) -> BTreeMap<Partition, LogOnDisk> {
+pub fn logs(media: &Storage, compacted: &BTreeSet<Arc<str>>) -> BTreeMap<Partition, LogOnDisk> {
     let mut logs = BTreeMap::new();
     for dir in names(media, "") {
         let Some((name, index)) = dir.rsplit_once('-') else {
@@ -93,7 +97,7 @@ pub fn logs(media: &Media, compacted: &BTreeSet<Arc<str>>) -> BTreeMap<Partition
 }
 
 /// The topic id in the `partition.metadata` of a directory.
-pub fn topic_id(media: &Media, dir: &str) -> Option<[u8; 16]> {
+pub fn topic_id(media: &Storage, dir: &str) -> Option<[u8; 16]> {
     let text = file(media, &format!("{dir}/partition.metadata"))?;
     let text = std::str::from_utf8(&text).ok()?;
     let id = text
@@ -102,9 +106,14 @@ pub fn topic_id(media: &Media, dir: &str) -> Option<[u8; 16]> {
     id.parse::<Uuid>().ok().map(|id| id.0)
 }
 
-/// The id in a log directory's `meta.properties`.
-pub fn directory_id(media: &Media) -> Option<Uuid> {
-    let text = file(media, "meta.properties")?;
+/// The id in the `meta.properties` of the first log directory.
+pub fn directory_id(media: &Storage) -> Option<Uuid> {
+    id_of_dir(media, 0)
+}
+
+/// The same for the log directory with this index.
+pub fn id_of_dir(media: &Storage, dir: usize) -> Option<Uuid> {
+    let text = file_in(media, dir, "meta.properties")?;
     let mut lines = std::str::from_utf8(&text).ok()?.lines();
     lines
         .find_map(|line| line.strip_prefix("directory.id="))?
@@ -114,15 +123,26 @@ pub fn directory_id(media: &Media) -> Option<Uuid> {
 
 /// Whether a controller may not vote with this disk, because it has not caught up since the disk
 /// was empty. A cluster can be founded before all of its voters have.
-pub fn is_catching_up(media: &Media) -> bool {
+pub fn is_catching_up(media: &Storage) -> bool {
     let text = file(media, &format!("{METADATA_DIR}/quorum-state"));
     let state = text.and_then(|text| serde_json::from_slice::<serde_json::Value>(&text).ok());
     state.is_none_or(|state| state["catchingUp"] == true)
 }
 
-/// The offsets in a checkpoint file, by partition directory.
-pub fn checkpoint(media: &Media, name: &str) -> BTreeMap<String, i64> {
-    let bytes = file(media, name).unwrap_or_default();
+/// The offsets in a checkpoint file, by partition directory. Each comes from the log directory that
+/// has the partition, if one has.
+pub fn checkpoint(media: &Storage, name: &str) -> BTreeMap<String, i64> {
+    let mut offsets = BTreeMap::new();
+    for dir in media.dirs().rev() {
+        let counts =
+            |(it, _): &(String, i64)| media.dirs_with(it).next().is_none_or(|it| it == dir);
+        offsets.extend(checkpoint_in(media, dir, name).into_iter().filter(counts));
+    }
+    offsets
+}
+
+fn checkpoint_in(media: &Storage, dir: usize, name: &str) -> Vec<(String, i64)> {
+    let bytes = file_in(media, dir, name).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let entry = |line: &str| {
         let mut words = line.split(' ');
@@ -134,7 +154,7 @@ pub fn checkpoint(media: &Media, name: &str) -> BTreeMap<String, i64> {
 }
 
 /// The checkpointed log start offset of a partition directory, or 0.
-pub fn log_start(media: &Media, dir: &str) -> i64 {
+pub fn log_start(media: &Storage, dir: &str) -> i64 {
     let starts = checkpoint(media, "log-start-offset-checkpoint");
     starts.get(dir).copied().unwrap_or(0)
 }
@@ -153,7 +173,7 @@ pub fn each_record(
 
 /// The log in a directory. Gaps are allowed below the log start offset, and anywhere if it is
 /// `compacted`. A `.swap` segment counts once the deletion of those that it replaces has started.
-pub fn log(media: &Media, dir: &str, compacted: bool) -> LogOnDisk {
+pub fn log(media: &Storage, dir: &str, compacted: bool) -> LogOnDisk {
     let mut log = LogOnDisk {
         dir: dir.to_owned(),
         ..LogOnDisk::default()
@@ -193,7 +213,7 @@ pub fn has_foreign_batches(before: &[u8], after: &[u8]) -> bool {
 }
 
 /// The checksummed bytes of the batch with this base offset.
-pub fn covered(media: &Media, dir: &str, base: i64) -> Option<Bytes> {
+pub fn covered(media: &Storage, dir: &str, base: i64) -> Option<Bytes> {
     let segments = segments(media, dir);
     let (_, name) = segments.range(..=base).next_back()?;
     let bytes = file(media, &format!("{dir}/{name}"))?;
@@ -203,14 +223,14 @@ pub fn covered(media: &Media, dir: &str, base: i64) -> Option<Bytes> {
 }
 
 /// Whether a segment of this directory contains these bytes.
-pub fn holds(media: &Media, dir: &str, bytes: &[u8]) -> bool {
+pub fn holds(media: &Storage, dir: &str, bytes: &[u8]) -> bool {
     let paths = segments(media, dir).into_values();
     let mut files = paths.filter_map(|name| file(media, &format!("{dir}/{name}")));
     files.any(|file| file.windows(bytes.len()).any(|window| window == bytes))
 }
 
 /// The segments' files by their base offsets.
-pub fn segments(media: &Media, dir: &str) -> BTreeMap<i64, String> {
+pub fn segments(media: &Storage, dir: &str) -> BTreeMap<i64, String> {
     let mut segments = BTreeMap::new();
     for name in names(media, dir) {
         let swapped = name.strip_suffix(".log.swap");
@@ -268,11 +288,13 @@ pub fn hash(bytes: &[u8]) -> u64 {
 /// Disk content for tests.
 #[cfg(test)]
 pub(crate) mod made {
-    use ottla_media::{Media, Opening};
+    use ottla_media::Opening;
     use ottla_record::{Builder, BuilderSettings};
 
+    use crate::storage::Storage;
+
     /// Writes and syncs a file.
-    pub(crate) fn put(media: &mut Media, path: &str, bytes: &[u8]) {
+    pub(crate) fn put(media: &mut Storage, path: &str, bytes: &[u8]) {
         let how = Opening {
             create: true,
             truncate: true,

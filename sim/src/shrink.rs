@@ -171,6 +171,7 @@ impl Shrinker {
                 for node in &mut script.topology.nodes {
                     *node = NodeScript {
                         role: node.role,
+                        extra_dirs: node.extra_dirs,
                         ..NodeScript::default()
                     };
                 }
@@ -180,7 +181,9 @@ impl Shrinker {
                 let names_broker = |op: &Operation| {
                     matches!(
                         op,
-                        Operation::Reassign { .. } | Operation::AlterConfig { .. }
+                        Operation::Reassign { .. }
+                            | Operation::AlterConfig { .. }
+                            | Operation::MoveReplica { .. }
                     )
                 };
                 if script.topology.brokers().count() > 3 && !script.operations().any(names_broker) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::ApiKey;
+
 use crate::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Named, Reply};
 use crate::modern;
@@ -10,9 +12,13 @@ use crate::security::request::{Body, Outcome, UserRequest};
 use crate::share::ShareResponse;
 use crate::transactions::TransactionResponse;
 
-/// The numbers of responses and of successful ones, by API.
+/// The numbers of responses and of successful ones, by API. Then those of the users' calls of any
+/// API that were allowed and that were denied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally(pub BTreeMap<&'static str, (u64, u64)>);
+pub struct Tally(
+    pub BTreeMap<&'static str, (u64, u64)>,
+    pub BTreeMap<&'static str, [u64; 2]>,
+);
 
 impl Tally {
     /// Counts a response.
@@ -40,6 +46,11 @@ impl Tally {
                 Action::OffsetCommit(..) | Action::JoinGroup(_) | Action::Subscribe(_),
             ) => "a user's group request",
             Body::Action(Action::CreateAcls(_) | Action::DeleteAcls(..)) => "a user's ACL change",
+            Body::Action(Action::Call(key, _)) => {
+                let key = ApiKey::from_i16(*key).expect("it was sent");
+                return self.1.entry(key.name()).or_default()[usize::from(outcome.is_denial())] +=
+                    1;
+            }
             Body::Action(_) => "another request of a user",
         };
         self.count_kind(kind, outcome.error == 0);
@@ -57,6 +68,10 @@ impl Tally {
             let own = self.0.entry(kind).or_default();
             own.0 += answered;
             own.1 += done;
+        }
+        for (api, [allowed, denied]) in &other.1 {
+            let own = self.1.entry(api).or_default();
+            *own = [own[0] + allowed, own[1] + denied];
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_machine::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The largest number of nodes in a script.
+/// The largest number of nodes that the observer and the oracles support.
 pub const MAX_NODES: usize = 5;
 
 /// The nodes of a run. The default is a single node.
@@ -36,6 +36,15 @@ pub struct NodeScript {
     pub skew_ms: i64,
     /// Whether a firewall refuses connections from dedicated controllers to its client listeners.
     pub firewalled: bool,
+    /// How many log directories it has besides the first.
+    pub extra_dirs: usize,
+}
+
+impl NodeScript {
+    /// The number of its log directories.
+    pub fn log_dirs(&self) -> usize {
+        1 + self.extra_dirs
+    }
 }
 
 /// The roles of a node.
@@ -117,4 +126,9 @@ pub fn node_of(life: u32) -> NodeId {
 /// The host name of a node.
 pub fn host(id: NodeId) -> String {
     format!("node{}", id.0)
+}
+
+/// The node with this host name.
+pub fn node_at(host: &str) -> Option<NodeId> {
+    host.strip_prefix("node")?.parse().ok().map(NodeId)
 }

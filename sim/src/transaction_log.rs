@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_media::Media;
 use ottla_protocol::Reader;
 use ottla_protocol::messages::{TransactionLogKey, TransactionLogValue};
 use ottla_record::Batch;
 
 use crate::observer::StoredBatch;
 use crate::on_disk;
+use crate::storage::Storage;
 
 /// Kafka's codes for the states in which a transaction has open partitions.
 pub const ONGOING: i8 = 1;
@@ -51,7 +51,7 @@ pub type Transition = (Option<LoggedTransaction>, Option<LoggedTransaction>);
 /// Applies batches of `__transaction_state`. An error describes a record that cannot be decoded.
 pub fn replay(
     log: &mut TransactionLog,
-    media: &Media,
+    media: &Storage,
     batches: &[StoredBatch],
 ) -> Result<Vec<Transition>, String> {
     let mut transitions = Vec::new();

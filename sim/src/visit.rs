@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_media::{Media, Node};
+use ottla_media::Node;
 use ottla_record::{ABORT, Batch, BuilderSettings, COMMIT, control_batch, end_transaction_value};
 
 use crate::batch::{self, Recipe};
 use crate::draw::{Domain, Draw, Stream, entity};
 use crate::history::{Appended, Partition, Producer, What};
 use crate::on_disk;
+use crate::storage::Storage;
 
 /// The client id in the visitor's records. No client of a script has it.
 const CLIENT: u32 = 0;
@@ -32,7 +33,7 @@ const CLEAN: &str = ".kafka_cleanshutdown";
 
 /// Returns what was appended, in order. `nth` must be unique in the run.
 pub(crate) fn visit(
-    media: &mut Media,
+    media: &mut Storage,
     draw: Draw,
     nth: u32,
     wall: i64,
@@ -79,7 +80,7 @@ struct Tail {
 
 impl Tail {
     /// Returns `None` for an empty log or an internal topic.
-    fn of(media: &Media, dir: &str) -> Option<Tail> {
+    fn of(media: &Storage, dir: &str) -> Option<Tail> {
         let (topic, index) = dir.rsplit_once('-')?;
         let partition = Partition::new(on_disk::topic_id(media, dir)?, index.parse().ok()?);
         let mut tail = Tail {

@@ -5,7 +5,8 @@ use ottla_coordinator::Groups;
 use ottla_coordinator::share::ShareStates;
 use ottla_coordinator::transaction::Transactions;
 use ottla_log::{Log, LogPhase, ProducerView};
-use ottla_machine::{Dir, LeaderEpoch, Offset, Op};
+use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Op};
+use ottla_replica::Leader;
 
 use crate::coordinator::CoordinatorRuntime;
 use crate::log_dir::LogDir;
@@ -43,6 +44,7 @@ pub struct ReplicaView<'a> {
     /// The log end offset.
     pub assigned: Offset,
     log: Option<&'a Log>,
+    leader: Option<&'a Leader>,
 }
 
 impl<'a> ReplicaView<'a> {
@@ -66,6 +68,7 @@ impl<'a> ReplicaView<'a> {
             written: at(Log::written),
             assigned: at(Log::assigned),
             log: replica.map(|replica| replica.log()),
+            leader: replica.and_then(|replica| replica.leader()),
         }
     }
 
@@ -78,6 +81,17 @@ impl<'a> ReplicaView<'a> {
     pub fn aborted(&self, from: Offset, upto: Offset) -> Vec<(i64, i64)> {
         self.log
             .map_or_else(Vec::new, |log| log.aborted(from, upto))
+    }
+
+    /// The partition epoch on which the leader bases its decisions, if this node leads.
+    pub fn partition_epoch(&self) -> Option<i32> {
+        self.leader.map(Leader::partition_epoch)
+    }
+
+    /// Whether this node leads, and its high watermark waits for `replica`.
+    pub fn waits_for(&self, replica: NodeId) -> bool {
+        self.leader
+            .is_some_and(|leader| leader.isr().any(|it| it == replica))
     }
 
     /// The producers that its log remembers.

@@ -27,7 +27,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ottla_client_core::TopicPartition;
-use ottla_media::Media;
 
 use crate::agenda::ScheduledEvent;
 use crate::net::ClientSocketEvent;
@@ -36,6 +35,7 @@ use crate::oracle::Violation;
 use crate::script::applications::Program;
 use crate::script::{Nanos, SECOND, Script};
 use crate::share_log;
+use crate::storage::Storage;
 pub use hosted::Wire;
 use oracle::Oracles;
 use process::Process;
@@ -99,7 +99,13 @@ impl Applications {
     }
 
     /// Updates the ground truth. `media` is the disk of the node that has caused the event.
-    pub fn on_cluster(&self, now: Nanos, event: &ClusterEvent, observer: &Observer, media: &Media) {
+    pub fn on_cluster(
+        &self,
+        now: Nanos,
+        event: &ClusterEvent,
+        observer: &Observer,
+        media: &Storage,
+    ) {
         let (ClusterEvent::PartitionChanged {
             partition,
             before: None,

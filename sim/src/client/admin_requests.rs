@@ -1,5 +1,5 @@
-//! An operator's requests: reassignments, leader elections, upgrades, config changes and
-//! DescribeProducers.
+//! An operator's requests: reassignments, moves between log directories, leader elections,
+//! upgrades, config changes and DescribeProducers.
 
 use std::borrow::Cow;
 
@@ -7,6 +7,9 @@ use bytes::Bytes;
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
@@ -26,6 +29,7 @@ use crate::history::Ask;
 use crate::net::NodeId;
 use crate::script::share::share_group_name;
 use crate::script::{ConfigResource, Operation, Place};
+use crate::storage::DIR_NAMES;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -43,6 +47,9 @@ impl Client {
             }
             Operation::DescribeProducers { broker, .. } => {
                 (ApiKey::DescribeProducers, self.select(NodeId(*broker)))
+            }
+            Operation::MoveReplica { broker, .. } => {
+                (ApiKey::AlterReplicaLogDirs, self.select(NodeId(*broker)))
             }
             Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
             Operation::AlterConfig {
@@ -102,6 +109,18 @@ fn encode_producers(frame: Frame, place: Place) -> Bytes {
     frame.of(|writer| request.encode(writer, frame.version))
 }
 
+fn encode_move(frame: Frame, place: Place, dir: usize) -> Bytes {
+    let topic = AlterReplicaLogDirTopic {
+        name: Place::topic_name(place.topic),
+        partitions: vec![place.partition],
+    };
+    let dirs = vec![AlterReplicaLogDir {
+        path: DIR_NAMES[dir].into(),
+        topics: vec![topic],
+    }];
+    frame.of(|writer| AlterReplicaLogDirsRequest { dirs }.encode(writer, frame.version))
+}
+
 fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
     let version = frame.version;
     match operation {
@@ -157,6 +176,7 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
             encode_upgrade(frame, "metadata.version", *level, timeout_ms)
         }
         Operation::DescribeProducers { place, .. } => encode_producers(frame, *place),
+        Operation::MoveReplica { place, dir, .. } => encode_move(frame, *place, *dir),
         Operation::EnableDeadLetters => encode_upgrade(frame, "share.version", 2, timeout_ms),
         _ => {
             let request = ElectLeadersRequest {

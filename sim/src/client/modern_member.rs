@@ -9,13 +9,13 @@
 //! | a shutdown status, or the script leaves | it drops everything, and leaves |
 //! | any other error | it stops; the oracle decides whether the error was justified |
 //!
-//! Once finishing, it revokes without delay.
+//! Once finishing, it revokes without delay, but never completes a revocation that lasts forever.
 
 use ottla_protocol::ErrorCode;
 
 use crate::groups::Who;
 use crate::modern::{Heartbeat, Held, LiveMember, ModernResponse, Protocol, SHUTDOWN};
-use crate::script::{MS, Nanos, Subscribed};
+use crate::script::{FOREVER, MS, Nanos, Subscribed};
 
 /// The maximum number of attempts to leave.
 const LEAVE_ATTEMPTS: u32 = 3;
@@ -85,10 +85,12 @@ impl ModernMember {
         self.leaving.is_some()
     }
 
-    /// Cancels all delays.
+    /// Cancels all delays that would end by themselves.
     pub fn finish(&mut self) {
         self.revocation = 0;
-        self.revoking.iter_mut().for_each(|(until, _)| *until = 0);
+        if let Some((until, _)) = self.revoking.as_mut().filter(|it| it.0 < FOREVER) {
+            *until = 0;
+        }
     }
 
     /// The time of its next request.

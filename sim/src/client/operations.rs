@@ -77,6 +77,7 @@ impl Client {
             | Operation::DeleteRecords { .. } => TaskKind::Request(index),
             Operation::Reassign { .. }
             | Operation::DescribeProducers { .. }
+            | Operation::MoveReplica { .. }
             | Operation::ElectLeaders
             | Operation::CreatePartitions { .. }
             | Operation::Upgrade { .. }

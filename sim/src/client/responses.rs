@@ -2,8 +2,8 @@
 
 use super::task::{Task, TaskKind};
 use super::{Client, is_retriable, topics};
-use crate::history::{Listed, Named, Reply, SentRequest};
-use crate::script::{MS, Nanos};
+use crate::history::{Ask, Listed, Named, Reply, SentRequest};
+use crate::script::{MS, Nanos, Operation};
 
 /// The minimum number of retries of requests other than Produce, regardless of the script.
 const TRIES: u32 = 3;
@@ -74,6 +74,9 @@ impl Client {
                     self.retry_limited(task);
                 }
             }
+            // A broker without the replica has noted the log directory all the same.
+            Reply::Admin { .. }
+                if matches!(asked.ask, Ask::Admin(Operation::MoveReplica { .. })) => {}
             Reply::Admin { error } if is_retriable(*error) && *error != UNKNOWN_TOPIC => {
                 self.retry_limited(task)
             }

@@ -24,7 +24,7 @@ use std::ops::Range;
 
 use ottla_broker::Broker;
 use ottla_driver::{CallDone, CallId, DriverCore, Lane as LaneOf, Syscall};
-use ottla_machine::{Dir, Effect, Event, Switch};
+use ottla_machine::{Effect, Event, Switch};
 
 use self::files::Files;
 use self::lane::Lane;
@@ -32,6 +32,7 @@ use self::sockets::Sockets;
 use super::{Host, HostEvent, Outside};
 use crate::draw::{Domain, entity, mix};
 use crate::net::SocketEvent;
+use crate::storage::{MAX_DIRS, handle};
 
 /// The result of a call.
 type Finished = (CallId, CallDone);
@@ -41,13 +42,15 @@ const EXPRESS: Range<u64> = 0..2;
 const FLUSH: Range<u64> = 2..5;
 const BULK: Range<u64> = 5..7;
 const WRITERS: Range<u64> = 7..10;
+/// The distance between the stages of one log directory's lanes and those of the next.
+const DIR_STAGES: u64 = 1 << 40;
 
 /// The driver host of one incarnation.
 #[derive(Clone, Debug)]
 pub struct DriverHost {
     core: DriverCore,
     files: Files,
-    lanes: Vec<Lane>,
+    lanes: [Vec<Lane>; MAX_DIRS],
     /// Whether this incarnation has write threads.
     has_writers: bool,
     sockets: Sockets,
@@ -66,12 +69,15 @@ pub struct DriverHost {
 }
 
 impl DriverHost {
-    /// A new process with this log directory. `switch` selects the driver's limits.
-    pub fn new(root: Dir, switch: Switch) -> DriverHost {
+    /// A new process. `switch` selects the driver's limits.
+    pub fn new(switch: Switch) -> DriverHost {
+        let lanes = |dir: usize| {
+            (0..WRITERS.end).map(move |it| Lane::new(dir as u64 * DIR_STAGES + it, dir))
+        };
         DriverHost {
-            core: DriverCore::new([root], switch),
-            files: Files::new(root),
-            lanes: (0..WRITERS.end).map(Lane::new).collect(),
+            core: DriverCore::new((0..MAX_DIRS).map(handle), switch),
+            files: Files::default(),
+            lanes: std::array::from_fn(|dir| lanes(dir).collect()),
             has_writers: false,
             sockets: Sockets::default(),
             finished: Vec::new(),
@@ -114,7 +120,8 @@ impl DriverHost {
                         LaneOf::Bulk => any(BULK),
                         LaneOf::Inline | LaneOf::Write => any(WRITERS),
                     };
-                    self.lanes[stage as usize].push(id, call, &mut self.files, outside);
+                    let lanes = &mut self.lanes[self.files.dir_of(&call)];
+                    lanes[stage as usize].push(id, call, &mut self.files, outside);
                     None
                 }
                 Syscall::Net(call) => self.sockets.submit(id, call, &mut self.files, outside),
@@ -165,8 +172,9 @@ impl Host for DriverHost {
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
         let came = match event {
-            HostEvent::Stage(stage) if stage < WRITERS.end => {
-                self.lanes[stage as usize].on_stage(&mut self.files, outside)
+            HostEvent::Stage(stage) if stage % DIR_STAGES < WRITERS.end => {
+                let lanes = &mut self.lanes[(stage / DIR_STAGES) as usize];
+                lanes[(stage % DIR_STAGES) as usize].on_stage(&mut self.files, outside)
             }
             HostEvent::Stage(late) => self.late.remove(&late),
             HostEvent::Poll(_) => {

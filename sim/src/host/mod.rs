@@ -21,7 +21,23 @@ use crate::chance::Dice;
 use crate::draw::Draw;
 use crate::net::{Link, Net, NetContext, SocketEvent};
 use crate::script::{Chances, MS, Nanos, Topology, Weather};
+use crate::storage::{self, MAX_DIRS, Storage, Uses};
 use crate::topology::{index, node_of};
+
+/// The faults of the disk of one log directory. Each lasts until the given time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskHealth {
+    /// No operation ends.
+    pub stalled: Nanos,
+    /// It has no space.
+    pub full: Nanos,
+    /// Every operation fails.
+    pub broken: Nanos,
+    /// Every operation takes up to `delay` longer.
+    pub slow: Nanos,
+    /// See `slow`.
+    pub delay: Nanos,
+}
 
 /// The context of a call to a host.
 pub struct Outside<'a> {
@@ -37,16 +53,20 @@ pub struct Outside<'a> {
     pub stalled: Nanos,
     /// Reads are slow until then.
     pub slow_reads: Nanos,
-    /// Whether the disk is full.
+    /// Whether all disks are full.
     pub full: bool,
+    /// The faults of single disks.
+    pub disks: &'a [DiskHealth; MAX_DIRS],
     /// Decides which calls fail.
     pub dice: &'a mut Dice,
     /// The pending events.
     pub agenda: &'a mut Agenda,
     /// The network.
     pub net: &'a mut Net,
-    /// The disk.
+    /// The disks.
     pub media: &'a mut Media,
+    /// Records which copy of a partition the node uses.
+    pub uses: &'a mut Uses,
     /// Injected disk failures that are not in the atlas yet.
     pub failed: &'a mut Vec<String>,
     /// The ends of the stalls of single operations that are not in the atlas yet.
@@ -57,6 +77,27 @@ impl Outside<'_> {
     /// The extra time that a read takes, given six random bits.
     fn read_delay(&self, bits: u64) -> Nanos {
         u64::from(self.now < self.slow_reads) * bits * MS
+    }
+
+    /// The extra time that any operation on this disk takes, given eight random bits.
+    fn disk_delay(&self, dir: usize, bits: u64) -> Nanos {
+        let disk = self.disks[dir];
+        u64::from(self.now < disk.slow) * disk.delay * bits / 256
+    }
+
+    /// No operation on this disk ends until then.
+    fn stalled_until(&self, dir: usize) -> Nanos {
+        self.stalled.max(self.disks[dir].stalled)
+    }
+
+    /// Whether the disk of this path is full.
+    fn is_full(&self, path: &str) -> bool {
+        self.full || self.now < self.disks[storage::split(path).0].full
+    }
+
+    /// Whether the disk of this path fails all operations.
+    fn is_broken(&self, path: &str) -> bool {
+        self.now < self.disks[storage::split(path).0].broken
     }
 
     /// Schedules an event for this host.
@@ -91,13 +132,15 @@ pub struct Hardware {
     pub draw: Draw,
     /// Decides which of its calls fail.
     pub dice: Dice,
-    /// The disk.
-    pub media: Media,
+    /// The disks.
+    pub media: Storage,
+    /// The faults of single disks.
+    pub disks: [DiskHealth; MAX_DIRS],
     /// No disk operation ends until then.
     pub stalled: Nanos,
     /// Reads are slow until then.
     pub slow_reads: Nanos,
-    /// Whether the disk is full.
+    /// Whether all disks are full.
     pub full: bool,
     /// Injected disk failures that are not in the atlas yet.
     pub failed: Vec<String>,
@@ -128,10 +171,11 @@ impl Surroundings {
         weather: Weather,
         chances: &Chances,
     ) -> Surroundings {
-        let hardware = |index| Hardware {
+        let hardware = |index: usize| Hardware {
             draw: draw.of_node(index),
             dice: Dice::new(draw.of_node(index), index, chances.clone()),
-            media: Media::new(weather.capacity),
+            media: Storage::with_dirs(weather.capacity, topology.nodes[index].log_dirs()),
+            disks: Default::default(),
             stalled: 0,
             slow_reads: 0,
             full: false,
@@ -166,7 +210,9 @@ impl Surroundings {
             dice: &mut node.dice,
             agenda: &mut self.agenda,
             net: &mut self.net,
-            media: &mut node.media,
+            media: &mut node.media.raw,
+            uses: &mut node.media.uses,
+            disks: &node.disks,
             failed: &mut node.failed,
             stalls: &mut node.stalls,
         }

@@ -37,7 +37,9 @@ impl Place {
 
     /// Whether this call fails. Records the failure for the atlas.
     pub(super) fn fails(&self, chance: Chance, path: &str, outside: &mut Outside<'_>) -> bool {
+        let is_error = !matches!(chance, Chance::Busy | Chance::Full);
         let fails = self.fires(chance, outside)
+            || is_error && outside.is_broken(path)
             || chance == Chance::SyncFailsKeeps && is_segment(path) && outside.dice.fails_armed();
         if fails {
             outside.failed.push(format!("{} {path}", chance.name()));

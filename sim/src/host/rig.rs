@@ -93,7 +93,7 @@ impl Rig {
         Rig {
             arm: Arm::Contract,
             contract: Contract::new(ROOT),
-            core: DriverHost::new(ROOT, Switch::default()),
+            core: DriverHost::new(Switch::default()),
             around,
             now: 0,
             life: 1,
@@ -110,7 +110,7 @@ impl Rig {
         #[cfg(feature = "planted")]
         fx.plant(None, Some(limits));
         Rig {
-            core: DriverHost::new(ROOT, fx.switch()),
+            core: DriverHost::new(fx.switch()),
             switch: fx.switch(),
             ..self
         }
@@ -287,7 +287,7 @@ impl Rig {
 
     pub(super) fn begins(&mut self) {
         self.contract = Contract::new(ROOT);
-        self.core = DriverHost::new(ROOT, self.switch);
+        self.core = DriverHost::new(self.switch);
         self.life += 1;
     }
 

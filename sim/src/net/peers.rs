@@ -14,7 +14,7 @@ use super::{
     ClientSocketEvent, Got, Link, Net, NetContext, NodeId, Notification, SocketEvent, Took,
 };
 use crate::script::{Nanos, Role, Topology};
-use crate::topology::{self, MAX_NODES, index};
+use crate::topology;
 
 /// The names and ports of a broker's listeners.
 pub const LISTENERS: [(&str, u16); 2] = [("PLAINTEXT", 9092), ("OTHER", 9093)];
@@ -47,8 +47,8 @@ pub(super) struct Peers {
     topology: Topology,
     dialed: BTreeMap<Link, Dialed>,
     /// Until when packets are dropped, by sender and receiver.
-    cuts: [[Nanos; MAX_NODES]; MAX_NODES],
-    refusing_until: [Nanos; MAX_NODES],
+    cuts: BTreeMap<(NodeId, NodeId), Nanos>,
+    refusing_until: BTreeMap<NodeId, Nanos>,
     /// Whether the older nodes reject pre-votes yet. Kafka's voters are formatted, so they are
     /// never asked whether they are empty, as those of a new static quorum are.
     imitates: bool,
@@ -67,7 +67,7 @@ impl Peers {
     }
 
     pub(super) fn cut_until(&self, from: NodeId, to: NodeId) -> Nanos {
-        self.cuts[index(from)][index(to)]
+        self.cuts.get(&(from, to)).copied().unwrap_or(0)
     }
 
     /// Whether the connection attempt is refused although the process may be running.
@@ -77,7 +77,9 @@ impl Peers {
             && self.topology.node(dialer).role == Role::Controller
             && target.role.is_broker()
             && usize::from(link.listener) < LISTENERS.len();
-        firewalled || link.listener == NO_LISTENER || self.refusing_until[index(link.node)] > now
+        firewalled
+            || link.listener == NO_LISTENER
+            || self.refusing_until.get(&link.node) > Some(&now)
     }
 
     pub(super) fn recv(&mut self, link: Link, most: usize) -> Got {
@@ -107,10 +109,7 @@ impl Peers {
 
     /// The node and the index of its listener at this address.
     fn resolve(&self, to: &Endpoint) -> (NodeId, u16) {
-        let node = self
-            .topology
-            .ids()
-            .find(|id| topology::host(*id) == *to.host);
+        let node = topology::node_at(&to.host).filter(|id| self.topology.ids().any(|it| it == *id));
         let node = node.unwrap_or_else(|| panic!("a node connects to the unknown host {to:?}"));
         let role = self.topology.node(node).role;
         let clients = LISTENERS.iter().filter(|_| role.is_broker());
@@ -152,13 +151,13 @@ impl Net {
 
     /// Drops the packets from one node to another until then.
     pub fn cut_between(&mut self, from: NodeId, to: NodeId, until: Nanos) {
-        let cut = &mut self.between_nodes.cuts[index(from)][index(to)];
+        let cut = self.between_nodes.cuts.entry((from, to)).or_default();
         *cut = until.max(*cut);
     }
 
     /// Refuses the connections of other nodes to this one until then.
     pub fn refuse(&mut self, node: NodeId, until: Nanos) {
-        self.between_nodes.refusing_until[index(node)] = until;
+        self.between_nodes.refusing_until.insert(node, until);
     }
 
     /// The connections between nodes, each with the node that opened it and its peer.

@@ -19,6 +19,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader};
 
+use super::promises::{self, Promise};
 use super::{Link, NodeId};
 use crate::draw::mix;
 use crate::places::Partition;
@@ -90,6 +91,8 @@ pub enum RpcEvent {
     VoteGranted(Vote),
     /// The controller accepted a heartbeat, which was sent at this time, of an unfenced broker.
     HeartbeatAccepted(Nanos),
+    /// The sender of the request received this promise.
+    Promised(Promise),
 }
 
 /// The state of a partition on which its leader bases an ISR proposal.
@@ -127,6 +130,8 @@ struct Pending {
     version: i16,
     sent: Nanos,
     vote: Option<Vote>,
+    /// The request without its length, if its response promises something.
+    frame: Option<Bytes>,
     /// Whether the response is decoded.
     is_decoded: bool,
 }
@@ -310,18 +315,21 @@ impl Tap {
             self.report(RpcEvent::UnofferedVersion(key, version), out);
         }
         self.fetches += u32::from(key == ApiKey::Fetch);
+        let frame = promises::APIS
+            .contains(&key)
+            .then(|| Bytes::copy_from_slice(frame));
         let is_decoded = match key {
-            ApiKey::Vote | ApiKey::BrokerHeartbeat => true,
-            ApiKey::AlterPartition | ApiKey::WriteTxnMarkers => true,
+            ApiKey::Vote => true,
             ApiKey::ApiVersions => self.older,
             ApiKey::Fetch => self.older && self.injects_faults && self.fetches.is_multiple_of(50),
-            _ => false,
+            _ => frame.is_some(),
         };
         self.pending.push_back(Pending {
             key,
             version,
             sent: now,
             vote,
+            frame,
             is_decoded,
         });
         Ok(())
@@ -337,6 +345,14 @@ impl Tap {
         let mut body = Reader::new(&frame[4..]);
         let header =
             ResponseHeader::decode(&mut body, request.key.response_header_version(version))?;
+        if let Some(sent) = &request.frame {
+            let (key, version, mut sent) = open_request(sent)?;
+            for promise in
+                promises::decode(self.from, (key, version), &mut sent, &mut body.clone())?
+            {
+                self.report(RpcEvent::Promised(promise), out);
+            }
+        }
         if let Some(vote) = request.vote {
             let response = VoteResponse::decode(&mut body, version)?;
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

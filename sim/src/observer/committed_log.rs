@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_media::Media;
 use ottla_record::{Batch, COMMIT, HEADER_LEN, Header, control_kind};
 
 use crate::journal::JournalCursor;
 use crate::on_disk;
+use crate::storage::Storage;
 
 /// A batch in a segment file.
 #[derive(Clone, Copy, Debug)]
@@ -22,13 +22,13 @@ pub struct StoredBatch {
 
 impl StoredBatch {
     /// All of its bytes, from the disk on which it was found.
-    pub fn bytes(&self, media: &Media) -> Bytes {
+    pub fn bytes(&self, media: &Storage) -> Bytes {
         let bytes = media.read(self.file, self.position, self.header.size());
         bytes.expect("the batch was found on this disk")
     }
 
     /// The keys and values of its records.
-    pub fn records(&self, media: &Media) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    pub fn records(&self, media: &Storage) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let bytes = self.bytes(media);
         let batch = Batch::parse(&bytes).expect("a committed batch is valid");
         let records = batch.records(on_disk::DECOMPRESSED_LIMIT);
@@ -41,7 +41,7 @@ impl StoredBatch {
     }
 
     /// Whether this marker commits its transaction.
-    pub fn commits(&self, media: &Media) -> bool {
+    pub fn commits(&self, media: &Storage) -> bool {
         let bytes = self.bytes(media);
         let records = Batch::parse(&bytes)
             .ok()
@@ -53,7 +53,7 @@ impl StoredBatch {
         })
     }
 
-    fn is_durable(&self, media: &Media, dir: &str, journal: &mut JournalCursor) -> bool {
+    fn is_durable(&self, media: &Storage, dir: &str, journal: &mut JournalCursor) -> bool {
         let end = self.position + self.header.size() as u64;
         media.durable(self.file, self.position, end) == Ok(true)
             || journal.covers(media, dir, self.file, self.position, end)
@@ -80,7 +80,7 @@ impl LogCursor {
     }
 
     /// Reads the batches up to offset `to`, as far as the disk has them.
-    pub fn read(&mut self, media: &Media, dir: &str, to: i64) -> Vec<StoredBatch> {
+    pub fn read(&mut self, media: &Storage, dir: &str, to: i64) -> Vec<StoredBatch> {
         let mut batches = Vec::new();
         self.scan(media, to, true, &mut batches);
         if self.offset >= to {
@@ -102,7 +102,7 @@ impl LogCursor {
 
     /// Reads on in the current file. When `resuming`, the file may have been rewritten since, so
     /// only a batch that starts exactly at the next offset is trusted.
-    fn scan(&mut self, media: &Media, to: i64, resuming: bool, batches: &mut Vec<StoredBatch>) {
+    fn scan(&mut self, media: &Storage, to: i64, resuming: bool, batches: &mut Vec<StoredBatch>) {
         let Some(file) = media
             .status(&self.path)
             .ok()
@@ -205,7 +205,7 @@ impl CommittedLog {
     }
 
     /// Adds and returns the batches that this disk has up to a new high watermark.
-    pub fn extend(&mut self, media: &Media, high_watermark: i64) -> Vec<StoredBatch> {
+    pub fn extend(&mut self, media: &Storage, high_watermark: i64) -> Vec<StoredBatch> {
         let batches = self.cursor.read(media, &self.dir, high_watermark);
         let stamps = batches
             .iter()
@@ -218,7 +218,7 @@ impl CommittedLog {
     /// only if they match. An error describes the difference.
     pub fn compare(
         &self,
-        media: &Media,
+        media: &Storage,
         cursor: &mut LogCursor,
         required: Requirement,
     ) -> Result<(), String> {

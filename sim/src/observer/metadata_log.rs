@@ -1,7 +1,6 @@
 //! The committed metadata log, replayed by the simulator itself.
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
-use ottla_media::Media;
 use ottla_metadata::{Image, ImageBuilder};
 use ottla_protocol::messages::{MetadataRecord, VotersRecord};
 use ottla_protocol::{Reader, Uuid};
@@ -10,6 +9,7 @@ use ottla_record::{Batch, KRAFT_VOTERS, control_kind};
 use super::committed_log::{CommittedLog, LogCursor};
 use super::metadata_model::MetadataModel;
 use crate::on_disk::{self, DECOMPRESSED_LIMIT, METADATA_DIR};
+use crate::storage::Storage;
 
 /// The voters, each with its directory id if the quorum is dynamic.
 pub type Voters = Vec<(NodeId, Option<Uuid>)>;
@@ -67,7 +67,7 @@ impl MetadataLog {
     /// Replays the batches that this disk has up to a new high watermark.
     pub(super) fn extend(
         &mut self,
-        media: &Media,
+        media: &Storage,
         high_watermark: i64,
     ) -> Result<Vec<MetadataCommit>, String> {
         let mut commits = Vec::new();
@@ -100,7 +100,7 @@ impl MetadataLog {
 
     /// The committed voters, followed by each uncommitted set on this disk. A voter set takes
     /// effect when it is appended.
-    pub fn voter_sets(&self, media: &Media) -> Vec<Voters> {
+    pub fn voter_sets(&self, media: &Storage) -> Vec<Voters> {
         let mut sets = vec![self.voters.clone()];
         if self.voters.iter().all(|(_, directory)| directory.is_some()) {
             let tail = LogCursor::at(self.log.end()).read(media, METADATA_DIR, i64::MAX);
@@ -113,7 +113,7 @@ impl MetadataLog {
 }
 
 /// The end offset of the newest metadata snapshot on a disk.
-pub fn snapshot_end(media: &Media) -> i64 {
+pub fn snapshot_end(media: &Storage) -> i64 {
     let names = on_disk::names(media, METADATA_DIR);
     let ends = names.iter().filter_map(|name| {
         let (end, _) = name.strip_suffix(".checkpoint")?.split_once('-')?;

@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 use ottla_broker::{Broker, MetadataLogView, ReplicaView};
 use ottla_machine::NodeId;
-use ottla_media::Media;
 use ottla_metadata::{Delta, Image, Topic, TopicChange};
 use ottla_protocol::Uuid;
 
 use crate::net::IsrBasis;
 use crate::places::Partition;
 use crate::script::{Nanos, Script};
+use crate::storage::Storage;
 use crate::topology::{MAX_NODES, index};
 pub use committed_log::{CommittedLog, LogCursor, Requirement, StoredBatch};
 pub use metadata_log::{MetadataCommit, MetadataLog, Voters, replay, snapshot_end};
@@ -38,7 +38,7 @@ pub struct NodeView<'a> {
     /// Its process, if one is running.
     pub broker: Option<&'a Broker>,
     /// Its disk.
-    pub media: &'a Media,
+    pub media: &'a Storage,
     /// Its current or last process.
     pub life: u32,
     /// Whether that process has finished starting.

@@ -1,4 +1,4 @@
-//! Checks the bounds on a step's work, and on a node's connections, channels and request memory.
+//! Checks the bounds on a step's work, and on a node's connections and channels.
 
 use ottla_machine::limits::{STEP_BYTES, STEP_PARTITIONS, STEP_RECORDS};
 use ottla_machine::{Inspect, Spent};
@@ -22,10 +22,7 @@ pub fn step_budget(spent: Spent) -> Verdict {
 pub struct ResourceBounds;
 
 const BOUNDS: &str = "resource-bounds";
-/// A node stops reading at its budget, but one request of `socket.request.max.bytes` may exceed it.
-const OVER: i64 = 100 << 20;
-/// The default of `queued.max.request.bytes`.
-const BUDGET: i64 = 512 << 20;
+
 /// An aged node drops an unused channel after a second instead of five minutes.
 const AGED_CHANNEL_MS: i64 = 1_000;
 
@@ -46,19 +43,18 @@ impl Oracle for ResourceBounds {
 /// The resources that a node holds for its clients.
 #[derive(Debug, Default)]
 struct Gauges {
-    held: i64,
     connections: i64,
 }
 
 impl Gauges {
     fn within(&self, script: &Script) -> Verdict {
         let set = |name: &str| script.settings.get(name)?.parse::<i64>().ok();
-        let budget = set("queued.max.request.bytes").unwrap_or(BUDGET);
+
         let most = set("max.connections").unwrap_or(i64::MAX);
-        if self.held > budget + OVER || self.held < 0 || self.connections > most {
+        if self.connections > most {
             return fired!(
                 BOUNDS,
-                "the node has {self:?}; the limits are {budget} bytes and {most} connections"
+                "the node has {self:?}; the limit is {most} connections"
             );
         }
         Ok(())
@@ -69,10 +65,8 @@ impl Inspect for Gauges {
     fn counter(&mut self, _: &'static str, _: &[(&'static str, &str)], _: u64) {}
 
     fn gauge(&mut self, name: &'static str, _: &[(&'static str, &str)], value: i64) {
-        match name {
-            "ottla_request_bytes_held" => self.held = value,
-            "ottla_connections" => self.connections = value,
-            _ => {}
+        if name == "ottla_connections" {
+            self.connections = value;
         }
     }
 }
@@ -81,7 +75,7 @@ impl Inspect for Gauges {
 mod tests {
 
     use super::super::rig::{Rig, create, fires, node, passes, script};
-    use super::{BUDGET, Gauges, OVER, ResourceBounds, STEP_PARTITIONS, Spent, step_budget};
+    use super::{ResourceBounds, STEP_PARTITIONS, Spent, step_budget};
 
     #[test]
     fn a_step_has_a_budget() {
@@ -112,19 +106,5 @@ mod tests {
         // The node's only client now exceeds the limit.
         rig.set("max.connections", "0");
         fires(rig.sweep(Some(&broker)), "connections: 1");
-    }
-
-    #[test]
-    fn request_memory_is_bounded() {
-        let holding = |held| {
-            let gauges = Gauges {
-                held,
-                connections: 1,
-            };
-            gauges.within(&script(Vec::new()))
-        };
-        passes(holding(BUDGET + OVER));
-        fires(holding(BUDGET + OVER + 1), "the limits are");
-        fires(holding(-1), "the limits are");
     }
 }

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
-use ottla_media::Media;
 use ottla_metadata::Image;
 use ottla_protocol::Uuid;
 use ottla_record::Batch;
@@ -20,6 +19,7 @@ use crate::node_config;
 use crate::observer::{ClusterEvent, LogCursor, PartitionTruth, ReplicaState, StoredBatch};
 use crate::on_disk::{self, DECOMPRESSED_LIMIT};
 use crate::script::{Nanos, SECOND};
+use crate::storage::Storage;
 
 const NAME: &str = "convergence";
 
@@ -172,7 +172,7 @@ impl Convergence {
     }
 }
 
-fn add(newest: &mut Newest, media: &Media, stored: &StoredBatch) {
+fn add(newest: &mut Newest, media: &Storage, stored: &StoredBatch) {
     let bytes = stored.bytes(media);
     let records = Batch::parse(&bytes)
         .ok()

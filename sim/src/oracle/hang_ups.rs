@@ -125,7 +125,7 @@ fn round_trip(scene: &Scene<'_>, asked: &SentRequest) -> Nanos {
 }
 
 /// The size of a request's batches, or an estimate of its other variable data.
-fn payload_bytes(asked: &SentRequest) -> u64 {
+pub(super) fn payload_bytes(asked: &SentRequest) -> u64 {
     let bytes = match &asked.ask {
         Ask::Produce { parts, .. } => parts.iter().map(|(_, batch)| batch.bytes).sum(),
         Ask::Fetch { wanted, .. } => 100 * wanted.len(),

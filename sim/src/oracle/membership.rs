@@ -65,8 +65,8 @@ impl Member {
     /// Whether a session that started at `since` had expired when a request was sent at `left`.
     fn is_silent(&self, scene: &Scene<'_>, since: Nanos, left: Nanos) -> bool {
         let quiet = scene.atlas.quiet_since();
-        let over = since + self.session + excuses::shortly(scene);
-        self.open == 0 && !self.has_lost_request && self.session > 0 && since > quiet && left > over
+        let over = since.max(quiet) + self.session + excuses::shortly(scene);
+        self.open == 0 && !self.has_lost_request && self.session > 0 && left > over
     }
 
     /// Whether it should have been removed for not sending SyncGroup.
@@ -77,12 +77,9 @@ impl Member {
         };
         let quiet = scene.atlas.quiet_since();
         let (session, rebalance) = excuses::longest(scene, &who.group);
-        let over = told.at + session.max(rebalance) + excuses::shortly(scene);
+        let over = told.at.max(quiet) + session.max(rebalance) + excuses::shortly(scene);
         // A static member inherits the SyncGroup of its predecessor.
-        who.instance.is_none()
-            && left > over
-            && told.at > quiet
-            && !excuses::tenure_ended_since(scene, told.at)
+        who.instance.is_none() && left > over && !excuses::tenure_ended_since(scene, told.at)
     }
 }
 

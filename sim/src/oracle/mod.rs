@@ -27,9 +27,11 @@ mod idempotence;
 mod invariants;
 mod isr_changes;
 mod known_errors;
+mod log_dirs;
 mod log_truth;
 mod markers;
 mod membership;
+mod memory;
 mod metadata_replay;
 mod modern;
 mod monitoring;
@@ -39,6 +41,7 @@ mod periodic_work;
 mod polls;
 mod preservation;
 mod progress;
+mod promises;
 mod quorum;
 mod rebalances;
 mod receipts;
@@ -67,7 +70,6 @@ use std::sync::Arc;
 use ottla_broker::{Broker, MetadataLogView};
 use ottla_coordinator::partition_of;
 use ottla_machine::NodeId;
-use ottla_media::Media;
 
 use crate::atlas::Atlas;
 use crate::clock::Clock;
@@ -83,6 +85,7 @@ use crate::observer::{
 };
 use crate::on_disk::{self, LogOnDisk};
 use crate::script::{Nanos, Script};
+use crate::storage::Storage;
 use crate::topology::index;
 pub use bounds::step_budget;
 pub use periodic_work::Rest;
@@ -120,7 +123,7 @@ pub(crate) fn fired(oracle: &'static str, what: String) -> Verdict {
 #[derive(Clone, Copy)]
 pub struct Rehearsal<'a> {
     /// The disk before the restart.
-    pub left: &'a Media,
+    pub left: &'a Storage,
     /// How long the process ran.
     pub lasted: Nanos,
 }
@@ -139,7 +142,7 @@ pub struct Stage<'a> {
     /// The process, if one is running.
     pub broker: Option<&'a Broker>,
     /// The disk.
-    pub media: &'a Media,
+    pub media: &'a Storage,
     /// The id of that process.
     pub life: u32,
     /// The node that the event concerns. `broker`, `media` and `life` belong to it.
@@ -324,7 +327,7 @@ impl<'a> Scene<'a> {
     }
 
     /// The logs on a disk.
-    pub fn logs(&self, media: &Media) -> BTreeMap<Partition, LogOnDisk> {
+    pub fn logs(&self, media: &Storage) -> BTreeMap<Partition, LogOnDisk> {
         on_disk::logs(media, &self.ledger.compacted)
     }
 
@@ -357,7 +360,7 @@ pub trait Oracle {
         Ok(())
     }
 
-    /// Checks all state of a node, every 5,000 events and at the end.
+    /// Checks all state of a node, every 1,500 turns and at the end.
     fn sweep(&mut self, _scene: &Scene<'_>) -> Verdict {
         Ok(())
     }
@@ -404,6 +407,7 @@ impl Oracles {
                 Box::<replies::Replies>::default(),
                 Box::<bounds::ResourceBounds>::default(),
                 Box::<invariants::Invariants>::default(),
+                Box::<memory::Memory>::default(),
                 Box::<preservation::Preservation>::default(),
             ],
             of_nodes: vec![
@@ -413,6 +417,8 @@ impl Oracles {
                 Box::<tiered::Tiered>::default(),
                 Box::<responses::Responses>::default(),
                 Box::<isr_changes::IsrChanges>::default(),
+                Box::<promises::Promises>::default(),
+                Box::<log_dirs::LogDirs>::default(),
                 Box::<convergence::Convergence>::default(),
                 Box::<markers::Markers>::default(),
                 Box::<transaction_index::TransactionIndex>::default(),

@@ -183,9 +183,11 @@ fn check_offline_replicas(scene: &Scene<'_>, topic: &TopicMetadata) -> Verdict {
             .flat_map(|it| &it.partitions),
     ) {
         for (replica, dir) in assignment.replicas.iter().zip(&assignment.directories) {
+            // A broker with several log directories has yet to report where a new replica is.
+            let is_unassigned = [Uuid::ZERO, Uuid::ONE].contains(dir);
             let is_online = image
                 .broker(*replica)
-                .is_some_and(|it| !it.fenced && it.dirs.contains(dir));
+                .is_some_and(|it| !it.fenced && (is_unassigned || it.dirs.contains(dir)));
             if is_online == topic.offline.contains(&(index, replica.0)) {
                 let state = if is_online { "online" } else { "offline" };
                 return fired!(

@@ -1,11 +1,20 @@
-//! A healthy majority makes progress while the other nodes are down, paused, isolated or stalled.
+//! A healthy majority makes progress while the other nodes are away or half alive.
+//!
+//! A node is *away* if it is down, paused, cut off from all others in either direction, or has
+//! asked to be fenced. It must lose its roles. A node is *half alive* if a disk is slow, stalled,
+//! full or offline, or some of its links are cut. As in Kafka, it may keep leading its partitions.
 //!
 //! Once the faults have not changed for the cluster's recovery time:
 //!
-//! - a healthy voter is the active controller, and every healthy broker is ready and unfenced;
+//! - a voter that is not away is the active controller, and every healthy broker is ready and unfenced;
 //! - a partition with a healthy member of its ISR or ELR has a healthy leader;
 //! - if its ISR is large enough, what that leader appends is committed, and its coordinator loads;
-//! - a healthy replica outside the ISR catches up.
+//! - a healthy replica outside the ISR catches up;
+//! - a leader whose additional log directory is stalled hands over a partition with waiting
+//!   appends, if the rest of the ISR is healthy and has all written records.
+//!
+//! A half-alive follower may delay commits for twice `replica.lag.time.max.ms`. Nothing is checked
+//! while the active controller has lost some of its links, because brokers may not reach it.
 //!
 //! A voter counts toward the majority only once it has caught up from an empty disk.
 //!
@@ -17,10 +26,11 @@ use ottla_broker::ReplicaView;
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::atlas::{Entry, Slow};
 use crate::history::{Partition, Reply, Seen};
 use crate::node_config;
 use crate::observer::{Assignment, describe_assignment};
-use crate::script::{Chance, Nanos, SECOND};
+use crate::script::{Chance, MS, Nanos, SECOND};
 use crate::topology::index;
 use crate::{group_log, on_disk, share_log, transactions};
 
@@ -50,28 +60,44 @@ impl Oracle for Progress {
         if !matches!(seen, Seen::Tick) {
             return Ok(());
         }
-        let Some(healthy) = healthy_majority(scene) else {
+        let Some(nodes) = healthy_majority(scene) else {
             self.waiting.clear();
             return Ok(());
         };
         let mut stalled = Vec::new();
-        find_stalled_nodes(scene, &healthy, &mut stalled);
+        find_stalled_nodes(scene, &nodes, &mut stalled);
         for (partition, _, assignment) in scene.observer.assignments() {
-            find_stalled_replicas(scene, &healthy, partition, assignment, &mut stalled);
+            match nodes.half_alive.contains(&assignment.leader) {
+                true => find_missing_handover(scene, &nodes, partition, assignment, &mut stalled),
+                false => find_stalled_replicas(
+                    scene,
+                    &nodes.healthy,
+                    partition,
+                    assignment,
+                    &mut stalled,
+                ),
+            }
         }
         self.waiting
             .retain(|key, (state, _)| stalled.contains(&(*key, *state)));
         for (key, state) in stalled {
             let (_, since) = *self.waiting.entry(key).or_insert((state, scene.at));
-            if scene.at - since > scene.atlas.recovery {
-                let (node, partition, what) = key;
+            let (node, partition, what) = key;
+            let lag = || {
+                node_config::settings(scene.script, node).integer("replica.lag.time.max.ms") as u64
+                    * MS
+            };
+            if scene.at - since > scene.atlas.recovery
+                && (nodes.half_alive.is_empty()
+                    || scene.at - since > scene.atlas.recovery + 2 * lag())
+            {
                 let subject = scene.truth(partition).zip(scene.assignment(partition));
                 let subject = subject.map(|(truth, it)| {
                     format!(" for {} ({})", truth.log.dir, describe_assignment(it))
                 });
                 let (subject, healthy) = (
                     subject.unwrap_or_default(),
-                    healthy.iter().map(|id| id.0).collect::<Vec<_>>(),
+                    nodes.healthy.iter().map(|id| id.0).collect::<Vec<_>>(),
                 );
                 return fired!("nodes {healthy:?} are healthy, but node {node} {what}{subject}");
             }
@@ -87,16 +113,32 @@ const NO_PARTITION: Partition = Partition {
     index: -1,
 };
 
-/// The healthy nodes, if they include a majority of the voters and no other fault is active.
-fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
+/// The nodes that are not away.
+struct Nodes {
+    healthy: Vec<NodeId>,
+    half_alive: Vec<NodeId>,
+}
+
+/// The nodes, if the healthy ones include a majority of the voters and have no other fault.
+fn healthy_majority(scene: &Scene<'_>) -> Option<Nodes> {
     let (script, observer) = (scene.script, scene.observer);
-    // A node cannot notice that an idle disk has stalled, and keeps leading without successors.
-    let stalled = scene
-        .nodes
-        .iter()
-        .filter(|node| node.broker.is_some_and(|it| it.wants_fencing()));
-    let stalled: Vec<NodeId> = stalled.map(|node| node.id).collect();
-    let (since, away) = scene.atlas.stable_without(scene.at, &stalled);
+    let (mut away, mut half_alive) = (Vec::new(), Vec::new());
+    for (id, entry) in scene.atlas.ailments(scene.at) {
+        let node = scene.view(id);
+        match entry {
+            Entry::Late {
+                what: Slow::Links, ..
+            } if node.is_controller() => return None,
+            Entry::Away { .. }
+            | Entry::Late {
+                what: Slow::OneWay, ..
+            } => away.push(id),
+            _ if node.broker.is_some_and(|it| it.wants_fencing()) => away.push(id),
+            _ => half_alive.push(id),
+        }
+    }
+    half_alive.retain(|id| !away.contains(id));
+    let since = scene.atlas.healthy_since(scene.at);
     let is_unrecorded = UNRECORDED
         .iter()
         .any(|it| script.chances.rates.contains_key(it));
@@ -107,7 +149,7 @@ fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
     let healthy: Vec<NodeId> = script
         .topology
         .ids()
-        .filter(|id| !away.contains(id))
+        .filter(|id| !away.contains(id) && !half_alive.contains(id))
         .collect();
     let can_vote = |id: &NodeId| {
         healthy.contains(id)
@@ -129,13 +171,17 @@ fn healthy_majority(scene: &Scene<'_>) -> Option<Vec<NodeId>> {
                 .all(is_majority)
         }),
     };
-    has_quorum.then_some(healthy)
+    has_quorum.then_some(Nodes {
+        healthy,
+        half_alive,
+    })
 }
 
-fn find_stalled_nodes(scene: &Scene<'_>, healthy: &[NodeId], stalled: &mut Stalled) {
+fn find_stalled_nodes(scene: &Scene<'_>, nodes: &Nodes, stalled: &mut Stalled) {
+    let healthy = &nodes.healthy;
     let leads = |id: &NodeId| scene.view(*id).is_controller();
     let mut stall = |node, what| stalled.push(((node, NO_PARTITION, what), 0));
-    if !healthy.iter().any(leads) {
+    if !healthy.iter().chain(&nodes.half_alive).any(leads) {
         stall(healthy[0], "has no controller");
     }
     for node in scene.nodes {
@@ -152,6 +198,53 @@ fn find_stalled_nodes(scene: &Scene<'_>, healthy: &[NodeId], stalled: &mut Stall
     }
 }
 
+fn replica_on<'a>(
+    scene: &'a Scene<'_>,
+    node: NodeId,
+    partition: Partition,
+) -> Option<ReplicaView<'a>> {
+    let mut replicas = scene.view(node).broker?.logs();
+    replicas.find(|it| Partition::of(it) == partition)
+}
+
+fn find_missing_handover(
+    scene: &Scene<'_>,
+    nodes: &Nodes,
+    partition: Partition,
+    assignment: &Assignment,
+    stalled: &mut Stalled,
+) {
+    let leader = assignment.leader;
+    let dir = scene
+        .view(leader)
+        .media
+        .dir_of(&scene.observer.partitions[&partition].log.dir);
+    let mut ailments = scene
+        .atlas
+        .ailments(scene.at)
+        .filter(|(id, _)| *id == leader);
+    let is_stall =
+        |entry: &Entry| matches!(entry, Entry::Late { what, .. } if *what == Slow::Dir(dir));
+    let Some(log) = replica_on(scene, leader, partition).filter(|_| dir > 0) else {
+        return;
+    };
+    let can_succeed = |id: &NodeId| {
+        nodes.healthy.contains(id)
+            && replica_on(scene, *id, partition).is_some_and(|it| it.written >= log.written)
+    };
+    let mut followers = assignment.isr.iter().filter(|id| **id != leader);
+    if ailments.all(|(_, it)| is_stall(it))
+        && log.flushed < log.assigned
+        && assignment.isr.len() > 1
+        && followers.all(can_succeed)
+    {
+        stalled.push((
+            (leader, partition, "does not hand over its stalled log"),
+            log.flushed.0,
+        ));
+    }
+}
+
 fn find_stalled_replicas(
     scene: &Scene<'_>,
     healthy: &[NodeId],
@@ -161,10 +254,7 @@ fn find_stalled_replicas(
 ) {
     let truth = &scene.observer.partitions[&partition];
     let mut stall = |node, what, state| stalled.push(((node, partition, what), state));
-    let replica = |node: NodeId| -> Option<ReplicaView<'_>> {
-        let mut replicas = scene.view(node).broker?.logs();
-        replicas.find(|it| Partition::of(it) == partition)
-    };
+    let replica = |node| replica_on(scene, node, partition);
     let leader = truth
         .established
         .map(|(id, _)| id)

@@ -17,7 +17,6 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
-use ottla_media::Media;
 
 use super::excuses::setting;
 use super::{Oracle, Scene, Verdict, fired, require};
@@ -29,6 +28,7 @@ use crate::observer::{
 };
 use crate::on_disk::{self, METADATA_DIR};
 use crate::script::{MS, Nanos, SECOND};
+use crate::storage::Storage;
 use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "quorum";
@@ -349,7 +349,7 @@ fn has_synced_vote(scene: &Scene<'_>, voter: NodeId, epoch: i32) -> bool {
 }
 
 /// The epoch, the vote and the leader in a disk's `quorum-state`. Each is -1 if it is missing.
-fn election_state(disk: &Media) -> [i32; 3] {
+fn election_state(disk: &Storage) -> [i32; 3] {
     let text = on_disk::file(disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
     let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
     ["leaderEpoch", "votedId", "leaderId"]

@@ -7,12 +7,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use ottla_media::Media;
 use ottla_record::NO_SEQUENCE;
 
 use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired, require};
 use crate::history::{Partition, Producer};
 use crate::on_disk::{self, BatchOnDisk, LogOnDisk};
+use crate::storage::Storage;
 
 #[derive(Clone, Debug, Default)]
 pub struct Recovery;
@@ -71,8 +71,8 @@ impl Oracle for Recovery {
 fn with_restored<'a>(
     left: &'a LogOnDisk,
     found: Option<&LogOnDisk>,
-    before: &Media,
-    after: &Media,
+    before: &Storage,
+    after: &Storage,
 ) -> Cow<'a, LogOnDisk> {
     let more = found.into_iter().flat_map(|found| &found.batches);
     let more = more.filter(|batch| left.torn && batch.base >= left.end);

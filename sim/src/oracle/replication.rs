@@ -3,6 +3,7 @@
 //! This is checked against the files of each member of the ISR and the ELR whenever a leader
 //! advances its high watermark, the controller admits or elects a replica, a replica changes its
 //! log, or a node has restarted. With `log.flush.on.ack`, the batches must also be synced.
+//! A replica that has moved to another log directory is compared again from its start.
 //! Any other replica must match the committed batches up to its own high watermark. No replica has
 //! a batch of a leader epoch that has not started.
 //!
@@ -25,6 +26,8 @@ pub struct Replication {
     matching: BTreeMap<(NodeId, Partition), LogCursor>,
     /// The end of each replica when its leader epochs were last checked.
     written: BTreeMap<(NodeId, Partition), i64>,
+    /// The log directory of each replica that was compared last.
+    dirs: BTreeMap<(NodeId, Partition), usize>,
 }
 
 impl Oracle for Replication {
@@ -133,6 +136,14 @@ impl Replication {
         let truth = &scene.observer.partitions[&partition];
         let compacted = scene.ledger.compacted.contains(&truth.topic);
         let cursor = self.matching.entry((node, partition)).or_default();
+        let dir = scene.view(node).media.dir_of(&truth.log.dir);
+        if self
+            .dirs
+            .insert((node, partition), dir)
+            .is_some_and(|it| it != dir)
+        {
+            *cursor = LogCursor::default();
+        }
         truth.log.compare(
             scene.view(node).media,
             cursor,

@@ -233,17 +233,17 @@ fn young(
 #[cfg(test)]
 mod tests {
 
-    use ottla_media::Media;
     use ottla_protocol::Uuid;
 
     use super::super::rig::{Rig, fetched, fires, passes, topic};
     use super::{Retention, Verdict};
     use crate::history::{Death, Seen};
     use crate::on_disk::made::{put, segment};
+    use crate::storage::Storage;
 
     /// Writes a partition with segments of thirty records.
-    fn put_log(media: &mut Media, bases: &[i64]) {
-        if media.list("t1-0", None, 1).is_err() {
+    fn put_log(media: &mut Storage, bases: &[i64]) {
+        if media.list("t1-0").is_err() {
             media.make_dir("t1-0").expect("the disk has space");
         }
         let metadata = format!("version: 0\ntopic_id: {}", Uuid([1; 16]));

@@ -152,9 +152,9 @@ impl Security {
                 facts,
                 allow_everyone,
             };
-            subject.may(action)
+            (subject.may_start(action), subject.may(action))
         });
-        (decisions.clone().any(|it| it), decisions.all(|it| it))
+        (decisions.clone().any(|it| it.0), decisions.all(|it| it.1))
     }
 
     fn check_regexes(&self, scene: &Scene<'_>, batch: &StoredBatch) -> Verdict {

@@ -3,14 +3,13 @@
 //!
 //! Exception: recovery may repair a file that a fault has corrupted.
 
-use ottla_media::Media;
-
 use super::Violation;
+use crate::storage::Storage;
 
 const NAME: &str = "sent-bytes";
 
 /// Checks one node's disk.
-pub fn check(media: &Media) -> Result<(), Violation> {
+pub fn check(media: &Storage) -> Result<(), Violation> {
     let Some((node, bytes)) = media.changed_sent_bytes() else {
         return Ok(());
     };

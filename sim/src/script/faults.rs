@@ -58,6 +58,10 @@ pub struct TimedFault {
     /// The event to wait for, and the delay after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<(Trigger, Nanos)>,
+    /// How often it waits for its trigger again after it was injected. Each of those delays is a
+    /// random fraction of the first.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub repeats: u32,
     /// The node that it affects.
     #[serde(default)]
     pub aim: Aim,
@@ -68,12 +72,17 @@ pub struct TimedFault {
     pub what: Fault,
 }
 
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
 impl TimedFault {
     /// A fault of the first node at a fixed time.
     pub fn new(at: Nanos, what: Fault) -> TimedFault {
         TimedFault {
             at,
             after: None,
+            repeats: 0,
             aim: Aim::default(),
             down: 0,
             what,
@@ -96,6 +105,10 @@ pub enum Trigger {
     Election,
     /// The source, which is also the target, starts.
     Start,
+    /// The source, which is also the target, starts to copy a replica to another log directory.
+    MoveStart,
+    /// It renames the complete copy.
+    MoveEnd,
 }
 
 /// Selects the nodes that a fault affects. A number picks among the candidates, modulo their count.
@@ -258,6 +271,18 @@ pub enum Fault {
         #[serde(with = "crate::nanos")]
         lasts: Nanos,
     },
+    /// The disk of one log directory has a fault.
+    LogDir {
+        /// The index of the log directory, modulo their number.
+        dir: usize,
+        /// The fault.
+        what: DirFault,
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
+    /// A client opens a connection and never cooperates, even after the other faults have ended.
+    Hog(Hog),
     /// Client connections break.
     Break {
         /// The client, or `None` for all clients.
@@ -349,6 +374,35 @@ pub enum Fault {
         #[serde(with = "crate::nanos")]
         lasts: Nanos,
     },
+}
+
+/// The fault of one disk. The first log directory neither fails nor is replaced by it.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirFault {
+    /// No operation completes.
+    Stalls,
+    /// Every operation takes up to this much longer.
+    Slows(#[serde(with = "crate::nanos")] Nanos),
+    /// It has no space.
+    Fills,
+    /// Every operation fails. The operator restarts the node once the disk works again.
+    Fails,
+    /// The node restarts with an empty disk in its place.
+    Replaced,
+}
+
+/// How a client holds a broker's memory.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hog {
+    /// It sends only half of a request.
+    Stalls {
+        /// The API key.
+        key: i16,
+        /// The announced size.
+        bytes: u32,
+    },
+    /// It sends this many requests with large responses, and reads nothing.
+    NeverReads(u32),
 }
 
 /// How a connection breaks.

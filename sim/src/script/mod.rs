@@ -19,11 +19,12 @@ use crate::draw::{Domain, Draw};
 pub use crate::nanos::{MS, Nanos, SECOND, TICK, US};
 pub use crate::topology::{NodeScript, Role, Topology};
 pub use faults::{
-    Aim, BreakHow, Chance, Chances, Damage, DamageKind, Direction, Fault, Fired, Target,
-    TimedFault, Trigger,
+    Aim, BreakHow, Chance, Chances, Damage, DamageKind, DirFault, Direction, Fault, Fired, Hog,
+    Target, TimedFault, Trigger,
 };
 pub use operations::{
-    Assignor, ClientScript, ConfigResource, NEVER, Operation, Place, Subscribed, TimedOp, Versions,
+    Assignor, ClientScript, ConfigResource, FOREVER, NEVER, Operation, Place, Subscribed, TimedOp,
+    Versions,
 };
 pub use store::StoreScript;
 

@@ -166,6 +166,9 @@ pub enum ConfigResource {
 /// An offset that no run reaches.
 pub const NEVER: i64 = 1 << 40;
 
+/// A duration that no run reaches.
+pub const FOREVER: Nanos = 1 << 60;
+
 /// A client operation.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
@@ -182,6 +185,12 @@ pub enum Operation {
     Reassign {
         place: Place,
         replicas: Vec<i32>,
+    },
+    /// Moves a broker's replica, if it has one, to the log directory with this index.
+    MoveReplica {
+        place: Place,
+        broker: i32,
+        dir: usize,
     },
     /// Raises a topic's partition count.
     CreatePartitions {
@@ -301,7 +310,7 @@ pub enum Operation {
         instance: Option<u32>,
         subscribed: Subscribed,
         rebalance_ms: i32,
-        /// How long it takes to give up partitions or tasks.
+        /// How long it takes to give up partitions or tasks. May be [`FOREVER`].
         #[serde(with = "crate::nanos")]
         revocation: Nanos,
     },

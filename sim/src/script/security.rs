@@ -103,6 +103,8 @@ pub enum Action {
     AlterUser(String, Option<u8>),
     /// Sets or removes a quota, in bytes per second.
     AlterQuota(QuotaTarget, Option<u32>),
+    /// Sends the request of `ottla_api_cases` with this API key and version.
+    Call(i16, i16),
 }
 
 /// The kind of a Fetch request.
@@ -168,7 +170,8 @@ pub enum AclOperation {
     Alter,
     Describe,
     ClusterAction,
-    AlterConfigs = 11,
+    DescribeConfigs = 10,
+    AlterConfigs,
 }
 
 impl ResourceKind {
@@ -184,9 +187,28 @@ impl ResourceKind {
     pub fn operations(self) -> &'static [AclOperation] {
         use AclOperation::*;
         match self {
-            Self::Topic => &[All, Read, Write, Create, Delete, Describe, AlterConfigs],
-            Self::Group => &[All, Read, Describe],
-            Self::Cluster => &[All, Create, Delete, Alter, ClusterAction, AlterConfigs],
+            Self::Topic => &[
+                All,
+                Read,
+                Write,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
+            Self::Group => &[All, Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            Self::Cluster => &[
+                All,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
             Self::TransactionalId => &[All, Write, Describe],
         }
     }

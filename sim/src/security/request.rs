@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_api_cases::Case;
 use ottla_machine::NodeId;
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::net::Link;
 use crate::script::Nanos;
@@ -98,6 +99,12 @@ pub fn tagged(mut action: Action, id: u32) -> Action {
         *name = name.replace('#', &tag(id));
     }
     action
+}
+
+/// The request and the permissions of an [`Action::Call`].
+pub fn case(key: i16, version: i16) -> Case {
+    let case = ApiKey::from_i16(key).and_then(|key| ottla_api_cases::case(key, version, false));
+    case.unwrap_or_else(|| panic!("the script calls API {key}, which has no case"))
 }
 
 /// The topic config that users set, each time to the request's id.

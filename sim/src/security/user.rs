@@ -267,7 +267,10 @@ impl User {
                 None => self.on_login(attempt, request, response.0, cx),
             };
         }
-        let outcome = wire::decode(&sent, frame, &mut self.memory);
+        let outcome = match request.body {
+            Body::Action(Action::Call(..)) => wire::decode_call(&sent, frame),
+            _ => wire::decode(&sent, frame, &mut self.memory),
+        };
         let outcome = outcome.expect("a valid response");
         cx.events.push((request, Some(outcome)));
         attempt.step.times -= 1;

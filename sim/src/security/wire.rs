@@ -7,7 +7,7 @@ use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader, Uuid}
 use ottla_record::{Builder, BuilderSettings};
 
 use super::accounts::{self, CLIENT_ID, ITERATIONS, SHA_256};
-use super::request::{CONFIG, Outcome, tag};
+use super::request::{CONFIG, Outcome, case, tag};
 use crate::script::security::{Action, FetchKind, QuotaTarget, ResourceKind, Rule};
 
 const TIMEOUT_MS: i32 = 1_000;
@@ -83,6 +83,28 @@ fn subscribe(group: &str) -> Bytes {
             topic_partitions: Some(Vec::new())
         }
     )
+}
+
+fn call(key: i16, version: i16) -> Bytes {
+    let (body, key) = (
+        case(key, version).body,
+        ApiKey::from_i16(key).expect("it has a case"),
+    );
+    let frame = ottla_protocol::request(key, version, 0, Some(CLIENT_ID), |writer| {
+        writer.raw(&body);
+        Ok(())
+    });
+    frame.expect("the request is encodable").bytes
+}
+
+/// Decodes the response to an [`Action::Call`]. A denial of any part takes precedence.
+pub(super) fn decode_call(request: &[u8], frame: &[u8]) -> Result<Outcome, DecodeError> {
+    let (key, version, mut body) = open(request, frame)?;
+    let response = (case(key.code(), version).show)(body.rest(), version);
+    let errors = ottla_api_cases::error_codes(&response)
+        .filter(|it| *it != 0)
+        .map(Outcome::of);
+    Ok(errors.min_by_key(|it| !it.is_denial()).unwrap_or_default())
 }
 
 pub(super) fn handshake(mechanism: &str) -> Bytes {
@@ -178,6 +200,7 @@ pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory
             }
         ),
         Action::Subscribe(group) => subscribe(group),
+        Action::Call(key, version) => call(*key, *version),
         _ => encode_change(action, context),
     }
 }

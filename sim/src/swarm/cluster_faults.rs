@@ -11,8 +11,8 @@ use super::{Profile, faults};
 use crate::draw::Stream;
 use crate::node_config;
 use crate::script::{
-    Aim, BreakHow, Chance, Direction, Fault, MS, Nanos, SECOND, Script, Target, TimedFault,
-    Trigger, US, is_compacted,
+    Aim, BreakHow, Chance, DirFault, Direction, Fault, MS, Nanos, SECOND, Script, Target,
+    TimedFault, Trigger, US, is_compacted,
 };
 
 /// Kinds of fault. Each is off in half of the seeds.
@@ -202,6 +202,10 @@ fn keep_guarded(script: &mut Script) {
                 | Fault::RestartLoop { .. }
                 | Fault::SyncFails
                 | Fault::DiskFull { .. }
+                | Fault::LogDir {
+                    what: DirFault::Fills,
+                    ..
+                }
                 | Fault::Damage(_)
         ),
     });
@@ -245,7 +249,10 @@ impl Generator<'_> {
         if loses_quorum {
             self.lose_quorum(script);
         } else if self.stream.one_in(churn_odds) {
-            self.churn(profile, script);
+            match self.stream.coin() {
+                true => self.churn(profile, script),
+                false => self.succession(profile, script),
+            }
         }
         let outage_odds = if self.focus == Focus::Share { 20 } else { 5 };
         if self.stream.one_in(outage_odds) {
@@ -453,6 +460,48 @@ impl Generator<'_> {
         }
     }
 
+    /// Deposes a leader, and then each of its successors just after its election. Each leaves
+    /// records of its own epoch that few or none of the others have.
+    fn succession(&mut self, profile: Profile, script: &Script) {
+        let nth = self.stream.below(1_000) as u32;
+        let (first, election, timeout, longest_tenure) = match self.focus {
+            Focus::Metadata => (
+                Aim::Controller,
+                Trigger::Election,
+                "controller.quorum.fetch.timeout.ms",
+                20 * MS,
+            ),
+            Focus::Replication => (
+                Aim::Leader(nth),
+                Trigger::LeaderChange,
+                "broker.session.timeout.ms",
+                SECOND,
+            ),
+            _ => (
+                Aim::Coordinator(nth),
+                Trigger::LeaderChange,
+                "broker.session.timeout.ms",
+                SECOND,
+            ),
+        };
+        let failover = script.setting(timeout).map_or(SECOND, |ms| ms * MS);
+        let lasts = self.stream.within(failover, 2 * failover);
+        let what = match (profile, self.stream.below(4)) {
+            (Profile::Crashes, _) | (Profile::Mixed, 0) => Fault::Kill { effects: None },
+            // With five voters, one follower may keep fetching from the deposed controller.
+            (_, 1) if self.nodes > 3 => cut_off(!(1 << self.stream.below(self.nodes)), lasts),
+            _ => cut_off(u8::MAX, lasts),
+        };
+        let at = self.stream.within(STARTUP, script.horizon / 2);
+        self.add(at, first, what.clone()).down = lasts;
+        let (tenure, repeats) = (
+            self.stream.size(longest_tenure / 20, longest_tenure),
+            self.stream.within(2, 10) as u32,
+        );
+        let fault = self.add(at, Aim::Source, what);
+        (fault.after, fault.repeats, fault.down) = (Some((election, tenure)), repeats, lasts);
+    }
+
     /// Splits the network into two sides, each of which stays connected.
     fn split(&mut self, at: Nanos) {
         let side = self.stream.within(1, (1 << self.nodes) - 2) as u8;
@@ -506,6 +555,7 @@ impl Generator<'_> {
         self.faults.push_mut(TimedFault {
             at,
             after,
+            repeats: 0,
             aim,
             down,
             what,
@@ -528,34 +578,65 @@ impl Generator<'_> {
         self.stream.pick(requests).code()
     }
 
-    /// After the other faults, takes a minority away for longer than a failover may take. Returns
-    /// the new horizon.
-    fn outage(&mut self, script: &Script) -> Nanos {
+    /// After the other faults, leaves a minority away or half alive for longer than any timeout.
+    /// Returns the new horizon.
+    fn outage(&mut self, script: &mut Script) -> Nanos {
+        const LAG_MS: u64 = 2_000;
         let at = script.horizon + self.stream.size(MS, self.longest);
-        let lasts = node_config::recovery_time(script) + self.longest + 4 * SECOND;
+        let mut lasts = node_config::recovery_time(script) + self.longest + 4 * SECOND;
+        let is_half_alive = self.stream.coin();
+        if is_half_alive {
+            let name = "replica.lag.time.max.ms";
+            script.settings.insert(name.to_owned(), LAG_MS.to_string());
+            script
+                .topology
+                .nodes
+                .iter_mut()
+                .for_each(|it| _ = it.settings.remove(name));
+            lasts += 2 * LAG_MS * MS;
+        }
         for _ in 0..self.stream.within(1, (self.nodes - 1).div_euclid(2).max(1)) {
-            let what = match self.stream.below(5) {
-                0 => Fault::Kill { effects: None },
-                1 => Fault::PowerCut { effects: None },
-                2 => Fault::Pause { lasts },
-                3 => Fault::DiskStall { lasts },
-                _ => Fault::Isolate {
-                    peers: u8::MAX,
-                    direction: Direction::Both,
-                    clients: self.stream.coin(),
-                    lasts,
-                },
+            let what = match is_half_alive {
+                true => self.half_alive(lasts),
+                false => self.away(lasts),
             };
             let aim = self.aim(Kind::Isolate, false);
-            self.faults.push(TimedFault {
-                at,
-                after: None,
-                aim,
-                down: lasts,
-                what,
-            });
+            self.add(at, aim, what).down = if is_half_alive { 0 } else { lasts };
         }
         at + lasts
+    }
+
+    fn away(&mut self, lasts: Nanos) -> Fault {
+        match self.stream.below(5) {
+            0 => Fault::Kill { effects: None },
+            1 => Fault::PowerCut { effects: None },
+            2 => Fault::Pause { lasts },
+            3 => Fault::DiskStall { lasts },
+            _ => Fault::Isolate {
+                peers: u8::MAX,
+                direction: Direction::Both,
+                clients: self.stream.coin(),
+                lasts,
+            },
+        }
+    }
+
+    fn half_alive(&mut self, lasts: Nanos) -> Fault {
+        let dir = self.stream.below(6) as usize;
+        let of_disk = |what| Fault::LogDir { dir, what, lasts };
+        let direction = *self.stream.pick(&[Direction::In, Direction::Out]);
+        match self.stream.below(5) {
+            0 => of_disk(DirFault::Stalls),
+            1 => of_disk(DirFault::Fills),
+            2 => of_disk(DirFault::Slows(self.stream.size(50 * MS, SECOND))),
+            3 => cut_off(1 << self.stream.below(self.nodes), lasts),
+            _ => Fault::Isolate {
+                peers: u8::MAX,
+                direction,
+                clients: false,
+                lasts,
+            },
+        }
     }
 
     fn lasts(&mut self) -> Nanos {

@@ -6,10 +6,12 @@ mod applications;
 mod cluster;
 mod cluster_faults;
 mod faults;
+mod log_dirs;
 mod members;
 mod modern;
 mod operations;
 mod operator;
+mod overload;
 mod scenarios;
 mod security;
 mod settings;
@@ -53,11 +55,13 @@ pub enum Profile {
     Share,
     /// Tiered topics and a faulty object store, mostly on clusters. `Mixed` does not include it.
     Tiered,
+    /// Like `Mixed`, but brokers always have several log directories, and replicas move.
+    Disks,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 13] = [
+    pub const ALL: [(&'static str, Profile); 14] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -71,6 +75,7 @@ impl Profile {
         ("groups", Profile::Groups),
         ("share", Profile::Share),
         ("tiered", Profile::Tiered),
+        ("disks", Profile::Disks),
     ];
 }
 
@@ -79,8 +84,8 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     let draw = Draw::new(seed);
     let is_share = draw.stream(Domain::Script, 40).one_in(16)
         && shape(draw, Profile::Share).0 == Profile::Cluster;
-    match profile {
-        Profile::Client => applications::script(seed, |size| generate(seed, size)),
+    let mut script = match profile {
+        Profile::Client => return applications::script(seed, |size| generate(seed, size)),
         Profile::Tiered => {
             let mut script = generate(seed, profile);
             let is_faulty = shape(draw, profile).1 != Profile::Calm;
@@ -89,7 +94,21 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         }
         Profile::Mixed | Profile::Cluster if is_share => generate(seed, Profile::Share),
         _ => generate(seed, profile),
+    };
+    let (size, kind, _) = shape(draw, profile);
+    let stream = |of: u64| draw.stream(Domain::Script, of);
+    if profile == Profile::Disks || size != Profile::Quorum && stream(60).one_in(5) {
+        log_dirs::add(&mut stream(61), kind, &mut script);
     }
+    if size != Profile::Quorum
+        && kind != Profile::Calm
+        && script.security.is_none()
+        && stream(62).one_in(10)
+    {
+        overload::add(&mut stream(63), &mut script);
+    }
+    script.faults.sort_by_key(|fault| fault.at);
+    script
 }
 
 fn generate(seed: u64, profile: Profile) -> Script {

@@ -8,8 +8,8 @@ use super::{members, transactions};
 use crate::draw::Stream;
 use crate::modern::{self, GROUPS, TOPICS};
 use crate::script::{
-    Assignor, BreakHow, Fault, MS, Nanos, Operation, Place, SECOND, Script, Subscribed, TimedFault,
-    Versions,
+    Assignor, BreakHow, FOREVER, Fault, MS, Nanos, Operation, Place, SECOND, Script, Subscribed,
+    TimedFault, Versions,
 };
 
 /// The number of topics that the groups choose from.
@@ -221,7 +221,7 @@ fn join(stream: &mut Stream, group: &Group, seat: u32) -> Operation {
         subscribed,
         rebalance_ms: rebalance_ms as i32,
         revocation: match (group.slow, stream.below(4)) {
-            (true, 0) => 8 * rebalance_ms * MS,
+            (true, 0) => FOREVER,
             (true, 1 | 2) => stream.size(rebalance_ms / 16, rebalance_ms) * MS,
             _ => 0,
         },

@@ -1,6 +1,8 @@
 //! Secures a script, and adds an administrator who keeps changing ACLs, passwords and quotas, and
 //! restricted users who try everything. All share a few names, so that ACLs overlap.
 
+use ottla_protocol::ApiKey;
+
 use super::cluster::STARTUP;
 use crate::draw::{Stream, mix};
 use crate::script::security::{
@@ -12,6 +14,8 @@ use crate::security::accounts::{self, ADMIN, APP, CLUSTER, NAMESPACE, NODE, REST
 
 /// The topics, groups and transactional ids.
 const NAMES: [&str; 3] = ["sa", "sab", "sb"];
+/// The resources of `ottla_api_cases`, in the order of `ResourceKind`.
+const CALLED: [&str; 4] = ["t", "g", CLUSTER, "x"];
 const COORDINATED: [ResourceKind; 2] = [ResourceKind::Group, ResourceKind::TransactionalId];
 
 struct Generator<'a> {
@@ -133,7 +137,8 @@ impl Generator<'_> {
             .map(|it| step(self.period.0, it))
             .collect();
         for at in self.times(30, 80) {
-            let action = match self.stream.below(10) {
+            let action = match self.stream.below(12) {
+                3 | 4 => self.call(),
                 0 => Action::CreateTopic(self.name()),
                 1 => Action::Produce(self.name(), 2_000, None),
                 2 => Action::FindCoordinator(*self.stream.pick(&COORDINATED), self.name()),
@@ -179,7 +184,8 @@ impl Generator<'_> {
 
     fn action(&mut self, polled: &str) -> Action {
         let name = self.name();
-        match self.stream.below(40) {
+        match self.stream.below(50) {
+            40.. => self.call(),
             0..6 => Action::Produce(name, 50, None),
             6..9 => Action::Produce(name, 50, Some(polled.to_owned())),
             9..11 => Action::InitProducerId(polled.to_owned()),
@@ -198,6 +204,25 @@ impl Generator<'_> {
             35 => Action::DeleteTopic(name, self.stream.coin()),
             36 => Action::AlterConfig(name),
             _ => self.security_change(),
+        }
+    }
+
+    /// Any API in any version, except those that would change the session.
+    fn call(&mut self) -> Action {
+        loop {
+            let key = *self.stream.pick(ApiKey::ALL);
+            let versions = ottla_protocol::versions(key);
+            // Earlier versions of DescribeLogDirs cannot report a denial.
+            let first = if key == ApiKey::DescribeLogDirs {
+                3
+            } else {
+                *versions.start()
+            };
+            let version = self.stream.within(first as u64, *versions.end() as u64) as i16;
+            let is_login = matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+            if !is_login && ottla_api_cases::case(key, version, false).is_some() {
+                return Action::Call(key.code(), version);
+            }
         }
     }
 
@@ -231,8 +256,9 @@ impl Generator<'_> {
             *self
                 .stream
                 .pick(&[Topic, Topic, Topic, Topic, Group, Cluster, TransactionalId]);
-        let (name, is_prefix) = match self.stream.below(6) {
+        let (name, is_prefix) = match self.stream.below(7) {
             _ if kind == Cluster => (CLUSTER.to_owned(), false),
+            6 => (CALLED[kind as usize - Topic as usize].to_owned(), false),
             0 => ("*".to_owned(), false),
             1 | 2 => (NAMESPACE.to_owned(), true),
             choice => (self.name(), choice == 3),

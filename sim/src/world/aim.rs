@@ -1,13 +1,17 @@
 //! Decides when a scheduled fault is injected, and which nodes it affects.
 
+use std::collections::BTreeSet;
+
 use ottla_machine::NodeId;
 
 use super::{Phase, World};
 use crate::agenda::{Occasion, ScheduledEvent};
 use crate::atlas::{Entry, Slow};
+use crate::draw::Domain;
 use crate::history::Seen;
 use crate::net::RpcEvent;
-use crate::observer::{Assignment, ClusterEvent};
+use crate::observer::{Assignment, ClusterEvent, LogCursor};
+use crate::on_disk::METADATA_DIR;
 use crate::script::{Aim, Nanos, SECOND, Trigger};
 use crate::trace::Lane;
 
@@ -31,7 +35,15 @@ impl World {
                 .after
                 .filter(|(awaited, _)| *awaited == trigger);
             if let Some((_, delay)) = delay.filter(|_| self.phase == Phase::Faulty) {
-                agenda.at(now + delay, ScheduledEvent::Triggered(*place, occasion));
+                let halvings = self.injected.get(place).map_or(0, |nth| {
+                    self.around
+                        .draw
+                        .below(Domain::Crash, faults[*place].at, u64::from(*nth), 10)
+                });
+                agenda.at(
+                    now + (delay >> halvings),
+                    ScheduledEvent::Triggered(*place, occasion),
+                );
             }
             delay.is_none()
         });
@@ -70,6 +82,7 @@ impl World {
         match event {
             ClusterEvent::Elected { previous, .. } => {
                 self.around.net.on_founded();
+                self.count_uncommitted_epochs();
                 self.trigger(Trigger::Election, between(node, previous.unwrap_or(node)));
             }
             ClusterEvent::PartitionChanged {
@@ -87,6 +100,22 @@ impl World {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Counts the elections that follow short-lived controllers, whose records are not committed.
+    fn count_uncommitted_epochs(&mut self) {
+        let tail = |id| {
+            LogCursor::at(self.observer.metadata.log.end()).read(
+                self.view(id).media,
+                METADATA_DIR,
+                i64::MAX,
+            )
+        };
+        let batches = self.script.topology.controllers().flat_map(tail);
+        let epochs: BTreeSet<i32> = batches.map(|it| it.header.partition_leader_epoch).collect();
+        if epochs.len() >= 3 {
+            self.reached("the voters had uncommitted records of three epochs");
         }
     }
 

@@ -8,7 +8,6 @@
 
 use ottla_broker::clean_shutdown;
 use ottla_machine::NodeId;
-use ottla_media::Media;
 use ottla_metadata::Delta;
 use ottla_protocol::Uuid;
 
@@ -19,6 +18,7 @@ use crate::atlas::{Entry, Slow};
 use crate::history::{Death, Partition, Seen};
 use crate::observer::{Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement};
 use crate::script::{ConfigResource, Damage, Fault, Operation, SECOND, Script, Target};
+use crate::storage::Storage;
 use crate::topology::index;
 use crate::trace::Lane;
 use crate::{damage, journal, on_disk};
@@ -36,7 +36,10 @@ enum Extent {
 
 impl World {
     pub(super) fn inject_into_disk(&mut self, id: NodeId, fault: &Fault) {
-        let empty = Media::new(self.script.weather.capacity);
+        let empty = Storage::with_dirs(
+            self.script.weather.capacity,
+            self.script.topology.node(id).log_dirs(),
+        );
         match *fault {
             Fault::SyncFails => self.around.node(id).dice.arm(),
             Fault::DiskStall { lasts } => {
@@ -53,6 +56,7 @@ impl World {
                 self.note(id, Entry::Full { until });
                 self.over_at(until, Over::DiskFull(id));
             }
+            Fault::LogDir { dir, what, lasts } => self.inject_into_dir(id, dir, what, lasts),
             Fault::Damage(ref what) => self.damage(id, what),
             Fault::Wipe if self.may_lose(id, Extent::Everything) => {
                 self.replace_disk(id, Extent::Everything, |_| formatted(empty));
@@ -88,6 +92,18 @@ impl World {
                 });
             }
             _ => {}
+        }
+    }
+
+    /// Restarts a node with an empty disk for one additional log directory, if that is tolerated.
+    pub(super) fn replace_dir(&mut self, id: NodeId, dir: usize) {
+        if self.is_within_tolerance(id, Extent::Partitions) {
+            self.reached("one of several disks was replaced");
+            self.replace_disk(id, Extent::Partitions, |media| {
+                let mut media = media.clone();
+                media.erase(dir, None);
+                media
+            });
         }
     }
 
@@ -158,8 +174,8 @@ impl World {
         &mut self,
         id: NodeId,
         extent: Extent,
-        new: impl FnOnce(&Media) -> Media,
-    ) -> Media {
+        new: impl FnOnce(&Storage) -> Storage,
+    ) -> Storage {
         let is_tolerated = self.is_within_tolerance(id, extent);
         self.crash(id, Crash::Kill, None);
         self.note_loss(id, true, extent != Extent::Partitions);
@@ -372,7 +388,7 @@ impl World {
 }
 
 /// The disk as a new ext4 volume.
-fn formatted(mut disk: Media) -> Media {
+fn formatted(mut disk: Storage) -> Storage {
     let made = disk.make_dir("lost+found").and_then(|()| disk.sync_dir(""));
     made.expect("an empty disk has space");
     disk

@@ -20,6 +20,11 @@ impl World {
             return;
         }
         let fault = self.script.faults[place].clone();
+        let injected = self.injected.entry(place).or_default();
+        *injected += 1;
+        if *injected <= fault.repeats {
+            self.armed.push(place);
+        }
         for id in self.targets(fault.aim, occasion) {
             self.say(Lane::Fault, || format!("node {id}: {:?}", fault.what));
             if fault.down > 0 {
@@ -120,6 +125,7 @@ impl World {
                 self.atlas.note(self.now, Entry::Late { what, until });
                 self.around.net.cut(client.into(), self.until(lasts));
             }
+            Fault::Hog(hog) => self.start_hog(id, hog),
             Fault::SlowReader { client, lasts } if index(id) == 0 => {
                 let (what, until) = (Slow::Client(client), self.until(lasts));
                 self.atlas.note(self.now, Entry::Late { what, until });
@@ -143,9 +149,10 @@ impl World {
                 let is_cut = |other: &NodeId| peers >> index(*other) & 1 == 1;
                 let others = self.script.topology.ids().filter(|other| *other != id);
                 self.isolate(id, others.clone().filter(is_cut), direction, clients, until);
-                match direction == Direction::Both && others.clone().all(|it| is_cut(&it)) {
-                    true => self.note(id, Entry::Away { until }),
-                    false => self.late(id, Slow::Node, lasts),
+                match (others.clone().all(|it| is_cut(&it)), direction) {
+                    (true, Direction::Both) => self.note(id, Entry::Away { until }),
+                    (true, _) => self.late(id, Slow::OneWay, lasts),
+                    (false, _) => self.late(id, Slow::Links, lasts),
                 }
             }
             Fault::StallPeers { lasts } => {
@@ -269,6 +276,7 @@ impl World {
                 self.judge(id, |oracles, stage| oracles.sweep(stage));
             }
             Over::Unmount(id) => self.mount(id),
+            Over::Offline(life) => self.restart_for_repair(life),
             Over::SlowReader(client) => {
                 let (net, mut air) = self.air();
                 net.reading(client, true, &mut air);

@@ -2,7 +2,6 @@
 
 use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{NodeId, Time};
-use ottla_media::Media;
 
 use super::process::{Crash, Process, StopOpening};
 use super::{Phase, World, add};
@@ -13,6 +12,7 @@ use crate::history::{Death, Seen};
 use crate::host::Surroundings;
 use crate::observer::NodeView;
 use crate::script::{MS, Nanos, SECOND, Trigger};
+use crate::storage::Storage;
 use crate::topology::{self, index};
 use crate::trace::Lane;
 use crate::visit::visit;
@@ -29,6 +29,9 @@ pub(super) struct Node {
     pub life: u32,
     /// Whether the process has finished starting.
     pub ready: bool,
+
+    /// Whether it runs without one of its log directories.
+    pub needs_repair: bool,
     /// The process is paused until this time.
     pub paused: Nanos,
     /// The number of consecutive turns that did nothing.
@@ -50,11 +53,11 @@ pub(super) struct Node {
     /// Whether the operator may have removed it from the voters, so that it does not join again.
     pub was_removed: bool,
     /// The last backup of the disk.
-    pub backup: Option<Media>,
+    pub backup: Option<Storage>,
     /// The volume, while it is unmounted.
-    pub unmounted: Option<Media>,
+    pub unmounted: Option<Storage>,
     /// The disk as the oracles see it, while a crash has left records only in the journal.
-    pub replayed: Option<Media>,
+    pub replayed: Option<Storage>,
 }
 
 impl Node {
@@ -100,6 +103,7 @@ impl World {
             return;
         }
         node.life += 1;
+        node.needs_repair = false;
         let life = node.life;
         let origin = SECOND + draw.below(Domain::NodeSeed, life.into(), 9, 1_000_000 * SECOND);
         let mut process = Process::new(self.script.arm, origin, &self.script);

@@ -10,10 +10,13 @@ mod bad_starts;
 mod clients;
 mod disks;
 mod faults;
+mod hogs;
 mod lives;
+mod log_dirs;
 mod phases;
 mod process;
 mod rehearsal;
+pub mod scale;
 mod store;
 mod turns;
 mod users;
@@ -116,6 +119,10 @@ pub struct World {
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
     armed: Vec<usize>,
+    /// How often each fault was injected, likewise.
+    injected: BTreeMap<usize, u32>,
+    /// The bytes that each uncooperative client sends once it is connected.
+    hogs: BTreeMap<Link, Bytes>,
     /// The longest delay and the end of each `Fault::SlowRequests`, by API key.
     slow_requests: BTreeMap<i16, (Nanos, Nanos)>,
     /// The operator's voter changes that have no response yet, by connection.
@@ -163,6 +170,8 @@ impl World {
             users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
+            injected: BTreeMap::new(),
+            hogs: BTreeMap::new(),
             slow_requests: BTreeMap::new(),
             voter_changes: BTreeMap::new(),
             phase: Phase::Faulty,
@@ -345,6 +354,7 @@ impl World {
                         }
                     }
                     Notification::Client(voters::OPERATOR, tell) => self.on_operator_net(&tell),
+                    Notification::Client(hogs::HOG, tell) => self.on_hog_net(&tell),
                     Notification::Client(id, tell) => self.on_client_net(id, tell),
                 }
             }

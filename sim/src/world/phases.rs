@@ -36,6 +36,7 @@ impl World {
         }
         let (net, mut air) = self.air();
         net.heal(&mut air);
+        self.keep_hogs_from_reading();
         self.each_client(Client::finish);
         self.finish_users();
         self.phase = Phase::Healing;
@@ -156,7 +157,11 @@ impl World {
 
     /// Whether every node is ready and, in a cluster, has all metadata and is in every ISR.
     pub fn is_whole(&self) -> bool {
-        if !self.nodes.iter().all(|node| node.ready) {
+        if !self
+            .nodes
+            .iter()
+            .all(|node| node.ready && !node.needs_repair)
+        {
             return false;
         }
         let image = self.observer.image();

@@ -23,7 +23,7 @@ use crate::host::{Host, HostEvent, Outside};
 use crate::net::SocketEvent;
 use crate::node_config::ROOT;
 use crate::planted::plant;
-use crate::script::{Arm, Nanos, Script};
+use crate::script::{Arm, Nanos, Script, Trigger};
 use crate::security::tls::Tls;
 
 /// The host that performs the broker's effects.
@@ -37,7 +37,7 @@ impl ProcessHost {
     fn new(arm: Arm, switch: Switch) -> ProcessHost {
         match arm {
             Arm::Contract => ProcessHost::Contract(Box::new(Contract::new(ROOT))),
-            Arm::DriverCore => ProcessHost::DriverCore(Box::new(DriverHost::new(ROOT, switch))),
+            Arm::DriverCore => ProcessHost::DriverCore(Box::new(DriverHost::new(switch))),
         }
     }
 
@@ -97,6 +97,8 @@ pub(crate) struct TurnOutcome {
     pub jobs: Vec<u64>,
     /// The requests to the object store.
     pub requests: Vec<(Op, StoreOp)>,
+    /// The steps of moves between log directories that faults may wait for.
+    pub moves: Vec<Trigger>,
     /// If set, the caller must request a shutdown with this timeout.
     pub stops: Option<Nanos>,
     /// Whether the turn did nothing although the broker's deadline is still due.
@@ -372,6 +374,7 @@ impl Process {
             self.performed += 1;
             watch.effect(&effect);
             self.tls.on_effect(&effect);
+            turned.moves.extend(step_of_move(&effect));
             match effect {
                 Effect::Reply(tell) => turned.tells.push(tell),
                 Effect::Note(note) => turned.notes.push(note),
@@ -489,6 +492,15 @@ fn changed_directory(effect: &Effect<Broker>) -> Option<Dir> {
 /// Whether the effect renames a compacted segment to `.swap`.
 fn starts_swap(effect: &Effect<Broker>) -> bool {
     matches!(effect, Effect::Disk(_, DiskOp::Rename { to: (_, name), .. }) if name.as_str().ends_with(".log.swap"))
+}
+
+fn step_of_move(effect: &Effect<Broker>) -> Option<Trigger> {
+    let (trigger, name) = match effect {
+        Effect::Disk(_, DiskOp::MakeDir { name, .. }) => (Trigger::MoveStart, name),
+        Effect::Disk(_, DiskOp::Rename { from, .. }) => (Trigger::MoveEnd, &from.1),
+        _ => return None,
+    };
+    name.as_str().ends_with("-future").then_some(trigger)
 }
 
 fn opens_segment(effect: &Effect<Broker>) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{Conn, Effect, Want};
-use ottla_media::{Media, Opening};
+use ottla_media::Opening;
 
 use super::process::{Crash, Process, TurnOutcome};
 use super::turns::{REQUEST_RATE, RESTLESS};
@@ -15,6 +15,7 @@ use crate::net::NODE;
 use crate::node_config;
 use crate::oracle::rig::{create, script, write};
 use crate::script::{Arm, Damage, DamageKind, Fault, Nanos, SECOND, Target, TimedFault};
+use crate::storage::Storage;
 
 impl World {
     #[track_caller]
@@ -27,7 +28,7 @@ impl World {
     }
 
     /// The broker and the disk of a single node at this time.
-    pub(crate) fn node_at(mut self, at: Nanos) -> (Broker, Media) {
+    pub(crate) fn node_at(mut self, at: Nanos) -> (Broker, Storage) {
         self.reach(|world| world.now >= at);
         let process = self.node(NODE).process.take().expect("the node is up");
         (process.broker, self.view(NODE).media.clone())

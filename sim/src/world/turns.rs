@@ -6,7 +6,7 @@ use ottla_protocol::ApiKey;
 
 use super::process::{Process, TurnOutcome, Watch};
 use super::{Counts, World};
-use crate::agenda::ScheduledEvent;
+use crate::agenda::{Occasion, ScheduledEvent};
 use crate::atlas::Entry;
 use crate::draw::Domain;
 use crate::history::{Death, Seen};
@@ -216,6 +216,7 @@ impl World {
             self.lines.say(now, Lane::Node(id), || {
                 format!("logs {:?}: {}", note.level, note.text)
             });
+            self.watch_for_offline_dir(id, note);
             if note.level == Level::Warn {
                 self.tell(Lane::Node(id), id, &Seen::Warned(&note.text));
             }
@@ -349,6 +350,9 @@ impl World {
             let weather = &self.script.weather;
             let lasts = weather.job.draw(self.around.draw, Domain::Job, 0, n);
             self.schedule(self.now + lasts, ScheduledEvent::Job(life, number));
+        }
+        for trigger in turned.moves {
+            self.trigger(trigger, Occasion::new(id, id, None));
         }
         for (op, what) in turned.requests {
             self.ask_store(life, op, what);

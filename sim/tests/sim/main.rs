@@ -3,6 +3,8 @@
 mod availability;
 mod cluster;
 mod jepsen;
+mod log_dirs;
 mod lost_disks;
+mod scale;
 mod scripts;
 mod seeds;

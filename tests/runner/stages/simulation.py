@@ -79,7 +79,8 @@ def sim_clusters() -> None:
 def sim_profiles() -> None:
     """300 new seeds of each other profile"""
     build()
-    for profile in ("mixed", "single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share", "tiered"):
+    for profile in ("mixed", "single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share", "tiered",
+                    "disks"):
         search("hunt", "--profile", profile, "--seeds", new_seeds(300))
 
 

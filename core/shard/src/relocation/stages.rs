@@ -2,7 +2,7 @@
 //! [`super`].
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Now, Offset, Time};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Now, Offset, Time, plant};
 use ottla_replica::Leader;
 
 use super::directory_copy::{CopyProgress, DirectoryCopy};
@@ -351,6 +351,7 @@ impl Relocator<'_> {
             }
             _ => return Some(self.finish(now, it, fx)),
         };
+        plant!(fx, "moved-replica-name-not-synced" => let op = if stage == RelocationStage::SyncingTarget { DiskOp::SyncDir(source) } else { op });
         it.stage = stage;
         self.issue(it, op, fx);
         None

@@ -10,9 +10,9 @@ mod transactions;
 
 use bytes::Bytes;
 use ottla_protocol::messages::{
-    AlterPartitionReassignmentsResponse, ApiVersionsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse,
-    DescribeProducersResponse, ElectLeadersResponse, FetchResponse,
+    AlterPartitionReassignmentsResponse, AlterReplicaLogDirsResponse, ApiVersionsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse,
+    DescribeConfigsResponse, DescribeProducersResponse, ElectLeadersResponse, FetchResponse,
     IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse, MetadataResponse,
     OffsetForLeaderEpochResponse, ProduceResponse, UpdateFeaturesResponse,
 };
@@ -421,6 +421,11 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Decode
         Operation::CreatePartitions { .. } => {
             let response = CreatePartitionsResponse::decode(reader, version)?;
             response.results.iter().map(|it| it.error_code).collect()
+        }
+        Operation::MoveReplica { .. } => {
+            let response = AlterReplicaLogDirsResponse::decode(reader, version)?;
+            let partitions = response.results.iter().flat_map(|topic| &topic.partitions);
+            partitions.map(|it| it.error_code).collect()
         }
         Operation::DescribeProducers { .. } => {
             let response = DescribeProducersResponse::decode(reader, version)?;

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{Dir, Name};
 
+use crate::storage::{DIR_NAMES, handle};
+
 #[derive(Clone, Debug)]
 struct Place {
     /// `None` for the root.
@@ -23,19 +25,23 @@ pub(super) struct Dirs {
 }
 
 impl Dirs {
-    /// Only the log directory is known.
+    /// Only the log directories are known.
     pub(super) fn new(root: Dir) -> Dirs {
-        Dirs {
+        let mut dirs = Dirs {
             places: vec![Place {
                 parent: None,
                 gone: false,
             }],
             by_identity: BTreeMap::from([(root, 0)]),
             by_name: BTreeMap::new(),
+        };
+        for (dir, name) in DIR_NAMES.iter().enumerate().skip(1) {
+            dirs.add(root, &Name::new(name).expect("it is valid"), handle(dir));
         }
+        dirs
     }
 
-    /// The path relative to the log directory, or `None` if the directory is gone or unknown.
+    /// The raw path, or `None` if the directory is gone or unknown.
     pub(super) fn path(&self, dir: Dir) -> Option<String> {
         let mut names: Vec<&str> = Vec::new();
         let mut at = *self.by_identity.get(&dir)?;

@@ -26,6 +26,7 @@ use crate::draw::entity;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
 use crate::script::{Chance, MS, Nanos};
+use crate::storage::split;
 
 /// The disk state of one incarnation.
 #[derive(Clone, Debug)]
@@ -82,7 +83,7 @@ impl Disk {
         let Some(file) = file_of(&what) else {
             let path = names::path_of(&self.dirs, &what);
             let place = self.place(&path, outside);
-            let task = Task::new(op, what, None, place, outside);
+            let task = Task::new(op, what, None, (place, split(&path).0), outside);
             return self.issue(task, outside, ready);
         };
         let Some(slot) = self.files.find(file) else {
@@ -91,7 +92,7 @@ impl Disk {
         };
         let open = self.files.at(slot);
         let place = Place::new(open.entity, open.count(), outside.draw);
-        let task = Task::new(op, what, Some(slot), place, outside);
+        let task = Task::new(op, what, Some(slot), (place, split(&open.path).0), outside);
         self.files.keep(slot);
         if let DiskOp::Close(file) = task.what {
             self.files.forget(file, outside.media);
@@ -192,9 +193,10 @@ impl Disk {
 
     /// Completes an operation, unless the disk is stalled.
     fn end(&mut self, number: u32, outside: &mut Outside<'_>, ready: &mut Ready) {
-        if outside.now < outside.stalled {
+        let stalled = outside.stalled_until(self.tasks.at(number).dir);
+        if outside.now < stalled {
             let late = self.tasks.at(number).place.bits(32, 20);
-            return schedule(outside.stalled + late % MS, number, outside);
+            return schedule(stalled + late % MS, number, outside);
         }
         let task = self.tasks.remove(number);
         let Stage::Ends(ending) = task.stage else {
@@ -255,7 +257,8 @@ impl Files {
             DiskOp::Write { .. } => self.write(task, slot, outside),
             DiskOp::Allocate { to, .. } => {
                 let more = *to > open.granted;
-                let full = outside.full || place.fails(Chance::Full, &open.path, outside);
+                let full =
+                    outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside);
                 if more && full {
                     return ends_with(Err(Fault::Full));
                 }
@@ -305,8 +308,8 @@ impl Files {
         };
         let (place, node) = (task.place, open.node);
         let end = at + length(bytes);
-        let full =
-            end > open.granted && (outside.full || place.fails(Chance::Full, &open.path, outside));
+        let full = end > open.granted
+            && (outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside));
         if full || outside.media.allocate(node, end).is_err() {
             return self.reject_write(Fault::Full, task, slot, outside);
         }

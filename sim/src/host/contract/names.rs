@@ -1,7 +1,7 @@
 //! Directory operations. They are not ordered with respect to each other or to file operations.
 
 use ottla_machine::{DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
-use ottla_media::{CoveredNames, Media, MediaError, Opening, Status};
+use ottla_media::{CoveredNames, Media, Opening, Status};
 
 use super::dirs::Dirs;
 use super::files::{DiskResult, Files, OpenFile};
@@ -9,6 +9,7 @@ use super::task::{Ending, Stage, Task, done, ends_with, fault};
 use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Chance;
+use crate::storage::{list_raw, remove_all, split};
 
 /// The tables of open files and directories.
 pub(super) struct Names<'a> {
@@ -105,6 +106,7 @@ impl Names<'_> {
             return Err(Fault::Full);
         }
         let status = outside.media.open(&path, how).map_err(fault)?;
+        outside.uses.on_open(&path);
         let writable = *mode != Mode::Read;
         let open = OpenFile::new(status.node, path, place.entity, place.n, writable);
         self.files.open(*file, open);
@@ -145,7 +147,8 @@ impl Names<'_> {
         if place.fails(Chance::Busy, &new, outside) {
             return Err(Fault::Busy);
         }
-        if outside.full || place.fails(Chance::Full, &new, outside) {
+        assert_eq!(split(&old).0, split(&new).0, "{old} is on another disk");
+        if outside.is_full(&new) || place.fails(Chance::Full, &new, outside) {
             return Err(Fault::Full);
         }
         let fails = place.fails(Chance::NamesFail, &new, outside);
@@ -153,6 +156,7 @@ impl Names<'_> {
             return Err(Fault::Broken);
         }
         outside.media.rename(&old, &new).map_err(fault)?;
+        outside.uses.on_renamed(&new);
         self.dirs.rename((from.0, &from.1), (to.0, &to.1));
         if fails {
             Err(Fault::Broken)
@@ -218,7 +222,7 @@ impl Names<'_> {
         let path = self.dirs.path(*dir).ok_or(Fault::Gone)?;
         query_faults(task.place, &path, outside)?;
         let after = after.as_ref().map(Name::as_str);
-        let listed = outside.media.list(&path, after, *most as usize);
+        let listed = list_raw(outside.media, &path, after, *most as usize);
         let entry = |(name, status): (String, Status)| DirEntry {
             name: Name::new(&name).expect("names on the disk are valid"),
             kind: if status.is_dir { Kind::Dir } else { Kind::File },
@@ -235,7 +239,7 @@ impl Names<'_> {
         let path = self.dirs.path(*dir).ok_or(Fault::Gone)?;
         query_faults(task.place, &path, outside)?;
         let (free, total) = outside.media.space();
-        let free = if outside.full { 0 } else { free };
+        let free = if outside.is_full(&path) { 0 } else { free };
         Ok(DiskOutput::Space { free, total })
     }
 }
@@ -254,23 +258,9 @@ fn query_faults(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(
 /// Whether the path must be created and the disk is full.
 fn lacks_space(place: Place, path: &str, outside: &mut Outside<'_>) -> bool {
     let there = outside.media.status(path).is_ok();
-    !there && (outside.full || place.fails(Chance::Full, path, outside))
+    !there && (outside.is_full(path) || place.fails(Chance::Full, path, outside))
 }
 
 fn is_dir(media: &Media, path: &str) -> bool {
     media.status(path).is_ok_and(|status| status.is_dir)
-}
-
-/// Removes a file or a directory tree. A missing path is not an error.
-fn remove_all(media: &mut Media, path: &str) -> Result<(), MediaError> {
-    match media.status(path) {
-        Err(_) => Ok(()),
-        Ok(status) if !status.is_dir => media.unlink(path),
-        Ok(_) => {
-            for (name, _) in media.list(path, None, usize::MAX)? {
-                remove_all(media, &format!("{path}/{name}"))?;
-            }
-            media.remove_dir(path)
-        }
-    }
 }

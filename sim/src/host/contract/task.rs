@@ -19,6 +19,8 @@ pub(super) struct Task {
     /// Its number among its file's changes.
     pub change: Option<u64>,
     pub place: Place,
+    /// The index of its log directory.
+    pub dir: usize,
     /// When the second half takes effect, if the operation is split.
     pub half_until: Option<Nanos>,
     pub ends: Nanos,
@@ -64,7 +66,7 @@ impl Task {
         op: Op,
         what: DiskOp,
         slot: Option<u32>,
-        place: Place,
+        (place, dir): (Place, usize),
         outside: &mut Outside<'_>,
     ) -> Task {
         let Place { entity, n, .. } = place;
@@ -77,7 +79,8 @@ impl Task {
             0 => 0,
             _ => span.draw(outside.draw, Domain::DiskLatency, entity, n),
         };
-        lasts += place.stall(place.bits(48, 16), outside);
+        lasts +=
+            place.stall(place.bits(48, 16), outside) + outside.disk_delay(dir, place.bits(56, 8));
         if matches!(what, DiskOp::Read { .. }) {
             lasts += outside.read_delay(place.bits(48, 6));
         }
@@ -87,6 +90,7 @@ impl Task {
             slot,
             change: None,
             place,
+            dir,
             half_until: None,
             ends: outside.now + lasts,
             stage: Stage::Begins,

@@ -4,17 +4,19 @@
 //! - A write runs out of space only beyond the file's length and its allocation.
 //! - `outside.failed` lists injected failures. Short and interrupted calls do not count.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path};
-use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
+use ottla_machine::{DirEntry, Kind, Mode, Name};
 use ottla_media::{Covered, CoveredNames, Failed, MediaError, Node, Opening, Status};
 
 use crate::draw::{Domain, entity};
 use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Chance;
+use crate::storage::{list_raw, raw_path, split};
 
 /// An I/O error.
 const EIO: Errno = Errno::Other(5);
@@ -59,23 +61,14 @@ impl Open {
 }
 
 /// The file descriptors of one incarnation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Files {
-    root: Dir,
     places: Vec<Option<Open>>,
     /// The number of calls on each path.
     made: BTreeMap<u64, u64>,
 }
 
 impl Files {
-    pub(super) fn new(root: Dir) -> Files {
-        Files {
-            root,
-            places: Vec::new(),
-            made: BTreeMap::new(),
-        }
-    }
-
     fn at(&mut self, file: Fd) -> &mut Open {
         let place = self.places.get_mut(file.0 as usize);
         let open = place.and_then(Option::as_mut);
@@ -88,7 +81,7 @@ impl Files {
             return self.next_of(file, outside);
         }
         let path = call.path().expect("a call has a descriptor or a path");
-        let entity = entity(&path.rest);
+        let entity = entity(&raw(path));
         let made = self.made.entry(entity).or_default();
         *made += 1;
         let n = u64::from(outside.life) << 44 | *made << 22;
@@ -101,10 +94,15 @@ impl Files {
         Place::new(open.entity, open.calls, outside.draw)
     }
 
-    /// The path on the disk, whose root is the log directory.
-    fn path<'a>(&self, path: &'a Path) -> &'a str {
-        assert_eq!(path.root, self.root, "there is one log directory");
-        &path.rest
+    /// The index of the call's log directory.
+    pub(super) fn dir_of(&self, call: &FileCall) -> usize {
+        let open = call
+            .file()
+            .and_then(|it| self.places.get(it.0 as usize)?.as_ref());
+        match call.path() {
+            Some(path) => path.root.0 as usize,
+            None => open.map_or(0, |it| split(&it.path).0),
+        }
     }
 
     /// Makes the call.
@@ -160,15 +158,19 @@ impl Files {
                 CallDone::Listed(self.list(&path, after.as_ref(), most, place, outside))
             }
             FileCall::Lookup { path } => {
-                let path = self.path(&path);
+                let path = &*raw(&path);
                 let looked = path_faults(place, path, Errno::NoMemory, outside);
                 let status = looked.and_then(|()| outside.media.status(path).map_err(errno));
                 CallDone::Stat(status.map(kind))
             }
             FileCall::StatFs { path } => {
-                let space = path_faults(place, self.path(&path), Errno::NoMemory, outside);
+                let space = path_faults(place, &raw(&path), Errno::NoMemory, outside);
                 let (free, total) = outside.media.space();
-                let free = if outside.full { 0 } else { free };
+                let free = if outside.is_full(&raw(&path)) {
+                    0
+                } else {
+                    free
+                };
                 CallDone::Space(space.map(|()| (free, total)))
             }
             call => CallDone::Plain(self.change_names(&call, place, outside)),
@@ -183,7 +185,7 @@ impl Files {
         place: Place,
         outside: &mut Outside<'_>,
     ) -> Result<Opened, Errno> {
-        let path = self.path(path);
+        let path = &*raw(path);
         let how = Opening {
             create: matches!(mode, Mode::Create | Mode::Fresh),
             truncate: mode == Mode::Fresh,
@@ -202,6 +204,7 @@ impl Files {
             space_for_entry(place, path, outside)?;
         }
         let status = outside.media.open(path, how).map_err(errno)?;
+        outside.uses.on_open(path);
         let index = file.0 as usize;
         if self.places.len() <= index {
             self.places.resize(index + 1, None);
@@ -235,7 +238,8 @@ impl Files {
             most = short(most, place, outside);
         }
         let beyond = at + most as u64 > open.room;
-        if beyond && (outside.full || place.fails(Chance::Full, &open.path, outside)) {
+        if beyond && (outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside))
+        {
             // Write what fits. The next call reports the error.
             most = open.room.saturating_sub(at) as usize;
             if most == 0 {
@@ -319,7 +323,7 @@ impl Files {
     ) -> Result<(), Errno> {
         let open = self.at(file);
         open.begin_change(place, outside)?;
-        if outside.full || place.fails(Chance::Full, &open.path, outside) {
+        if outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside) {
             return Err(Errno::NoSpace);
         }
         outside.media.allocate(open.node, to).map_err(errno)?;
@@ -390,7 +394,7 @@ impl Files {
         place: Place,
         outside: &mut Outside<'_>,
     ) -> CallDone {
-        let path = self.path(path);
+        let path = &*raw(path);
         if interrupted(place, outside) {
             return CallDone::Plain(Err(Errno::Interrupted));
         }
@@ -412,10 +416,10 @@ impl Files {
         place: Place,
         outside: &mut Outside<'_>,
     ) -> Result<Vec<DirEntry>, Errno> {
-        let path = self.path(path);
+        let path = &*raw(path);
         path_faults(place, path, Errno::NoDescriptors, outside)?;
         let after = after.map(Name::as_str);
-        let listed = outside.media.list(path, after, most as usize);
+        let listed = list_raw(outside.media, path, after, most as usize);
         let entry = |(name, status): (String, Status)| DirEntry {
             name: Name::new(&name).expect("names on the disk are valid"),
             kind: kind(status),
@@ -435,7 +439,7 @@ impl Files {
             FileCall::Unlinkat { path } | FileCall::Rmdir { path } => (path, false),
             other => unreachable!("{other:?} changes no names"),
         };
-        let path = self.path(path);
+        let path = &*raw(path);
         let failed = path_faults(place, path, Errno::NoMemory, outside);
         if failed.is_err() && (failed != Err(EIO) || place.bits(20, 1) == 0) {
             return failed;
@@ -445,7 +449,11 @@ impl Files {
         }
         let media = &mut *outside.media;
         let changed = match call {
-            FileCall::Renameat { from, .. } => media.rename(self.path(from), path),
+            FileCall::Renameat { from, to } => {
+                assert_eq!(from.root, to.root, "{path} is on another disk");
+                let renamed = media.rename(&raw(from), path);
+                renamed.map(|()| outside.uses.on_renamed(path))
+            }
             FileCall::Mkdirat { .. } => media.make_dir(path),
             FileCall::Unlinkat { .. } => media.unlink(path),
             _ => media.remove_dir(path),
@@ -453,6 +461,10 @@ impl Files {
         // The change may take effect despite the failure.
         failed.and(changed.map_err(errno))
     }
+}
+
+fn raw(path: &Path) -> Cow<'_, str> {
+    raw_path(path.root.0 as usize, &path.rest)
 }
 
 /// Whether this call is interrupted before it has any effect.
@@ -487,7 +499,7 @@ fn path_faults(
 
 /// Fails if the disk has no space for a new directory entry.
 fn space_for_entry(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Errno> {
-    if outside.full || place.fails(Chance::Full, path, outside) {
+    if outside.is_full(path) || place.fails(Chance::Full, path, outside) {
         Err(Errno::NoSpace)
     } else {
         Ok(())

@@ -26,15 +26,18 @@ enum Remaining {
 #[derive(Clone, Debug)]
 pub(super) struct Lane {
     stage: u64,
+    /// The index of its log directory.
+    dir: usize,
     queue: VecDeque<(CallId, FileCall)>,
     running: Option<(CallId, Place, Remaining)>,
 }
 
 impl Lane {
     /// A lane that schedules its events with this stage number.
-    pub(super) fn new(stage: u64) -> Lane {
+    pub(super) fn new(stage: u64, dir: usize) -> Lane {
         Lane {
             stage,
+            dir,
             queue: VecDeque::new(),
             running: None,
         }
@@ -72,6 +75,7 @@ impl Lane {
             lasts += outside.read_delay(place.bits(8, 6));
         }
         lasts += place.stall(place.bits(8, 16), outside);
+        lasts += outside.disk_delay(self.dir, place.bits(56, 8));
         let rest = match call {
             FileCall::Fdatasync { file } => match files.sync_begins(file, outside) {
                 Ok(covered) => Remaining::Sync(file, covered),
@@ -94,9 +98,10 @@ impl Lane {
         files: &mut Files,
         outside: &mut Outside<'_>,
     ) -> Option<Finished> {
-        if outside.now < outside.stalled {
+        let stalled = outside.stalled_until(self.dir);
+        if outside.now < stalled {
             // Check again soon, because a stall can end early.
-            let at = outside.stalled.min(outside.now + SECOND);
+            let at = stalled.min(outside.now + SECOND);
             outside.schedule(at, HostEvent::Stage(self.stage));
             return None;
         }

@@ -154,8 +154,9 @@ impl Heartbeats {
         let previous = std::mem::replace(&mut timers.renewed, asked.at);
         if timers.revoking_from.is_some() {
             let by = *timers.revoking_by.get_or_insert(scene.at);
-            let deadline = by + timers.rebalance + excuses::shortly(scene);
-            if previous > deadline && scene.atlas.quiet_since() < by {
+            let deadline =
+                by.max(scene.atlas.quiet_since()) + timers.rebalance + excuses::shortly(scene);
+            if previous > deadline {
                 return Err(format!("{id} has missed its rebalance timeout, but stays"));
             }
         }

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::acl::{Acl, PatternType, Permission};
+use ottla_api_cases::{Need, resource_name};
+use ottla_metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use ottla_metadata::{Image, Resource};
 
 use crate::script::security::AclOperation::{self, *};
 use crate::script::security::ResourceKind::{self, Cluster, Group, Topic, TransactionalId};
 use crate::script::security::{Action, FetchKind, QuotaTarget, Rule};
 use crate::security::accounts::{self, ADMIN, CLUSTER, NAMESPACE, RESTRICTED};
-use crate::security::request::CONFIG;
+use crate::security::request::{CONFIG, case};
 
 /// A piece of metadata that only users change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,20 +56,25 @@ pub fn facts(image: &Image) -> Facts {
     facts
 }
 
-fn rule(acl: &Acl) -> Rule {
+fn convert(operation: Operation, resource: ResourceType) -> (AclOperation, ResourceKind) {
     let kind = ResourceKind::ALL
         .into_iter()
-        .find(|it| *it as i8 == acl.resource_type.code());
-    let kind = kind.expect("a user has created the ACL");
-    let operation = kind
+        .find(|it| *it as i8 == resource.code());
+    let kind = kind.expect("scripts know the resource type");
+    let found = kind
         .operations()
         .iter()
-        .find(|it| **it as i8 == acl.operation.code());
+        .find(|it| **it as i8 == operation.code());
+    (*found.expect("scripts know the operation"), kind)
+}
+
+fn rule(acl: &Acl) -> Rule {
+    let (operation, kind) = convert(acl.operation, acl.resource_type);
     Rule {
         allows: acl.permission == Permission::Allow,
         user: acl.principal.trim_start_matches("User:").to_owned(),
         host: acl.host.clone(),
-        operation: *operation.expect("a user has created the ACL"),
+        operation,
         kind,
         name: acl.resource_name.clone(),
         is_prefix: acl.pattern_type == PatternType::Prefixed,
@@ -99,6 +105,7 @@ impl Subject<'_> {
         let names = |it: &Rule| it.operation == operation || it.operation == All;
         let implies = |it: &Rule| {
             operation == Describe && [Read, Write, Delete, Alter].contains(&it.operation)
+                || (operation, it.operation) == (DescribeConfigs, AlterConfigs)
         };
         let is_denied = own.clone().any(|it| !it.allows && names(it));
         let is_allowed = own
@@ -139,7 +146,29 @@ impl Subject<'_> {
                 on_cluster(Alter)
             }
             Action::AlterQuota(..) => on_cluster(AlterConfigs),
+            Action::Call(key, version) => {
+                case(*key, *version).needs.iter().all(|it| self.meets(it))
+            }
         }
+    }
+
+    /// Whether Kafka may respond without a denial. It checks a call's further resources only if the
+    /// first one has no error, such as NOT_COORDINATOR.
+    pub fn may_start(&self, action: &Action) -> bool {
+        match action {
+            Action::Call(key, version) => case(*key, *version)
+                .needs
+                .first()
+                .is_none_or(|it| self.meets(it)),
+            _ => self.may(action),
+        }
+    }
+
+    fn meets(&self, need: &Need) -> bool {
+        need.any_of.iter().any(|(operation, resource)| {
+            let (operation, kind) = convert(*operation, *resource);
+            self.has(operation, kind, resource_name(*resource))
+        })
     }
 }
 
@@ -169,14 +198,14 @@ pub fn removes(action: &Action, fact: &Fact) -> bool {
     }
 }
 
-/// Whether the controller executes the request.
+/// Whether the controller may execute the request.
 pub fn is_forwarded(action: &Action) -> bool {
     use Action::{AlterQuota, AlterUser, DeleteAcls, DeleteTopic};
     let may_remove = matches!(
         action,
         DeleteTopic(..) | DeleteAcls(..) | AlterUser(..) | AlterQuota(..)
     );
-    may_remove || !added(action, 0).is_empty()
+    may_remove || matches!(action, Action::Call(..)) || !added(action, 0).is_empty()
 }
 
 /// A user's quota, in bytes per second.

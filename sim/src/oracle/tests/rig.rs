@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
-use ottla_media::Media;
 
 use crate::atlas::{Atlas, Entry};
 use crate::clock::Clock;
@@ -25,6 +24,7 @@ use crate::script::{
     Arm, Chances, ClientScript, Damage, DamageKind, MS, Nanos, Operation, Place, SECOND, Script,
     Span, Target, TimedOp, US, Weather,
 };
+use crate::storage::Storage;
 use crate::topology::Topology;
 use crate::transactions::TransactionRequest;
 use crate::world::World;
@@ -51,7 +51,7 @@ pub(crate) struct Rig<O> {
     pub script: Arc<Script>,
     pub clock: Clock,
     pub atlas: Atlas,
-    pub media: Media,
+    pub media: Storage,
     pub ledger: Ledger,
     pub life: u32,
     pub at: Nanos,
@@ -68,7 +68,7 @@ impl<O: Oracle + Default> Rig<O> {
             script: Arc::new(script(Vec::new())),
             clock: Clock::new(&script(Vec::new()).weather),
             atlas: Atlas::new(true),
-            media: Media::new(1 << 32),
+            media: Storage::new(1 << 32),
             ledger: Ledger::default(),
             life: 1,
             at: 0,
@@ -284,7 +284,7 @@ impl<O: Oracle + Default> Rig<O> {
     }
 
     /// Checks `broker`, which was started on `left` and now has the rig's disk.
-    pub fn rehearsed(&mut self, broker: &Broker, left: &Media) -> Verdict {
+    pub fn rehearsed(&mut self, broker: &Broker, left: &Storage) -> Verdict {
         let rehearsal = Rehearsal { left, lasted: 0 };
         let judge = |oracle: &mut O, scene: &Scene<'_>| oracle.rehearsed(scene, &rehearsal);
         self.judge(Some(broker), judge)
@@ -608,6 +608,6 @@ pub(crate) fn write() -> Operation {
 }
 
 /// Runs a script until shortly before its horizon, and returns the node and its disk.
-pub(crate) fn node(script: Script) -> (Broker, Media) {
+pub(crate) fn node(script: Script) -> (Broker, Storage) {
     World::new(Arc::new(script), false).node_at(HORIZON - SECOND)
 }

@@ -62,6 +62,7 @@ const LAYERS: &[(&str, u32)] = &[
 const SUPPORT_LAYERS: &[(&str, u32)] = &[
     ("tools/generator", 11),
     ("tools/tidy", 11),
+    ("tests/api-cases", 11),
     ("tests/conformance", 11),
     ("tests/testdisk", 11),
     ("bench", 12),

@@ -1,6 +1,7 @@
 //! Sends every version of every API that either listener serves: without ACLs, and with one grant
 //! at a time.
 
+use ottla_api_cases::{Case, Grant, TOPIC_ID, case, error_codes};
 use ottla_controller::Response;
 use ottla_coordinator::ShareGroupResponse;
 use ottla_machine::Conn;
@@ -9,7 +10,6 @@ use ottla_metadata::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{Answer, ShardReply};
 
-use super::requests::{Case, Grant, TOPIC_ID, case};
 use super::*;
 use crate::api;
 use crate::auth::{Audit, Authorizer};
@@ -33,7 +33,11 @@ fn targets() -> Vec<(Target, Case)> {
                     version,
                     of_controller,
                 };
-                all.push((target, case(key, version, of_controller)));
+                let case = case(key, version, of_controller);
+                all.push((
+                    target,
+                    case.unwrap_or_else(|| panic!("add a case for {key} to tests/api-cases")),
+                ));
             }
         }
     }
@@ -58,16 +62,13 @@ struct Outcome {
 impl Outcome {
     /// The first authorization error in the response.
     fn denial(&self) -> Option<i16> {
-        let fields = self.response.split(", ").flat_map(|it| it.split(" }"));
-        let codes = fields.filter(|it| !it.contains("topic_config_error_code"));
-        let mut codes = codes.filter_map(|it| it.rsplit_once("error_code: ")?.1.parse().ok());
         let denials = [
             TOPIC_DENIED,
             GROUP_DENIED,
             CLUSTER_DENIED,
             TRANSACTION_DENIED,
         ];
-        codes.find(|it| denials.contains(it))
+        error_codes(&self.response).find(|it| denials.contains(it))
     }
 
     fn check(&self, target: Target, expected: Option<i16>, acls: &[Grant]) {

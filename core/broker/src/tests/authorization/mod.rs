@@ -1,22 +1,15 @@
-//! Authorization. `matrix` checks every API against the cases in `requests`, and the other modules
+//! Authorization. `matrix` checks every API against `ottla_api_cases`, and the other modules
 //! check what needs more than one request.
-
-/// A message with default values in the omitted fields.
-macro_rules! message {
-    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {{
-        #[allow(clippy::needless_update)]
-        let message = $($path)::+ { $($field: $value,)* ..Default::default() };
-        message
-    }};
-}
 
 mod audit;
 mod clients;
 mod forwarding;
 mod matrix;
-pub(super) mod requests;
 mod share_sessions;
 
+use ottla_api_cases::{
+    CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED, message, resource_name,
+};
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::ImageBuilder;
 use ottla_metadata::acl::{Acl, Acls, Operation, PatternType, Permission, ResourceType};
@@ -31,11 +24,6 @@ const CONTROLLER: u16 = 2;
 /// The principal of the harness's connections.
 const CLIENT: &str = "User:ANONYMOUS";
 
-const TOPIC_DENIED: i16 = 29;
-const GROUP_DENIED: i16 = 30;
-const CLUSTER_DENIED: i16 = 31;
-const TRANSACTION_DENIED: i16 = 53;
-
 /// A broker with an authorizer and without ACLs.
 fn secured(settings: &[(&str, &str)]) -> Harness {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -48,15 +36,9 @@ fn secured(settings: &[(&str, &str)]) -> Harness {
 
 /// An ACL that allows the client an operation. Each resource type has one name in these tests.
 fn allow(operation: Operation, resource_type: ResourceType) -> Acl {
-    let name = match resource_type {
-        ResourceType::Topic => "t",
-        ResourceType::Group => "g",
-        ResourceType::TransactionalId => "x",
-        _ => "kafka-cluster",
-    };
     Acl {
         resource_type,
-        resource_name: name.to_owned(),
+        resource_name: resource_name(resource_type).to_owned(),
         pattern_type: PatternType::Literal,
         principal: CLIENT.to_owned(),
         host: "*".to_owned(),

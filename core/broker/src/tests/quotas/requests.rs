@@ -1,12 +1,12 @@
 //! `request_percentage`, and the delay in the responses of all APIs.
 
+use ottla_api_cases::case;
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, Writer};
 
 use super::{CONTROLLER, EACH_USER, Harness, frame, limited, opened};
 use crate::api;
 use crate::quota::{cost, throttle_field};
-use crate::tests::authorization::requests::case;
 
 const REQUESTS: &str = "request_percentage";
 
@@ -24,7 +24,7 @@ fn delay_is_set_in_every_response_that_has_the_field() {
     for (&key, of_controller) in ApiKey::ALL.iter().flat_map(|it| [(it, false), (it, true)]) {
         let versions = ottla_protocol::versions(key);
         for version in versions.filter(|it| api::serves(key, *it, of_controller)) {
-            let case = case(key, version, of_controller);
+            let case = case(key, version, of_controller).expect("a served API has a case");
             let mut w = Writer::new();
             let refused = refusal::refuse(key, version, &case.body, 1, &mut w);
             refused.expect("a request").expect("a response");

@@ -209,7 +209,7 @@ fn a_removal_may_be_half_done() {
             rig.happen();
         }
         rig.dies();
-        let names = rig.around.nodes[0].media.list("t", None, 9);
+        let names = rig.around.nodes[0].media.raw.list("t", None, 9);
         left.insert(names.map_or(0, |names| names.len() + 1));
     }
     assert_eq!(left, BTreeSet::from([0, 1, 2, 3, 4]));

@@ -1,5 +1,18 @@
 //! A request of every API, with the permissions that Kafka requires for it. The requests name the
 //! topic `t`, the group `g` and the transactional id `x`.
+//!
+//! The broker's authorization tests send each with one grant at a time, and fail if a served API has
+//! no case. The simulator sends them while ACLs change and nodes fail.
+
+/// A message with default values in the omitted fields.
+#[macro_export]
+macro_rules! message {
+    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {{
+        #[allow(clippy::needless_update)]
+        let message = $($path)::+ { $($field: $value,)* ..Default::default() };
+        message
+    }};
+}
 
 use bytes::Bytes;
 use ottla_metadata::acl::Operation::{self, *};
@@ -7,22 +20,34 @@ use ottla_metadata::acl::ResourceType::{self, Cluster, Group, Topic, Transaction
 use ottla_metadata::resource_type;
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, Reader, Records, Uuid, data};
+use ottla_record::{Builder, BuilderSettings};
 
-use super::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
-use crate::tests::harness::batch;
+/// TOPIC_AUTHORIZATION_FAILED.
+pub const TOPIC_DENIED: i16 = 29;
+/// GROUP_AUTHORIZATION_FAILED.
+pub const GROUP_DENIED: i16 = 30;
+/// CLUSTER_AUTHORIZATION_FAILED.
+pub const CLUSTER_DENIED: i16 = 31;
+/// TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
+pub const TRANSACTION_DENIED: i16 = 53;
 
-/// The id that the harness derives from the name `t`.
+/// The id that the broker's test harness derives from the name `t`.
 pub const TOPIC_ID: Uuid = Uuid(*b"\x01t\0\0\0\0\0\0\0\0\0\0\0\0\0\0");
 
+/// An operation on the resource of a type.
 pub type Grant = (Operation, ResourceType);
 
 /// One requirement: any of these grants, or else this error.
 pub struct Need {
+    /// The grants.
     pub any_of: Vec<Grant>,
+    /// The error code.
     pub error: i16,
 }
 
+/// A request of one API version.
 pub struct Case {
+    /// Its encoding, without a header.
     pub body: Bytes,
     /// The requirements, in the order in which they are checked.
     pub needs: Vec<Need>,
@@ -77,33 +102,50 @@ macro_rules! case {
     };
 }
 
+mod groups;
 mod share_groups;
 
-/// The case for an API version on a listener.
-pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Case {
+/// The name that the requests use for a resource of this type.
+pub fn resource_name(resource: ResourceType) -> &'static str {
+    match resource {
+        Topic => "t",
+        Group => "g",
+        TransactionalId => "x",
+        _ => "kafka-cluster",
+    }
+}
+
+/// The error codes in the `Debug` form of a response, except those about a new topic's configs.
+pub fn error_codes(response: &str) -> impl Iterator<Item = i16> {
+    let fields = response.split(", ").flat_map(|it| it.split(" }"));
+    let codes = fields.filter(|it| !it.contains("topic_config_error_code"));
+    codes.filter_map(|it| it.rsplit_once("error_code: ")?.1.parse().ok())
+}
+
+/// The case for an API version on a listener, if there is one.
+pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Option<Case> {
     let kinds = [
         of_nodes,
         of_cluster,
         of_users,
         of_topic_admin,
         of_partitions,
-        of_groups,
-        of_streams_groups,
-        of_offsets,
+        groups::of_groups,
+        groups::of_streams_groups,
+        groups::of_offsets,
         share_groups::case,
         of_transactions,
         of_share_state,
         of_share_partitions,
     ];
-    let found = match (key, of_controller) {
+    match (key, of_controller) {
         (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
         (ApiKey::DescribeCluster, true) => Some(
             case!(version, DescribeClusterRequest {}, DescribeClusterResponse)
                 .needs_any(&[(Alter, Cluster), (ClusterAction, Cluster)]),
         ),
         _ => kinds.iter().find_map(|kind| kind(key, version)),
-    };
-    found.unwrap_or_else(|| panic!("add a case for {key} to tests/authorization/requests.rs"))
+    }
 }
 
 fn of_nodes(key: ApiKey, v: i16) -> Option<Case> {
@@ -495,7 +537,9 @@ fn fetch(v: i16) -> Case {
 }
 
 fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
-    let records = batch(b"value");
+    let mut builder = Builder::new(BuilderSettings::default());
+    builder.append(1_700_000_000_000, None, Some(b"value"), &[]);
+    let records = builder.finish();
     Some(match key {
         ApiKey::Fetch => fetch(v).needs(Read, Topic),
         ApiKey::Produce => case!(
@@ -660,228 +704,6 @@ fn of_share_state(key: ApiKey, v: i16) -> Option<Case> {
         _ => return None,
     };
     Some(case.needs(ClusterAction, Cluster))
-}
-
-fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
-    let (operation, case) = match key {
-        ApiKey::ListGroups => {
-            return Some(case!(v, ListGroupsRequest {}, ListGroupsResponse).listing());
-        }
-        ApiKey::ConsumerGroupHeartbeat => {
-            let case = case!(
-                v,
-                ConsumerGroupHeartbeatRequest {
-                    group_id: "g".into(),
-                    subscribed_topic_names: Some(vec!["t".into()]),
-                },
-                ConsumerGroupHeartbeatResponse
-            );
-            return Some(case.needs(Read, Group).needs(Describe, Topic));
-        }
-        ApiKey::FindCoordinator => (
-            Describe,
-            case!(
-                v,
-                FindCoordinatorRequest {
-                    key: below(v, 4, "g".into()),
-                    coordinator_keys: from(v, 4, vec!["g".into()]),
-                },
-                FindCoordinatorResponse
-            ),
-        ),
-        ApiKey::JoinGroup => (
-            Read,
-            case!(
-                v,
-                JoinGroupRequest {
-                    group_id: "g".into()
-                },
-                JoinGroupResponse
-            ),
-        ),
-        ApiKey::Heartbeat => (
-            Read,
-            case!(
-                v,
-                HeartbeatRequest {
-                    group_id: "g".into()
-                },
-                HeartbeatResponse
-            ),
-        ),
-        ApiKey::LeaveGroup => (
-            Read,
-            case!(
-                v,
-                LeaveGroupRequest {
-                    group_id: "g".into()
-                },
-                LeaveGroupResponse
-            ),
-        ),
-        ApiKey::SyncGroup => (
-            Read,
-            case!(
-                v,
-                SyncGroupRequest {
-                    group_id: "g".into(),
-                    protocol_type: Some("consumer".into()),
-                    protocol_name: Some("range".into()),
-                },
-                SyncGroupResponse
-            ),
-        ),
-        ApiKey::DescribeGroups => (
-            Describe,
-            case!(
-                v,
-                DescribeGroupsRequest {
-                    groups: vec!["g".into()]
-                },
-                DescribeGroupsResponse
-            ),
-        ),
-        ApiKey::ConsumerGroupDescribe => (
-            Describe,
-            case!(
-                v,
-                ConsumerGroupDescribeRequest {
-                    group_ids: vec!["g".into()]
-                },
-                ConsumerGroupDescribeResponse
-            ),
-        ),
-        ApiKey::DeleteGroups => (
-            Delete,
-            case!(
-                v,
-                DeleteGroupsRequest {
-                    groups_names: vec!["g".into()]
-                },
-                DeleteGroupsResponse
-            ),
-        ),
-        _ => return None,
-    };
-    Some(case.needs(operation, Group))
-}
-
-fn of_streams_groups(key: ApiKey, v: i16) -> Option<Case> {
-    use streams_group_heartbeat_request::{Subtopology, Topology};
-    Some(match key {
-        ApiKey::StreamsGroupHeartbeat => {
-            let subtopology = Subtopology {
-                source_topics: vec!["t".into()],
-                ..Subtopology::default()
-            };
-            let topology = Topology {
-                epoch: 0,
-                subtopologies: vec![subtopology],
-            };
-            let case = case!(
-                v,
-                StreamsGroupHeartbeatRequest {
-                    group_id: "g".into(),
-                    topology: Some(topology)
-                },
-                StreamsGroupHeartbeatResponse
-            );
-            case.needs(Read, Group).needs(Describe, Topic)
-        }
-        ApiKey::StreamsGroupDescribe => {
-            let case = case!(
-                v,
-                StreamsGroupDescribeRequest {
-                    group_ids: vec!["g".into()]
-                },
-                StreamsGroupDescribeResponse
-            );
-            case.needs(Describe, Group)
-        }
-        _ => return None,
-    })
-}
-
-fn of_offsets(key: ApiKey, v: i16) -> Option<Case> {
-    Some(match key {
-        ApiKey::OffsetCommit => case!(
-            v,
-            OffsetCommitRequest {
-                group_id: "g".into(),
-                topics: vec![message!(offset_commit_request::OffsetCommitRequestTopic {
-                    name: "t".into(),
-                    topic_id: TOPIC_ID,
-                    partitions: vec![Default::default()],
-                })],
-            },
-            OffsetCommitResponse
-        )
-        .needs(Read, Group)
-        .needs(Read, Topic),
-        ApiKey::TxnOffsetCommit => case!(
-            v,
-            TxnOffsetCommitRequest {
-                transactional_id: "x".into(),
-                group_id: "g".into(),
-                topics: vec![message!(
-                    txn_offset_commit_request::TxnOffsetCommitRequestTopic {
-                        name: "t".into(),
-                        topic_id: TOPIC_ID,
-                        partitions: vec![Default::default()],
-                    }
-                )],
-            },
-            TxnOffsetCommitResponse
-        )
-        .needs(Write, TransactionalId)
-        .needs(Read, Group)
-        .needs(Read, Topic),
-        ApiKey::OffsetDelete => case!(
-            v,
-            OffsetDeleteRequest {
-                group_id: "g".into(),
-                topics: vec![message!(offset_delete_request::OffsetDeleteRequestTopic {
-                    name: "t".into(),
-                    partitions: vec![Default::default()]
-                })],
-            },
-            OffsetDeleteResponse
-        )
-        .needs(Delete, Group)
-        .needs(Read, Topic),
-        ApiKey::OffsetFetch => case!(
-            v,
-            OffsetFetchRequest {
-                group_id: below(v, 8, "g".into()),
-                topics: Some(below(
-                    v,
-                    8,
-                    vec![message!(offset_fetch_request::OffsetFetchRequestTopic {
-                        name: "t".into(),
-                        partition_indexes: vec![0]
-                    })]
-                )),
-                groups: from(
-                    v,
-                    8,
-                    vec![message!(offset_fetch_request::OffsetFetchRequestGroup {
-                        group_id: "g".into(),
-                        topics: Some(vec![message!(
-                            offset_fetch_request::OffsetFetchRequestTopics {
-                                name: "t".into(),
-                                topic_id: TOPIC_ID,
-                                partition_indexes: vec![0],
-                            }
-                        )]),
-                    })]
-                ),
-            },
-            OffsetFetchResponse
-        )
-        .needs(Describe, Group)
-        .needs(Describe, Topic),
-        _ => return None,
-    })
 }
 
 fn of_transactions(key: ApiKey, v: i16) -> Option<Case> {

@@ -1,0 +1,136 @@
+//! A node's memory pools stay within the limits of `docs/memory.md`, and do not leak.
+//!
+//! - A pool exceeds its limit only by the work that has started: twice the largest request, and in
+//!   the response pool one response per connection.
+//! - The pools of requests and responses have the configured limits.
+//! - They are empty on an idle node, unless a client never cooperates.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::{Inspect, Machine};
+
+use super::hang_ups::payload_bytes;
+use super::{Oracle, Rest, Scene, Verdict, excuses, require};
+use crate::history::Seen;
+use crate::observer::ReplicaState;
+use crate::script::{Fault, Hog};
+
+const NAME: &str = "memory";
+
+/// The number of turns between checks, if the pools are small. Otherwise the sweeps suffice.
+const CHECK_EVERY: u64 = 100;
+/// The headers of a request, and the state of its partitions.
+const REQUEST_STATE: u64 = 32 << 10;
+/// A response, without file ranges: the cached batches of a fetch, and its partitions.
+const RESPONSE: u64 = 320 << 10;
+/// The pools that a setting limits, with that setting.
+const CONFIGURED: [(&str, &str); 2] = [
+    ("produce_requests", "queued.max.request.bytes"),
+    ("responses", "queued.max.response.bytes"),
+];
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    largest_request: u64,
+    turns: u64,
+}
+
+impl Oracle for Memory {
+    fn see(&mut self, _: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if let Seen::SentRequest(asked) = seen {
+            self.largest_request = self.largest_request.max(payload_bytes(asked));
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        self.turns += 1;
+        match self.turns.is_multiple_of(CHECK_EVERY) && excuses::has_small_memory_pool(scene) {
+            true => self.sweep(scene),
+            false => Ok(()),
+        }
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        let pools = Pools::of(scene);
+        let stalled = hogs(scene).map(|hog| match hog {
+            Hog::Stalls { bytes, .. } => u64::from(bytes),
+            Hog::NeverReads(_) => 0,
+        });
+        let request = stalled.fold(self.largest_request, u64::max) + REQUEST_STATE;
+        for (pool, limit) in &pools.limits {
+            let setting = CONFIGURED.iter().find(|(it, _)| it == pool);
+            let configured = setting.and_then(|(_, name)| scene.script.setting(name));
+            require!(
+                configured.is_none_or(|it| it == *limit),
+                "{pool} is limited to {limit} bytes, not {configured:?}"
+            )?;
+            let excess = match &**pool {
+                "responses" => pools.connections * RESPONSE + 2 * request,
+                _ => 2 * request,
+            };
+            let used = pools.used[pool];
+            require!(
+                used <= limit + excess,
+                "{pool} has {used} bytes, over its limit of {limit} by more than {excess}"
+            )?;
+        }
+        Ok(())
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        let used = Pools::of(scene).used.into_iter();
+        let mut used = used.filter(|(pool, _)| {
+            ["produce_requests", "client_requests", "responses"].contains(&&**pool)
+        });
+        let leak = used.find(|(_, bytes)| *bytes > 0);
+        require!(
+            leak.is_none() || hogs(scene).next().is_some(),
+            "an idle node holds {leak:?}"
+        )
+    }
+}
+
+fn hogs(scene: &Scene<'_>) -> impl Iterator<Item = Hog> {
+    scene
+        .script
+        .faults
+        .iter()
+        .filter_map(|fault| match fault.what {
+            Fault::Hog(hog) => Some(hog),
+            _ => None,
+        })
+}
+
+/// The gauges of a node's pools, in bytes.
+#[derive(Debug, Default)]
+struct Pools {
+    used: BTreeMap<String, u64>,
+    limits: BTreeMap<String, u64>,
+    connections: u64,
+}
+
+impl Pools {
+    fn of(scene: &Scene<'_>) -> Pools {
+        let mut pools = Pools::default();
+        if let Some(broker) = scene.broker {
+            broker.inspect(&mut pools);
+        }
+        pools
+    }
+}
+
+impl Inspect for Pools {
+    fn counter(&mut self, _: &'static str, _: &[(&'static str, &str)], _: u64) {}
+
+    fn gauge(&mut self, name: &'static str, labels: &[(&'static str, &str)], value: i64) {
+        let gauges = match name {
+            "ottla_memory_pool_used_bytes" => &mut self.used,
+            "ottla_memory_pool_limit_bytes" => &mut self.limits,
+            "ottla_connections" => return self.connections = value as u64,
+            _ => return,
+        };
+        gauges.insert(labels[0].1.to_owned(), value as u64);
+    }
+}

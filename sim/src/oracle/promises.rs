@@ -1,0 +1,280 @@
+//! No response precedes the commit of what it promises, and no leader assumes more than is
+//! committed. Neither rule needs a further fault to turn the mistake into lost data.
+//!
+//! - When a node receives a [`Promise`] from another, some committed state has had that fact. The
+//!   same applies to a client's new topics, partitions and configs.
+//! - Only one response grants a block of producer ids.
+//! - After each turn, a leader's epochs are those of a committed state in which it leads, and its
+//!   high watermark waits for that state's ISR.
+//! - While its leader epoch is the committed one, it also waits for the newest committed ISR, even
+//!   if it has not learned of that yet (KIP-497).
+//!
+//! The rules about leaders also cover their calls to a controller on the same node. Promises about
+//! a topic's records are exempt after its deletion or an unclean election.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_broker::ReplicaView;
+use ottla_machine::NodeId;
+use ottla_metadata::{Delta, Resource};
+
+use super::{Oracle, Scene, Verdict, Violation, fired, require};
+use crate::history::{Ask, Partition, Reply, Seen};
+use crate::net::{Promise, RpcEvent};
+use crate::observer::{
+    Assignment, ClusterEvent, MetadataCommit, ReplicaState, StoredBatch, describe_assignment,
+};
+use crate::script::{ConfigResource, Operation, Place};
+use crate::transaction_log::{self, ONGOING, TransactionLog};
+use crate::transactions;
+
+const NAME: &str = "promises";
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Promises {
+    /// The facts that some committed state has had.
+    committed: BTreeSet<Promise>,
+    /// Every committed state of each partition, by partition epoch.
+    states: BTreeMap<(Partition, i32), Assignment>,
+    transactions: TransactionLog,
+    /// The topics whose committed records the observer may have missed.
+    unobserved: BTreeSet<String>,
+}
+
+impl Oracle for Promises {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => self.on_metadata(commit),
+            Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
+                return self.on_batches(scene, *partition, batches);
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition, after, ..
+            }) => {
+                return self.on_partition(scene, *partition, after);
+            }
+            Seen::Rpc(rpc) => {
+                if let RpcEvent::Promised(promise) = &rpc.event {
+                    return self.check(scene, promise, &format!("node {}", rpc.from));
+                }
+            }
+            Seen::Answered(asked, reply) => {
+                if let Some(promise) = promise_to_client(&asked.ask, reply) {
+                    return self.check(scene, &promise, &format!("request #{}", asked.number));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        let leads = replicas.iter().any(|it| it.leader_epoch.is_some());
+        let mut touched = scene
+            .broker
+            .filter(|_| leads)
+            .into_iter()
+            .flat_map(|it| it.touched());
+        touched.try_for_each(|replica| self.check_leader(scene, scene.node, &replica))
+    }
+}
+
+impl Promises {
+    fn on_metadata(&mut self, commit: &MetadataCommit) {
+        let (image, facts) = (&commit.after, &mut self.committed);
+        let delta = Delta::between(&commit.before, image);
+        for broker in delta.brokers.iter().filter_map(|id| image.broker(*id)) {
+            facts.insert(Promise::Registered(broker.id, broker.epoch));
+            facts.extend((!broker.fenced).then_some(Promise::Unfenced(broker.id, broker.epoch)));
+        }
+        if commit.before.next_producer_id() != image.next_producer_id() {
+            facts.insert(Promise::ProducerIds(image.next_producer_id()));
+        }
+        for resource in &delta.configs {
+            let configs = image.config(resource).into_iter().flatten();
+            facts.extend(configs.map(|(name, value)| config(resource, name, value)));
+        }
+        let deleted = commit
+            .before
+            .topics()
+            .filter(|it| image.topic(it.id).is_none());
+        self.unobserved
+            .extend(deleted.map(|it| it.name.to_string()));
+    }
+
+    fn on_partition(
+        &mut self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        after: &Assignment,
+    ) -> Verdict {
+        self.states
+            .insert((partition, after.partition_epoch), after.clone());
+        let directories = after.replicas.iter().zip(&after.directories);
+        let facts = &mut self.committed;
+        facts.extend(directories.map(|(node, dir)| Promise::Directory(*node, partition, *dir)));
+
+        if let Some(truth) = scene.truth(partition) {
+            let topic = truth.topic.to_string();
+            self.unobserved.extend(truth.unclean.then(|| topic.clone()));
+            facts.insert(Promise::Partitions(topic.clone(), partition.index + 1));
+            facts.insert(Promise::Topic(topic));
+        }
+        let leader = after
+            .has_leader()
+            .then(|| scene.view(after.leader).broker)
+            .flatten();
+        let mut replicas = leader.into_iter().flat_map(|it| it.logs());
+        match replicas.find(|it| Partition::of(it) == partition) {
+            Some(replica) => self.check_leader(scene, after.leader, &replica),
+            None => Ok(()),
+        }
+    }
+
+    fn on_batches(
+        &mut self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        batches: &[StoredBatch],
+    ) -> Verdict {
+        let topic = &scene.observer.partitions[&partition].topic;
+        for marker in batches
+            .iter()
+            .map(|it| it.header)
+            .filter(|it| it.is_control())
+        {
+            let producer = (marker.producer_id, marker.producer_epoch);
+            let fact = Promise::Marker(producer, topic.to_string(), partition.index);
+            self.committed.insert(fact);
+        }
+        if **topic != *transactions::TOPIC {
+            return Ok(());
+        }
+        let transitions = transaction_log::replay(&mut self.transactions, scene.media, batches);
+        let transitions = transitions.map_err(|why| Violation::new(NAME, why))?;
+        for it in transitions.into_iter().filter_map(|(_, after)| after) {
+            let partitions = it.partitions.into_iter().filter(|_| it.status == ONGOING);
+            let facts =
+                partitions.map(|(topic, at)| Promise::InTransaction(it.producer, topic, at));
+            self.committed.extend(facts);
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, scene: &Scene<'_>, promise: &Promise, receiver: &str) -> Verdict {
+        let is_kept = match promise {
+            Promise::ProducerIds(_) => self.committed.remove(promise),
+            // One batch may change a partition twice, and the state in between is not observed.
+            Promise::PartitionEpoch(partition, epoch) => {
+                let mut later = self
+                    .states
+                    .range((*partition, *epoch)..=(*partition, i32::MAX));
+                later.next().is_some()
+            }
+            Promise::Marker(_, topic, index) => {
+                self.committed.contains(promise)
+                    || self.unobserved.contains(topic)
+                    || has_unread_commits(scene, topic, *index)
+            }
+            _ => self.committed.contains(promise),
+        };
+        require!(
+            is_kept,
+            "{receiver} was promised {promise:?}, which is not committed"
+        )
+    }
+
+    fn check_leader(&self, scene: &Scene<'_>, node: NodeId, replica: &ReplicaView<'_>) -> Verdict {
+        let partition = Partition::of(replica);
+        let Some((epoch, partition_epoch)) = replica.leader_epoch.zip(replica.partition_epoch())
+        else {
+            return Ok(());
+        };
+        let name = || format!("{}-{}: node {node}", replica.topic, partition.index);
+        let basis = self.states.get(&(partition, partition_epoch));
+        let Some(basis) = basis.filter(|it| (it.leader, it.leader_epoch) == (node, epoch)) else {
+            let state = basis.map(describe_assignment);
+            return fired!(
+                "{} leads epoch {epoch} in partition epoch {partition_epoch}, which has {state:?}",
+                name()
+            );
+        };
+        let newest = scene
+            .assignment(partition)
+            .filter(|it| it.leader_epoch == epoch);
+        for state in [basis].into_iter().chain(newest) {
+            if let Some(member) = state.isr.iter().find(|it| !replica.waits_for(**it)) {
+                let state = describe_assignment(state);
+                return fired!(
+                    "{} does not wait for node {member}, despite {state}",
+                    name()
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a leader deleted its replica in the turn in which it committed the last batches.
+fn has_unread_commits(scene: &Scene<'_>, topic: &str, index: i32) -> bool {
+    let topic = scene.observer.image().topic_named(topic);
+    let truth = topic.and_then(|it| scene.truth(Partition::new(it.id.0, index)));
+    truth.is_some_and(|it| it.log.end() < it.highest_watermark)
+}
+
+fn config(resource: &Resource, name: &str, value: &str) -> Promise {
+    let resource = (resource.kind, resource.name.clone());
+    Promise::Config(resource, name.to_owned(), value.trim().to_owned())
+}
+
+fn promise_to_client(ask: &Ask, reply: &Reply) -> Option<Promise> {
+    match (ask, reply) {
+        (Ask::CreateTopic { name, .. }, Reply::CreateTopic { error: 0, .. }) => {
+            Some(Promise::Topic(name.to_string()))
+        }
+        (Ask::Admin(Operation::CreatePartitions { topic, count }), Reply::Admin { error: 0 }) => {
+            Some(Promise::Partitions(
+                Place::topic_name(*topic).into(),
+                *count,
+            ))
+        }
+        (
+            Ask::Admin(Operation::AlterConfig {
+                resource,
+                name,
+                value,
+            }),
+            Reply::Admin { error: 0 },
+        ) => {
+            let resource = match *resource {
+                ConfigResource::Topic(number) => Resource::topic(&format!("t{number}")),
+                ConfigResource::Broker(id) => Resource::broker(NodeId(id)),
+                ConfigResource::Cluster => Resource::cluster(),
+                ConfigResource::ShareGroup(_) => return None,
+            };
+            Some(config(&resource, name, value.as_ref()?))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::rig::{Rig, fires, passes};
+
+    #[test]
+    fn new_topic_is_acknowledged_only_once_it_is_committed() {
+        let create = |error| {
+            let ask = Ask::CreateTopic {
+                name: "t1".into(),
+                partitions: 1,
+                settings: Vec::new(),
+            };
+            Rig::<Promises>::new().exchange(ask, &Reply::CreateTopic { error, id: None })
+        };
+        fires(create(0), "which is not committed");
+        passes(create(7));
+    }
+}

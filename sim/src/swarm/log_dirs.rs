@@ -1,0 +1,118 @@
+//! Gives brokers two or three log directories, an operator who moves replicas between them, and
+//! faults of single disks. Half of those faults wait for a step of a move.
+
+use super::Profile;
+use super::cluster::{STARTUP, add_client, partitions};
+use crate::draw::Stream;
+use crate::script::{
+    Aim, DirFault, Fault, MS, Nanos, Operation, Place, SECOND, Script, TimedFault, Trigger, US,
+};
+use crate::storage::MAX_DIRS;
+
+pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
+    let nodes = script.topology.nodes.iter_mut();
+    for (nth, node) in nodes.filter(|it| it.role.is_broker()).enumerate() {
+        node.extra_dirs = stream.within(u64::from(nth == 0), MAX_DIRS as u64 - 1) as usize;
+    }
+    // The imitation of Kafka knows only one log directory.
+    script
+        .faults
+        .retain(|it| !matches!(it.what, Fault::Visit { .. }));
+    if script.is_lossy() {
+        // Without syncs, a failed disk loses data although the node keeps running.
+        script
+            .chances
+            .rates
+            .retain(|it, _| !super::faults::is_disk_fault(*it));
+    }
+    if stream.one_in(4) {
+        let name = "replica.alter.log.dirs.io.max.bytes.per.second".to_owned();
+        script
+            .settings
+            .insert(name, stream.size(1 << 20, 10 << 20).to_string());
+    }
+    let moves = moves(stream, script);
+    if !matches!(profile, Profile::Calm | Profile::Network) {
+        add_faults(stream, &moves, script);
+    }
+    add_client(script, false, moves);
+}
+
+fn moves(stream: &mut Stream, script: &Script) -> Vec<(Nanos, Operation)> {
+    let mut places = partitions(script);
+    // Most requests go to the first partitions, so most moves do too.
+    places.retain(|it| it.partition < 3);
+    places.extend([Place::OFFSETS, Place::TRANSACTIONS].map(|topic| Place::new(topic, 0)));
+    let topology = &script.topology;
+    let brokers: Vec<_> = topology
+        .ids()
+        .filter(|id| topology.node(*id).extra_dirs > 0)
+        .collect();
+    let mut moves = Vec::new();
+    for _ in 0..stream.size(4, 40) {
+        let (place, broker) = (*stream.pick(&places), *stream.pick(&brokers));
+        let mut at = stream.within(start(script), script.horizon);
+        // A further request may arrive while the replica is still moving.
+        for _ in 0..*stream.pick(&[1, 1, 1, 2]) {
+            let dir = stream.below(topology.node(broker).log_dirs() as u64) as usize;
+            moves.push((
+                at,
+                Operation::MoveReplica {
+                    place,
+                    broker: broker.0,
+                    dir,
+                },
+            ));
+            at += stream.size(100 * US, 200 * MS);
+        }
+    }
+    moves
+}
+
+fn start(script: &Script) -> Nanos {
+    if script.is_cluster() {
+        STARTUP
+    } else {
+        script.horizon / 8
+    }
+}
+
+fn add_faults(stream: &mut Stream, moves: &[(Nanos, Operation)], script: &mut Script) {
+    let slows = DirFault::Slows(stream.size(MS, 100 * MS));
+    let mut kinds = vec![DirFault::Stalls, slows];
+    // Without syncs, only the crashes are guarded against losses that a cluster cannot tolerate.
+    if !script.is_lossy() {
+        kinds.extend([DirFault::Fills, DirFault::Fails, DirFault::Fails]);
+    }
+    kinds.extend(script.is_cluster().then_some(DirFault::Replaced));
+    kinds.retain(|_| stream.coin());
+    let sync = script.weather.sync.least + script.weather.sync.spread;
+    for _ in 0..stream.size(1, 8) {
+        let (at, Operation::MoveReplica { broker, .. }) = *stream.pick(moves) else {
+            continue;
+        };
+        let what = match stream.below(4) {
+            0 => Fault::PowerCut { effects: None },
+            _ if kinds.is_empty() => Fault::Kill { effects: None },
+            _ => Fault::LogDir {
+                dir: stream.below(6) as usize,
+                what: *stream.pick(&kinds),
+                lasts: stream.size(10 * MS, 6 * SECOND),
+            },
+        };
+        let trigger = *stream.pick(&[Trigger::MoveStart, Trigger::MoveEnd, Trigger::MoveEnd]);
+        let after = stream.coin().then(|| (trigger, stream.below(4 * sync)));
+        let aim = if after.is_some() {
+            Aim::Source
+        } else {
+            Aim::Node(broker)
+        };
+        if at < script.horizon {
+            script.faults.push(TimedFault {
+                after,
+                aim,
+                ..TimedFault::new(at, what)
+            });
+        }
+    }
+}

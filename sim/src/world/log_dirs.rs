@@ -1,0 +1,77 @@
+//! The faults of single log directories, and the operator who repairs them. A node keeps running
+//! without a failed directory, and uses it again only after a restart.
+
+use ottla_machine::{Level, NodeId, Note};
+
+use super::World;
+use crate::agenda::Over;
+use crate::atlas::{Entry, Slow};
+use crate::draw::Domain;
+use crate::oracle::Violation;
+use crate::script::{DirFault, MS, Nanos, SECOND};
+use crate::topology::{index, node_of};
+
+/// The shutdown timeout of a restart after a repair.
+const RESTART_TIMEOUT: Nanos = 30 * SECOND;
+
+impl World {
+    pub(super) fn inject_into_dir(&mut self, id: NodeId, dir: usize, what: DirFault, lasts: Nanos) {
+        let (dir, until) = (
+            dir % self.script.topology.node(id).log_dirs(),
+            self.end_of(lasts),
+        );
+        let disk = &mut self.around.node(id).disks[dir];
+        match what {
+            DirFault::Stalls => {
+                disk.stalled = disk.stalled.max(until);
+                self.late(id, Slow::Dir(dir), lasts);
+            }
+            DirFault::Slows(delay) => {
+                (disk.slow, disk.delay) = (until, delay);
+                // Operations that have started by then still take their time.
+                let (what, until) = (Slow::Disk, until + delay);
+                self.note(id, Entry::Late { what, until });
+            }
+            DirFault::Fills => {
+                disk.full = disk.full.max(until);
+                self.note(id, Entry::Full { until });
+            }
+            DirFault::Fails if dir > 0 => disk.broken = disk.broken.max(until),
+            DirFault::Replaced if dir > 0 => self.replace_dir(id, dir),
+            DirFault::Fails | DirFault::Replaced => {}
+        }
+    }
+
+    /// Plans a restart if the node reports that a log directory is offline. Only a fault of a disk
+    /// justifies that.
+    pub(super) fn watch_for_offline_dir(&mut self, id: NodeId, note: &Note) {
+        let is_offline = note.text.starts_with("log directory") && note.text.contains("is offline");
+        if note.level != Level::Error || !is_offline {
+            return;
+        }
+        let life = self.nodes[index(id)].life;
+        if !self.atlas.of(id).disk_failed_in_this_life() {
+            let what = format!("node {id} has no disk fault, but {}", note.text);
+            return self.fail(Violation::new("log-dirs", what));
+        }
+        let disks = self.around.node(id).disks;
+        let works_at = disks.iter().map(|it| it.broken).fold(self.now, Nanos::max);
+        let delay = self
+            .around
+            .draw
+            .below(Domain::Restart, life.into(), 2, 4_000)
+            * MS;
+        let until = self.end_of(works_at - self.now + delay);
+        self.node(id).needs_repair = true;
+        self.note(id, Entry::Offline { until });
+        self.over_at(until, Over::Offline(life));
+    }
+
+    pub(super) fn restart_for_repair(&mut self, life: u32) {
+        let id = node_of(life);
+        let node = &self.nodes[index(id)];
+        if node.life == life && node.process.is_some() {
+            self.ask_to_stop(id, RESTART_TIMEOUT);
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Measures the work of a large, idle cluster with default settings: three controllers, and brokers
+//! with three replicas of each partition. Computation takes no virtual time, so a phase's duration
+//! comes only from timers, the network and the disks.
+
+mod cluster;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_broker::Broker;
+use ottla_machine::NodeId;
+use ottla_metadata::Image;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::{ApiKey, request};
+
+use crate::script::{
+    Arm, Chances, MS, Nanos, NodeScript, Role, SECOND, Script, Span, Topology, US, Weather,
+};
+use cluster::Cluster;
+pub use cluster::Work;
+
+/// The number of brokers that the rolling restart restarts. Each costs about the same.
+const RESTARTS: usize = 3;
+const CONTROLLERS: usize = 3;
+const REPLICAS: usize = 3;
+/// The most partitions that the controller creates for one request.
+const PARTITIONS_PER_REQUEST: usize = 10_000;
+/// How often a phase checks whether it is complete.
+const POLL: Nanos = 100 * MS;
+/// The most virtual time that a step of a phase may take.
+const TIMEOUT: Nanos = 120 * SECOND;
+
+/// The size of a cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Size {
+    /// Its brokers, at least four.
+    pub brokers: usize,
+    /// Its topics.
+    pub topics: usize,
+    /// The partitions of each topic, at most 10,000.
+    pub partitions: usize,
+}
+
+/// One measured phase.
+#[derive(Clone, Debug)]
+pub struct Phase {
+    /// What happened in it.
+    pub name: &'static str,
+    /// Its virtual duration.
+    pub lasted: Nanos,
+    /// The records that it added to the metadata log.
+    pub records: i64,
+    /// Its work.
+    pub work: Work,
+}
+
+type Act<'a> = &'a dyn Fn(&mut Cluster) -> Result<(), String>;
+
+/// Runs all phases, and reports each as it ends. Fails if a node ends or a phase times out.
+pub fn measure(size: Size, mut report: impl FnMut(Phase)) -> Result<(), String> {
+    let partitions = size.topics * size.partitions;
+    let whole = |cluster: &mut Cluster| wait(cluster, |it| is_whole(it, partitions));
+    let broker = |nth: usize| NodeId((CONTROLLERS + 1 + nth) as i32);
+    let phases: [(&'static str, Act<'_>); 8] = [
+        ("form the cluster", &|it| start_all(it, 0)),
+        ("create the topics", &|it| {
+            create_topics(it, broker(0), size)
+        }),
+        ("idle for 2 s", &|it| it.run_for(2 * SECOND)),
+        ("a broker fails", &|it| {
+            it.kill(broker(0));
+            wait(it, |it| has_failed_over(it, broker(0)))
+        }),
+        ("it returns", &|it| {
+            it.start(broker(0));
+            whole(it)
+        }),
+        ("the controller fails", &|it| {
+            let (old, _) = controller(it).ok_or("there is no controller")?;
+            it.kill(old);
+            wait(it, |it| controller(it).is_some())?;
+            it.start(old);
+            whole(it)
+        }),
+        ("rolling restart of 3", &|it| {
+            (0..RESTARTS).map(broker).try_for_each(|id| {
+                it.stop(id, TIMEOUT);
+                wait(it, |it| it.broker(id).is_none())?;
+                it.start(id);
+                whole(it)
+            })
+        }),
+        ("all nodes crash and start", &|it| {
+            it.script.topology.ids().for_each(|id| it.kill(id));
+            start_all(it, partitions)
+        }),
+    ];
+    let mut cluster = Cluster::new(script(size.brokers));
+    let offset = |cluster: &Cluster| controller(cluster).map_or(0, |(_, it)| it.offset.0);
+    for (name, act) in phases {
+        let (began, first) = (cluster.now, offset(&cluster));
+        act(&mut cluster).map_err(|why| format!("{name}: {why}"))?;
+        report(Phase {
+            name,
+            lasted: cluster.now - began,
+            records: offset(&cluster) - first,
+            work: std::mem::take(&mut cluster.work),
+        });
+    }
+    Ok(())
+}
+
+fn script(brokers: usize) -> Script {
+    let node = |at| NodeScript {
+        role: if at < CONTROLLERS {
+            Role::Controller
+        } else {
+            Role::Broker
+        },
+        ..NodeScript::default()
+    };
+    let span = |least| Span {
+        least,
+        spread: least,
+        rare: 0,
+    };
+    Script {
+        seed: 1,
+        planted: None,
+        limits: None,
+        aged: false,
+        topology: Topology {
+            nodes: (0..CONTROLLERS + brokers).map(node).collect(),
+            ..Topology::default()
+        },
+        arm: Arm::DriverCore,
+        horizon: 0,
+        settings: BTreeMap::new(),
+        weather: Weather {
+            latency: span(200 * US),
+            segment: 256 << 10,
+            socket: 4 << 20,
+            disk: span(20 * US),
+            sync: span(500 * US),
+            job: span(100 * US),
+            wake: span(100 * US),
+            turn: 256,
+            capacity: 1 << 44,
+            wall: 1_700_000_000_000,
+            drift: 0,
+        },
+        chances: Chances::default(),
+        faults: Vec::new(),
+        clients: Vec::new(),
+        applications: Vec::new(),
+        security: None,
+        store: None,
+    }
+}
+
+fn wait(cluster: &mut Cluster, condition: impl Fn(&Cluster) -> bool) -> Result<(), String> {
+    for _ in 0..TIMEOUT / POLL {
+        cluster.run_for(POLL)?;
+        if condition(cluster) {
+            return Ok(());
+        }
+    }
+    Err(format!("it is not complete after {} s", TIMEOUT / SECOND))
+}
+
+fn start_all(cluster: &mut Cluster, partitions: usize) -> Result<(), String> {
+    cluster
+        .script
+        .topology
+        .ids()
+        .for_each(|id| cluster.start(id));
+    wait(cluster, |it| is_whole(it, partitions))
+}
+
+fn create_topics(cluster: &mut Cluster, broker: NodeId, size: Size) -> Result<(), String> {
+    let (topics, per_request) = (size.topics, PARTITIONS_PER_REQUEST / size.partitions);
+    for first in (0..topics).step_by(per_request) {
+        let end = topics.min(first + per_request);
+        cluster.send(broker, create_topics_request(first..end, size.partitions));
+        wait(cluster, |it| {
+            controller(it).is_some_and(|(_, image)| image.topics().count() == end)
+        })?;
+    }
+    wait(cluster, |it| is_whole(it, topics * size.partitions))
+}
+
+fn create_topics_request(numbers: std::ops::Range<usize>, partitions: usize) -> Bytes {
+    let topic = |number| CreatableTopic {
+        name: format!("t{number}").into(),
+        num_partitions: partitions as i32,
+        replication_factor: REPLICAS as i16,
+        ..Default::default()
+    };
+    let body = CreateTopicsRequest {
+        topics: numbers.map(topic).collect(),
+        timeout_ms: 60_000,
+        validate_only: false,
+    };
+    let frame = request(ApiKey::CreateTopics, 7, 1, None, |it| body.encode(it, 7));
+    frame.expect("the request is valid").bytes
+}
+
+/// The active controller and its metadata, if all of that is committed.
+fn controller(cluster: &Cluster) -> Option<(NodeId, &Image)> {
+    cluster.script.topology.controllers().find_map(|id| {
+        let node = cluster.broker(id)?;
+        node.metadata_log()
+            .filter(|it| it.leads && it.assigned == it.high_watermark)?;
+        Some((id, node.committed_image()?))
+    })
+}
+
+/// The committed metadata, if every running node is ready and has applied it.
+fn agreed_image(cluster: &Cluster) -> Option<&Image> {
+    let (_, image) = controller(cluster)?;
+    let is_current = |node: &Broker| {
+        node.unready_reason().is_none()
+            && node.committed_image().map(|it| it.offset) == Some(image.offset)
+    };
+    let mut nodes = cluster
+        .script
+        .topology
+        .ids()
+        .filter_map(|id| cluster.broker(id));
+    nodes.all(is_current).then_some(image)
+}
+
+fn has_failed_over(cluster: &Cluster, failed: NodeId) -> bool {
+    agreed_image(cluster).is_some_and(|image| {
+        let mut partitions = image.topics().flat_map(|it| &it.partitions);
+        partitions.all(|it| it.has_leader() && !it.isr.contains(&failed))
+    })
+}
+
+/// Whether every broker is active, and every replica is open and in sync.
+fn is_whole(cluster: &Cluster, partitions: usize) -> bool {
+    let brokers = || cluster.script.topology.brokers();
+    let open = || {
+        brokers()
+            .filter_map(|id| cluster.broker(id))
+            .flat_map(Broker::logs)
+            .filter(|it| it.is_open())
+    };
+    agreed_image(cluster).is_some_and(|image| {
+        let mut all = image.topics().flat_map(|it| &it.partitions);
+        image.brokers().filter(|it| it.is_active()).count() == brokers().count()
+            && all.all(|it| it.isr.len() == REPLICAS)
+            && open().count() == partitions * REPLICAS
+    })
+}
