@@ -1,7 +1,7 @@
 //! Read-only queries on the committed image for clients: topics by name or id, partitions, listener
 //! addresses, features and configs. The image comes from the metadata node.
 
-use ottla_machine::{Endpoint, NodeId, plant};
+use ottla_machine::{Endpoint, NodeId};
 use ottla_metadata::config::Layers;
 use ottla_metadata::{Broker, Image, Partition, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -142,9 +142,9 @@ pub(crate) fn offline_replicas(
 ) -> Vec<i32> {
     let is_online = |node: NodeId| {
         context.image.broker(node).is_some_and(|broker| {
-            let is_in_online_dir = partition.is_in_online_dir(broker);
-            plant!(context.switch, "offline-replicas-not-reported" => let is_in_online_dir = true);
-            !broker.fenced && !lacks_listener(context, listener, broker) && is_in_online_dir
+            !broker.fenced
+                && !lacks_listener(context, listener, broker)
+                && partition.is_in_online_dir(broker)
         })
     };
     let offline = partition.replicas.iter().filter(|node| !is_online(**node));

@@ -454,7 +454,6 @@ impl Connections {
                 continue;
             };
             let busy = connection.is_busy() || connection.muted_until.is_some();
-            plant!(fx, "waiting-connection-closed-as-idle" => let busy = false);
             let active = if busy && !connection.ended {
                 now.mono
             } else {

@@ -303,8 +303,6 @@ impl Peers {
         let versions = what.versions();
         plant!(self.switch, "late-marker-applied" => let pipelined = true);
         plant!(self.switch, "late-marker-applied" => let timeout_ms = if lane == Lane::Markers { 5_000 } else { timeout_ms });
-        plant!(self.switch, "markers-need-version-2" => let versions = if lane == Lane::Markers { 2..=2 } else { versions });
-        plant!(self.switch, "auto-join-needs-version-1" => let versions = if what.key() == ApiKey::AddRaftVoter { 1..=1 } else { versions });
         let settings = || {
             let (transport, login) = self.security.of(lane);
             ChannelSettings {
@@ -415,7 +413,6 @@ impl Peers {
             if let PeerCall::Raft(number, request) = &call.what
                 && let Some(response) = raft::without_pre_vote(request, offered)
             {
-                plant!(fx, "pre-vote-needs-version-2" => return Some(PeerResult::Raft(*number, Err(Unreachable))));
                 return Some(PeerResult::Raft(*number, Ok(response)));
             }
             self.log_unsupported(&call, offered, fx);
@@ -510,7 +507,6 @@ impl Peers {
         fx: &mut impl Emit,
     ) {
         let key = call.key();
-        plant!(fx, "unsupported-version-not-logged" => return);
         if !self.unsupported.insert((call.to.clone(), key.code())) {
             return;
         }
@@ -561,7 +557,6 @@ impl Peers {
     /// Advertised addresses can change with every restart of a broker, so channels must not pile
     /// up.
     fn drop_unused_channels(&mut self, now: Now) {
-        plant!(self.switch, "unused-channels-retained" => return);
         let retention_ms = limits::UNUSED_CHANNEL_MS;
         age!(self.switch => let retention_ms = 1_000);
         let is_unused = |channel: &Channel<PeerEnvelope>| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Level, plant};
+use ottla_machine::Level;
 use ottla_metadata::config::overrides;
 use ottla_metadata::{Image, Resource};
 
@@ -31,7 +31,6 @@ pub(crate) fn on_image(context: &mut RequestContext, image: &Image) {
         context.note(Level::Warn, text);
     }
 
-    plant!(context.switch, "file-overridden-silently" => return);
     let reported = overrides(&context.image.layers(None, node, &config.statics));
     let server = match config.listeners.first() {
         Some(it) if it.host.contains(':') => format!("[{}]:{}", it.host, it.port),

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{NodeId, plant};
+use ottla_machine::NodeId;
 use ottla_metadata::config::{
     BadConfig, ConfigType, Layers, Scope, check_broker, check_client_metrics, check_group,
     check_topic, entries, lookup, normalize,
@@ -57,7 +57,6 @@ fn alter(
     for (name, change) in &requested.changes {
         let raw = changed_value(scope, name, before.get(name), change)?;
         let value = raw.as_ref().map(|raw| normalize(scope, name, raw));
-        plant!(ctx.view.switch, "config-stored-unnormalized" => let value = raw);
         match &value {
             Some(value) => values.insert(name.clone(), value.clone()),
             None => values.remove(name),

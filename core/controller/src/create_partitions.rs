@@ -71,14 +71,7 @@ fn add(
     let first = topic.partitions.len() as i32;
     let factor = topic.partitions.first().map_or(1, |it| it.replicas.len());
     let placed = match &requested.assignments {
-        None => spread(
-            draft.image(),
-            &topic.partitions,
-            more,
-            factor as i16,
-            rng,
-            ctx.view.switch,
-        )?,
+        None => spread(draft.image(), &topic.partitions, more, factor as i16, rng)?,
         Some(given) if given.len() != more => {
             let why = format!(
                 "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",

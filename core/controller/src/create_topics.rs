@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{NodeId, Rng, age, plant};
+use ottla_machine::{NodeId, Rng, age};
 use ottla_metadata::config::{BadConfig, Layers, TieringConfig, check_topic, given};
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
@@ -87,7 +87,6 @@ fn create(
     for config in &topic.configs {
         let name = &config.0;
         let value = configs.get(name);
-        plant!(ctx.view.switch, "config-stored-unnormalized" => let value = config.1.as_ref());
         draft.push(MetadataRecord::Config(ConfigRecord {
             resource_type: resource_type::TOPIC,
             resource_name: topic.name.as_str().into(),
@@ -182,14 +181,7 @@ fn place(
     if partitions as usize > remaining {
         return Err(too_many);
     }
-    spread(
-        image,
-        &[],
-        partitions as usize,
-        factor,
-        rng,
-        ctx.view.switch,
-    )
+    spread(image, &[], partitions as usize, factor, rng)
 }
 
 fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{NodeId, Rng, Switch, plant};
+use ottla_machine::{NodeId, Rng};
 use ottla_metadata::{Broker, Image, Partition};
 use ottla_protocol::messages::PartitionRecord;
 use ottla_protocol::{ErrorCode, Uuid};
@@ -31,7 +31,6 @@ pub(crate) fn spread(
     count: usize,
     replication_factor: i16,
     rng: &mut Rng,
-    switch: Switch,
 ) -> Result<Vec<Vec<NodeId>>, ApiError> {
     let error = |why: String| {
         let why = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
@@ -48,7 +47,7 @@ pub(crate) fn spread(
         return error("All brokers are currently fenced or in controlled shutdown.".to_owned());
     }
     let other_topics = image.topic_count() - usize::from(!existing.is_empty());
-    let mut placer = Placer::new(image, other_topics, rng, switch);
+    let mut placer = Placer::new(image, other_topics, rng);
     for partition in existing {
         placer.count(&partition.replicas);
     }
@@ -70,18 +69,15 @@ struct Placer<'a> {
     successors: BTreeMap<(NodeId, NodeId), usize>,
     /// Makes topics with few partitions start their followers at different distances.
     first_shift: usize,
-    switch: Switch,
 }
 
 impl<'a> Placer<'a> {
-    fn new(image: &'a Image, first_shift: usize, rng: &mut Rng, switch: Switch) -> Placer<'a> {
+    fn new(image: &'a Image, first_shift: usize, rng: &mut Rng) -> Placer<'a> {
         let mut racks: BTreeMap<&str, Vec<&Broker>> = BTreeMap::new();
         let mut fenced: Vec<&Broker> = Vec::new();
         for broker in image.brokers() {
-            let rack = rack(broker);
-            plant!(switch, "placement-ignores-racks" => let rack = "");
             match broker.is_active() {
-                true => racks.entry(rack).or_default().push(broker),
+                true => racks.entry(rack(broker)).or_default().push(broker),
                 false => fenced.push(broker),
             }
         }
@@ -102,7 +98,6 @@ impl<'a> Placer<'a> {
             followers: BTreeMap::new(),
             successors: BTreeMap::new(),
             first_shift,
-            switch,
         }
     }
 
@@ -148,7 +143,6 @@ impl<'a> Placer<'a> {
             let cost = |at: &usize| {
                 let broker = candidates[*at];
                 let in_rack = in_rack.get(rack(broker));
-                plant!(self.switch, "placement-ignores-racks" => let in_rack = None);
                 let inherited = self.successors.get(&(chosen[0].id, broker.id));
                 let load = Some((self.followers.get(&broker.id), inherited));
                 let load = load.filter(|_| !self.racks_are_even && broker.is_active());

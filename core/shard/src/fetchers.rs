@@ -484,9 +484,7 @@ fn on_bad_batch(
         partition.metadata.leader,
         &rejection.message,
     );
-    let is_old_format = rejection.kind == RejectionKind::OldFormat;
-    plant!(fx, "old-format-reported-as-corrupt" => let is_old_format = false);
-    if is_old_format {
+    if rejection.kind == RejectionKind::OldFormat {
         let text = format!(
             "{name}: cannot replicate from node {leader}: {why}, and Ottla supports only format 2 \
              (Kafka 0.11 and later). Delete the old records there (ottla topic trim), or \

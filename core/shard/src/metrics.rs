@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ottla_machine::{Inspect, plant};
+use ottla_machine::Inspect;
 
 use crate::limits;
 use crate::partition::{Partition, Partitions};
@@ -121,10 +121,7 @@ fn inspect_replicas(partitions: &[&Partition], out: &mut dyn Inspect) {
         out.gauge("kafka_log_log_size", &labels, replica.log().size() as i64);
     }
     // The offsets of a log that is not open yet would read as 0.
-    let led = replicas.filter(|(it, replica)| {
-        plant!(replica.log().switch(), "every-replica-reports-offsets" => return it.is_open());
-        it.is_open() && replica.leader().is_some()
-    });
+    let led = replicas.filter(|(it, replica)| it.is_open() && replica.leader().is_some());
     for (partition, replica) in led.take(limits::SHOWN_PARTITIONS) {
         let index = partition.id.index.to_string();
         let labels = [("topic", &*partition.topic), ("partition", &*index)];

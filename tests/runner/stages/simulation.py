@@ -17,7 +17,7 @@ SIMULATOR = SIM_TARGET / "release" / "ottla-sim"
 # The planted bugs that CI searches for, by profile, with the most seeds that a search may take.
 PLANTED = {
     "mixed": (400, ("ack-before-flush", "vote-not-synced", "read-past-high-watermark")),
-    "single": (400, ("sequence-gap-accepted", "fetch-session-forgets-a-partition", "retention-looks-once", "offsets-expire-early")),
+    "single": (400, ("sequence-gap-accepted", "retention-looks-once", "offsets-expire-early")),
     "client": (100, ("client-retries-with-new-sequence", "client-abort-does-not-rewind", "client-commits-records-in-hand")),
     "security": (50, ("acl-allow-wins-over-deny", "expired-session-served", "forwarded-as-the-broker")),
     "groups": (100, ("partition-assigned-before-its-release", "commit-of-a-former-owner-taken", "heartbeat-shows-uncommitted-epoch",

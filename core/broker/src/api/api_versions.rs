@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 
 use ottla_controller::READABLE_FEATURES;
-use ottla_machine::{Now, plant};
+use ottla_machine::Now;
 use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -97,7 +97,6 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
 /// The APIs of a controller listener or a broker listener.
 fn offered_apis(context: &RequestContext, of_controller: bool) -> Vec<ApiVersion> {
     let api_keys = table(of_controller).iter().filter_map(|api| {
-        plant!(context.switch, "controller-hides-configs" => if of_controller && api.key == ApiKey::DescribeConfigs { return None });
         let (min_version, max_version) = match of_controller {
             true => advertised(api),
             false => usable_versions(context, api)?,
@@ -116,7 +115,6 @@ fn offered_apis(context: &RequestContext, of_controller: bool) -> Vec<ApiVersion
 fn usable_versions(context: &RequestContext, api: &Api) -> Option<(i16, i16)> {
     let (first, last) = advertised(api);
     let is_forwarded = context.controller_is_elsewhere && forwarded::is_controller_api(api.key);
-    plant!(context.switch, "forwarded-in-unsupported-version" => let is_forwarded = false);
     let Some(controller) = context
         .controller_versions
         .as_ref()

@@ -93,7 +93,6 @@ pub(crate) fn on_extracted(
             return retry(context, now, source, &why);
         }
     };
-    plant!(context.switch, "dead-letter-without-record" => let read = Extracted { omitted: vec![first..ALL], ..read });
     produce(context, now, source, &target, &read);
 }
 

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{Now, plant};
+use ottla_machine::Now;
 use ottla_metadata::Resource;
 use ottla_metadata::config::{
     ConfigEntry, Layers, describe_broker, describe_client_metrics, describe_cluster,
@@ -46,7 +46,6 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut response = DescribeConfigsResponse::default();
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
-    plant!(context.switch, "configs-lack-documentation" => let documentation = false);
     // Describe each resource only once, so that a small request cannot cause a huge response.
     let mut described = BTreeSet::new();
     for resource in request.resources {

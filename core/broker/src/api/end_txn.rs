@@ -9,7 +9,7 @@
 //! epoch, and the response carries the next one (KIP-890).
 
 use ottla_coordinator::transaction::{LAST_EPOCH, Request, Response};
-use ottla_machine::{Now, ProducerId, plant};
+use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
@@ -61,7 +61,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
 /// also leases a block for the retry.
 fn next_producer_id(context: &mut RequestContext, now: Now) -> Option<ProducerId> {
     let id = context.producer_ids.take();
-    plant!(context.switch, "end-txn-does-not-lease-ids" => return id);
     init_producer_id::lease(context, now);
     id
 }

@@ -71,7 +71,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let mut evicted = Vec::new();
     let call_version = call.version;
     let is_charged = context.has_quotas() && replica(&request, call_version).is_none();
-    plant!(context.switch, "replicas-throttled" => let is_charged = context.has_quotas());
     // A waiting fetch must not pin the receive buffer. Only a charged one needs its client id.
     let (header, quota_bytes) = match is_charged {
         true => (

@@ -7,7 +7,7 @@ mod authorization;
 mod configs;
 
 use bytes::Bytes;
-use ottla_machine::{Now, plant};
+use ottla_machine::Now;
 use ottla_protocol::messages::refusal;
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Writer};
 
@@ -59,7 +59,6 @@ pub(crate) fn prepare(context: &mut RequestContext, now: Now, call: ApiCall) -> 
     let versions = context.controller_versions.as_ref();
     let is_offered = |(low, high)| (low..=high).contains(&call.version);
     if versions.is_some_and(|it| !it.offered(call.key).is_some_and(is_offered)) {
-        plant!(context.switch, "forwarded-in-unsupported-version" => return context.forwarded.again(now, call).and_then(|late| { respond(context, now, &late, Err(ErrorCode::RequestTimedOut)); None }));
         on_unsupported(context, now, &call);
         return None;
     }
@@ -68,7 +67,6 @@ pub(crate) fn prepare(context: &mut RequestContext, now: Now, call: ApiCall) -> 
         return None;
     }
     let validated = configs::validate(context, &call);
-    plant!(context.switch, "broker-config-forwarded-unvalidated" => let validated = None);
     let Some((rejected, valid)) = validated.filter(|(rejected, _)| !rejected.is_empty()) else {
         return Some(Forwarded::whole(call));
     };

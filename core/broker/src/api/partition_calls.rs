@@ -4,7 +4,7 @@
 
 pub(crate) mod markers;
 
-use ottla_machine::{Now, Part, Parts, plant};
+use ottla_machine::{Now, Part, Parts};
 use ottla_protocol::messages::{AddPartitionsToTxnResponse, ResponseHeader};
 use ottla_protocol::{ErrorCode, Reader};
 use ottla_shard::{AddPartition, CallId, PartitionCall, ShardCommand};
@@ -86,7 +86,6 @@ pub(crate) fn on_response(
         }
         CallPurpose::Verification(call) => {
             let error = verification_error(response);
-            plant!(context.switch, "txn-commit-gets-produce-errors" => let error = super::produce::producer_error(error, i16::MAX));
             let result = match error {
                 ErrorCode::None => Ok(()),
                 error => Err(error),

@@ -63,7 +63,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         verify_only: transaction_version(context, version, FIRST_THAT_JOINS) < 2,
     });
     let waits_for_others = request.acks == -1 && has_followers(context, &request);
-    plant!(context.switch, "produce-times-out-on-local-write" => let waits_for_others = request.acks == -1);
     let deadline = waits_for_others.then(|| now.mono.after_ms(request.timeout_ms.into()));
     let counts = request.topic_data.iter().map(|it| it.partition_data.len());
     let partitions = counts.sum();
@@ -281,7 +280,6 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
 
 /// Reports an error to a producer that expects no response.
 fn close_for(context: &mut RequestContext, code: ErrorCode) -> Reply {
-    plant!(context.switch, "acks-0-error-does-not-close" => return Reply::Silent);
     let text =
         format!("closed a connection because its produce request with acks=0 failed: {code}");
     context.note(Level::Info, text);

@@ -12,7 +12,7 @@
 //! Version notes: 3: static members. 5: protocol type and name in request and response.
 
 use ottla_coordinator::{Request, Response, SyncGroup};
-use ottla_machine::{Now, plant};
+use ottla_machine::Now;
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
@@ -72,10 +72,9 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     let outcome = results.into_iter().next().flatten();
     let synced = match coordinator_response(outcome, ErrorCode::UnknownServerError) {
         Response::Synced(synced) => synced,
+        // The Java consumer treats this error of SyncGroup as fatal.
         Response::Refused(ErrorCode::CoordinatorLoadInProgress) => {
-            let error = ErrorCode::RebalanceInProgress;
-            plant!(context.switch, "sync-group-reports-loading" => let error = ErrorCode::CoordinatorLoadInProgress);
-            Err(error)
+            Err(ErrorCode::RebalanceInProgress)
         }
         Response::Refused(error) => Err(error),
         _ => return Reply::Close,

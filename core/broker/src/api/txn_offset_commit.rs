@@ -9,7 +9,7 @@
 //! implicitly (KIP-890). 6: topics by id; GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
 
 use ottla_coordinator::{CommitOffsets, Response, Transactional};
-use ottla_machine::{Now, ProducerId, plant};
+use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::TxnOffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -131,9 +131,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     if let Some(Some(PartResult::Shard(ottla_shard::Answer::Group(Response::Refused(error))))) =
         results.first_mut()
     {
-        let translated = commit_error(*error, version);
-        plant!(context.switch, "txn-commit-gets-produce-errors" => let translated = if *error == ErrorCode::NotEnoughReplicas { *error } else { translated });
-        *error = translated;
+        *error = commit_error(*error, version);
     }
     // `start` has decoded the same bytes, so this cannot fail.
     let Ok(request) = TxnOffsetCommitRequest::decode(&mut Reader::of_request(&body), version)

@@ -381,11 +381,9 @@ impl Boot {
                 disk_error::of_result(&result)
             ));
         };
-        let allowed = &PARTIAL_FORMAT[..];
-        plant!(fx, "new-volume-rejected" => let allowed = &allowed[1..]);
         if let Some(entry) = entries
             .iter()
-            .find(|entry| !allowed.contains(&entry.name.as_str()))
+            .find(|entry| !PARTIAL_FORMAT.contains(&entry.name.as_str()))
         {
             return refused(format!(
                 "the directory contains {:?} but no {META}, so it is not a data directory: choose \

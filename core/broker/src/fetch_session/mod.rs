@@ -39,7 +39,7 @@ mod tally;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{Rng, Switch, Ticket, Time, Timers, age, plant};
+use ottla_machine::{Rng, Switch, Ticket, Time, Timers, age};
 use ottla_protocol::ErrorCode;
 use slab::Slab;
 
@@ -201,9 +201,7 @@ impl Sessions {
         if session.by_id != by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        let in_step = session.epoch == fetch.session_epoch;
-        plant!(session.switch, "fetch-session-epoch-not-checked" => let in_step = true);
-        if !in_step || session.round.is_some() {
+        if session.epoch != fetch.session_epoch || session.round.is_some() {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         session.epoch = if session.epoch == i32::MAX {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_machine::{Ticket, Time, plant};
+use ottla_machine::{Ticket, Time};
 use ottla_protocol::ErrorCode;
 use ottla_record::HEADER_LEN;
 use ottla_shard::{Answer, CacheAllowance, PartitionId, ShardCommand, WatchKey};
@@ -117,7 +117,6 @@ impl Session {
     /// Until when the fetch is parked.
     pub(super) fn parked_until(&self) -> Option<Time> {
         let round = self.round.as_ref()?;
-        plant!(self.switch, "long-poll-never-answered" => if !self.ready.is_empty() { return None });
         let is_counting = round.tally.as_ref().is_some_and(|it| 0 < it.in_flight);
         let is_parked = matches!(round.state, RoundState::Parked { .. });
         (is_parked && !is_counting).then_some(round.fetch.until)
@@ -470,7 +469,6 @@ impl Session {
                 continue;
             };
             (interest.found, interest.passed) = (ReadOutcome::Unread, false);
-            plant!(self.switch, "throttled-fetch-advances-session" => continue);
             if !std::mem::replace(&mut interest.queued, true) {
                 front.push_back(slot);
             }
@@ -516,7 +514,6 @@ impl Session {
                 continue;
             };
             (interest.found, interest.passed) = (ReadOutcome::Unread, false);
-            plant!(self.switch, "fetch-session-forgets-a-partition" => continue);
             if !std::mem::replace(&mut interest.queued, true) {
                 front.push_back(slot);
             }

@@ -66,7 +66,6 @@ impl Broker {
         let Some(front) = &self.front else { return };
         let config = Arc::clone(&front.context.config);
         let wanted = lag::consumed_partitions(&self.shard, &self.image);
-        plant!(front.context.switch, "lag-omits-remote-partitions" => let wanted = Default::default());
         for request in self
             .end_offsets
             .refresh(now.mono, config.node_id, &self.image, &wanted)
@@ -110,7 +109,6 @@ impl Broker {
             is_active_controller,
             statics: &config.statics,
         };
-        plant!(front.context.switch, "unhealthy-partitions-not-named" => return);
         partitions::inspect(&self.image, reporter, out);
     }
 }

@@ -6,7 +6,7 @@
 //! two fetches never read the same records. A fetch responds in time even if its read waits for the
 //! disk, and leaves that read to a later fetch.
 
-use ottla_machine::{Time, plant};
+use ottla_machine::Time;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, BatchRange, PartitionId, Query, RangeRead, ShardCommand};
@@ -304,7 +304,6 @@ fn acquire(
         max_records: fetch.limits.max_records,
         mode: fetch.limits.mode,
     };
-    let switch = hosted.switch;
     fetch.window_end.take_if(|end| *end <= now);
     let settings = fetch.settings(hosted.settings.partition);
     let partition = hosted.partition_mut()?;
@@ -317,7 +316,6 @@ fn acquire(
         partition.skip(offsets);
     }
     let is_last_attempt = partition.is_last_attempt_next(range.offsets.clone(), &settings);
-    plant!(switch, "share-last-attempt-not-alone" => let is_last_attempt = false);
     if is_last_attempt {
         fetch.acquire_no_more();
         if fetch.has_records() {

@@ -12,8 +12,8 @@ use ottla_protocol::messages::write_txn_markers_request::{
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, MetadataRecord, OffsetFetchRequest, OffsetFetchResponse,
-    RemoveTopicRecord, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    RemoveTopicRecord, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, SyncGroupRequest,
+    SyncGroupResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{Answer, ShardReply};
@@ -206,5 +206,28 @@ fn repeated_groups_and_partitions_are_fetched_once() {
         let topics = it.groups.iter().flat_map(|it| &it.topics);
         let partitions = topics.flat_map(|it| &it.partitions);
         assert!(partitions.map(|it| it.partition_index).eq([0, 1]));
+    });
+}
+
+#[test]
+fn sync_group_tells_a_member_of_a_loading_group_to_rejoin() {
+    let mut harness = Harness::new();
+    harness.topic("__consumer_offsets", 1);
+    let conn = harness.connect();
+    harness.held = Some(VecDeque::new());
+    let sync = SyncGroupRequest {
+        group_id: "g".into(),
+        ..Default::default()
+    };
+    let frame = request(ApiKey::SyncGroup, 3, 42, |w, v| sync.encode(w, v));
+    harness.send(conn, &frame);
+    for reply in harness.held.iter_mut().flatten() {
+        if let ShardReply::Answer(_, answer) = reply {
+            *answer = Answer::Group(Response::Refused(ErrorCode::CoordinatorLoadInProgress));
+        }
+    }
+    harness.release(false);
+    answered!(harness, conn, SyncGroup, 3, SyncGroupResponse, |it| {
+        assert_eq!(it.error_code, ErrorCode::RebalanceInProgress.code());
     });
 }

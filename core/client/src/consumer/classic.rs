@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Time, plant, quoted};
+use ottla_machine::{CollectBTree, Time, quoted};
 use ottla_protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
@@ -216,7 +216,6 @@ impl Classic {
                 version < cx.cluster.version
                     && count < requests::partition_count(cx.cluster, &it.topics)
             });
-            plant!(cx.fx, "client-leader-ignores-new-partitions" => let has_changed = false);
             self.needs_join |= has_changed || self.follow_up_at.is_some_and(|at| cx.is_due(at));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, plant};
+use ottla_machine::{Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
 use super::classic::ClassicGroups;
@@ -35,7 +35,6 @@ pub(super) fn delete<E: Emit>(
 
 fn write_tombstones<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &StoredGroup) {
     for (topic, partition) in turn.hard.committed_partitions(group) {
-        plant!(turn.fx, "deleted-group-keeps-its-offsets" => break);
         turn.append(Record::Commit {
             group: Arc::clone(group),
             topic,

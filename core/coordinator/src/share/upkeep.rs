@@ -79,7 +79,6 @@ fn write_slice(turn: &mut Turn<'_>) {
 }
 
 fn delete_some(turn: &mut Turn<'_>) {
-    plant!(turn.view.switch, "share-state-outlives-its-topic" => turn.soft.deleted_topics.clear());
     let most = limits::UPKEEP_RECORDS.of(turn.view.switch);
     while let Some(&topic_id) = turn.soft.deleted_topics.first() {
         for key in turn.hard.keys_of(topic_id).take(most) {

@@ -322,7 +322,6 @@ impl Log {
     /// Handles a lack of disk space or file descriptors while preparing the next write.
     fn on_out_of_resources(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.step = WriteStep::Idle;
-        plant!(fx, "writer-stuck-after-full-disk" => self.writer.step = WriteStep::Allocating);
         self.undo_pending_writes(fx, out);
     }
 

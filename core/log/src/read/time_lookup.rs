@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Offset, plant};
+use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::{Batch, Compression, Malformed, TimestampType};
 
 use crate::limits::{decompression_limit, noted};
@@ -86,7 +86,6 @@ impl Log {
         let opened = opened(segment)?;
         let start = u32::try_from(self.start.0 - segment.base).unwrap_or(0);
         let indexed = opened.times.floor(ts);
-        plant!(self.switch, "wrong-time-index" => let indexed = opened.times.floor(ts.saturating_add(1)));
         let relative = indexed.max(start);
         let mut position = floor(blocks, segment, opened, relative)?;
         loop {

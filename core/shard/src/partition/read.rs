@@ -121,9 +121,7 @@ impl QueryEvaluator<'_> {
             return Ok(Answer::Read(answer));
         }
         let blocks = self.blocks;
-        let first = read.at_least_one;
-        plant!(log.switch(), "first-batch-not-returned-if-larger" => let first = false);
-        let slice = log.read(blocks, read.from, end, read.max_bytes, first)?;
+        let slice = log.read(blocks, read.from, end, read.max_bytes, read.at_least_one)?;
         if slice.next >= end {
             reach_end(end)?;
         }

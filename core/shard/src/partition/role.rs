@@ -1,6 +1,6 @@
 //! A partition's role, and the waiters that a role change, log progress or a rollback completes.
 
-use ottla_machine::{LeaderEpoch, Now, Offset, plant, sometimes};
+use ottla_machine::{LeaderEpoch, Now, Offset, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, LeaderTerm, Replica};
 
@@ -115,7 +115,6 @@ impl Partitions {
             fired = (partition.watches).take_fired(high_watermark, stable, written);
         }
         sometimes!(fx, "several watches of one partition fired together", if fired.len() > 1);
-        plant!(fx, "only-one-watch-fires" => let fired = fired.into_iter().take(1).collect());
         if !released.is_empty() {
             tickets.release(released.drain(..), start, fx);
         }

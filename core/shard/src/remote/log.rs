@@ -9,7 +9,7 @@ use ottla_log::remote::{
     Chunk, Manifest, RemoteProduct, RemoteSegment, SegmentIndex, manifest_key, record_times,
 };
 use ottla_log::{BatchRange, Found, Log, RangeRead};
-use ottla_machine::{LeaderEpoch, Offset, Parts, plant};
+use ottla_machine::{LeaderEpoch, Offset, Parts};
 
 use super::cache::{Key, Miss, RemoteCache, Source, Wanted};
 use crate::limits;
@@ -182,7 +182,6 @@ impl<'a> RemoteLog<'a> {
         timestamp: i64,
         upto: Offset,
     ) -> Result<Option<Found>, Miss> {
-        plant!(self.log.switch(), "tiered-time-lookup-skips-remote" => return Ok(None));
         let start = self.log.start_offset();
         let (segments, end) = self.segments(start)?;
         for segment in segments.iter().filter(|it| timestamp <= it.max_timestamp) {

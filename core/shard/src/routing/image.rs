@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, sometimes};
 use ottla_metadata::{Image, Partition as Metadata, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -142,7 +142,6 @@ impl Shard {
                 self.assume_role(now, slot, fx);
                 self.replace_if_lost(now, slot, fx);
                 // A delayed report may have overwritten a newer one on the controller.
-                plant!(fx, "replica-directory-not-reported-again" => return);
                 let partition = &self.partitions[slot];
                 self.assignments.check(slot, partition, &self.dirs);
             }

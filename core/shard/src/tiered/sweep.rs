@@ -45,9 +45,28 @@ impl Sweep {
             let parsed = RemoteSegment::parse_name(name);
             parsed.is_some_and(|(epoch, id)| epoch <= owner && !live.contains(&id))
         });
-        plant!(switch, "tiered-abandoned-segments-leak" => names.clear());
         self.garbage = names;
         self.list_at = Some(now.after_ms(self.interval_ms));
         self.interval_ms = (self.interval_ms.saturating_mul(4)).min(limits::MAX_SWEEP_INTERVAL_MS);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_machine::LeaderEpoch;
+
+    use super::*;
+
+    #[test]
+    fn abandoned_uploads_are_garbage_unless_they_may_be_a_successors() {
+        let name = |(epoch, id): (i32, u64)| format!("{:020}-{epoch}-{id:016x}", 0);
+        let manifest = Manifest {
+            owner: LeaderEpoch(5),
+            ..Manifest::default()
+        };
+        let names = [(4, 1), (5, 2), (5, 3), (6, 4)].map(name).to_vec();
+        let mut sweep = Sweep::default();
+        sweep.on_listed(Time::ZERO, names, &manifest, Some(3), Switch::default());
+        assert_eq!(sweep.garbage, [(4, 1), (5, 2)].map(name));
     }
 }

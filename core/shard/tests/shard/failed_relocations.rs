@@ -7,7 +7,7 @@ use ottla_media::Media;
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::Query;
 
-use crate::cluster::{Cluster, topic_id};
+use crate::cluster::{Cluster, DIR_ID, topic_id};
 use crate::disk::ROOT;
 use crate::relocations::{cluster, judge, place, setting};
 use crate::reopening::start_move;
@@ -208,5 +208,22 @@ fn only_disk_reports_an_unassigned_replica_unless_it_may_be_on_a_missing_disk() 
         let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
         world.run();
         assert_eq!(!world.moved().is_empty(), has_all_dirs);
+    }
+}
+
+#[test]
+fn directory_is_reported_again_after_a_delayed_report_has_overwritten_it() {
+    let mut world = with_record(1);
+    start_move(&mut world, SECOND, 0);
+    world.pass(2_000);
+    let report = (partition(1, 0), topic_id(0xd2));
+    assert_eq!(world.placed.last(), Some(&report));
+    for (dir, expected) in [(report.1, None), (DIR_ID, Some(&report))] {
+        world.cluster.place(1, 0, dir);
+        world.follow();
+        world.run();
+        world.placed.clear();
+        world.pass(60_000);
+        assert_eq!(world.placed.first(), expected);
     }
 }

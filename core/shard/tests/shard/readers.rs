@@ -226,3 +226,16 @@ fn cancelled_query_gets_no_response() {
     };
     assert!(world.answer_read(epoch).is_ok());
 }
+
+#[test]
+fn append_fires_every_watch_of_its_partition() {
+    let mut world = one_topic(Setting::default());
+    let keys = [1, 2].map(|slot| {
+        let (read, key) = watching(read_at(1, 0, 0), slot);
+        world.answer_read(read).expect("an answer");
+        key
+    });
+    world.produce(1, 0, -1, "a");
+    world.run();
+    assert_eq!(world.ready, keys);
+}

@@ -95,12 +95,7 @@ impl SharePartition {
 
     /// Releases all records of a member whose share session has ended.
     pub fn release_member(&mut self, member: &str, settings: &Settings) {
-        let (mut has_met_other, switch) = (false, self.switch);
-        self.release(settings, |owner, _| {
-            has_met_other |= owner != member;
-            plant!(switch, "share-release-stops-at-other-member" => if has_met_other { return false });
-            owner == member
-        });
+        self.release(settings, |owner, _| owner == member);
     }
 
     /// Takes back all records of a member that the broker has disconnected. Their deliveries do
@@ -137,9 +132,7 @@ impl SharePartition {
     /// Releases the records whose locks have expired.
     pub fn on_time(&mut self, now: Time, settings: &Settings) {
         if self.next_expiry.is_some_and(|next| next <= now) {
-            let settings = *settings;
-            plant!(self.switch, "share-expiry-ignores-delivery-limit" => let settings = Settings { delivery_limit: i16::MAX, ..settings });
-            self.release(&settings, |_, until| until <= now);
+            self.release(settings, |_, until| until <= now);
         }
     }
 

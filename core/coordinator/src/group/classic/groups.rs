@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Rng, Ticket, plant, sometimes};
+use ottla_machine::{Emit, Rng, Ticket, sometimes};
 use ottla_protocol::Uuid;
 
 use super::members::ClassicGroup;
@@ -49,7 +49,6 @@ impl ClassicGroups {
             }
             let mut live = ClassicGroup::stored(group, stored.metadata.as_deref());
             for id in live.members.keys().cloned().collect::<Vec<_>>() {
-                plant!(turn.fx, "loaded-members-have-no-session" => break);
                 live.touch(turn, &id);
             }
             let unassigned = stored

@@ -1,6 +1,6 @@
 //! Heartbeat: keeps a member's session alive and tells it whether to rejoin. Never waits.
 
-use ottla_machine::{Emit, Ticket, plant};
+use ottla_machine::{Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
@@ -38,7 +38,6 @@ fn on_heartbeat<E: Emit>(
         ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
         ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
     };
-    plant!(turn.fx, "heartbeat-does-not-prolong-the-session" => return result);
     live.touch(turn, &identity.member);
     result
 }

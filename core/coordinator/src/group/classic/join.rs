@@ -104,10 +104,7 @@ impl ClassicGroup {
                 let joined = self.members.values().filter(|it| it.joining.is_some());
                 known.is_some_and(|it| it.joining.is_some()) || joined.count() < max
             }
-            JoinPhase::Joined => {
-                plant!(turn.fx, "group-grows-beyond-its-size" => return true);
-                known.is_some() || self.members.len() < max
-            }
+            JoinPhase::Joined => known.is_some() || self.members.len() < max,
         };
         sometimes!(turn.fx, "a group was full", if !accepts);
         accepts

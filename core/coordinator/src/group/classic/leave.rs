@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, plant};
+use ottla_machine::{Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
@@ -32,7 +32,6 @@ pub(in crate::group) fn leave<E: Emit>(
         })
         .collect();
     let has_left = results.contains(&ErrorCode::None);
-    plant!(turn.fx, "leave-does-not-rebalance" => let has_left = has_left && live.phase != JoinPhase::Joined);
     if has_left {
         match live.phase {
             JoinPhase::Joined => live.prepare(turn),

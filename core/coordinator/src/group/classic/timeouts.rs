@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, plant, sometimes};
+use ottla_machine::{Emit, sometimes};
 
 use super::groups::ClassicGroups;
 use super::members::{ClassicGroup, JoinPhase};
@@ -57,7 +57,6 @@ pub(in crate::group) fn sync_expired<E: Emit>(
     };
     let late = live.members.iter().filter(|(_, it)| it.owes_sync);
     let late: Vec<Arc<str>> = late.map(|(id, _)| Arc::clone(id)).collect();
-    plant!(turn.fx, "missing-sync-waited-for-forever" => return);
     if live.phase == JoinPhase::Joined && !late.is_empty() {
         sometimes!(turn.fx, "a member sent no SyncGroup in time");
         for id in &late {

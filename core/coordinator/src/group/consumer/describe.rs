@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, plant};
+use ottla_machine::{Emit, Ticket};
 
 use super::draft::Draft;
 use crate::group::messages::{
@@ -36,22 +36,14 @@ fn description<E: Emit>(
         epoch: group.epoch(),
         assignment_epoch: group.assignment_epoch(),
         assignor: Draft::new(id, group).assignor(turn.view),
-        members: members
-            .map(|(id, it)| member(turn, group, id, it))
-            .collect(),
+        members: members.map(|(id, it)| member(group, id, it)).collect(),
     }
 }
 
-fn member<E: Emit>(
-    turn: &Turn<'_, E>,
-    group: &ConsumerGroup,
-    id: &Arc<str>,
-    member: &ConsumerMember,
-) -> ConsumerGroupMember {
+fn member(group: &ConsumerGroup, id: &Arc<str>, member: &ConsumerMember) -> ConsumerGroupMember {
     let current = group.membership.currents.get(id);
     // The member is responsible for a partition until it has acknowledged the revocation.
     let held = current.map(|it| it.held());
-    plant!(turn.fx, "describe-omits-revoking-partitions" => let held = current.map(|it| crate::group::record::without_epochs(&it.assigned)));
     let lists = |partitions: Option<&Partitions>| {
         let topics = partitions.into_iter().flatten();
         topics

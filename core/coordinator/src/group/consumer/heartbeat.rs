@@ -138,7 +138,6 @@ fn find_sender<E: Emit>(
         let has_left = current.is_some_and(|it| it.epoch == STATIC_LEAVE_EPOCH);
         // A classic static member does not announce that it stops.
         let is_released = has_left || sender.is_classic();
-        plant!(turn.fx, "classic-static-member-blocks-replacement" => let is_released = has_left);
         if !is_released {
             let message = format!(
                 "The instance id is in use by member {owner}. Stop that consumer first, or wait \

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, Level, plant, quoted};
+use ottla_machine::{Emit, Level, quoted};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -180,7 +180,6 @@ pub(super) fn downgrade<E: Emit>(
     let group = draft.stored;
     let is_joining = |id: &Arc<str>| joining.is_some_and(|it| it.id == *id);
     let is_assigned = draft.epoch == group.assignment_epoch();
-    plant!(turn.fx, "downgrade-ignores-changed-subscription" => let is_assigned = true);
     let is_stable = joining.is_some()
         && is_assigned
         && draft

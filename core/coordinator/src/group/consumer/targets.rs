@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Emit, plant};
+use ottla_machine::{CollectBTree, Emit};
 use ottla_metadata::Image;
 use ottla_protocol::Uuid;
 
@@ -60,7 +60,6 @@ fn compute<E: Emit>(turn: &Turn<'_, E>, draft: &Draft<'_>) -> BTreeMap<Arc<str>,
         });
     }
     for ((id, _), member) in members.iter().zip(&mut input.members) {
-        plant!(turn.fx, "assignor-moves-balanced-partitions" => break);
         for (topic, partitions) in draft.stored_target(id).into_iter().flat_map(|it| it.iter()) {
             if let Some(index) = topics.indexes.get(topic) {
                 member

@@ -90,7 +90,6 @@ fn validate_commit<E: Emit>(
     let transactional = commit.transaction.is_some();
     let has_no_member_id = identity.member.is_empty() && identity.instance.is_none();
     let consumers = turn.consumer_group(&identity.group);
-    plant!(turn.fx, "consumer-group-needs-member-id-in-transactions" => let has_no_member_id = has_no_member_id && consumers.is_none());
     if transactional && has_no_generation && has_no_member_id {
         // Clients before KIP-447 send no member id. Only their producer epoch fences them.
         return Ok(());

@@ -59,7 +59,6 @@ pub(in crate::group) fn expire<E: Emit>(
         }
         None => {
             let check = turn.view.settings.offsets_retention_check_interval_ms;
-            plant!(turn.fx, "expired-offsets-looked-for-once" => return);
             turn.schedule(Timer::Expiry, check);
         }
     }

@@ -183,7 +183,6 @@ impl Change<'_> {
         }
         let topics = self.state.deleting.keys();
         let requests = partitions::deletions(&turn.view.image, self.group, topics);
-        plant!(turn.fx, "deleted-share-group-keeps-its-state" => let requests = Vec::new());
         if requests.is_empty() {
             return remove_group(self.calls, turn, self.ticket, self.group);
         }

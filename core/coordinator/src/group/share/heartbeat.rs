@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Emit, Level, plant, quoted};
+use ottla_machine::{CollectBTree, Emit, Level, quoted};
 use ottla_protocol::ErrorCode;
 
 use super::assignor::{self, Subscriber};
@@ -75,7 +75,6 @@ pub(super) fn heartbeat<E: Emit>(
         before.is_none_or(|it| !Arc::ptr_eq(it, &current) && it.assigned != current.assigned);
     // A full request or an old epoch means that the member may have missed a response.
     let missed = request.topics.is_some() || before.is_some_and(|it| it.epoch != request.epoch);
-    plant!(turn.fx, "share-assignment-not-repeated" => let missed = false);
     let mut interval_ms = turn
         .view
         .config(group)
@@ -173,7 +172,6 @@ fn bump_epoch<E: Emit>(
         true => hashes.of_topics(image, sender.group_topics().into_iter()),
         false => hashes.of_group(image, sender.group, old.epoch, || stored.topics()),
     };
-    plant!(turn.fx, "share-group-ignores-new-partitions" => if !resubscribed { return None });
     if !resubscribed && metadata_hash == old.metadata_hash {
         return None;
     }

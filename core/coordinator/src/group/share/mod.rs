@@ -14,7 +14,7 @@ mod results;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Offset, Ticket, plant};
+use ottla_machine::{Emit, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 
 use self::calls::{Admin, StateCalls};
@@ -187,9 +187,7 @@ pub(super) fn restore<E: Emit>(
     stored: &ShareGroup,
 ) {
     for member in stored.membership.members.keys() {
-        plant!(turn.fx, "share-sessions-lost-in-failover" => break);
         heartbeat::start_session(turn, group, member);
     }
-    plant!(turn.fx, "share-initialization-not-resumed" => return);
     soft.calls.wake(turn, group);
 }

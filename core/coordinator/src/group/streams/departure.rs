@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, plant, quoted};
+use ottla_machine::{Emit, Level, quoted};
 
 use super::admission::{self, LEAVE_TEMPORARILY};
 use super::groups::StreamsGroups;
@@ -29,7 +29,6 @@ pub(super) fn leave<E: Emit>(
     let (group, id) = (&request.group, &request.member);
     // As in Kafka, even a member that has been removed can request the shutdown.
     let shutdown = request.shutdown && !stored.membership.members.is_empty();
-    plant!(turn.fx, "streams-shutdown-ignored-on-leave" => let shutdown = false);
     if shutdown {
         let live = soft.get_or_restore(turn, group, stored);
         live.shutdown.get_or_insert_with(|| Arc::clone(id));

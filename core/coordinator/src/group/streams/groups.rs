@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Time, plant};
+use ottla_machine::{Emit, Time};
 use ottla_metadata::Image;
 
 use super::layout::Layout;
@@ -66,7 +66,6 @@ impl StreamsGroups {
         self.by_id.entry(Arc::clone(group)).or_insert_with(|| {
             let mut live = LiveGroup::default();
             for (id, member) in &stored.membership.members {
-                plant!(turn.fx, "loaded-streams-members-have-no-session" => break);
                 start_session(turn, group, id);
                 let current = stored.membership.currents.get(id);
                 if current.is_some_and(|it| !it.revoking.is_empty()) {

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, plant, quoted};
+use ottla_machine::{Emit, Level, quoted};
 use ottla_metadata::config::GroupConfig;
 use ottla_protocol::ErrorCode;
 
@@ -257,7 +257,6 @@ impl<'a> Heartbeat<'a> {
         let (group, id) = (&self.request.group, &self.request.member);
         let membership = &self.stored.membership;
         let epoch = self.group_epoch();
-        plant!(turn.fx, "streams-not-ready-group-keeps-its-tasks" => let is_delayed = is_delayed || !self.layout.is_ready());
         if is_delayed || epoch <= self.stored.assignment_epoch() {
             let target = membership.targets.get(&self.stored_id).cloned();
             return (self.stored.assignment_epoch(), target.unwrap_or_default());
@@ -275,7 +274,7 @@ impl<'a> Heartbeat<'a> {
             .config(group)
             .integer("streams.num.standby.replicas");
         let standbys = usize::try_from(standbys).unwrap_or(0).min(limits::STANDBYS);
-        let targets = target::compute(&self.layout, live, &members, standbys, turn.view.switch);
+        let targets = target::compute(&self.layout, live, &members, standbys);
         write_targets(turn, group, membership, epoch, &targets);
         (epoch, Arc::clone(&targets[id]))
     }

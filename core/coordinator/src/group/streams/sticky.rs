@@ -11,7 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{CollectBTree, Switch, plant};
+use ottla_machine::CollectBTree;
 
 /// The number of passes that move standbys to less loaded members. The first does nearly all of the
 /// work, and the bound keeps the cost linear.
@@ -41,12 +41,7 @@ pub(super) struct Candidate<'a> {
 }
 
 /// Returns the placement of each member.
-pub(super) fn assign(
-    tasks: &[Task],
-    members: &[Candidate<'_>],
-    standbys: usize,
-    switch: Switch,
-) -> Vec<Placement> {
+pub(super) fn assign(tasks: &[Task], members: &[Candidate<'_>], standbys: usize) -> Vec<Placement> {
     let mut placements = vec![Placement::default(); members.len()];
     if members.is_empty() {
         return placements;
@@ -56,7 +51,6 @@ pub(super) fn assign(
     let owners = place_active(tasks, &history, &mut loads);
     let mut holders: Vec<Vec<usize>> = owners.into_iter().map(|owner| vec![owner]).collect();
     let standbys = standbys.min(loads.processes.len() - 1);
-    plant!(switch, "streams-standby-skips-eligible-process" => let standbys = standbys.min(loads.processes.len().saturating_sub(2)));
     place_standbys(tasks, &history, standbys, &mut holders, &mut loads);
     for _ in 0..BALANCING_PASSES {
         if !balance_standbys(&mut holders, &mut loads) {
@@ -317,7 +311,7 @@ mod tests {
 
     /// Assigns, and makes the result the members' previous placement.
     fn rebalance(tasks: &[Task], members: &mut [Candidate<'_>], standbys: usize) -> Vec<Placement> {
-        let placements = assign(tasks, members, standbys, Switch::default());
+        let placements = assign(tasks, members, standbys);
         for (member, placement) in members.iter_mut().zip(&placements) {
             member.previous = placement.clone();
         }

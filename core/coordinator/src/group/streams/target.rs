@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Switch};
+use ottla_machine::CollectBTree;
 
 use super::groups::LiveGroup;
 use super::layout::Layout;
@@ -29,7 +29,6 @@ pub(super) fn compute(
     live: &LiveGroup,
     members: &[Assignee<'_>],
     standbys: usize,
-    switch: Switch,
 ) -> Targets {
     let (mut ids, mut tasks) = (Vec::<TaskId>::new(), Vec::new());
     for (id, shape) in &layout.subtopologies {
@@ -57,7 +56,7 @@ pub(super) fn compute(
         }
     });
     let candidates: Vec<Candidate<'_>> = candidates.collect();
-    let placements = sticky::assign(&tasks, &candidates, standbys, switch);
+    let placements = sticky::assign(&tasks, &candidates, standbys);
     let named = |indexes: Vec<usize>| task_set(indexes.into_iter().map(|it| ids[it].clone()));
     let targets = members.iter().zip(placements).map(|((id, ..), placement)| {
         let target = TaskRoles {

@@ -110,6 +110,14 @@ fn described(world: &mut World, group: &str) -> Result<ConsumerGroupDescription,
 }
 
 #[test]
+fn member_is_described_with_the_partitions_that_it_is_revoking() {
+    let group = described(&mut World::revoking(&[]), "g").unwrap();
+    let member = &group.members[0];
+    assert_eq!(member.assigned, [(topic_id("t"), vec![0, 1, 2, 3])]);
+    assert_eq!(member.target, [(topic_id("t"), vec![0, 1])]);
+}
+
+#[test]
 fn consumer_group_is_described_from_its_records() {
     let mut records = group(5, 4);
     records.extend(member("m", 3, 1));

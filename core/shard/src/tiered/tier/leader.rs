@@ -165,7 +165,6 @@ impl Tier {
         result: Result<StoreOutput, String>,
         v: &mut Visit<'_>,
     ) -> Result<(), String> {
-        plant!(v.fx, "tiered-uploads-stop-after-error" => if result.is_err() { self.backoff.until = Time::NEVER; return Ok(()) });
         let StoreOutput::Written(version) = result? else {
             unreachable!("a write returns a version");
         };
