@@ -10,6 +10,8 @@
 //! - Unlike in Kafka, a leader may propose the current ISR without itself, if that is not empty.
 //!   Another member then becomes the leader. A broker does this when its disk stalls.
 
+use std::sync::Arc;
+
 use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
 use ottla_metadata::{Image, Partition, RecoveryState};
 use ottla_protocol::ErrorCode;
@@ -44,14 +46,14 @@ fn alter(
     broker: NodeId,
     requested: &IsrChange,
 ) -> Result<(), ErrorCode> {
-    let image = draft.image().clone();
+    let image = draft.image();
     let topic = image.topic(requested.topic_id);
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     validate(partition, broker, requested, ctx.view.switch)?;
     let members = requested.isr.iter();
-    let each = members.map(|member| eligibility(&image, partition, *member, ctx.view.switch));
+    let each = members.map(|member| eligibility(image, partition, *member, ctx.view.switch));
     match each.max() {
         None | Some(Eligibility::Eligible) => {}
         Some(Eligibility::NotNow) => {
@@ -68,8 +70,8 @@ fn alter(
     }
     let isr: Vec<NodeId> = requested.isr.iter().map(|(node, _)| *node).collect();
     let rules = ElectionRules {
-        may_lead: &|node| is_online(&image, partition, node),
-        ..rules(&image, ctx, topic)
+        may_lead: &|node| is_online(image, partition, node),
+        ..rules(image, ctx, topic)
     };
     let recovered = partition.recovery_state == RecoveryState::Recovering;
     let mut record = change(partition, &isr, &rules);
@@ -82,12 +84,13 @@ fn alter(
         // but the ISR then belongs to the new leader.
         let has_new_leader =
             ![broker.0, PartitionChangeRecord::default().leader].contains(&record.leader);
+        let (name, before) = (Arc::clone(&topic.name), Arc::clone(partition));
         draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
             topic_id: topic.id,
             partition_id: requested.index,
             ..record
         }));
-        internal_topics::raise_min_isr(draft, ctx, topic, partition);
+        internal_topics::raise_min_isr(draft, ctx, &name, &before);
         if has_new_leader {
             return Err(ErrorCode::NewLeaderElected);
         }
@@ -166,10 +169,7 @@ fn eligibility(
 }
 
 impl IsrState {
-    fn new(
-        requested: &IsrChange,
-        state: Result<Option<std::sync::Arc<Partition>>, ErrorCode>,
-    ) -> IsrState {
+    fn new(requested: &IsrChange, state: Result<Option<Arc<Partition>>, ErrorCode>) -> IsrState {
         let partition = state.as_ref().ok().cloned().flatten();
         IsrState {
             topic_id: requested.topic_id,

@@ -34,20 +34,20 @@ fn reassign(
 ) -> Result<(), ApiError> {
     let Reassignment { topic, index, .. } = requested;
     let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
-    let image = draft.image().clone();
+    let image = draft.image();
     let found = image.topic_named(topic);
     let found = found.ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
     let partition = image.partition(found.id, *index);
     let partition =
         partition.ok_or_else(|| unknown(format!("Unable to find partition {topic}:{index}.")))?;
     let rules = ElectionRules {
-        may_lead: &|node| is_online(&image, partition, node),
-        ..rules(&image, ctx, found)
+        may_lead: &|node| is_online(image, partition, node),
+        ..rules(image, ctx, found)
     };
     let (assignment, isr) = match &requested.replicas {
         None => cancel(found, *index, partition, &rules)?,
         Some(target) => {
-            let target = validate_replicas(&image, target, None)?;
+            let target = validate_replicas(image, target, None)?;
             let now = partition.replicas.len() - partition.removing.len();
             if !factor_may_change && now != target.len() {
                 let to = target.len();

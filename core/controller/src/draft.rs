@@ -25,7 +25,8 @@ impl Draft {
         }
     }
 
-    /// The image with the draft's records applied.
+    /// The image with the draft's records applied. While a clone of it exists, `push` copies the
+    /// partition list of the topic that it changes, so do not clone it once per partition.
     pub(crate) fn image(&self) -> &Image {
         self.builder.image()
     }

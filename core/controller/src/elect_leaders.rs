@@ -47,7 +47,7 @@ pub(crate) fn elect(
     name: &str,
     index: i32,
 ) -> Result<(), ApiError> {
-    let image = draft.image().clone();
+    let image = draft.image();
     let unknown = |what: String| (ErrorCode::UnknownTopicOrPartition, what);
     let topic = image.topic_named(name);
     let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
@@ -55,7 +55,7 @@ pub(crate) fn elect(
     let partition =
         partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
     let preferred = partition.replicas.first().copied().unwrap_or(NodeId(-1));
-    let may_lead = |node| is_online(&image, partition, node);
+    let may_lead = |node| is_online(image, partition, node);
     let (needed, elected) = match election {
         ElectionType::Preferred => {
             let can = partition.isr.contains(&preferred) && may_lead(preferred);
@@ -69,7 +69,7 @@ pub(crate) fn elect(
             let rules = ElectionRules {
                 unclean: true,
                 may_lead: &may_lead,
-                ..rules(&image, ctx, topic)
+                ..rules(image, ctx, topic)
             };
             let record = change(partition, &partition.isr, &rules);
             (!partition.has_leader(), record.filter(|it| it.leader >= 0))

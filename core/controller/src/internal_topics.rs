@@ -6,7 +6,7 @@
 
 use ottla_machine::{NodeId, plant};
 use ottla_metadata::config::{INTERNAL_TOPIC_REPLICAS, StaticConfig};
-use ottla_metadata::{Image, Partition, Resource, Topic};
+use ottla_metadata::{Image, Partition, Resource};
 
 use crate::draft::Draft;
 use crate::reassignment::{Assignment, without};
@@ -195,17 +195,17 @@ pub(crate) fn extend_to(
 pub(crate) fn raise_min_isr(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
-    topic: &Topic,
+    name: &str,
     before: &Partition,
 ) {
     let was_growing = !before.adding.is_empty()
         && before.replicas.len() - before.adding.len() < INTERNAL_TOPIC_REPLICAS;
-    let internal = TOPICS.iter().find(|it| it.name == &*topic.name);
+    let internal = TOPICS.iter().find(|it| it.name == name);
     let (Some(setting), true) = (internal.and_then(|it| it.min_isr), was_growing) else {
         return;
     };
     let image = draft.image();
-    let has_grown = image.topic(topic.id).is_some_and(|topic| {
+    let has_grown = image.topic_named(name).is_some_and(|topic| {
         let mut partitions = topic.partitions.iter();
         partitions.all(|it| {
             it.replicas.len() >= INTERNAL_TOPIC_REPLICAS && !Assignment::of(it).is_reassigning()
@@ -213,10 +213,10 @@ pub(crate) fn raise_min_isr(
     });
     let statics = ctx.view.statics.for_cluster_size(INTERNAL_TOPIC_REPLICAS);
     let min_isr = statics.integer(setting);
-    let layers = image.layers(Some(&topic.name), ctx.view.node, &statics);
+    let layers = image.layers(Some(name), ctx.view.node, &statics);
     if !has_grown || layers.integer(MIN_ISR) >= min_isr {
         return;
     }
     let value = Some(min_isr.to_string());
-    alter_configs::write(draft, &Resource::topic(&topic.name), [(MIN_ISR, value)]);
+    alter_configs::write(draft, &Resource::topic(name), [(MIN_ISR, value)]);
 }

@@ -139,7 +139,6 @@ pub(crate) fn leave_failed(draft: &mut Draft, ctx: &DecisionContext<'_>, node: N
     });
 }
 
-/// Calls `decide` for every partition, and writes the changes that it returns.
 /// Assigns the broker's unassigned replicas that could be elected to a directory that it no longer
 /// has. They may be in it, so they count as offline until the broker reports them elsewhere.
 pub(crate) fn assign_to_missing_dir(
@@ -160,6 +159,7 @@ pub(crate) fn assign_to_missing_dir(
     });
 }
 
+/// Calls `decide` for every partition, and writes the changes that it returns.
 fn each_partition(
     draft: &mut Draft,
     ctx: &DecisionContext<'_>,
@@ -225,7 +225,7 @@ pub(crate) fn place(
     (topic_id, partition_id): (Uuid, i32),
     dir: Uuid,
 ) {
-    let image = draft.image().clone();
+    let image = draft.image();
     let Some(topic) = image.topic(topic_id) else {
         return;
     };
@@ -244,8 +244,8 @@ pub(crate) fn place(
         placed.last_known_elr.clear();
     }
     let rules = ElectionRules {
-        may_lead: &|node| is_online(&image, &placed, node),
-        ..rules(&image, ctx, topic)
+        may_lead: &|node| is_online(image, &placed, node),
+        ..rules(image, ctx, topic)
     };
     let has_failed = placed.isr.contains(&broker.id) && !placed.is_in_online_dir(broker);
     let elected = match placed.has_leader() {
@@ -279,7 +279,7 @@ pub(crate) fn lose(
     broker: &Broker,
     (topic_id, partition_id): (Uuid, i32),
 ) {
-    let image = draft.image().clone();
+    let image = draft.image();
     let Some(topic) = image.topic(topic_id) else {
         return;
     };
@@ -288,9 +288,9 @@ pub(crate) fn lose(
     };
     let counts = partition.isr.contains(&broker.id) || partition.elr.contains(&broker.id);
     let rules = ElectionRules {
-        may_lead: &|node| node != broker.id && is_online(&image, partition, node),
+        may_lead: &|node| node != broker.id && is_online(image, partition, node),
         stopped_uncleanly: Some(broker.id),
-        ..rules(&image, ctx, topic)
+        ..rules(image, ctx, topic)
     };
     let others = partition.isr.iter().filter(|member| **member != broker.id);
     let others: Vec<NodeId> = others.copied().collect();

@@ -7,8 +7,10 @@
 //!   accepted it. A retry of an accepted proposal fails with a partition epoch mismatch. So does a
 //!   delayed copy of a rejected one, unless the controller is Apache Kafka's.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use ottla_controller::{IsrChange, IsrState, Request, Response};
-use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Time};
+use ottla_machine::{CollectBTree, Emit, LeaderEpoch, NodeId, Now, Time};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
 
@@ -24,7 +26,9 @@ const MAX_PARTITIONS: usize = 1000;
 /// The queued and in-flight ISR proposals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IsrProposals {
-    waiting: Vec<IsrProposal>,
+    waiting: BTreeMap<PartitionId, IsrProposal>,
+    /// The keys of `waiting`, oldest first.
+    order: VecDeque<PartitionId>,
     in_flight: Vec<IsrProposal>,
     /// The proposals of the last turn that made any. The simulator cannot find them in the other
     /// lists, because the local controller may respond within that turn.
@@ -35,8 +39,10 @@ pub(super) struct IsrProposals {
 impl IsrProposals {
     /// Queues a proposal, and replaces an earlier one for the same partition.
     pub fn propose(&mut self, proposal: IsrProposal) {
-        self.waiting.retain(|it| it.partition != proposal.partition);
-        self.waiting.push(proposal);
+        let partition = proposal.partition;
+        if self.waiting.insert(partition, proposal).is_none() {
+            self.order.push_back(partition);
+        }
     }
 
     /// Takes the next request, unless one is in flight.
@@ -45,7 +51,8 @@ impl IsrProposals {
             return None;
         }
         let some = self.waiting.len().min(MAX_PARTITIONS);
-        self.in_flight = self.waiting.drain(..some).collect();
+        let oldest = self.order.drain(..some);
+        self.in_flight = oldest.filter_map(|it| self.waiting.remove(&it)).collect();
         let changes = self.in_flight.iter().map(|proposal| IsrChange {
             topic_id: proposal.partition.topic_id,
             index: proposal.partition.index,
@@ -66,13 +73,13 @@ impl IsrProposals {
             Some(Response::AlterPartition(Ok(states))) => states,
             _ => Vec::new(),
         };
+        let states = states.iter().map(|it| ((it.topic_id, it.index), it));
+        let states: BTreeMap<_, _> = states.collect_btree();
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         in_flight
             .map(|proposal| {
                 let partition = proposal.partition;
-                let state = states.iter().find(|state| {
-                    state.topic_id == partition.topic_id && state.index == partition.index
-                });
+                let state = states.get(&(partition.topic_id, partition.index)).copied();
                 (
                     partition,
                     proposal.leader_epoch,
