@@ -1,9 +1,10 @@
-//! The shard's metadata: the newest image, the topics whose changes are not applied yet, and the
-//! resolved topic configurations.
+//! The shard's metadata: the newest image, the changes that are not applied yet, and the resolved
+//! topic configurations.
 //!
-//! The newest image is always the one applied. Pending changes are tracked by topic, not by image.
+//! The newest image is always the one applied. Pending changes are tracked by topic or partition,
+//! not by image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_machine::NodeId;
@@ -11,8 +12,8 @@ use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Delta, Image, Topic, TopicChange, resource_type};
 use ottla_protocol::Uuid;
 
-use crate::Start;
 use crate::settings::{self, NodeSettings, TopicSettings};
+use crate::{PartitionId, Start};
 
 /// The image and the configuration derived from it.
 #[derive(Clone, Debug)]
@@ -20,8 +21,11 @@ pub(crate) struct MetadataCache {
     node: NodeSettings,
     statics: StaticConfig,
     image: Option<Arc<Image>>,
-    /// Topics with unapplied changes, each with the partition index at which to resume.
+    /// Created, deleted and reconfigured topics, each with the partition index at which to resume.
     pending: BTreeMap<Uuid, i32>,
+    /// Changed partitions that have or had a replica here. An election arrives in many small
+    /// images, which must not cost a visit to all other partitions of its topic.
+    changed: BTreeSet<PartitionId>,
     caught_up: bool,
     settings: BTreeMap<Uuid, Arc<TopicSettings>>,
 }
@@ -46,6 +50,7 @@ impl Default for MetadataCache {
             statics: StaticConfig::new(),
             image: None,
             pending: BTreeMap::new(),
+            changed: BTreeSet::new(),
             caught_up: false,
             settings: BTreeMap::new(),
         }
@@ -64,16 +69,18 @@ impl MetadataCache {
         };
     }
 
-    /// Replaces the image, and marks the topics that it changes as pending.
+    /// Replaces the image, and marks the topics and partitions that it changes as pending.
     pub fn update(&mut self, image: Arc<Image>) -> ImageChange {
         let delta = Delta::between(self.image.as_deref().unwrap_or(&Image::new()), &image);
         let mut topic_deleted = false;
         for change in &delta.topics {
-            let (TopicChange::Created(topic)
-            | TopicChange::Changed { to: topic, .. }
-            | TopicChange::Deleted(topic)) = change;
             topic_deleted |= matches!(change, TopicChange::Deleted(_));
-            self.pending.insert(topic.id, 0);
+            match change {
+                TopicChange::Changed { from, to } => self.mark_changed(from, to),
+                TopicChange::Created(topic) | TopicChange::Deleted(topic) => {
+                    self.pending.insert(topic.id, 0);
+                }
+            }
         }
         let mut reconfigured = false;
         for resource in &delta.configs {
@@ -106,6 +113,17 @@ impl MetadataCache {
         }
     }
 
+    fn mark_changed(&mut self, from: &Topic, to: &Topic) {
+        for (index, new) in to.partitions.iter().enumerate() {
+            let old = from.partitions.get(index);
+            let mut versions = old.into_iter().chain([new]);
+            if old != Some(new) && versions.any(|it| it.replicas.contains(&self.node.id)) {
+                let (topic_id, index) = (to.id, index as i32);
+                self.changed.insert(PartitionId { topic_id, index });
+            }
+        }
+    }
+
     pub fn node(&self) -> NodeId {
         self.node.id
     }
@@ -127,11 +145,16 @@ impl MetadataCache {
     }
 
     pub fn has_pending(&self) -> bool {
-        !self.pending.is_empty()
+        !self.pending.is_empty() || !self.changed.is_empty()
     }
 
-    pub fn is_pending(&self, topic: Uuid) -> bool {
-        self.pending.contains_key(&topic)
+    pub fn is_pending(&self, id: PartitionId) -> bool {
+        self.pending.contains_key(&id.topic_id) || self.changed.contains(&id)
+    }
+
+    /// Takes the next changed partition.
+    pub fn take_changed(&mut self) -> Option<PartitionId> {
+        self.changed.pop_first()
     }
 
     /// Takes the next changed topic, with the partition index at which to resume.

@@ -1,5 +1,5 @@
 //! Applies metadata changes: creates replicas, changes their roles and removes them, one slice of
-//! changed topics per settle. A request for a partition applies its pending change immediately.
+//! partitions per settle. A request for a partition applies its pending change immediately.
 //!
 //! A log is removed only if the metadata has taken its partition away from this node.
 
@@ -47,6 +47,15 @@ impl Shard {
                 self.metadata.defer(id, next);
             }
         }
+        while left > 0
+            && let Some(id) = self.metadata.take_changed()
+        {
+            if let Some(topic) = self.metadata.image_or_empty().topic(id.topic_id) {
+                self.apply_partition(now, topic, id.index, fx);
+            }
+            fx.spend(Spend::Partitions, 1);
+            left -= 1;
+        }
         self.metadata.on_slice_applied();
     }
 
@@ -91,7 +100,7 @@ impl Shard {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let known = self.partitions.slot_of(id);
-        if let Some(slot) = known.filter(|_| !self.metadata.is_pending(id.topic_id)) {
+        if let Some(slot) = known.filter(|_| !self.metadata.is_pending(id)) {
             return Ok(slot);
         }
         sometimes!(
