@@ -8,19 +8,25 @@
 //! | Assigning | new metadata has arrived | Syncing |
 //! | Syncing | the response | Stable |
 //! | Joining, Syncing | an error | Outside; the member keeps its partitions |
-//! | any | the member is unknown, or its session has expired | Outside; its partitions are lost |
+//! | any | the member is unknown | Outside; its partitions are lost |
+//! | any | its session has expired | Expired; its partitions are lost |
+//! | Expired | LeaveGroup has succeeded | Outside |
 //! | any | `leave` | Outside |
 //!
 //! Invariants:
 //! - Claimed until released: a revoked partition is reported as owned until its offset is
 //!   committed, so no other member gets it earlier.
 //! - Unbroken ownership: the member keeps its partitions only if it has missed no generation.
+//! - Fenced after a loss: the member never returns to the generation in which it lost partitions.
+//!   A transaction could otherwise commit their offsets after the member has fetched them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_machine::{CollectBTree, Time, quoted};
-use ottla_protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
+use ottla_protocol::messages::{
+    HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse,
+};
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
 use super::assignment::Assignment;
@@ -38,6 +44,8 @@ use crate::offsets::{GroupOffsets, Start, TopicPartition, listed};
 #[derive(Debug, PartialEq, Eq)]
 enum State {
     Outside,
+    /// The coordinator may still accept the member's last generation.
+    Expired,
     Joining,
     /// The members, and the metadata version that the assignment waits for.
     Assigning(Vec<Member>, u64),
@@ -63,7 +71,7 @@ pub(super) struct Classic {
     synced_generation: i32,
     strategy: Option<Strategy>,
     pub(super) needs_join: bool,
-    /// The JoinGroup or SyncGroup request in flight, and its broker.
+    /// The request in flight that changes the state, and its broker.
     call: Option<(u64, i32)>,
     heartbeat: Option<Heartbeat>,
     heartbeat_at: Time,
@@ -178,6 +186,11 @@ impl Classic {
         }
         match &self.state {
             State::Outside | State::Stable if self.needs_join => self.join(cx, assignment, node),
+            State::Expired if self.call.is_none() && cx.is_due(self.group.backoff.until) => {
+                let reason = "the session has expired";
+                let call = requests::leave(cx.config, &self.group.name, &self.member_id, reason);
+                self.send(cx, node, call);
+            }
             State::Assigning(members, version) if *version <= cx.cluster.version => {
                 let strategy = self.strategy.expect("a leader has joined");
                 let shares = requests::shares(cx, strategy, members, &mut self.assigned_topics);
@@ -207,6 +220,7 @@ impl Classic {
                 assignment,
                 Some("no heartbeat succeeded within session.timeout.ms"),
             );
+            self.state = State::Expired;
         }
         if self.state == State::Stable {
             let mut topics = self.assigned_topics.iter();
@@ -274,6 +288,9 @@ impl Classic {
         assignment: &mut Assignment,
         response: &Response,
     ) {
+        if self.state == State::Expired && self.call.take_if(|it| it.0 == response.id).is_some() {
+            return self.on_expired_left(cx, assignment, response);
+        }
         if response.key == ApiKey::LeaveGroup {
             // If it has failed, the coordinator removes the member when its session expires.
             self.group.is_leaving = false;
@@ -292,6 +309,23 @@ impl Classic {
         if let Err(error) = result {
             (self.state, self.needs_join) = (State::Outside, true);
             self.on_error(cx, assignment, response.node, error);
+        }
+    }
+
+    /// The member keeps its id, so that its JoinGroup tells whether another instance has replaced it.
+    fn on_expired_left(
+        &mut self,
+        cx: &mut Context<'_>,
+        assignment: &mut Assignment,
+        response: &Response,
+    ) {
+        let what = || format!("cannot leave group {}", quoted(&self.group.name));
+        let decoded = response.decode(LeaveGroupResponse::decode);
+        match decoded.and_then(|it| Error::check(it.error_code, None, what)) {
+            Err(error) if !error.is(ErrorCode::GroupIdNotFound) => {
+                self.on_error(cx, assignment, response.node, error)
+            }
+            _ => self.state = State::Outside,
         }
     }
 

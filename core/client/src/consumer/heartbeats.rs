@@ -40,6 +40,8 @@ pub(super) struct Confirmation {
 #[derive(Debug)]
 pub(super) struct Heartbeats {
     pub(super) member_id: String,
+    /// The ids that it has used since it last joined. The coordinator may still know them.
+    pub(super) former_ids: Vec<String>,
     /// 0 outside the group.
     pub(super) epoch: i32,
     /// The last assignment from the coordinator.
@@ -68,6 +70,7 @@ impl Heartbeats {
     pub(super) fn new(mut rng: Rng) -> Heartbeats {
         Heartbeats {
             member_id: Uuid::from_random(rng.next_16()).to_string(),
+            former_ids: Vec::new(),
             epoch: 0,
             target: Partitions::new(),
             version: 0,
@@ -118,7 +121,8 @@ impl Heartbeats {
 
     /// Takes a new id, so that a delayed request of the old member cannot affect the new one.
     pub(super) fn renew_id(&mut self) {
-        self.member_id = Uuid::from_random(self.rng.next_16()).to_string();
+        let id = Uuid::from_random(self.rng.next_16()).to_string();
+        (self.former_ids).push(std::mem::replace(&mut self.member_id, id));
     }
 
     /// Sends a heartbeat if one is due, at most `limit_ms` after the last. `request` takes whether
@@ -193,6 +197,7 @@ impl Heartbeats {
         Some(confirmed.map(|it| {
             if self.epoch == 0 {
                 self.changed_at = None;
+                self.former_ids.clear();
             }
             (self.epoch, self.interval_ms) = (it.epoch, it.interval_ms.into());
             self.alive_at = self.alive_at.max(sent_at);

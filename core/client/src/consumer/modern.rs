@@ -15,6 +15,8 @@
 //!   the revoked ones whose offsets are not committed yet. The coordinator therefore gives no other
 //!   member a partition that this one reads or may still start.
 //! - Unbroken ownership: a member joins without partitions.
+//! - Fenced after a loss: the member rejoins with a new id. With the old one it may get its epoch
+//!   back, and a transaction could then commit offsets after the member has fetched them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,9 +127,7 @@ impl Modern {
     pub(super) fn leave(&mut self, cx: &mut Context<'_>, assignment: &mut Assignment) {
         let request = self.leave_request(&cx.config.consumer, &self.heartbeats.member_id);
         self.heartbeats.leave(cx, &mut self.group, request);
-        if cx.config.consumer.instance_id.is_none() {
-            self.heartbeats.renew_id();
-        }
+        self.heartbeats.renew_id();
         self.reset(cx, assignment, None);
     }
 
@@ -151,6 +151,9 @@ impl Modern {
     /// Gives up the epoch and all partitions.
     fn reset(&mut self, cx: &mut Context<'_>, assignment: &mut Assignment, reason: Option<&str>) {
         self.group.lose_partitions(cx, assignment, reason);
+        if 0 < self.heartbeats.epoch {
+            self.heartbeats.renew_id();
+        }
         self.heartbeats.reset();
         self.on_outdated();
         self.lookup = None;
@@ -185,6 +188,7 @@ impl Modern {
             return;
         }
         self.look_up(cx, node);
+        self.remove_former_ids(cx, node);
         let limit_ms = match self.is_awaited {
             true => config.heartbeat_interval_ms.min(FOLLOW_UP_HEARTBEAT_MS),
             false => config.heartbeat_interval_ms,
@@ -198,6 +202,22 @@ impl Modern {
             heartbeat(config, group, member, is_full.then(claimed))
         };
         self.heartbeats.poll(cx, (group, node), limit_ms, request);
+    }
+
+    /// Precedes each attempt to join, so that the partitions need not wait for a session to expire.
+    fn remove_former_ids(&mut self, cx: &mut Context<'_>, node: i32) {
+        if self.heartbeats.is_in_flight() || !cx.is_due(self.group.backoff.until) {
+            return;
+        }
+        for id in &self.heartbeats.former_ids {
+            self.send_leave(cx, node, id);
+        }
+    }
+
+    fn send_leave(&self, cx: &mut Context<'_>, node: i32, member_id: &str) {
+        let request = self.leave_request(&cx.config.consumer, member_id);
+        let call = Call::new(request, cx.config.request_timeout_ms);
+        cx.cluster.network.call(node, Lane::Coordinator, call);
     }
 
     /// Revokes the partitions that the assignment lacks, and adds those whose topics are known.
@@ -350,15 +370,15 @@ impl Modern {
         if 0 < self.heartbeats.epoch {
             return;
         }
-        if self.has_joined && holder.member_id != self.heartbeats.member_id {
+        let member = &self.heartbeats;
+        let mut own_ids = member.former_ids.iter().chain([&member.member_id]);
+        if self.has_joined && own_ids.all(|it| *it != holder.member_id) {
             let code = ErrorCode::FencedInstanceId.code();
             self.group
                 .on_replaced(Error::kafka("cannot rejoin the group", code, None));
             return cx.notify();
         }
-        let request = self.leave_request(config, &holder.member_id);
-        let call = Call::new(request, cx.config.request_timeout_ms);
-        cx.cluster.network.call(node, Lane::Coordinator, call);
+        self.send_leave(cx, node, &holder.member_id);
     }
 
     fn on_error(
