@@ -44,8 +44,9 @@ pub(crate) struct Relocations {
     requested: BTreeMap<PartitionId, usize>,
     /// The log directories requested for replicas that this node does not have yet.
     preferred: BTreeMap<PartitionId, usize>,
-    /// The `-future` directories of an earlier run, by [`future_prefix`].
-    found: BTreeMap<String, (usize, Name)>,
+    /// The `-future` directories of an earlier run, by [`future_prefix`]. A partition has several
+    /// if a crash came before an earlier one was removed.
+    found: BTreeMap<String, Vec<(usize, Name)>>,
     current: Option<Relocation>,
     paused_until: Option<Time>,
     /// `replica.alter.log.dirs.io.max.bytes.per.second`.
@@ -143,16 +144,19 @@ impl Relocations {
 
     /// Registers the directory of a move from an earlier run.
     pub fn on_found(&mut self, name: Name, dir: usize) {
-        self.found.insert(future_prefix(&name), (dir, name));
+        let found = self.found.entry(future_prefix(&name)).or_default();
+        found.push((dir, name));
     }
 
-    /// Takes the directory of an earlier run's move of the partition directory `name`.
-    fn take_found(&mut self, name: &Name) -> Option<(usize, Name)> {
+    /// Takes the directories of earlier runs' moves of the partition directory `name`.
+    fn take_found(&mut self, name: &Name) -> Vec<(usize, Name)> {
         if self.found.is_empty() {
-            return None;
+            return Vec::new();
         }
         let future = aside_name(name, &[0; 16], "future");
-        self.found.remove(&future_prefix(&future))
+        self.found
+            .remove(&future_prefix(&future))
+            .unwrap_or_default()
     }
 
     /// Requests a move to log directory `to`. A replica that does not exist yet is created there.
@@ -163,7 +167,8 @@ impl Relocations {
         partitions: &Partitions,
         dirs: &LogDirs,
     ) -> Result<(), ErrorCode> {
-        let to = dirs.index_of(to).ok_or(ErrorCode::LogDirNotFound)?;
+        // The broker has checked the name, so an unknown directory has failed during the start.
+        let to = dirs.index_of(to).ok_or(ErrorCode::KafkaStorageError)?;
         if dirs[to].offline {
             return Err(ErrorCode::KafkaStorageError);
         }

@@ -17,7 +17,7 @@ impl Relocator<'_> {
     /// Restarts the move that an earlier run had started for a log that has now opened.
     pub fn on_opened(&mut self, slot: u32, fx: &mut ShardEffects) {
         let partition = &self.partitions[slot];
-        if let Some((dir, name)) = self.state.take_found(&partition.dir_name) {
+        for (dir, name) in self.state.take_found(&partition.dir_name) {
             self.dirs.remove_directory(dir, name, self.operations, fx);
             if dir != partition.dir {
                 self.state.requested.entry(partition.id).or_insert(dir);

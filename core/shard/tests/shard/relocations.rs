@@ -145,7 +145,7 @@ fn move_to_an_invalid_log_directory_is_rejected() {
         Answer::Refused(refused) => refused.error,
         other => panic!("{other:?}"),
     };
-    assert_eq!(refused(1, Dir(9)), ErrorCode::LogDirNotFound);
+    assert_eq!(refused(1, Dir(9)), ErrorCode::KafkaStorageError);
     assert_eq!(refused(7, SECOND), ErrorCode::ReplicaNotAvailable);
     // A replica that is created later starts in the requested log directory.
     world.cluster.topic("later", 7, 1);
@@ -186,6 +186,25 @@ fn move_can_be_cancelled() {
         assert_eq!(paths.filter(|path| path.contains("future")).count(), 0);
         assert_eq!(world.disk.open_files(), 0, "seed {seed}");
     }
+}
+
+#[test]
+fn restart_removes_the_copies_of_all_interrupted_moves() {
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting(1)).up();
+    world.produce(1, 0, -1, "before");
+    world.run();
+    assert!(world.stop());
+    let mut media = world.disk.media;
+    for id in ["1", "2"] {
+        let path = format!("second/t-0.{}-future", id.repeat(32));
+        media.make_dir(&path).expect("the log directory exists");
+    }
+    let mut world = World::over(media, cluster(), setting(1)).up();
+    assert_eq!(world.all(1, 0).len(), 1);
+    world.pass(2_000);
+    assert_eq!(place(&mut world), (SECOND, false));
+    let paths = world.disk.media.paths().into_keys();
+    assert_eq!(paths.filter(|path| path.contains("future")).count(), 0);
 }
 
 #[test]
