@@ -176,7 +176,9 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         brokers.min(3)
     };
     let min_isr = *stream.pick(&[1, 2, 2, 2, replicas / 2 + 1]).min(&replicas);
-    let session = *stream.pick(&[1_500, 3_000, 9_000]);
+    // A short run has time only for short timeouts.
+    let choices = 2 + usize::from(script.horizon > 12 * SECOND || stream.one_in(6));
+    let session = *stream.pick(&[1_500, 3_000, 9_000][..choices]);
     let election = *stream.pick(&[150, 400, 1_000]);
     // The nodes' own connections would leave none for clients.
     script.settings.remove("max.connections");
@@ -194,7 +196,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         ("log.dir.stall.timeout.ms", session.min(3_000)),
         (
             "replica.lag.time.max.ms",
-            *stream.pick(&[2_000, 5_000, 30_000]),
+            *stream.pick(&[2_000, 5_000, 30_000][..choices]),
         ),
         ("controller.quorum.election.timeout.ms", election),
         ("controller.quorum.election.backoff.max.ms", election),

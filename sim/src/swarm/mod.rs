@@ -11,6 +11,7 @@ mod members;
 mod modern;
 mod operations;
 mod operator;
+mod ordinary;
 mod overload;
 mod scenarios;
 mod security;
@@ -135,6 +136,11 @@ fn generate(seed: u64, profile: Profile) -> Script {
     script.aged |=
         matches!(focus, Focus::Transactions | Focus::Coordinators) && stream(23).one_in(3);
     script.aged &= !is_tiered;
+    let is_special = is_groups || is_share || is_tiered;
+    let is_ordinary = script.is_cluster() && !is_special && !stream(28).one_in(6);
+    if is_ordinary {
+        ordinary::before_workload(&mut stream(29), focus, &mut script);
+    }
     add_clients(draw, focus, &mut script);
     let may_have_groups = matches!(focus, Focus::Everything | Focus::Coordinators) && !is_secured;
     let has_groups = is_groups || may_have_groups && stream(30).one_in(6);
@@ -142,9 +148,15 @@ fn generate(seed: u64, profile: Profile) -> Script {
         modern::add(&mut stream(31), &mut script, is_groups);
     }
     add_faults(draw, profile, &mut script);
+    if is_ordinary {
+        ordinary::after_workload(&mut script);
+    }
     if script.is_cluster() {
         cluster::configure(&mut stream(17), focus, &mut script);
         cluster_faults::add(&mut stream(18), profile, focus, &mut script);
+    }
+    if is_ordinary {
+        ordinary::after_settings(&mut stream(33), &mut script);
     }
     operator::add(&mut stream(19), focus, &mut script);
     if is_share {

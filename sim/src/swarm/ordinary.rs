@@ -1,0 +1,75 @@
+//! Makes a cluster seed cheap, so that a search tries more failovers per CPU-second.
+//!
+//! Rolling, compacting and syncing tiny files can be half of a run's events, and single nodes test
+//! that at a fraction of the cost. A sixth of the cluster seeds keep those extremes.
+
+use super::cluster::Focus;
+use crate::draw::Stream;
+use crate::script::{MS, Operation, SECOND, Script, US};
+
+/// Broker settings whose small values multiply the work of the same workload.
+const BROKER_CHORES: [&str; 9] = [
+    "log.cleaner.dedupe.buffer.size",
+    "log.flush.interval.messages",
+    "log.flush.interval.ms",
+    "log.flush.offset.checkpoint.interval.ms",
+    "log.index.size.max.bytes",
+    "log.roll.ms",
+    "metadata.log.max.record.bytes.between.snapshots",
+    "metadata.log.max.snapshot.interval.ms",
+    "metadata.log.segment.ms",
+];
+/// Likewise for topics.
+const TOPIC_CHORES: [&str; 4] = [
+    "flush.messages",
+    "flush.ms",
+    "segment.index.bytes",
+    "segment.ms",
+];
+/// The smallest segment, unless the focus needs compaction.
+const SEGMENT_BYTES: u64 = 20_000;
+
+/// Shortens the run, and delivers nearby events in one turn. The workload depends on both.
+pub(super) fn before_workload(stream: &mut Stream, focus: Focus, script: &mut Script) {
+    script.horizon = script.horizon.min(stream.within(5, 12) * SECOND);
+    let weather = &mut script.weather;
+    weather.wake.least = stream.size(300 * US, MS);
+    weather.wake.rare = 0;
+    weather.turn = weather.turn.max(16);
+    if focus != Focus::Coordinators && !stream.one_in(3) {
+        script.limits = None;
+    }
+}
+
+/// Removes the settings that cause local disk work.
+pub(super) fn after_workload(script: &mut Script) {
+    let settings = &mut script.settings;
+    settings.retain(|name, _| !BROKER_CHORES.contains(&&**name));
+    for name in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
+        raise(settings.get_mut(name), 1_000);
+    }
+    for op in script.clients.iter_mut().flat_map(|it| &mut it.ops) {
+        if let Operation::CreateTopic { settings, .. } = &mut op.what {
+            settings.retain(|(name, _)| !TOPIC_CHORES.contains(&&**name));
+            let segment = settings
+                .iter_mut()
+                .find(|it| it.0 == "internal.segment.bytes");
+            raise(segment.map(|it| &mut it.1), SEGMENT_BYTES);
+        }
+    }
+}
+
+/// Lets idle nodes exchange few requests. Most of a run's time passes without a workload.
+pub(super) fn after_settings(stream: &mut Stream, script: &mut Script) {
+    let settings = &mut script.settings;
+    settings.insert("replica.fetch.wait.max.ms".to_owned(), "1000".to_owned());
+    if !stream.one_in(4) {
+        settings.remove("num.replica.fetchers");
+    }
+}
+
+fn raise(setting: Option<&mut String>, least: u64) {
+    if let Some(value) = setting.filter(|it| it.parse().is_ok_and(|it: u64| it < least)) {
+        *value = least.to_string();
+    }
+}
