@@ -39,8 +39,6 @@ pub enum Promise {
     InTransaction((i64, i16), String, i32),
     /// The topic's partition has a marker of this producer id and epoch.
     Marker((i64, i16), String, i32),
-    /// The topic exists.
-    Topic(String),
     /// The topic has at least this many partitions.
     Partitions(String, i32),
     /// The config of a resource, by its type and name, has this value.

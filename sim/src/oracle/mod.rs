@@ -67,7 +67,7 @@ mod visibility;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_broker::{Broker, MetadataLogView};
+use ottla_broker::{Broker, MetadataLogView, ReplicaView};
 use ottla_coordinator::partition_of;
 use ottla_machine::NodeId;
 
@@ -208,6 +208,12 @@ impl<'a> Scene<'a> {
     /// Another node.
     pub fn view(&self, node: NodeId) -> &NodeView<'_> {
         &self.nodes[index(node)]
+    }
+
+    /// A node's replica of a partition, if the node is running and has one.
+    fn replica(&self, node: NodeId, partition: Partition) -> Option<ReplicaView<'_>> {
+        let mut replicas = self.view(node).broker?.logs();
+        replicas.find(|it| Partition::of(it) == partition)
     }
 
     /// Whether the partition's current leader has served the request. A follower, or a leader that

@@ -22,7 +22,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_broker::ReplicaView;
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
@@ -198,15 +197,6 @@ fn find_stalled_nodes(scene: &Scene<'_>, nodes: &Nodes, stalled: &mut Stalled) {
     }
 }
 
-fn replica_on<'a>(
-    scene: &'a Scene<'_>,
-    node: NodeId,
-    partition: Partition,
-) -> Option<ReplicaView<'a>> {
-    let mut replicas = scene.view(node).broker?.logs();
-    replicas.find(|it| Partition::of(it) == partition)
-}
-
 fn find_missing_handover(
     scene: &Scene<'_>,
     nodes: &Nodes,
@@ -225,12 +215,14 @@ fn find_missing_handover(
         .filter(|(id, _)| *id == leader);
     let is_stall =
         |entry: &Entry| matches!(entry, Entry::Late { what, .. } if *what == Slow::Dir(dir));
-    let Some(log) = replica_on(scene, leader, partition).filter(|_| dir > 0) else {
+    let Some(log) = scene.replica(leader, partition).filter(|_| dir > 0) else {
         return;
     };
     let can_succeed = |id: &NodeId| {
         nodes.healthy.contains(id)
-            && replica_on(scene, *id, partition).is_some_and(|it| it.written >= log.written)
+            && scene
+                .replica(*id, partition)
+                .is_some_and(|it| it.written >= log.written)
     };
     let mut followers = assignment.isr.iter().filter(|id| **id != leader);
     if ailments.all(|(_, it)| is_stall(it))
@@ -254,7 +246,7 @@ fn find_stalled_replicas(
 ) {
     let truth = &scene.observer.partitions[&partition];
     let mut stall = |node, what, state| stalled.push(((node, partition, what), state));
-    let replica = |node| replica_on(scene, node, partition);
+    let replica = |node| scene.replica(node, partition);
     let leader = truth
         .established
         .map(|(id, _)| id)

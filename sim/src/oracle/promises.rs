@@ -37,6 +37,8 @@ pub struct Promises {
     committed: BTreeSet<Promise>,
     /// Every committed state of each partition, by partition epoch.
     states: BTreeMap<(Partition, i32), Assignment>,
+    /// The partitions that the current turn has changed. It may commit several states of one.
+    changed: BTreeSet<Partition>,
     transactions: TransactionLog,
     /// The topics whose committed records the observer may have missed.
     unobserved: BTreeSet<String>,
@@ -51,9 +53,7 @@ impl Oracle for Promises {
             }
             Seen::Cluster(ClusterEvent::PartitionChanged {
                 partition, after, ..
-            }) => {
-                return self.on_partition(scene, *partition, after);
-            }
+            }) => self.on_partition(scene, *partition, after),
             Seen::Rpc(rpc) => {
                 if let RpcEvent::Promised(promise) = &rpc.event {
                     return self.check(scene, promise, &format!("node {}", rpc.from));
@@ -70,6 +70,14 @@ impl Oracle for Promises {
     }
 
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        while let Some(partition) = self.changed.pop_first() {
+            let state = scene.assignment(partition).filter(|it| it.has_leader());
+            if let Some(leader) = state.map(|it| it.leader)
+                && let Some(replica) = scene.replica(leader, partition)
+            {
+                self.check_leader(scene, leader, &replica)?;
+            }
+        }
         let leads = replicas.iter().any(|it| it.leader_epoch.is_some());
         let mut touched = scene
             .broker
@@ -95,6 +103,15 @@ impl Promises {
             let configs = image.config(resource).into_iter().flatten();
             facts.extend(configs.map(|(name, value)| config(resource, name, value)));
         }
+        for topic in image.topics() {
+            let name = || topic.name.to_string();
+            let counts = 1..=topic.partitions.len() as i32;
+            let known = commit
+                .before
+                .topic(topic.id)
+                .map_or(0, |it| it.partitions.len());
+            facts.extend(counts.skip(known).map(|it| Promise::Partitions(name(), it)));
+        }
         let deleted = commit
             .before
             .topics()
@@ -103,33 +120,17 @@ impl Promises {
             .extend(deleted.map(|it| it.name.to_string()));
     }
 
-    fn on_partition(
-        &mut self,
-        scene: &Scene<'_>,
-        partition: Partition,
-        after: &Assignment,
-    ) -> Verdict {
+    fn on_partition(&mut self, scene: &Scene<'_>, partition: Partition, after: &Assignment) {
+        self.changed.insert(partition);
         self.states
             .insert((partition, after.partition_epoch), after.clone());
         let directories = after.replicas.iter().zip(&after.directories);
         let facts = &mut self.committed;
         facts.extend(directories.map(|(node, dir)| Promise::Directory(*node, partition, *dir)));
 
-        if let Some(truth) = scene.truth(partition) {
-            let topic = truth.topic.to_string();
-            self.unobserved.extend(truth.unclean.then(|| topic.clone()));
-            facts.insert(Promise::Partitions(topic.clone(), partition.index + 1));
-            facts.insert(Promise::Topic(topic));
-        }
-        let leader = after
-            .has_leader()
-            .then(|| scene.view(after.leader).broker)
-            .flatten();
-        let mut replicas = leader.into_iter().flat_map(|it| it.logs());
-        match replicas.find(|it| Partition::of(it) == partition) {
-            Some(replica) => self.check_leader(scene, after.leader, &replica),
-            None => Ok(()),
-        }
+        let unclean = scene.truth(partition).filter(|it| it.unclean);
+        self.unobserved
+            .extend(unclean.map(|it| it.topic.to_string()));
     }
 
     fn on_batches(
@@ -167,10 +168,16 @@ impl Promises {
             Promise::ProducerIds(_) => self.committed.remove(promise),
             // One batch may change a partition twice, and the state in between is not observed.
             Promise::PartitionEpoch(partition, epoch) => {
-                let mut later = self
-                    .states
-                    .range((*partition, *epoch)..=(*partition, i32::MAX));
-                later.next().is_some()
+                self.states_from(*partition, *epoch).next().is_some()
+            }
+            // The controller keeps the id of an absent disk, which alone may make it leader again.
+            Promise::Directory(.., ottla_metadata::Partition::LOST) => true,
+            // The controller skips a replica that has been removed, and so does its broker.
+            Promise::Directory(node, partition, _) => {
+                let mut states = self.states_from(*partition, i32::MIN);
+                self.committed.contains(promise)
+                    || scene.truth(*partition).is_none()
+                    || states.any(|it| !it.replicas.contains(node))
             }
             Promise::Marker(_, topic, index) => {
                 self.committed.contains(promise)
@@ -183,6 +190,14 @@ impl Promises {
             is_kept,
             "{receiver} was promised {promise:?}, which is not committed"
         )
+    }
+
+    /// The committed states of a partition, from this partition epoch on.
+    fn states_from(&self, partition: Partition, epoch: i32) -> impl Iterator<Item = &Assignment> {
+        let states = self
+            .states
+            .range((partition, epoch)..=(partition, i32::MAX));
+        states.map(|(_, state)| state)
     }
 
     fn check_leader(&self, scene: &Scene<'_>, node: NodeId, replica: &ReplicaView<'_>) -> Verdict {
@@ -231,7 +246,7 @@ fn config(resource: &Resource, name: &str, value: &str) -> Promise {
 fn promise_to_client(ask: &Ask, reply: &Reply) -> Option<Promise> {
     match (ask, reply) {
         (Ask::CreateTopic { name, .. }, Reply::CreateTopic { error: 0, .. }) => {
-            Some(Promise::Topic(name.to_string()))
+            Some(Promise::Partitions(name.to_string(), 1))
         }
         (Ask::Admin(Operation::CreatePartitions { topic, count }), Reply::Admin { error: 0 }) => {
             Some(Promise::Partitions(

@@ -72,6 +72,10 @@ fn has_written_all(how: &Death) -> bool {
     matches!(how, Death::Kill | Death::Stopped { .. })
 }
 
+fn is_tiered(settings: &[(String, String)]) -> bool {
+    settings.iter().any(|it| it.0 == "remote.storage.enable")
+}
+
 /// Whether a response has shown that offset `from` is durable.
 fn was_durable(scene: &Scene<'_>, partition: Partition, from: i64) -> bool {
     let book = scene.ledger.books.get(&partition);
@@ -111,12 +115,12 @@ impl Retention {
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
                 || hurt
                 || log.dir.starts_with(share_log::TOPIC)
-                || super::tiered::is_tiered(scene, partition)
                 || scene.ledger.may_be_deleted(&partition.topic)
             {
                 continue;
             }
-            if let Some(settings) = self.settings_of(scene, &partition.topic) {
+            let settings = self.settings_of(scene, &partition.topic);
+            if let Some(settings) = settings.filter(|it| !is_tiered(it)) {
                 let mut allowed = allowed(scene.script, &settings);
                 // Compaction and the loss of unsynced data also shrink a log.
                 allowed.measurable = has_written_all(how) && !scene.ledger.is_compacted(partition);

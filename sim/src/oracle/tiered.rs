@@ -20,7 +20,7 @@ use super::{Oracle, Rest, Scene, Verdict, Violation, fired, require};
 use crate::history::{Partition, Seen};
 use crate::node_config;
 use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
-use crate::script::{Operation, SECOND};
+use crate::script::{Nanos, Operation, SECOND};
 
 const NAME: &str = "tiered";
 
@@ -31,6 +31,8 @@ struct Known {
     batches: Vec<Header>,
     /// Its directory in the store, and its manifest when it was last checked.
     stored: Option<(String, Manifest)>,
+    /// When that manifest was written.
+    changed: Nanos,
     /// The keys of the objects of each segment whose content was checked, by id.
     verified: BTreeMap<u64, Vec<String>>,
     /// The highest log start offset that was checked.
@@ -94,10 +96,8 @@ impl Oracle for Tiered {
         let leaders = scene.broker.iter().flat_map(|it| it.logs());
         for leader in leaders.filter(|it| it.is_open() && it.leader_epoch.is_some()) {
             let partition = Partition::of(&leader);
-            let stored = self
-                .partitions
-                .get(&partition)
-                .and_then(|it| it.stored.as_ref());
+            let known = self.partitions.get(&partition);
+            let stored = known.and_then(|it| it.stored.as_ref());
             if rest.lasted < 4 * SECOND || !is_tiered(scene, partition) {
                 continue;
             }
@@ -110,7 +110,10 @@ impl Oracle for Tiered {
                 stable <= end,
                 "{name} is stable up to {stable}, but uploaded up to {end}"
             )?;
-            check_orphans(scene, dir, manifest)?;
+            // Retention continues on an idle node, and deletes the objects after the manifest.
+            if known.is_some_and(|it| it.changed + SECOND < scene.at) {
+                check_orphans(scene, dir, manifest)?;
+            }
         }
         Ok(())
     }
@@ -153,6 +156,7 @@ impl Known {
         let truth = &scene.observer.partitions[&partition];
         let name = &truth.log.dir;
         if let Some((_, old)) = self.stored.as_ref().filter(|it| it.1 != manifest) {
+            self.changed = scene.at;
             let [before, after] = [old, &manifest].map(|it| (it.generation, it.owner));
             let advances = before.0 < after.0 && before.1 <= after.1;
             require!(

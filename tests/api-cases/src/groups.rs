@@ -71,6 +71,13 @@ pub(super) fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
                 SyncGroupResponse
             ),
         ),
+        _ => return of_group_admin(key, v),
+    };
+    Some(case.needs(operation, Group))
+}
+
+fn of_group_admin(key: ApiKey, v: i16) -> Option<Case> {
+    let (operation, case) = match key {
         ApiKey::DescribeGroups => (
             Describe,
             case!(
@@ -189,6 +196,12 @@ pub(super) fn of_offsets(key: ApiKey, v: i16) -> Option<Case> {
         )
         .needs(Delete, Group)
         .needs(Read, Topic),
+        _ => return of_offset_fetch(key, v),
+    })
+}
+
+fn of_offset_fetch(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
         ApiKey::OffsetFetch => case!(
             v,
             OffsetFetchRequest {

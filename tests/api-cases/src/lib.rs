@@ -240,6 +240,13 @@ fn of_cluster(key: ApiKey, v: i16) -> Option<Case> {
                 DescribeLogDirsResponse
             ),
         ),
+        _ => return of_quorum(key, v),
+    };
+    Some(case.needs(operation, Cluster))
+}
+
+fn of_quorum(key: ApiKey, v: i16) -> Option<Case> {
+    let (operation, case) = match key {
         ApiKey::DescribeQuorum => (
             Describe,
             case!(v, DescribeQuorumRequest {}, DescribeQuorumResponse),
@@ -268,6 +275,13 @@ fn of_cluster(key: ApiKey, v: i16) -> Option<Case> {
                 ListConfigResourcesResponse
             ),
         ),
+        _ => return of_replicas(key, v),
+    };
+    Some(case.needs(operation, Cluster))
+}
+
+fn of_replicas(key: ApiKey, v: i16) -> Option<Case> {
+    let (operation, case) = match key {
         ApiKey::AlterPartitionReassignments => (
             Alter,
             case!(
@@ -423,6 +437,12 @@ fn of_topic_admin(key: ApiKey, v: i16) -> Option<Case> {
             CreatePartitionsResponse
         )
         .needs(Alter, Topic),
+        _ => return of_configs(key, v),
+    })
+}
+
+fn of_configs(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
         ApiKey::DescribeConfigs => case!(
             v,
             DescribeConfigsRequest {
@@ -469,6 +489,12 @@ fn of_topic_admin(key: ApiKey, v: i16) -> Option<Case> {
             IncrementalAlterConfigsResponse
         )
         .on_configs(AlterConfigs),
+        _ => return of_metadata(key, v),
+    })
+}
+
+fn of_metadata(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
         ApiKey::Metadata => case!(
             v,
             MetadataRequest {
@@ -586,6 +612,12 @@ fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {
             OffsetForLeaderEpochResponse
         )
         .needs_any(&[(Describe, Topic), (ClusterAction, Cluster)]),
+        _ => return of_partition_admin(key, v),
+    })
+}
+
+fn of_partition_admin(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
         ApiKey::DeleteRecords => case!(
             v,
             DeleteRecordsRequest {

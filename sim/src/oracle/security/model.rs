@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use ottla_api_cases::{Need, resource_name};
 use ottla_metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use ottla_metadata::{Image, Resource};
+use ottla_protocol::ApiKey;
 
 use crate::script::security::AclOperation::{self, *};
 use crate::script::security::ResourceKind::{self, Cluster, Group, Topic, TransactionalId};
@@ -146,6 +147,11 @@ impl Subject<'_> {
                 on_cluster(Alter)
             }
             Action::AlterQuota(..) => on_cluster(AlterConfigs),
+            // The case allows the creation of its topic.
+            Action::Call(key, _) if *key == ApiKey::Metadata.code() => self.may(&Action::Metadata(
+                resource_name(ResourceType::Topic).into(),
+                true,
+            )),
             Action::Call(key, version) => {
                 case(*key, *version).needs.iter().all(|it| self.meets(it))
             }
