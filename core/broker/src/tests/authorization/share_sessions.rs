@@ -6,7 +6,7 @@ use ottla_protocol::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchResponse,
 };
 
-use super::{Operation, ResourceType, TOPIC_DENIED, allow, secured};
+use super::{Operation, ResourceType, TOPIC_DENIED, allow, message, secured};
 use crate::tests::harness::{opened, request};
 use crate::tests::share_fetches::{set_share_version, share_fetch};
 
