@@ -1,17 +1,18 @@
 //! Writes `tracing` events to standard error. By default it logs warnings, errors and the audit
-//! lines, which have the target `audit`.
+//! lines, which have the target `audit`. Clients see each target as a logger, and can change its
+//! level while the node runs.
 
 use std::io::IsTerminal;
 use std::sync::{Arc, OnceLock};
 
-use ottla_broker::AUDIT_PREFIX;
+use ottla_broker::{AUDIT_PREFIX, LogLevels, ROOT_LOGGER};
 use ottla_machine::{Level, Note};
 use ottla_runtime::settings::{Misuse, Setting};
-use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry, reload};
 
 use crate::log_writer::LogWriter;
 
@@ -19,6 +20,7 @@ use crate::log_writer::LogWriter;
 const AUDIT: &str = "audit";
 
 static WRITER: OnceLock<Arc<LogWriter>> = OnceLock::new();
+static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
 /// Writes the queued lines when it is dropped, which must happen before the process exits.
 pub(crate) struct DrainGuard;
@@ -33,6 +35,8 @@ impl Drop for DrainGuard {
 
 /// Installs the process's logger. Call it once.
 pub fn init(targets: Targets) {
+    let (filter, handle) = reload::Layer::new(targets);
+    FILTER.get_or_init(|| handle);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(
             LogWriter::start(std::io::stderr())
@@ -43,8 +47,38 @@ pub fn init(targets: Targets) {
         .with_ansi(std::io::stderr().is_terminal())
         // Internal errors would go to standard error too, which is what has just failed.
         .log_internal_errors(false)
-        .with_filter(targets);
+        .with_filter(filter);
     tracing_subscriber::registry().with(lines).init();
+}
+
+/// The loggers and their levels at startup.
+pub fn levels(targets: &Targets) -> LogLevels {
+    let root = targets.default_level().unwrap_or(LevelFilter::OFF);
+    let mut levels = LogLevels::from([(AUDIT.to_owned(), None)]);
+    for (name, level) in targets.iter().chain([(ROOT_LOGGER, root)]) {
+        levels.insert(name.to_owned(), Some(level.to_string().to_uppercase()));
+    }
+    levels
+}
+
+/// Applies the levels that a client has set.
+pub fn set_levels(levels: &LogLevels) {
+    let mut targets = Targets::new();
+    for (name, level) in levels {
+        // No line has Kafka's level FATAL.
+        let level = level
+            .as_ref()
+            .map(|it| it.parse().unwrap_or(LevelFilter::OFF));
+        targets = match level {
+            None => targets,
+            Some(level) if name == ROOT_LOGGER => targets.with_default(level),
+            Some(level) => targets.with_target(name, level),
+        };
+    }
+    match FILTER.get().map(|it| it.reload(targets.clone())) {
+        Some(Err(why)) => tracing::error!("cannot change the log levels: {why}"),
+        _ => tracing::info!("the log levels are now {targets}"),
+    }
 }
 
 /// Parses `--log`. The default level is `warn`.

@@ -27,7 +27,9 @@ use crate::systemd;
 /// Runs the node until it stops.
 pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let mut configuration = configure(flags)?;
-    logging::init(logging::targets(configuration.log.as_ref())?);
+    let targets = logging::targets(configuration.log.as_ref())?;
+    let levels = logging::levels(&targets);
+    logging::init(targets);
     let _drain = logging::DrainGuard;
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
@@ -44,7 +46,8 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
         .map_err(|error| Failure::Broken(format!("cannot get a random seed: {error}")))?;
-    let node = Node::begin(configuration, seed, Box::new(logging::note))?;
+    let mut node = Node::begin(configuration, seed, Box::new(logging::note))?;
+    node.expose_loggers(levels, logging::set_levels);
     let supervisor = setup.start(Arc::new(WithDiskSpace::new(&node)));
     let supervisor = supervisor
         .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;

@@ -389,6 +389,11 @@ impl Front {
             fx.note(level, text);
         }
         self.context.audit.flush(now.mono, fx);
+        // This comes last, so that a change cannot silence its own audit line.
+        if std::mem::take(&mut self.context.loggers.is_changed) {
+            let levels = self.context.loggers.levels.clone();
+            fx.reply(crate::messages::BrokerReply::LogLevels(levels));
+        }
     }
 
     /// Starts a limited number of one connection's requests, so that other connections get their

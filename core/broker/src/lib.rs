@@ -32,6 +32,7 @@ mod forwarding;
 mod front;
 pub mod limits;
 mod log_throttle;
+mod loggers;
 mod messages;
 mod metadata_node;
 mod metrics;
@@ -61,6 +62,7 @@ mod waiter;
 
 pub use auth::{AUDIT_PREFIX, RegistryEvent, RegistryOutcome};
 pub use boot::{MetaProperties, clean_shutdown};
+pub use loggers::{LogLevels, ROOT_LOGGER};
 pub use messages::{
     BrokerCommand, BrokerReply, ListenerFallback, QuorumSettings, StartBroker, StopReason,
     VoterEndpoint,

@@ -9,6 +9,7 @@ use ottla_sasl::{BearerToken, Jwks};
 
 use crate::auth::RegistryEvent;
 use crate::config::ListenerAddress;
+use crate::loggers::LogLevels;
 use crate::request_faults::RequestFault;
 use crate::security_config::{Destination, SecurityConfig};
 
@@ -55,6 +56,8 @@ pub enum BrokerCommand {
         /// Why the new stores are unusable, if they are.
         result: Result<(), String>,
     },
+    /// Declares the loggers whose levels clients may change. Sent after `Start`.
+    Loggers(LogLevels),
     /// Writes a request to the node's Schema Registry to the audit log.
     Audit(Box<RegistryEvent>),
     /// Replaces the keys with which a listener verifies OAUTHBEARER tokens. See
@@ -117,6 +120,8 @@ impl std::fmt::Debug for StartBroker {
 pub enum BrokerReply {
     /// The broker serves clients.
     Ready,
+    /// A client has changed the levels that [`BrokerCommand::Loggers`] declared.
+    LogLevels(LogLevels),
     /// The broker has stopped, and sends nothing more.
     Stopped(StopReason),
 }

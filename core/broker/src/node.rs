@@ -171,6 +171,11 @@ impl Broker {
             BrokerCommand::StoresChecked { id, result } => {
                 self.on_stores_checked(now, id, result, fx);
             }
+            BrokerCommand::Loggers(levels) => {
+                if let Some(front) = &mut self.front {
+                    front.context.loggers.levels = levels;
+                }
+            }
             BrokerCommand::Audit(event) => {
                 if let Some(front) = &mut self.front {
                     front.context.audit.registry(&event);

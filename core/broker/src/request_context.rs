@@ -29,6 +29,7 @@ use crate::envelope;
 use crate::fetch_session::Sessions;
 use crate::forwarding::Forwarding;
 use crate::log_throttle::LogThrottle;
+use crate::loggers::Loggers;
 use crate::partial_rejection::RejectedTopics;
 use crate::peers::end_offsets::EndOffsetsRequest;
 use crate::pending_request::{ApiCall, PendingRequest, PendingRequests, ReplyTarget};
@@ -117,6 +118,8 @@ pub(crate) struct RequestContext {
     pub counters: Counters,
     /// The messages to log in this step.
     pub notes: Vec<Note>,
+    /// The log levels.
+    pub loggers: Loggers,
     /// The rate limit of messages that clients can trigger.
     pub repeated: LogThrottle,
     /// The planted bug switch.
@@ -161,6 +164,7 @@ impl RequestContext {
             refused: BTreeMap::new(),
             counters: Counters::default(),
             notes: Vec::new(),
+            loggers: Loggers::default(),
             repeated: LogThrottle::default(),
             switch,
         }

@@ -5,7 +5,7 @@ use ottla_client::admin::Resource;
 
 use crate::context::Context;
 use crate::error::Result;
-use crate::{brokers, configs, feature, moves};
+use crate::{brokers, configs, feature, log_level, moves};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -43,6 +43,8 @@ pub(crate) enum Command {
     },
     /// Return partitions to their preferred leaders
     Elect(brokers::Elect),
+    /// Show or change the log levels of running nodes
+    LogLevel(log_level::Arguments),
     /// Show or change feature levels, such as metadata.version
     #[command(
         after_help = "Examples:\n  ottla cluster feature\n  ottla cluster feature upgrade share.version=2"
@@ -71,6 +73,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
             }
         }
         Command::Elect(arguments) => brokers::elect(&arguments, cx),
+        Command::LogLevel(arguments) => log_level::run(&arguments, cx),
         Command::Feature { command } => feature::run(command.unwrap_or(feature::Command::List), cx),
         Command::Moves(command) => moves::run(command, cx),
     }

@@ -83,13 +83,28 @@ impl Context {
         Ok(resolved)
     }
 
+    fn resolve_at(&self, addresses: &str) -> Result<Resolved> {
+        self.resolve(&Flags {
+            bootstrap: Some(addresses.to_owned()),
+            ..self.flags.clone()
+        })
+    }
+
+    /// Connects to one controller listener, whether or not its node is the active controller.
+    pub(crate) fn controller_at(&self, address: &str) -> Result<Cluster> {
+        let resolved = self.resolve_at(address)?;
+        let admin = admin(&resolved)?;
+        let description = ClusterDescription {
+            cluster_id: admin.run(FindActive).wait()?.cluster_id,
+            brokers: Vec::new(),
+        };
+        Cluster::new(&resolved, admin, description)
+    }
+
     /// Connects to the active controller, through the first of these controller listeners that
     /// responds. Also returns that controller's id.
     pub(crate) fn controller(&self, addresses: &str) -> Result<(Cluster, i32)> {
-        let mut resolved = self.resolve(&Flags {
-            bootstrap: Some(addresses.to_owned()),
-            ..self.flags.clone()
-        })?;
+        let mut resolved = self.resolve_at(addresses)?;
         let mut found = Err(Error::usage("--bootstrap-controller has no address"));
         for address in addresses.split_terminator(',') {
             resolved.connection.set(BOOTSTRAP, address)?;

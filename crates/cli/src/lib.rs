@@ -23,6 +23,7 @@ mod group;
 mod group_views;
 pub mod input;
 mod interrupt;
+mod log_level;
 mod mirror;
 mod moves;
 mod output;

@@ -6,6 +6,7 @@ pub mod connection;
 pub mod controllers;
 pub mod doctor;
 pub mod indent;
+pub mod loggers;
 pub mod mirror;
 pub mod moves;
 pub mod offload;

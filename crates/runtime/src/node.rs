@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use ottla_broker::config::ListenerAddress;
 use ottla_broker::limits::END_OFFSETS_WAIT_MS;
-use ottla_broker::{Broker, BrokerCommand, BrokerReply, StartBroker, StopReason};
+use ottla_broker::{Broker, BrokerCommand, BrokerReply, LogLevels, StartBroker, StopReason};
 use ottla_io::{
     CommandSender, DiskFaults, Files, FromMachine, Gone, Handle, Host, Memory, MemoryFiles,
     NetworkFaults, Offload, OpenSockets, RealFiles, Setup, tcp_with_tls, threaded_tcp,
@@ -161,6 +161,7 @@ pub struct Node {
     /// The locked data directories; empty for an in-memory node.
     pub data: Vec<Claim>,
     running: NodeHandle,
+    apply_log_levels: fn(&LogLevels),
     /// The bound and advertised address of each listener.
     pub told: Vec<Told>,
 }
@@ -357,8 +358,15 @@ impl Node {
                 Storage::Memory(_) => Vec::new(),
             },
             running,
+            apply_log_levels: |_| {},
             told,
         })
+    }
+
+    /// Lets clients change these log levels. [`Node::wait`] passes each change to `apply`.
+    pub fn expose_loggers(&mut self, levels: LogLevels, apply: fn(&LogLevels)) {
+        self.apply_log_levels = apply;
+        self.running.command(BrokerCommand::Loggers(levels));
     }
 
     /// Returns a handle for other threads.
@@ -394,14 +402,14 @@ impl Node {
         }
         match self.reply(timeout)? {
             None => Ok(false),
-            Some(BrokerReply::Ready) => {
-                self.begin_serving();
-                Ok(true)
-            }
             Some(BrokerReply::Stopped(cause)) => match self.ended(cause, false) {
                 Err(failure) => Err(failure),
                 Ok(_) => unreachable!("the node stopped without a stop request"),
             },
+            Some(_) => {
+                self.begin_serving();
+                Ok(true)
+            }
         }
     }
 
@@ -415,20 +423,25 @@ impl Node {
         match self.reply(timeout)? {
             Some(BrokerReply::Stopped(cause)) => self.ended(cause, true),
             // The node became ready just before it saw the stop request.
-            Some(BrokerReply::Ready) => self.wait_end(timeout),
+            Some(_) => self.wait_end(timeout),
             None => Err(Failure::Broken(
                 "timed out waiting for the node to stop".to_owned(),
             )),
         }
     }
 
-    /// The broker's next reply, or `None` after a timeout.
+    /// The broker's next `Ready` or `Stopped`, or `None` after a timeout.
     fn reply(&self, timeout: Duration) -> Result<Option<BrokerReply>, Failure> {
         let replies = self.handle.replies();
-        let reply = match timeout {
+        let receive = || match timeout {
             Duration::MAX => replies.recv().map_err(|_| RecvTimeoutError::Disconnected),
             timeout => replies.recv_timeout(timeout),
         };
+        let mut reply = receive();
+        while let Ok(FromMachine::Reply(BrokerReply::LogLevels(levels))) = &reply {
+            (self.apply_log_levels)(levels);
+            reply = receive();
+        }
         Err(Failure::Broken(match reply {
             Ok(FromMachine::Reply(reply)) => return Ok(Some(reply)),
             Err(RecvTimeoutError::Timeout) => return Ok(None),

@@ -119,7 +119,7 @@ fn say(host: &Host, files: &Files, known: &BTreeMap<Place, Vec<i64>>) -> FromMac
         BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why)) => {
             said.refused = Some(why)
         }
-        BrokerReply::Stopped(cause) => panic!("nobody has asked: {cause:?}"),
+        other => panic!("unexpected reply: {other:?}"),
     }
     said.notes = notes.lock().expect("nobody panicked").clone();
     said

@@ -359,6 +359,7 @@ impl World {
         }
         for reply in turned.tells {
             match reply {
+                BrokerReply::LogLevels(_) => {}
                 BrokerReply::Ready => {
                     self.node(id).ready = true;
                     self.tell(Lane::Node(id), id, &Seen::Ready { life });

@@ -28,6 +28,14 @@ def described(tools: Tools, at: list[str], entity: str, name: str | None) -> dic
     return dict(re.findall(r"^\s+(\S+?)=(.*?) sensitive=", said, re.M))
 
 
+@pytest.mark.ottla_only
+def test_configs_of_broker_loggers(tools: Tools, at: list[str]) -> None:
+    assert described(tools, at, "broker-loggers", "1") == {"root": "WARN", "audit": "INFO"}
+    changed(tools, at, "broker-loggers", "1", "--add-config", "root=FATAL", "--delete-config", "audit")
+    assert described(tools, at, "broker-loggers", "1") == {"root": "FATAL", "audit": "FATAL"}
+    changed(tools, at, "broker-loggers", "1", "--add-config", "root=WARN,audit=INFO")
+
+
 def test_configs_of_topics(tools: Tools, at: list[str], topic: str) -> None:
     said = changed(tools, at, "topics", topic, "--add-config", "retention.ms=5000,cleanup.policy=[compact,delete]")
     assert f"Completed updating config for topic {topic}." in said

@@ -167,11 +167,16 @@ pub(super) fn validate_request(
     for it in &wanted {
         *times.entry(it.resource.clone()).or_default() += 1;
     }
+    let is_logger = |it: &Resource| it.kind == resource_type::BROKER_LOGGER;
+    let is_mixed = !times.keys().all(is_logger);
     let invalid = |why: String| Err((ErrorCode::InvalidRequest, why));
     let validated = wanted.into_iter().map(|it| {
         authorize(&it.resource)?;
         if times.get(&it.resource) != Some(&1) {
             return invalid("Each resource must appear at most once.".to_owned());
+        }
+        if is_mixed && is_logger(&it.resource) && !it.replaces {
+            return invalid("Change loggers in a request without other resources.".to_owned());
         }
         let mut keys = BTreeSet::new();
         if !it.changes.iter().all(|(key, _)| keys.insert(key)) {
@@ -191,7 +196,8 @@ pub(super) fn validate_request(
     validated.collect()
 }
 
-fn check_broker(name: &str, node: Option<NodeId>) -> Result<(), ApiError> {
+/// Checks that a resource's name is a node id, and that of `node` if there is one.
+pub(super) fn check_broker(name: &str, node: Option<NodeId>) -> Result<(), ApiError> {
     let why = match (name.parse::<i32>(), node) {
         (Ok(id), Some(node)) if id != node.0 => {
             format!("Unexpected broker id, expected {node}, but received {name}")

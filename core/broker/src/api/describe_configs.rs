@@ -1,8 +1,8 @@
 //! DescribeConfigs: key 32, versions 1 to 4.
 //!
 //! Returns each value with its source and synonyms, for topics (type 2), this broker (4, by id),
-//! cluster-wide broker defaults (4, without a name), client metrics (16) and groups (32). Other
-//! types are rejected.
+//! cluster-wide broker defaults (4, without a name), this node's loggers (8), client metrics (16)
+//! and groups (32). Other types are rejected.
 //!
 //! Needs DescribeConfigs on the topic or group, and otherwise on the cluster.
 //!
@@ -16,7 +16,7 @@ use ottla_metadata::config::{
     ConfigEntry, Layers, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
-use ottla_metadata::resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+use ottla_metadata::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::{
@@ -25,7 +25,7 @@ use ottla_protocol::messages::describe_configs_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
-use super::{Access, Api, ApiOutcome, never};
+use super::{Access, Api, ApiOutcome, logger_configs, never};
 use crate::auth::{self, Operation};
 use crate::cluster;
 use crate::pending_request::ApiCall;
@@ -59,16 +59,22 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
         let target = auth::Resource::of_configs(resource.resource_type, &resource.resource_name);
         let authorized = context.authorize(&call, Operation::DescribeConfigs, target);
         let authorized = authorized.map_err(|code| (code, target.error_message().to_owned()));
-        match authorized.and_then(|()| entries(context, &resource)) {
-            Ok(entries) => {
+        let configs = authorized.and_then(|()| match resource.resource_type {
+            BROKER_LOGGER => logger_configs::describe(context, &resource.resource_name),
+            _ => {
+                let entries = entries(context, &resource)?.into_iter();
+                Ok((entries.map(|it| describe(it, synonyms, documentation))).collect())
+            }
+        });
+        match configs {
+            Ok(configs) => {
                 let keys = resource
                     .configuration_keys
                     .as_deref()
                     .filter(|keys| !keys.is_empty());
-                entry.configs = entries
+                entry.configs = configs
                     .into_iter()
                     .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
-                    .map(|entry| describe(entry, synonyms, documentation))
                     .collect();
             }
             Err((code, why)) => {

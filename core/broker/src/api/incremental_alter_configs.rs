@@ -2,7 +2,7 @@
 //!
 //! Sets a config (operation 0), resets it to its default (1), appends to a list (2) or subtracts
 //! from one (3). Each resource changes atomically. The response is sent once the change is
-//! committed and in effect.
+//! committed and in effect. `logger_configs.rs` serves the requests for loggers.
 //!
 //! Version notes: 1: flexible.
 
@@ -81,6 +81,15 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let results = config_changes::results(context, pending, wanted, validate_only);
+    respond(context, &call, results)
+}
+
+/// Encodes the result of each resource.
+pub(super) fn respond(
+    context: &mut RequestContext,
+    call: &ApiCall,
+    results: Vec<(Resource, Result<(), ApiError>)>,
+) -> Reply {
     let entry = results.into_iter().map(|(resource, result)| {
         let (code, why) = result.err().unzip();
         AlterConfigsResourceResponse {
@@ -94,5 +103,5 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         throttle_time_ms: 0,
         responses: entry.collect(),
     };
-    context.encode(&call, |w, version| response.encode(w, version))
+    context.encode(call, |w, version| response.encode(w, version))
 }

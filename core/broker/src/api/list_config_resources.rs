@@ -1,7 +1,7 @@
 //! ListConfigResources: key 74, versions 0 to 1.
 //!
-//! Lists configurable resources: all topics and brokers, and the groups and client metrics that
-//! have configs.
+//! Lists configurable resources: all topics, brokers and broker loggers, and the groups and client
+//! metrics that have configs.
 //!
 //! Version notes: 0: named ListClientMetricsResources, and returns only those. 1: a type filter;
 //! empty means all.
@@ -32,14 +32,13 @@ pub(super) const API: Api = Api {
 fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = ListConfigResourcesRequest::decode(&mut Reader::of_request(&body), call.version)?;
+    let known = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
     let types = match (call.version, request.resource_types.as_slice()) {
         (0, _) => vec![CLIENT_METRICS],
-        // Ottla has no broker loggers.
-        (_, []) => vec![GROUP, CLIENT_METRICS, BROKER, TOPIC],
+        (_, []) => known.to_vec(),
         (_, types) => types.to_vec(),
     };
     let mut response = ListConfigResourcesResponse::default();
-    let known = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
     if !types.iter().all(|wanted| known.contains(wanted)) {
         let code = ErrorCode::UnsupportedVersion;
         context.counters.error(call.key, code);
@@ -51,7 +50,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
         let image = &context.image;
         let names: Vec<String> = match kind {
             TOPIC => image.topics().map(|it| it.name.to_string()).collect(),
-            BROKER => image.brokers().map(|it| it.id.to_string()).collect(),
+            BROKER | BROKER_LOGGER => image.brokers().map(|it| it.id.to_string()).collect(),
             _ => {
                 let set = image.configs().map(|(resource, _)| resource);
                 let set = set.filter(|resource| resource.kind == kind);

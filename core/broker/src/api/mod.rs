@@ -62,6 +62,7 @@ pub(crate) mod list_groups;
 pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
+pub(crate) mod logger_configs;
 pub(crate) mod metadata;
 pub(crate) mod mutation_quota;
 pub(crate) mod offset_commit;
@@ -315,6 +316,9 @@ pub(crate) fn start(
     let api = find(call.key, of_controller).expect("only served APIs are started");
     if let Err(error) = api.access.check(context, &call, forwards) {
         return access::reject(context, &call, error).map(ApiOutcome::Now);
+    }
+    if let Some(reply) = logger_configs::alter(context, &call) {
+        return Ok(ApiOutcome::Now(reply));
     }
     let Some(call) = store_changes::hold(context, call) else {
         return Ok(ApiOutcome::Parked);

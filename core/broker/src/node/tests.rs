@@ -418,7 +418,7 @@ fn disk_failure_stops_the_node_with_a_message_and_it_restarts() {
                     break;
                 }
                 match tell {
-                    BrokerReply::Ready => {}
+                    BrokerReply::Ready | BrokerReply::LogLevels(_) => {}
                     BrokerReply::Stopped(StopReason::Refused(why) | StopReason::Offline(why)) => {
                         assert!(!why.contains('\n') && !why.ends_with('.'), "{why}");
                         assert!(fault != Fault::Full || why.contains("disk space"), "{why}");

@@ -206,7 +206,7 @@ fn config_resources_are_listed() {
         |it| {
             assert_eq!(
                 named(&it),
-                [of(32, "g"), of(16, "m"), of(4, "1"), of(2, "t")]
+                [of(32, "g"), of(16, "m"), of(8, "1"), of(4, "1"), of(2, "t")]
             );
         }
     );

@@ -228,7 +228,7 @@ impl Cluster {
         }
         for reply in outcome.tells {
             match reply {
-                BrokerReply::Ready => {}
+                BrokerReply::Ready | BrokerReply::LogLevels(_) => {}
                 BrokerReply::Stopped(StopReason::Requested { clean: true }) => self.kill(id),
                 BrokerReply::Stopped(why) => return Err(format!("node {id} ended: {why:?}")),
             }
