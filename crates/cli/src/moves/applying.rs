@@ -104,7 +104,7 @@ fn open_journal(cx: &Context) -> Result<Option<Journal>> {
     Ok(Journal::open(&directory, cluster_id)?)
 }
 
-fn lock_journal(cx: &Context) -> Result<Journal> {
+pub(super) fn lock_journal(cx: &Context) -> Result<Journal> {
     open_journal(cx)?.ok_or_else(|| {
         Error::failed("another ottla command on this machine is moving this cluster's partitions")
             .hint("Wait for it, or stop it with Ctrl-C.")
@@ -114,6 +114,19 @@ fn lock_journal(cx: &Context) -> Result<Journal> {
 fn has_journal(cx: &Context) -> Result<bool> {
     let cluster_id = &cx.cluster()?.description.cluster_id;
     Ok(state_directory().is_some_and(|it| Journal::exists(&it, cluster_id)))
+}
+
+/// Warns that a plan would undo the effect of `ottla cluster drain`.
+pub(super) fn warn_about_drains(cx: &Context) -> Result {
+    if let Some(directory) = state_directory()
+        && Journal::has_drained_brokers(&directory, &cx.cluster()?.description.cluster_id)?
+    {
+        cx.out.warn(
+            "a broker is drained, and this plan can make it a leader again: run `ottla cluster \
+             undrain` first, or `ottla cluster drain` afterwards",
+        );
+    }
+    Ok(())
 }
 
 /// The journal of an interrupted run. Fails if that run is still going.

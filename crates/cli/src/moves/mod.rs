@@ -1,7 +1,8 @@
-//! The commands of `ottla cluster` that move replicas and change the quorum.
+//! The commands of `ottla cluster` that move replicas or leaders, and change the quorum.
 
 mod applying;
 mod decommission;
+mod drain;
 mod plan_view;
 mod quorum;
 mod reassignments;
@@ -27,6 +28,17 @@ pub(crate) enum Command {
   ottla cluster decommission 4            # show the plan
   ottla cluster decommission 4 --apply    # run it again after you have stopped the broker")]
     Decommission(decommission::Arguments),
+    /// Move leadership away from brokers for maintenance; their replicas stay in sync
+    #[command(after_help = "Examples:
+  ottla cluster drain 3 --dry-run
+  ottla cluster drain 3
+
+The exit code is 1 if a partition cannot move. Repeat the command after an interruption, and for
+new topics. It saves the order of each partition's replicas in $XDG_STATE_HOME/ottla for undrain.")]
+    Drain(drain::Arguments),
+    /// End a drain that was started on this machine, and restore the preferred leaders
+    #[command(after_help = "Examples:\n  ottla cluster undrain 3")]
+    Undrain(drain::Arguments),
     /// List, await or cancel the reassignments in progress, and clear throttles
     #[command(after_help = "Examples:\n  ottla cluster moves\n  ottla cluster moves wait")]
     Moves {
@@ -45,6 +57,8 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
     match command {
         Command::Rebalance(arguments) => rebalance::run(arguments, cx),
         Command::Decommission(arguments) => decommission::run(arguments, cx),
+        Command::Drain(arguments) => drain::run(&arguments, true, cx),
+        Command::Undrain(arguments) => drain::run(&arguments, false, cx),
         Command::Moves { command } => reassignments::run(command.unwrap_or_default(), cx),
         Command::Quorum { command } => quorum::run(command.unwrap_or_default(), cx),
     }

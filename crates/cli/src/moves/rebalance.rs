@@ -7,7 +7,7 @@ use ottla_machine::CollectBTree;
 use ottla_operations::moves::{Goal, Layout, Move, plan, read_plan, write_plan};
 use ottla_operations::units::{bytes, count};
 
-use super::applying::{ApplyFlags, with_resumable_session, with_session};
+use super::applying::{ApplyFlags, warn_about_drains, with_resumable_session, with_session};
 use super::plan_view::{show, warn_about_exclusions};
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -44,6 +44,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
         .map(input::read_text)
         .transpose()?;
     let journal = flags.journal(cx)?;
+    warn_about_drains(cx)?;
     let layout = with_session(cx, |it| it.survey())?;
     let moves = match arguments.plan.as_deref().zip(text) {
         Some((path, text)) => read_plan(&text, &layout, options.limits)

@@ -1,7 +1,8 @@
 //! The file that lets a later run clean up after an interrupted one.
 //!
 //! It holds only what the cluster cannot tell: the throttles from before the first run, and the
-//! partitions whose throttles and leaders need attention. There is one file per cluster.
+//! partitions whose throttles and leaders need attention. There is one file per cluster, and a
+//! second one for its drained brokers.
 //!
 //! Invariants:
 //! - A value is on disk before the config that it describes is changed.
@@ -14,12 +15,16 @@ use std::path::{Path, PathBuf};
 
 use ottla_client::{Error, ErrorKind, TopicPartition};
 use ottla_machine::CollectBTree;
-use serde::{Deserialize, Serialize};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::layout::{Layout, Move};
 
 /// Leaves space for an extension in a file name of 255 bytes.
 const MAX_NAME_BYTES: usize = 240;
+
+/// The extension of the file with the [`Drains`].
+const DRAINS: &str = "drains";
 
 /// The leader's and the follower's value of a throttle config. `None` is not set.
 pub(super) type Pair = [Option<String>; 2];
@@ -48,7 +53,29 @@ impl Entries {
     }
 }
 
-/// The locked state file of one cluster.
+/// What a later run needs to end the drain of brokers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Drains {
+    /// The brokers that have ever been drained from this machine, and whether each still is.
+    pub brokers: BTreeMap<i32, bool>,
+    /// The original replicas of the partitions that have been reordered.
+    #[serde(serialize_with = "write_orders", deserialize_with = "read_orders")]
+    pub(super) orders: Orders,
+}
+
+type Orders = BTreeMap<TopicPartition, Vec<i32>>;
+
+/// The keys of a JSON object can only be strings, so these are pairs.
+fn write_orders<S: Serializer>(orders: &Orders, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(orders)
+}
+
+fn read_orders<'de, D: Deserializer<'de>>(from: D) -> Result<Orders, D::Error> {
+    let pairs: Vec<(TopicPartition, Vec<i32>)> = Vec::deserialize(from)?;
+    Ok(pairs.into_iter().collect_btree())
+}
+
+/// The locked state files of one cluster.
 pub struct Journal {
     path: PathBuf,
     _lock: File,
@@ -67,17 +94,7 @@ impl Journal {
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(why)) => return Err(unwritable(&path, why)),
         }
-        let entries = match fs::read(&path) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(Entries::default()),
-            result => result.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
-        };
-        let entries = entries.map_err(|why| {
-            let message = format!(
-                "cannot read {}: {why}; delete it, and run `ottla cluster moves clear-throttles`",
-                path.display()
-            );
-            Error::new(ErrorKind::Broken, message)
-        })?;
+        let entries = read(&path, "ottla cluster moves clear-throttles")?;
         Ok(Some(Journal {
             path,
             _lock: lock,
@@ -103,21 +120,54 @@ impl Journal {
 
     /// Replaces the file atomically, or deletes it if there is nothing to clean up.
     pub(super) fn save(&self) -> Result<(), Error> {
-        let write = || -> io::Result<()> {
-            if !self.is_empty() {
-                let temporary = self.path.with_extension("new");
-                let mut file = File::create(&temporary)?;
-                file.write_all(&serde_json::to_vec(&self.entries)?)?;
-                file.sync_all()?;
-                fs::rename(temporary, &self.path)?;
-            } else if self.path.exists() {
-                fs::remove_file(&self.path)?;
-            }
-            let directory = self.path.parent();
-            directory.map_or(Ok(()), |it| File::open(it)?.sync_all())
-        };
-        write().map_err(|why| unwritable(&self.path, why))
+        write(&self.path, Some(&self.entries).filter(|_| !self.is_empty()))
     }
+
+    /// Reads the cluster's drained brokers.
+    pub fn drains(&self) -> Result<Drains, Error> {
+        read(&self.path.with_extension(DRAINS), "ottla cluster rebalance")
+    }
+
+    /// Whether a broker has been drained from this machine and still is, without taking the lock.
+    pub fn has_drained_brokers(directory: &Path, cluster_id: &str) -> Result<bool, Error> {
+        let path = path(directory, cluster_id).with_extension(DRAINS);
+        let drains: Drains = read(&path, "ottla cluster rebalance")?;
+        Ok(drains.brokers.into_values().any(|is_drained| is_drained))
+    }
+
+    pub(super) fn save_drains(&self, drains: &Drains) -> Result<(), Error> {
+        write(&self.path.with_extension(DRAINS), Some(drains))
+    }
+}
+
+/// Reads a file that may be missing. `remedy` is the command that cleans up without it.
+fn read<T: DeserializeOwned + Default>(path: &Path, remedy: &str) -> Result<T, Error> {
+    let content = match fs::read(path) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+    };
+    content.map_err(|why| {
+        let path = path.display();
+        let message = format!("cannot read {path}: {why}; delete it, and run `{remedy}`");
+        Error::new(ErrorKind::Broken, message)
+    })
+}
+
+/// Replaces a file atomically and durably, or deletes it.
+fn write(path: &Path, content: Option<&impl Serialize>) -> Result<(), Error> {
+    let write = || -> io::Result<()> {
+        if let Some(content) = content {
+            let temporary = path.with_extension("new");
+            let mut file = File::create(&temporary)?;
+            file.write_all(&serde_json::to_vec(content)?)?;
+            file.sync_all()?;
+            fs::rename(temporary, path)?;
+        } else if path.exists() {
+            fs::remove_file(path)?;
+        }
+        (path.parent()).map_or(Ok(()), |it| File::open(it)?.sync_all())
+    };
+    write().map_err(|why| unwritable(path, why))
 }
 
 fn path(directory: &Path, cluster_id: &str) -> PathBuf {

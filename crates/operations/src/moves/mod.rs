@@ -1,10 +1,11 @@
-//! Moves replicas between brokers, and removes brokers and voters from a cluster.
+//! Moves replicas and leaders between brokers, and removes brokers and voters from a cluster.
 //!
 //! [`survey`] reads a [`Layout`]. [`plan`] or [`read_plan`] turns it into moves, and a [`Session`]
 //! applies them.
 
 mod apply;
 mod decommission;
+mod drain;
 mod journal;
 mod layout;
 mod log_dirs;
@@ -19,7 +20,8 @@ mod voters;
 
 pub use apply::Options;
 pub use decommission::{Decommission, Departure};
-pub use journal::Journal;
+pub use drain::Handover;
+pub use journal::{Drains, Journal};
 pub use layout::{Broker, BrokerState, Disk, InFlight, Layout, Load, Move, Partition, broker_list};
 pub use plan_file::{read_plan, write_plan};
 pub use planner::{Goal, plan};
