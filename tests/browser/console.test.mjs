@@ -112,6 +112,12 @@ test('lists are filtered while typing', async () => {
   await press('Search')
   await page.locator('#records:not([aria-busy]) summary').nth(1).click()
   await audit('records')
+  await page.getByLabel('Key type').selectOption('hex')
+  await press('Search')
+  await sees(Buffer.from('order-').toString('hex'))
+  const [download] = await Promise.all([page.waitForEvent('download'), follow('Export as JSON')])
+  const first = JSON.parse(readFileSync(await download.path(), 'utf8').split('\n')[0])
+  assert.deepEqual([download.suggestedFilename(), first.key_type], ['orders.jsonl', 'hex'])
 })
 
 test('offsets are reset after a preview', async () => {

@@ -20,7 +20,7 @@ use crate::{
 pub enum Command {
     /// Write records to a topic
     Produce(Single<produce::Arguments>),
-    /// Print the records of a topic
+    /// Print the records of topics
     Consume(Single<consume::Arguments>),
     /// Inspect and manage brokers, leaders and features
     Cluster(Nested<cluster::Command>),

@@ -18,7 +18,7 @@ pub const RECORD_REQUESTS: usize = 4;
 pub const RECORD_REQUESTS_PER_SESSION: usize = 2;
 /// The size of a record that is copied into the produce form.
 pub const EDITED_BYTES: usize = 1 << 20;
-/// The size of a downloaded record.
+/// The size of a downloaded or exported record.
 pub const DOWNLOADED_BYTES: usize = 16 << 20;
 /// The fields of a query string or a form.
 pub const FIELDS: usize = 64;
@@ -54,7 +54,7 @@ pub const SQL_PUSH_ROWS: usize = 200;
 /// How much of a value in a SQL result a page shows.
 pub const SQL_VALUE_BYTES: usize = 1 << 10;
 
-/// Searches, live tails and SQL statements of all sessions.
+/// Searches, exports, live tails and SQL statements of all sessions.
 pub const SCANS: usize = 16;
 /// Those of one session. Each takes one of the browser's six connections.
 pub const SCANS_PER_SESSION: usize = 4;
@@ -62,6 +62,8 @@ pub const SCANS_PER_SESSION: usize = 4;
 pub const SCAN_BYTES: u64 = 256 << 20;
 /// A search stops after this long, and offers to continue.
 pub const SCAN_TIME: Duration = Duration::from_secs(20);
+/// An export stops after this long, or after reading [`SCAN_BYTES`].
+pub const EXPORT_TIME: Duration = Duration::from_secs(10 * 60);
 /// A live tail or a SQL statement stops after this long.
 pub const TAIL_TIME: Duration = Duration::from_secs(30 * 60);
 /// The records of one form.

@@ -12,6 +12,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       connect-src 'self'; form-action 'self'; frame-ancestors 'none'; \
                       base-uri 'none'";
 
+const FILE_TYPE: &str = "application/octet-stream";
+
 /// Every response passes through here, so none lacks the security headers.
 fn restrict(mut response: Response) -> Response {
     for (name, value) in [
@@ -50,9 +52,18 @@ pub fn redirect(path: &str) -> Response {
 
 /// A file that the browser saves and never displays.
 pub fn download(name: &str, content: Vec<u8>) -> Response {
+    attach(name, complete(StatusCode::OK, FILE_TYPE, content))
+}
+
+/// Like [`download`], for a file that ends when the sender is dropped.
+pub fn streamed_download(name: &str) -> (mpsc::Sender<Bytes>, Response) {
+    let (sender, response) = ottla_web::streamed(FILE_TYPE);
+    (sender, attach(name, restrict(response)))
+}
+
+fn attach(name: &str, response: Response) -> Response {
     let is_safe = |c: &char| c.is_ascii_alphanumeric() || "._-".contains(*c);
     let name: String = name.chars().filter(is_safe).collect();
-    let response = complete(StatusCode::OK, "application/octet-stream", content);
     let disposition = format!("attachment; filename=\"{name}\"");
     with_header(response, header::CONTENT_DISPOSITION, &disposition)
 }

@@ -1,4 +1,4 @@
-//! Selects partitions the way people name them: `TOPIC` or `TOPIC:0,1`.
+//! Selects topics and partitions the way people name them: `TOPIC`, `TOPIC:0,1` or a pattern.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -6,6 +6,29 @@ use std::str::FromStr;
 use ottla_client::admin::{DescribeTopics, PartitionDescription};
 use ottla_client::{Admin, Error, TopicPartition};
 use ottla_machine::CollectBTree;
+use regex_lite::Regex;
+
+/// A regular expression that has to match a whole name.
+#[derive(Clone, Debug)]
+pub struct Pattern(Regex);
+
+impl FromStr for Pattern {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Pattern, String> {
+        // The first check rejects a parenthesis that would escape the anchors.
+        let anchored = Regex::new(text).and_then(|_| Regex::new(&format!("(?s)^(?:{text})$")));
+        let invalid = |why| format!("invalid regular expression ({why}); .* matches any text");
+        anchored.map(Pattern).map_err(invalid)
+    }
+}
+
+impl Pattern {
+    /// Whether it matches the whole name.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+}
 
 /// Some or all partitions of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]

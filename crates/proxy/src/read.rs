@@ -39,7 +39,7 @@ pub async fn page(backend: &Backend, request: &Request, topic: &str) -> Result<R
     request.allow_parameters(&[PARAMETERS, &["limit"]].concat())?;
     let most = request.number("limit")?.unwrap_or(limits::PAGE_RECORDS);
     let query = Query {
-        topic: topic.to_owned(),
+        topics: vec![topic.to_owned()],
         until: Some(Position::End),
         limits: Limits {
             matches: Some(most),
@@ -87,7 +87,7 @@ pub async fn events(
 ) -> Result<Response, ApiError> {
     request.allow_parameters(PARAMETERS)?;
     let query = Query {
-        topic: topic.to_owned(),
+        topics: vec![topic.to_owned()],
         from: match request.query("until") {
             None | Some("") => Position::End,
             Some(_) => Position::Start,

@@ -51,8 +51,8 @@ fn parameter<'a>(request: &'a Request, name: &str) -> Option<&'a str> {
 }
 
 impl Reader {
-    /// Starts to read. `query` has the route's defaults, and `resume` overrides the parameter
-    /// `cursor`.
+    /// Starts to read. `query` has one topic and the route's defaults, and `resume` overrides the
+    /// parameter `cursor`.
     pub async fn start(
         backend: &Backend,
         request: &Request,
@@ -63,7 +63,7 @@ impl Reader {
         let cursor = resume.or(parameter(request, "cursor")).map(str::parse);
         let cursor: Option<Cursor> = cursor.transpose().map_err(invalid)?;
         let (caller, permit) = (&request.caller, backend.reserve_stream()?);
-        let topic = describe(caller, &query.topic).await?;
+        let topic = describe(caller, &query.topics[0]).await?;
         query.partitions = partitions(request, &topic)?;
         if let Some(cursor) = cursor {
             // The cursor has seen nothing of a new partition, or of a recreated topic.
@@ -82,7 +82,7 @@ impl Reader {
         let scan = async { Scan::start(&caller.admin()?, consumer, query).await };
         let scan = scan.await.map_err(errors::kafka)?;
         // A cursor could not tell such a partition from a new one.
-        if let Some(index) = scan.offline().first() {
+        if let Some(index) = scan.offline().first().map(|it| it.partition) {
             let why = format!("partition {index} has no leader: try again, or select others");
             return Err(ApiError::new(RETRIABLE, why));
         }

@@ -16,6 +16,8 @@ from commands import Cli
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from stored_records import SECONDS, commit, stored
+from test_cli_maintenance import create, leaders
+from test_cli_moves import Growing
 from wire import Connection, Refused
 
 pytestmark = [pytest.mark.nightly, pytest.mark.ottla_only]
@@ -159,9 +161,32 @@ def test_mirror_from_kafka_survives_kills(kafka: Broker, ottla: Broker, pair_of:
     records.test_json_round_trip_is_lossless,
     records.test_ranges_end_on_markers_and_count_records,
     records.test_group_commits_only_what_was_printed,
+    records.test_several_topics_are_read_with_their_names,
 ], ids=lambda it: it.__name__[5:20])
 def test_records(kafka: Broker, tmp_path: Path, name: str, scenario: Any) -> None:
     scenario(Cli(tmp_path, kafka.address), kafka, name)
+
+
+def test_log_level(kafka: Broker, tmp_path: Path) -> None:
+    cli, logger = Cli(tmp_path, kafka.address), "kafka.server.KafkaApis"
+    cli("cluster", "log-level", "error", "--logger", logger)
+    assert cli.json("cluster", "log-level", "--logger", logger) == [{"broker": 1, "logger": logger, "level": "ERROR"}]
+
+
+def test_drain(tmp_path: Path) -> None:
+    cluster = Growing.static(tmp_path, 2, Apache)
+    try:
+        cluster.start()
+        cli = Cli(tmp_path, cluster.address)
+        cli("ready", "--cluster", "--wait", "2m")
+        create(cluster, "orders", [1, 2], [2, 1])
+        before = cluster.replicas()
+        cli("cluster", "drain", 1)
+        assert list(cluster.replicas().values()) == [[2, 1]] * 2 and set(leaders(cluster).values()) == {2}
+        cli("cluster", "undrain", 1)
+        assert cluster.replicas() == before and leaders(cluster) == {("orders", 0): 1, ("orders", 1): 2}
+    finally:
+        cluster.kill()
 
 
 def test_bench(kafka: Broker, tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import signal
+import struct
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -115,6 +116,73 @@ def test_share_group_accepts_what_was_printed(cli: Cli, name: str) -> None:
     cli("group", "config", name, "-c", "share.auto.offset.reset=earliest", "--yes")
     printed = [cli("consume", name, "--share-group", name, "--count", 2) for _ in range(2)]
     assert sorted("".join(printed).split()) == ["0", "1", "2", "3"]
+
+
+def test_several_topics_are_read_with_their_names(cli: Cli, broker: Any, name: str) -> None:
+    first, second, other = f"{name}.a", f"{name}.b", f"{name}.b2"
+    cli("topic", "create", second, "-p", 2)
+    cli("produce", second, "-p", 1, stdin="3\n")
+    for topic in (first, other):
+        cli("produce", topic, stdin="1\n2\n")
+
+    def lines(*arguments: object) -> list[str]:
+        return sorted(cli("consume", *arguments, "--until", "end").splitlines())
+
+    expected = [f"{first}\t1", f"{first}\t2", f"{second}\t3"]
+    for index, selection in enumerate(([first, second, first], ["--pattern", rf"{name}\.[ab]"])):
+        assert lines(*selection) == lines(*selection, "--group", f"{name}-{index}") == expected
+        assert lines(*selection, "--from", -1) == expected[1:]
+        assert lines(*selection, "--partition", 1) == expected[2:]
+        assert committed(broker, f"{name}-{index}", first) == {0: 2}
+    assert lines("--pattern", f"__consumer_offsets|{second}", "--group", name) == expected[2:]
+    assert "topic absent does not exist" in cli.error("consume", first, "absent", "--until", "end")
+    assert "no topic matches" in cli.error("consume", "--pattern", "absent.*", "--until", "end")
+    assert "invalid regular expression" in cli.error("consume", "--pattern", "*", code=2)
+
+
+def test_new_topics_are_followed_and_deleted_ones_are_not_fatal(cli: Cli, broker: Any, name: str) -> None:
+    old, new = f"{name}.old", f"{name}.new"
+    cli("produce", old, stdin="1\n")
+    cli("group", "config", f"{name}-share", "-c", "share.auto.offset.reset=earliest", "--yes")
+    pattern = ["--pattern", rf"{name}\..*"]
+    selections = ([old, new], [old, new, "--group", f"{name}-named"], pattern, [*pattern, "--group", name], [*pattern, "--share-group", f"{name}-share"])
+    consumers = [cli.start("consume", *it, "--count", 2) for it in selections]
+    try:
+        for consumer in consumers:
+            assert consumer.stdout.readline() == f"{old}\t1\n".encode(), consumer.args
+        for group in (name, f"{name}-named"):
+            wait_until(lambda group=group: committed(broker, group, old) == {0: 1}, "the commit", 120, 0.1)
+        cli("topic", "delete", old, "--yes")
+        cli("produce", new, stdin="2\n")
+        for consumer in consumers:
+            output, errors = consumer.communicate(timeout=120)
+            assert (output, consumer.returncode) == (f"{new}\t2\n".encode(), 0), (consumer.args, errors)
+    finally:
+        for consumer in consumers:
+            consumer.kill()
+            consumer.communicate()
+
+
+def test_integers_and_hex_round_trip(cli: Cli, broker: Any, name: str) -> None:
+    types = ("--key-type", "int32", "--value-type", "int64")
+    cli("produce", name, *types, "-K", ":", stdin=f"-1:{-2**63}\n7:{2**63 - 1}\n")
+    cli("produce", name, "--key-type", "hex", "--key", "0xFF 00", "--value-type", "uint16", "--value", 65535)
+    cli("produce", name, *types, "--key", 7, "--tombstone")
+    cli("produce", name, *types, "--json", stdin='{"key":"8","value":9}')
+    assert [(it.key, it.value) for it in stored(broker, name)[0]] == [
+        (struct.pack(">i", -1), struct.pack(">q", -2**63)), (struct.pack(">i", 7), struct.pack(">q", 2**63 - 1)), (b"\xff\0", b"\xff\xff"),
+        (struct.pack(">i", 7), None), (struct.pack(">i", 8), struct.pack(">q", 9))]
+    read = ("consume", name, "--until", "end")
+    assert cli(*read, *types, "--filter", "key>0", "--filter", "value>9", "--format", "%k=%s") == f"7={2**63 - 1}"
+    assert cli(*read, "--key-type", "hex", "--format", "%k ") == "ffffffff 00000007 ff00 00000007 00000008 "
+    for index, flags in enumerate((types, ("--key-type", "hex", "--value-type", "uint64"))):
+        dump = cli.run(*read, *flags, "--json")
+        assert dump.stderr.count("the value at offset 2") == 1 and json.loads(dump.stdout.split("\n")[0])["value_type"] == flags[3]
+        cli("produce", f"{name}-{index}", "--json", stdin=dump.stdout)
+        assert stored(broker, f"{name}-{index}") == stored(broker, name)
+    error = cli.error("produce", name, "--value-type", "uint8", stdin="255\n256\n", code=2)
+    assert "line 2" in error and "from 0 to 255" in error
+    assert "cannot be used with" in cli.error("produce", name, "--key-type", "hex", "--key-schema", "latest", code=2)
 
 
 def test_terminal_gets_no_control_characters(cli: Cli, name: str) -> None:

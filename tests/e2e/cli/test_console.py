@@ -18,6 +18,7 @@ from certificates import Authority, IdentityProvider, password_of
 from commands import DEADLINE_SECONDS, Cli
 from launcher import Cluster
 from secured import DENY, OTHER_ADDRESS, Acl, Operation, Resource, grant, revoke, secure
+from stored_records import stored
 from stores import QUICK, outage
 
 CONSOLE = ["--console", "127.0.0.1:0"]
@@ -186,7 +187,7 @@ def test_oversized_requests_are_rejected(browser: Browser) -> None:
 
 def test_bad_fields_get_an_explanation(browser: Browser) -> None:
     browser.perform("/topic/create", name="fields")
-    names = "id q sort page filter from partition record resume setting value to topics principal user mechanism key lines".split()
+    names = "id q sort page filter from partition record resume setting value to topics principal user mechanism key lines value-type".split()
     for value in (MARKUP, "-1", "9" * 30):
         for path in ROUTES:
             for name in ("fields", value):
@@ -259,6 +260,43 @@ def test_opened_record_shows_long_headers_and_integers(browser: Browser) -> None
     shown = re.findall(r"\d{4}-\d\d-\d\d [\d:.]+", text)[0]
     assert "Caused by: C" in browser.scan(name="dead", **{"from": shown}).text
     assert '"timestamp":-1' in browser.get("/topic/produce", name="dead", record="0:0").text
+
+
+def test_chosen_types_decode_and_filter_records(browser: Browser) -> None:
+    lines = [json.dumps({"key": "ab", "value": number, "value_type": "int32"}) for number in (-5, 1234)] + ['{"value": "text!"}']
+    browser.perform("/topic/create", name="typed")
+    browser.perform("/topic/produce", name="typed", json="on", lines="\n".join(lines))
+    types = {"key-type": "hex", "value-type": "int32"}
+    found = browser.scan(name="typed", filter="value>0", **types).text
+    assert "Key · hex 6162 Value · int32 1234" in found and "and found 1." in found
+    assert "Not decoded: its size is 5, but int32 needs 4" in browser.scan(name="typed", **types).text
+    assert "--key-type hex --value-type int32" in browser.get("/topic/records", name="typed", **types).text
+
+
+def test_export_has_every_match_and_can_be_reloaded(browser: Browser, broker: Any, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, broker.address)
+    records = [{"key": index, "key_type": "int32", "value": MARKUP * 100} for index in range(200)]
+    records += [{"value_base64": "/wA=", "headers": [{"key": "h", "value": None}] * 10_001}, {"key": "k", "value": None}]
+    cli("produce", "exported", "--json", stdin="\n".join(map(json.dumps, records)))
+    search = browser.scan(name="exported", resume="0:100", **{"from": "start"})
+    export = browser.request("GET", html.unescape(re.findall(r'href="(/topic/export[^"]*)"', search.body)[0]))
+    assert export.headers["Content-Disposition"] == 'attachment; filename="exported.jsonl"' and export.headers["Content-Type"] == "application/octet-stream"
+    assert "default-src 'none'" in export.headers["Content-Security-Policy"]
+    cli("produce", "reloaded", "--json", stdin=export.body)
+    assert stored(broker, "reloaded") == stored(broker, "exported")
+    filtered = browser.get("/topic/export", name="exported", filter="key>=120", **{"key-type": "int32"}).body
+    assert [json.loads(line)["key"] for line in filtered.splitlines()] == list(range(120, 200))
+    assert browser.get("/topic/export", name="exported", tail="on").status == browser.get("/topic/export", name="absent").status == 400
+
+
+def test_incomplete_export_ends_with_its_reason(browser: Browser, broker: Any, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, broker.address)
+    cli("produce", "oversized", stdin="first")
+    cli("produce", "oversized", "--raw", "-z", "zstd", stdin=bytes(17 << 20))
+    export = browser.get("/topic/export", name="oversized").body
+    first, last = map(json.loads, export.splitlines())
+    assert first["value"] == "first" and "offset 1 of partition 0 is larger than 16 MiB" in last["incomplete"]
+    assert "incomplete" in cli.error("produce", "oversized", "--json", stdin=export, code=2)
 
 
 def test_live_tails_are_limited_and_end_with_their_session(broker: Any) -> None:

@@ -1,6 +1,9 @@
-//! Fuzzes what people type into `produce` and `consume`: JSON records, filters, formats, positions.
+//! Fuzzes what people type into `produce` and `consume`: JSON records, filters, formats, positions
+//! and typed values.
 
-use ottla_operations::records::{Filter, Position, Record, Template, parse_json, write_json};
+use ottla_operations::records::{
+    DataType, Filter, Position, Record, Template, parse_json, write_json,
+};
 
 /// The first line is the text to parse, and the rest is the value of a record.
 pub(crate) fn text(bytes: &[u8]) {
@@ -17,6 +20,13 @@ pub(crate) fn text(bytes: &[u8]) {
 
     if let Ok(draft) = parse_json(&text) {
         assert!(draft.timestamp.unwrap_or(0) >= 0 && draft.partition.unwrap_or(0) >= 0);
+    }
+    for name in DataType::NAMES {
+        let data_type: DataType = name.parse().unwrap();
+        if let Ok(bytes) = data_type.encode(text.as_bytes()) {
+            let decoded = data_type.decode(&bytes).unwrap();
+            assert_eq!(data_type.encode(&decoded), Ok(bytes));
+        }
     }
     if let Ok(filter) = text.parse::<Filter>() {
         filter.matches(&record);

@@ -1,16 +1,17 @@
-//! `ottla consume`: prints the records of a topic. Without a group it commits nothing.
+//! `ottla consume`: prints the records of topics. Without a group it commits nothing.
 
 use std::time::Duration;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use ottla_client::admin::DescribeTopic;
-use ottla_client::{Blocking, ErrorCode};
+use ottla_client::Blocking;
 use ottla_operations::records::{Codec, Filter, Limits, Position, Query, Scan, Template};
+use ottla_operations::selection::{Pattern, summarize};
 use ottla_operations::units::now_ms;
 
 use super::group;
 use super::printer::Printer;
+use super::types::TypeFlags;
 use crate::context::Context;
 use crate::error::{Error, Result};
 
@@ -26,12 +27,19 @@ Format:    %s value, %k key, %h headers, %t topic, %p partition, %o offset, %T t
 
 Examples:
   ottla consume orders
+  ottla consume orders refunds --group audit
+  ottla consume --pattern 'orders\..*' --from end
+  ottla consume counts --value-type int64 --format '%k %s\n'
   ottla consume orders --from -1h --until end --filter value.status=failed
   ottla consume orders --from -10 --format '%d %k: %s\n'"
 )]
 pub(crate) struct Arguments {
-    /// The topic
-    topic: String,
+    /// The topics
+    #[arg(value_name = "TOPIC", required_unless_present = "pattern")]
+    topics: Vec<String>,
+    /// Read the topics whose whole name matches, including future ones but no internal ones
+    #[arg(long, value_name = "REGEX", conflicts_with = "topics")]
+    pattern: Option<Pattern>,
     /// Where to start in each partition [default: start]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     from: Option<Position>,
@@ -41,15 +49,17 @@ pub(crate) struct Arguments {
     /// Exit after printing this many records
     #[arg(short = 'n', long, value_name = "N")]
     count: Option<u64>,
-    /// Read only these partitions
+    /// Read only these partitions of each topic
     #[arg(short, long, value_name = "P,..", value_delimiter = ',')]
     partition: Vec<i32>,
     /// Print only the records that match; repeatable, and all must match
     #[arg(long, allow_hyphen_values = true)]
     filter: Vec<Filter>,
-    /// How to print each record [default: %s\n]
+    /// How to print each record [default: %s\n, or %t\t%s\n for several topics or a pattern]
     #[arg(short, long, allow_hyphen_values = true)]
     format: Option<Template>,
+    #[command(flatten)]
+    types: TypeFlags,
     /// Print the stored bytes, even if a Schema Registry could decode them
     #[arg(long)]
     raw: bool,
@@ -76,11 +86,13 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         false => cx.resolved()?.registry(),
     };
     let registry = registry.map_err(|it| it.hint("--raw prints records without the registry."))?;
-    let lacks_registry = registry.is_none() && !arguments.raw;
-    let codec = Codec::default().with_registry(registry);
+    let types = arguments.types.selected();
+    let lacks_registry = registry.is_none() && !arguments.raw && types.value.is_none();
+    let codec = Codec::default().with_registry(registry).with_types(types);
     let isolation = (arguments.isolation.as_deref()).or(cx.connection()?.get("isolation.level"));
     let mut query = Query {
-        topic: arguments.topic,
+        topics: arguments.topics,
+        pattern: arguments.pattern,
         partitions: arguments.partition,
         from: arguments.from.unwrap_or_default(),
         until: arguments.until,
@@ -93,15 +105,20 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         codec: codec.clone(),
         ..Query::default()
     };
-    let template = arguments.format.map_or_else(|| r"%s\n".parse(), Ok);
+    let default = match query.has_several_topics() {
+        true => r"%t\t%s\n",
+        false => r"%s\n",
+    };
+    let template = arguments.format.map_or_else(|| default.parse(), Ok);
     let printer = &mut Printer::new(cx, template.map_err(Error::usage)?, codec, arguments.count);
     printer.suggests_registry = lacks_registry && cx.out.is_terminal();
-    if !await_topic(&mut query, printer, cx)? {
+    printer.matched_types = types;
+    let Some(topics) = await_topics(&mut query, printer, cx)? else {
         return Ok(());
-    }
+    };
     match (&arguments.group, &arguments.share_group) {
-        (Some(group), _) => group::consume(group, &query, printer, cx),
-        (_, Some(group)) => group::share(group, &query.topic, printer, cx),
+        (Some(group), _) => group::consume(group, &query, topics, printer, cx),
+        (_, Some(group)) => group::share(group, &query, topics, printer, cx),
         _ => scan(query, printer, cx),
     }
 }
@@ -126,52 +143,52 @@ fn check(arguments: &Arguments, cx: &Context) -> Result {
     }
 }
 
-/// Waits for a missing topic, unless the query has an end. Returns whether the topic exists.
-fn await_topic(query: &mut Query, printer: &Printer, cx: &Context) -> Result<bool> {
+/// Waits until one of the topics exists, unless the query has an end. Returns the named topics or
+/// the current matches, or `None` if the command should stop.
+fn await_topics(query: &mut Query, printer: &Printer, cx: &Context) -> Result<Option<Vec<String>>> {
     let mut is_waiting = false;
     while printer.wants_more() {
-        let topic = query.topic.clone();
-        match cx.admin()?.run(DescribeTopic { topic }).wait() {
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
-            result => return Ok(result.map(|_| true)?),
-        }
-        let missing = format!("topic {} does not exist", query.topic);
-        if query.until.is_some() {
+        let (found, missing) = query.describe(cx.admin()?).wait()?;
+        let absent = |name| format!("topic {name} does not exist");
+        let problems: Vec<String> = match query.pattern {
+            Some(_) if found.is_empty() => vec!["no topic matches the pattern".into()],
+            _ => missing.keys().map(absent).collect(),
+        };
+        if let Some(problem) = problems.first().filter(|_| query.until.is_some()) {
             let command = cx.connection()?.command(["topic", "list"]);
-            return Err(Error::failed(missing).hint(format!("List the topics with: {command}")));
+            return Err(Error::failed(problem).hint(format!("List the topics with: {command}")));
         }
         if !std::mem::replace(&mut is_waiting, true) {
-            cx.out.warn(format!("{missing}; waiting for it"));
+            (problems.iter()).for_each(|it| cx.out.warn(format!("{it}; waiting for it")));
         }
-        // All records of the topic will be new.
+        if !found.is_empty() {
+            let names = found.into_iter().map(|it| it.name);
+            return Ok(Some(names.chain(missing.into_keys()).collect()));
+        }
+        // All records of the topics will be new.
         if matches!(query.from, Position::End | Position::Last(_)) {
             query.from = Position::Start;
         }
         std::thread::sleep(TOPIC_CHECK);
     }
-    Ok(false)
+    Ok(None)
 }
 
 fn scan(query: Query, printer: &mut Printer, cx: &Context) -> Result {
-    let (topic, follows) = (query.topic.clone(), query.until.is_none());
+    let follows = query.until.is_none();
     let filtering = (!query.filters.is_empty()).then(|| query.codec.clone());
     let started = Scan::start(cx.admin()?, cx.connection()?.consumer(), query);
     let Some(mut scan) = cx.interrupt().until(started).transpose()? else {
         return Ok(());
     };
-    let offline: Vec<_> = scan.offline().iter().map(i32::to_string).collect();
-    let offline = (!offline.is_empty()).then(|| {
-        format!(
-            "these partitions of {topic} have no leader: {}",
-            offline.join(", ")
-        )
-    });
+    let offline = Some(scan.offline()).filter(|it| !it.is_empty());
+    let offline = offline.map(|it| format!("these partitions have no leader: {}", summarize(it)));
     if let Some(offline) = offline.as_ref().filter(|_| follows) {
         cx.out.warn(format!("{offline}; waiting for them"));
     }
     // A bar would overwrite the records on a terminal, also those that a pipe passes on.
     let bar = match scan.progress().total {
-        total @ Some(_) if is_redirected_to_file() => cx.out.progress(&topic, total),
+        total @ Some(_) if is_redirected_to_file() => cx.out.progress("Reading", total),
         _ => ProgressBar::hidden(),
     };
     while printer.wants_more()

@@ -3,7 +3,7 @@
 //! Invariant: a record is committed or accepted only after it has been flushed to the output.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_client::{Blocking, Consumer, ConsumerRecord, ErrorKind, Polled, ShareConsumer};
 use ottla_machine::CollectBTree;
@@ -19,16 +19,52 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const GROUP_BATCH: u64 = 10_000;
 /// The locks of a batch run while the output is blocked.
 const SHARE_BATCH: u64 = 500;
+/// How often to look for new topics that match a pattern.
+const MATCH_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) fn consume(group: &str, query: &Query, printer: &mut Printer, cx: &Context) -> Result {
+/// The topics of a member. The command matches a pattern itself, because share groups have no
+/// patterns, and a coordinator would match internal topics too.
+struct Subscription {
+    topics: Vec<String>,
+    matched: Instant,
+}
+
+impl Subscription {
+    fn new(topics: Vec<String>) -> Subscription {
+        let matched = Instant::now();
+        Subscription { topics, matched }
+    }
+
+    /// Returns the topics if they have changed. The consumer reports the failures that persist.
+    fn update(&mut self, query: &Query, cx: &Context) -> Option<impl Iterator<Item = &str>> {
+        let follows_pattern = query.pattern.is_some() && query.until.is_none();
+        if !follows_pattern || self.matched.elapsed() < MATCH_INTERVAL {
+            return None;
+        }
+        let admin = cx.admin().ok()?.with_timeout(MATCH_INTERVAL);
+        let found = query.describe(&admin).wait();
+        self.matched = Instant::now();
+        let topics: Vec<_> = found.ok()?.0.into_iter().map(|it| it.name).collect();
+        if topics.is_empty() || topics == self.topics {
+            return None;
+        }
+        self.topics = topics;
+        Some(self.topics.iter().map(String::as_str))
+    }
+}
+
+pub(super) fn consume(
+    group: &str,
+    query: &Query,
+    topics: Vec<String>,
+    printer: &mut Printer,
+    cx: &Context,
+) -> Result {
     let mut ends = match query.until {
         Some(until) => {
             let (partitions, offline) = query.partitions(cx.admin()?).wait()?;
-            if let Some(index) = offline.first() {
-                return Err(Error::failed(format!(
-                    "{}-{index} has no leader",
-                    query.topic
-                )));
+            if let Some(id) = offline.first() {
+                return Err(Error::failed(format!("{id} has no leader")));
             }
             let reader = query.consumer(cx.connection()?.consumer())?;
             let ends = query.locate(cx.admin()?, &reader, &partitions, until);
@@ -43,12 +79,16 @@ pub(super) fn consume(group: &str, query: &Query, printer: &mut Printer, cx: &Co
     };
     let consumer = (cx.connection()?.consumer())
         .group(group)
-        .topics([&query.topic])
+        .topics(&topics)
         .set("enable.auto.commit", false)
         .set("auto.offset.reset", reset)
         .set("isolation.level", query.isolation_level())
         .build()?;
+    let mut subscription = Subscription::new(topics);
     while printer.wants_more() {
+        if let Some(topics) = subscription.update(query, cx) {
+            consumer.subscribe(topics)?;
+        }
         let most = printer.left.min(GROUP_BATCH) as usize;
         if let Some(Polled::Records(batch)) = consumer.poll(most, POLL_TIMEOUT).wait()? {
             let is_wanted =
@@ -97,13 +137,23 @@ fn commit(consumer: &Consumer, records: &[ConsumerRecord], cx: &Context) -> Resu
     }
 }
 
-pub(super) fn share(group: &str, topic: &str, printer: &mut Printer, cx: &Context) -> Result {
+pub(super) fn share(
+    group: &str,
+    query: &Query,
+    topics: Vec<String>,
+    printer: &mut Printer,
+    cx: &Context,
+) -> Result {
     let consumer: ShareConsumer = (cx.connection()?.share_consumer())
         .group(group)
-        .topics([topic])
+        .topics(&topics)
         .set("share.acknowledgement.mode", "explicit")
         .build()?;
+    let mut subscription = Subscription::new(topics);
     while printer.wants_more() {
+        if let Some(topics) = subscription.update(query, cx) {
+            consumer.subscribe(topics)?;
+        }
         let most = printer.left.min(SHARE_BATCH) as usize;
         let batch = consumer
             .poll(most, POLL_TIMEOUT)

@@ -6,3 +6,4 @@ mod lines;
 mod printer;
 pub(crate) mod produce;
 mod schemas;
+mod types;

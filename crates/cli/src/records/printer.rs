@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ottla_client::ConsumerRecord;
-use ottla_operations::records::{Codec, Template, write_json};
+use ottla_operations::records::{Codec, DataTypes, Form, Record, Template, write_json};
 use ottla_schema_client::SchemaId;
 
 use crate::context::Context;
@@ -29,6 +29,8 @@ pub(super) struct Printer<'a> {
     pub(super) left: u64,
     /// Whether to mention `--registry` at the first value that seems to have a schema.
     pub(super) suggests_registry: bool,
+    /// The types that no record has failed to match yet.
+    pub(super) matched_types: DataTypes,
     has_printed: bool,
     explains_at: Instant,
 }
@@ -49,6 +51,7 @@ impl<'a> Printer<'a> {
             has_no_reader: watch_reader(),
             left: count.unwrap_or(u64::MAX),
             suggests_registry: false,
+            matched_types: DataTypes::default(),
             has_printed: false,
             explains_at: Instant::now() + PATIENCE,
         }
@@ -65,13 +68,17 @@ impl<'a> Printer<'a> {
         let mut text = Vec::new();
         for record in records {
             text.clear();
-            if self.cx.out.is_json() {
-                write_json(&self.codec.export(record), &mut text);
+            let record = if self.cx.out.is_json() {
+                let record = self.codec.export(record);
+                write_json(&record, &mut text);
                 text.push(b'\n');
+                record
             } else {
                 let record = self.codec.decode(record);
                 self.template.write(&record, self.is_terminal, &mut text);
-            }
+                record
+            };
+            self.check_types(&record);
             self.cx.out.write(&text)?;
         }
         if !records.is_empty() {
@@ -88,6 +95,23 @@ impl<'a> Printer<'a> {
         }
         self.left = self.left.saturating_sub(records.len() as u64);
         Ok(!self.cx.out.is_closed())
+    }
+
+    /// Warns about the first key and the first value that do not match their type.
+    fn check_types(&mut self, record: &Record<'_>) {
+        for (name, data_type, form) in [
+            ("key", &mut self.matched_types.key, &record.key_form),
+            ("value", &mut self.matched_types.value, &record.value_form),
+        ] {
+            if let Form::Failed(why) = form
+                && data_type.take().is_some()
+            {
+                self.cx.out.warn(format!(
+                    "the {name} at offset {} of {}-{} is not decoded: {why}",
+                    record.offset, record.topic, record.partition
+                ));
+            }
+        }
     }
 
     /// Explains a long silence. `obstacle` is the reason the consumer cannot read, if there is one.

@@ -14,11 +14,12 @@ use clap::builder::NonEmptyStringValueParser;
 use indicatif::ProgressBar;
 use ottla_client::admin::{DescribeConfigs, DescribeTopic, Resource};
 use ottla_client::{Blocking, Delivery, ErrorCode, Outcome, Position, Producer};
-use ottla_operations::records::{Codec, Draft, parse_json};
+use ottla_operations::records::{Codec, DataType, DataTypes, Draft, parse_typed_json};
 use ottla_operations::units::count;
 
 use super::lines::Lines;
 use super::schemas::{SchemaFlags, Schemas};
+use super::types::TypeFlags;
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::flags::parse_pair;
@@ -37,6 +38,7 @@ const IDLE_CHECK: Duration = Duration::from_millis(100);
 #[command(after_help = "Examples:
   echo hello | ottla produce orders
   ottla produce orders --key 42 --header source=web --value '{\"total\":9.5}'
+  ottla produce counts --key-type int32 --key 7 --value-type int64 --value 1500
   ottla consume orders --until end --json | ottla produce archive --json
   ottla produce orders --value-schema latest < orders.jsonl
 
@@ -76,6 +78,8 @@ pub(crate) struct Arguments {
     #[arg(value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
     #[command(flatten)]
+    types: TypeFlags,
+    #[command(flatten)]
     schemas: SchemaFlags,
 }
 
@@ -88,6 +92,9 @@ struct Sender<'a> {
     producer: Producer,
     codec: Codec,
     schemas: Schemas,
+    types: DataTypes,
+    /// The stored form of `--key`.
+    key: Option<Vec<u8>>,
     interrupt: Interrupt,
     progress: ProgressBar,
     pending: VecDeque<(Origin, Delivery)>,
@@ -187,12 +194,16 @@ impl<'a> Sender<'a> {
             true => cx.resolved()?.registry()?,
             false => None,
         };
+        let types = arguments.types.selected();
+        let key = (arguments.key.as_ref()).map(|it| encode("key", types.key, it.as_bytes()));
         Ok(Sender {
             arguments,
             is_json: cx.flags.json,
             producer: connection.producer().log(|_, _| {}).build()?,
             codec: Codec::default().with_registry(registry),
             schemas,
+            types,
+            key: key.transpose().map_err(Error::usage)?,
             interrupt: cx.interrupt(),
             progress: match is_typed {
                 true => ProgressBar::hidden(),
@@ -213,7 +224,7 @@ impl<'a> Sender<'a> {
             self.send((0, 0), Draft::default())?;
         }
         for (index, value) in arguments.value.iter().enumerate() {
-            self.send((index, 0), with_value(value.as_bytes()))?;
+            self.send_value(index, value.as_bytes())?;
         }
         for (index, path) in arguments.files.iter().enumerate() {
             if !self.send_file(index, path)? {
@@ -255,7 +266,7 @@ impl<'a> Sender<'a> {
             }
             if chunk.is_empty() {
                 if self.arguments.raw {
-                    self.send((index, 0), with_value(&whole))?;
+                    self.send_value(index, &whole)?;
                 }
                 return Ok(true);
             }
@@ -266,18 +277,32 @@ impl<'a> Sender<'a> {
         if self.is_json {
             let text = str::from_utf8(line).map_err(|_| "invalid UTF-8: save the file as UTF-8")?;
             // Concatenated files have a byte order mark in the middle.
-            return parse_json(text.trim_start_matches('\u{feff}'));
+            return parse_typed_json(text.trim_start_matches('\u{feff}'), self.types);
         }
         let Some(separator) = &self.arguments.key_separator else {
-            return Ok(with_value(line));
+            return self.with_value(line);
         };
         let mut windows = line.windows(separator.len());
         let at = windows.position(|it| it == separator.as_bytes());
         let at = at.ok_or_else(|| format!("the key separator {separator:?} is missing"))?;
         Ok(Draft {
-            key: Some(line[..at].to_vec()),
-            ..with_value(&line[at + separator.len()..])
+            key: Some(encode("key", self.types.key, &line[..at])?),
+            ..self.with_value(&line[at + separator.len()..])?
         })
+    }
+
+    fn with_value(&self, text: &[u8]) -> Result<Draft, String> {
+        Ok(Draft {
+            value: Some(encode("value", self.types.value, text)?),
+            ..Draft::default()
+        })
+    }
+
+    /// Sends an argument or a whole file.
+    fn send_value(&mut self, index: usize, text: &[u8]) -> Result {
+        let draft = self.with_value(text).map_err(Error::usage);
+        let draft = draft.map_err(|it| it.within(self.describe((index, 0))))?;
+        self.send((index, 0), draft)
     }
 
     fn send(&mut self, origin: Origin, mut draft: Draft) -> Result {
@@ -285,7 +310,7 @@ impl<'a> Sender<'a> {
         let header =
             |(name, value): &(String, String)| (name.clone().into(), Some(value.clone().into()));
         draft.headers.extend(arguments.header.iter().map(header));
-        draft.key = draft.key.or_else(|| arguments.key.clone().map(Into::into));
+        draft.key = draft.key.or_else(|| self.key.clone());
         let own = draft.partition.filter(|_| !arguments.repartition);
         draft.partition = arguments.partition.or(own);
         self.schemas.apply(&mut draft);
@@ -389,11 +414,10 @@ fn rejection(why: &ottla_client::Error, cx: &Context) -> Result<Error> {
     Ok(Error::failed(message).caused_by(why))
 }
 
-fn with_value(value: &[u8]) -> Draft {
-    Draft {
-        value: Some(value.to_vec()),
-        ..Draft::default()
-    }
+/// The stored form of a key or value.
+fn encode(name: &str, data_type: Option<DataType>, text: &[u8]) -> Result<Vec<u8>, String> {
+    let bytes = data_type.map_or_else(|| Ok(text.to_vec()), |it| it.encode(text));
+    bytes.map_err(|why| format!("the {name} {why}"))
 }
 
 fn unreadable(path: &Path, why: io::Error) -> Error {

@@ -15,22 +15,22 @@ use crate::schema::file::Details;
 #[command(about = None, long_about = None, next_help_heading = "Schemas")]
 pub(super) struct SchemaFlags {
     /// Encode JSON values with `latest`, a schema id, or a file that is registered if it is new
-    #[arg(long, value_name = "SCHEMA")]
+    #[arg(long, value_name = "SCHEMA", conflicts_with = "value_type")]
     value_schema: Option<String>,
     /// The subject of the values' schema, which implies `latest` [default: TOPIC-value]
-    #[arg(long, value_name = "SUBJECT")]
+    #[arg(long, value_name = "SUBJECT", conflicts_with = "value_type")]
     value_subject: Option<String>,
     /// The Protobuf message of the values [default: the schema's first]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "value_type")]
     value_message: Option<String>,
     /// Like --value-schema, for keys
-    #[arg(long, value_name = "SCHEMA")]
+    #[arg(long, value_name = "SCHEMA", conflicts_with = "key_type")]
     key_schema: Option<String>,
     /// The subject of the keys' schema [default: TOPIC-key]
-    #[arg(long, value_name = "SUBJECT")]
+    #[arg(long, value_name = "SUBJECT", conflicts_with = "key_type")]
     key_subject: Option<String>,
     /// The Protobuf message of the keys
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "key_type")]
     key_message: Option<String>,
 }
 

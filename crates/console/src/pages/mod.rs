@@ -3,6 +3,7 @@
 mod acls;
 mod brokers;
 mod cells;
+mod export;
 mod group;
 mod group_actions;
 mod groups;
@@ -47,6 +48,7 @@ pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
         "/topic/delete" => topic_actions::delete(visit, sample).await,
         "/topic/records" => records::page(visit),
         "/topic/scan" => Ok(scan::stream(visit)),
+        "/topic/export" => export::stream(visit).await,
         "/topic/download" => records::download(visit).await,
         "/topic/produce" => produce::page(visit).await,
         "/groups" => groups::page(visit, sample),

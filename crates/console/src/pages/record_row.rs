@@ -121,6 +121,7 @@ fn part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>) -> Markup {
                     @if let Some(message) = &it.message { ", message " (printable(message)) }
                     ", " (size(bytes.len() as i64)) " as JSON"
                 }
+                Form::Typed(it) => { (it.to_string()) }
                 _ => { (kind) ", " (size(bytes.len() as i64)) }
             }
             @if shown.len() < bytes.len() { ", of which the first " (size(shown.len() as i64)) " are shown" }

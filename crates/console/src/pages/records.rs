@@ -1,7 +1,7 @@
 //! The record browser. The page has only the form; `scan.rs` streams the records into it.
 
 use maud::{Markup, html};
-use ottla_operations::records::{Position, Query, write_json};
+use ottla_operations::records::{DataType, Position, Query, write_json};
 
 use super::{scan, topic};
 use crate::limits::DOWNLOADED_BYTES;
@@ -21,6 +21,7 @@ const STARTS: [(&str, &str); 4] = [
 pub fn page(visit: &Visit) -> Result<Response, Problem> {
     let (fields, name) = (&visit.fields, visit.fields.required("name")?);
     let is_tail = fields.has("tail");
+    let types = [&[scan::AUTO][..], &DataType::NAMES].concat();
     let content = html! {
         form.stack role="search" {
             input type="hidden" name="name" value=(name);
@@ -30,6 +31,8 @@ pub fn page(visit: &Visit) -> Result<Response, Problem> {
                     input name="from" list="starts" value=(fields.raw("from")) placeholder="Newest first" autocomplete="off";
                 }))
                 (form::input(fields, "Partition", "partition", "All", ""))
+                (form::select(fields, "Key type", "key-type", &types))
+                (form::select(fields, "Value type", "value-type", &types))
                 .row {
                     button.primary[!is_tail] { "Search" }
                     @if is_tail { button #pause type="button" { "Pause" } }
@@ -70,7 +73,11 @@ fn consume(visit: &Visit, query: &Query) -> String {
         let value = Some(visit.fields.text(name)).filter(|it| !it.is_empty());
         flags.extend(value.map(|value| format!("--{name}={value}")));
     }
-    visit.schema_command(&["consume"], &query.topic, &flags)
+    for name in ["key-type", "value-type"] {
+        let value = Some(visit.fields.text_or(name, scan::AUTO)).filter(|it| *it != scan::AUTO);
+        flags.extend(value.map(|value| format!("--{name}={value}")));
+    }
+    visit.schema_command(&["consume"], &query.topics[0], &flags)
 }
 
 /// One record in the format of `ottla consume --json`.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
 use ottla_client::{ConsumerRecord, Error};
-use ottla_operations::records::{Codec, Limits, Position, Query, Scan, Stop};
+use ottla_operations::records::{self, Codec, DataTypes, Limits, Position, Query, Scan, Stop};
 use ottla_operations::units::now_ms;
 use tokio::task::{spawn_local, yield_now};
 
@@ -29,6 +29,8 @@ use crate::visit::Visit;
 const TICK: Duration = Duration::from_millis(250);
 /// How many of the newest records of each partition a search without a start reads.
 const SEARCHED_RECORDS: u64 = 10_000;
+/// The choice of no type: text, binary or a schema, as the bytes suggest.
+pub const AUTO: &str = "auto";
 
 /// The query in the fields of the record browser.
 pub fn query(fields: &Fields) -> Result<Query, Problem> {
@@ -38,10 +40,10 @@ pub fn query(fields: &Fields) -> Result<Query, Problem> {
         .transpose()
         .map_err(Problem::invalid)?;
     let mut query = Query {
-        topic: fields.required("name")?.to_owned(),
+        topics: vec![fields.required("name")?.to_owned()],
         partitions: fields.integer("partition", 0)?.into_iter().collect(),
         filters: filter.into_iter().collect(),
-        codec: Codec::with_header_limit(limits::DECODED_HEADERS),
+        codec: Codec::with_header_limit(limits::DECODED_HEADERS).with_types(types(fields)?),
         ..Query::default()
     };
     if fields.has("tail") {
@@ -63,6 +65,18 @@ pub fn query(fields: &Fields) -> Result<Query, Problem> {
     Ok(query)
 }
 
+/// The types in the fields of the record browser.
+pub fn types(fields: &Fields) -> Result<DataTypes, Problem> {
+    let parse = |name| match fields.text_or(name, AUTO) {
+        AUTO => Ok(None),
+        text => text.parse().map(Some).map_err(Problem::invalid),
+    };
+    Ok(DataTypes {
+        key: parse("key-type")?,
+        value: parse("value-type")?,
+    })
+}
+
 fn bounded(matches: Option<u64>) -> Limits {
     Limits {
         matches,
@@ -78,7 +92,7 @@ fn place(text: &str) -> Result<(i32, i64), Problem> {
     place.ok_or_else(|| Problem::invalid(format!("\"{text}\" is not PARTITION:OFFSET.")))
 }
 
-async fn start(visit: &Visit, query: Query) -> Result<Scan, Error> {
+pub async fn start(visit: &Visit, query: Query) -> Result<Scan, Error> {
     let monitor = visit.monitor();
     Scan::start(&monitor.admin, monitor.consumer(), query).await
 }
@@ -88,7 +102,7 @@ pub async fn fetch_one(visit: &Visit, most_bytes: usize) -> Result<ConsumerRecor
     let _permits = visit.reserve_scan()?;
     let (partition, offset) = place(visit.fields.required("record")?)?;
     let query = Query {
-        topic: visit.fields.required("name")?.to_owned(),
+        topics: vec![visit.fields.required("name")?.to_owned()],
         partitions: vec![partition],
         from: Position::Offset(offset),
         until: Some(Position::Offset(offset.saturating_add(1))),
@@ -98,14 +112,7 @@ pub async fn fetch_one(visit: &Visit, most_bytes: usize) -> Result<ConsumerRecor
     let mut scan = start(visit, query).await?;
     while let Some(records) = scan.next().await? {
         if let Some(record) = records.into_iter().find(|it| it.offset() == offset) {
-            // Even an empty header takes memory when it is decoded.
-            if scan.progress().bytes as usize + 32 * record.headers().count() > most_bytes {
-                let why = format!(
-                    "The record is larger than {} MiB: use `ottla consume`.",
-                    most_bytes >> 20
-                );
-                return Err(Problem::invalid(why));
-            }
+            check_size(&record, most_bytes)?;
             return Ok(record);
         }
     }
@@ -115,6 +122,28 @@ pub async fn fetch_one(visit: &Visit, most_bytes: usize) -> Result<ConsumerRecor
             "Partition {partition} has no readable record at offset {offset}."
         )),
     })
+}
+
+/// Fails if a record is too large to convert in memory.
+pub fn check_size(record: &ConsumerRecord, most_bytes: usize) -> Result<(), Problem> {
+    // Even an empty header takes memory when it is decoded.
+    if records::size(record) as usize + 32 * record.headers().count() <= most_bytes {
+        return Ok(());
+    }
+    Err(Problem::invalid(format!(
+        "The record at offset {} of partition {} is larger than {} MiB: use `ottla consume`.",
+        record.offset(),
+        record.partition(),
+        most_bytes >> 20
+    )))
+}
+
+/// Fails if the user may not continue to read.
+pub async fn check_session(visit: &Visit) -> Result<(), Problem> {
+    if visit.session.scans.is_closed() {
+        return Err(Problem::forbidden("The session has ended."));
+    }
+    visit.app.check_host(visit.peer, &visit.session).await
 }
 
 pub fn stream(visit: &Visit) -> Response {
@@ -189,10 +218,7 @@ async fn run(visit: &Visit, events: &Events) -> Result<Markup, Problem> {
     let (mut newest, mut updated, mut shown) = (Newest::default(), Instant::now(), 0);
     let mut warning = None;
     while let Some(mut records) = scan.next().await? {
-        if visit.session.scans.is_closed() {
-            return Err(Problem::forbidden("The session has ended."));
-        }
-        visit.app.check_host(visit.peer, &visit.session).await?;
+        check_session(visit).await?;
         if !is_forward {
             records.sort_by_key(|it| Reverse(age(it)));
             records.truncate(PAGE_ROWS);
@@ -249,7 +275,11 @@ fn progress(scan: &Scan, shown: Option<u64>) -> Markup {
 }
 
 fn obstacles(scan: &Scan) -> Markup {
-    let offline: Vec<String> = scan.offline().iter().map(i32::to_string).collect();
+    let offline: Vec<String> = scan
+        .offline()
+        .iter()
+        .map(|it| it.partition.to_string())
+        .collect();
     html! {
         @if let Some(error) = scan.obstacle() { (notice(Tone::Warn, error.to_string())) }
         @if !offline.is_empty() {
@@ -266,6 +296,7 @@ fn summary(visit: &Visit, scan: &Scan, is_forward: bool) -> Markup {
         .map(|(index, at)| format!("{index}:{at}"))
         .collect();
     let link = |change| fields.link("/topic/records", &[change]);
+    let export = fields.link("/topic/export", &[("resume", "")]);
     html! {
         @if progress.matches == 0 && is_complete {
             @if fields.has("filter") || fields.has("from") {
@@ -284,10 +315,15 @@ fn summary(visit: &Visit, scan: &Scan, is_forward: bool) -> Markup {
                 strong { " The search reached its limit of time or bytes before the end of the topic." }
             }
         }
-        @if is_forward && !is_complete {
-            a.button.small href=(link(("resume", &resume.join("_")))) { "Continue" }
-        } @else if !is_forward && 0 < progress.records {
-            a.button.small href=(link(("from", "start"))) { "Read from the start" }
+        .row {
+            @if is_forward && !is_complete {
+                a.button.small href=(link(("resume", &resume.join("_")))) { "Continue" }
+            } @else if !is_forward && 0 < progress.records {
+                a.button.small href=(link(("from", "start"))) { "Read from the start" }
+            }
+            @if 0 < progress.matches || !is_complete {
+                a.button.small href=(export) { "Export as JSON" }
+            }
         }
         (obstacles(scan))
     }

@@ -1,9 +1,8 @@
 //! What a mirror copies, and what it reports while it runs.
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
-use regex_lite::Regex;
+pub use crate::selection::Pattern;
 
 /// The topic in which a Schema Registry stores its state. A copy of it would corrupt a registry on
 /// the target, which a mirror cannot always know of.
@@ -11,21 +10,6 @@ pub const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// The start of the name of a topic with a mirror's progress.
 pub const STATE_TOPIC_PREFIX: &str = "__ottla_mirror_";
-
-/// A regular expression that has to match a whole name.
-#[derive(Clone, Debug)]
-pub struct Pattern(Regex);
-
-impl FromStr for Pattern {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Pattern, String> {
-        // The first check rejects a parenthesis that would escape the anchors.
-        let anchored = Regex::new(text).and_then(|_| Regex::new(&format!("(?s)^(?:{text})$")));
-        let invalid = |why| format!("invalid regular expression ({why}); .* matches any text");
-        anchored.map(Pattern).map_err(invalid)
-    }
-}
 
 /// The settings of a mirror.
 #[derive(Clone, Debug, Default)]
@@ -54,7 +38,7 @@ pub struct Options {
 }
 
 fn any(patterns: &[Pattern], name: &str) -> bool {
-    patterns.iter().any(|it| it.0.is_match(name))
+    patterns.iter().any(|it| it.matches(name))
 }
 
 impl Options {

@@ -1,7 +1,8 @@
 //! The only conversion between a record's stored bytes and the form that people read and write.
 //!
 //! With a registry, a key or value in Confluent's wire format is JSON in that form, and a
-//! conversion may block for a request. All other bytes are the same in both forms.
+//! conversion may block for a request. [`DataTypes`] select integers or hexadecimal instead.
+//! All other bytes are the same in both forms.
 //!
 //! Invariant: decoding never fails. Bytes that cannot be decoded stay as they are.
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use ottla_client::{ConsumerRecord, Delivery, Outgoing, Producer, RecordHeader};
 use ottla_schema_client::{Error, ErrorKind, Format, Part, Registry, Schema, SchemaId, Value};
 
+use super::data_type::DataTypes;
 use super::lookups::Lookups;
 use super::record::{Decoded, Draft, Encoding, Form, Record};
 
@@ -22,6 +24,7 @@ const NEEDS_REGISTRY: &str = "the record names a schema, but there is no Schema 
 pub struct Codec {
     header_limit: Option<usize>,
     lookups: Option<Arc<Lookups>>,
+    types: DataTypes,
 }
 
 impl Codec {
@@ -29,7 +32,7 @@ impl Codec {
     pub fn with_header_limit(limit: usize) -> Codec {
         Codec {
             header_limit: Some(limit),
-            lookups: None,
+            ..Codec::default()
         }
     }
 
@@ -37,6 +40,11 @@ impl Codec {
     pub fn with_registry(self, registry: Option<Registry>) -> Codec {
         let lookups = registry.map(|it| Arc::new(Lookups::new(it)));
         Codec { lookups, ..self }
+    }
+
+    /// Decodes keys and values as these types.
+    pub fn with_types(self, types: DataTypes) -> Codec {
+        Codec { types, ..self }
     }
 
     /// Whether a conversion may block.
@@ -99,6 +107,16 @@ impl Codec {
         stored: Option<&'a [u8]>,
     ) -> (Option<Cow<'a, [u8]>>, Form<'a>) {
         let unchanged = stored.map(Cow::Borrowed);
+        let data_type = match part {
+            Part::Key => self.types.key,
+            Part::Value => self.types.value,
+        };
+        if let (Some(data_type), Some(stored)) = (data_type, stored) {
+            return match data_type.decode(stored) {
+                Ok(text) => (Some(text.into()), Form::Typed(data_type)),
+                Err(why) => (unchanged, Form::Failed(why)),
+            };
+        }
         let (Some(lookups), Some(stored)) = (&self.lookups, stored) else {
             return (unchanged, Form::Stored);
         };

@@ -2,7 +2,8 @@
 //!
 //! Invariant: parsing a written record gives the same key, value, headers, timestamp and partition.
 //! Bytes that are not UTF-8 go into a field whose name ends in `_base64`. A decoded key or value is
-//! nested JSON, next to fields such as `value_schema_id` that say how to encode it again.
+//! nested JSON, next to fields such as `value_schema_id` or `value_type` that say how to encode it
+//! again.
 
 use std::io::Write;
 
@@ -12,6 +13,7 @@ use ottla_machine::quoted;
 use ottla_schema_client::SchemaId;
 use serde::de::IgnoredAny;
 
+use super::data_type::{DataType, DataTypes};
 use super::json_text::{elements, members, string};
 use super::position::parse_time;
 use super::record::{Decoded, Draft, Encoding, Form, Record};
@@ -52,6 +54,12 @@ pub fn write_json(record: &Record<'_>, out: &mut Vec<u8>) {
 fn write_part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>, out: &mut Vec<u8>) {
     match (form, bytes) {
         (Form::Decoded(decoded), Some(json)) => write_decoded(name, json, decoded, out),
+        (Form::Typed(data_type), Some(text)) => {
+            let quote = if data_type.is_integer() { "" } else { "\"" };
+            out.extend(format!("\"{name}\":{quote}").bytes());
+            out.extend_from_slice(text);
+            out.extend(format!("{quote},\"{name}_type\":\"{data_type}\"").bytes());
+        }
         _ => write_bytes(name, bytes, out),
     }
 }
@@ -116,8 +124,14 @@ fn write_string(text: &str, out: &mut Vec<u8>) {
 /// Parses a record. Only `value` is required, so that a typo never produces a tombstone. A key or
 /// value that is not a string stands for its own JSON text.
 pub fn parse_json(text: &str) -> Result<Draft, String> {
+    parse_typed_json(text, DataTypes::default())
+}
+
+/// Like [`parse_json`]. `types` apply to a key or value that has no type, schema or Base64 form.
+pub fn parse_typed_json(text: &str, types: DataTypes) -> Result<Draft, String> {
     let mut fields = Fields::of(text)?;
-    let ((key, key_schema), (value, value_schema)) = (fields.part("key")?, fields.part("value")?);
+    let (key, key_schema) = fields.part("key", types.key)?;
+    let (value, value_schema) = fields.part("value", types.value)?;
     let partition = fields.take("partition").map(|it| {
         let index = it.parse().ok().filter(|index| 0 <= *index);
         index.ok_or_else(|| format!("\"partition\" must be an index from 0, not {}", quoted(it)))
@@ -208,9 +222,13 @@ impl<'a> Fields<'a> {
     }
 
     /// Takes the key or the value. With a schema, it is the field's JSON text.
-    fn part(&mut self, name: &str) -> Result<(Bytes, Option<Encoding>), String> {
+    fn part(
+        &mut self,
+        name: &str,
+        default: Option<DataType>,
+    ) -> Result<(Bytes, Option<Encoding>), String> {
         let Some(id) = self.take(&format!("{name}_schema_id")) else {
-            return Ok((self.bytes(name)?, None));
+            return Ok((self.typed(name, default)?, None));
         };
         let invalid = |field: &str, expected: &str| format!("\"{name}{field}\" must be {expected}");
         let id = parse_schema_id(id).ok_or_else(|| invalid("_schema_id", "an id or a GUID"))?;
@@ -229,6 +247,20 @@ impl<'a> Fields<'a> {
             allows_bare_string: false,
         };
         Ok((Some(Some(json.into())), Some(encoding)))
+    }
+
+    /// Takes a key or value without a schema, and encodes it if it has a type.
+    fn typed(&mut self, name: &str, default: Option<DataType>) -> Result<Bytes, String> {
+        let own = self.take(&format!("{name}_type"));
+        let own = own.map(|it| string(it).as_deref().unwrap_or(it).parse());
+        let is_text = self.0.iter().any(|it| it.0 == name);
+        let bytes = match (self.bytes(name)?, own.transpose()?.or(default)) {
+            (Some(Some(text)), Some(data_type)) if is_text => data_type.encode(&text),
+            (bytes, _) => return Ok(bytes),
+        };
+        Ok(Some(Some(
+            bytes.map_err(|why| format!("the {name} {why}"))?,
+        )))
     }
 
     /// Takes `name` or its binary form.
@@ -359,6 +391,8 @@ mod tests {
                 "\"key\" must be present",
             ),
             (r#"{"value":1,"value_original":""}"#, "unknown"),
+            (r#"{"value":1,"value_type":"int"}"#, "not a type"),
+            (r#"{"value":256,"value_type":"uint8"}"#, "from 0 to 255"),
             ("[]", "JSON object"),
         ] {
             let error = parse_json(text).unwrap_err();

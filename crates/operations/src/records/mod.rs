@@ -2,6 +2,7 @@
 //! and scans. `docs/records.md` describes the syntax of each.
 
 mod codec;
+mod data_type;
 mod ends;
 mod filter;
 mod json;
@@ -15,12 +16,12 @@ mod time_search;
 
 pub use codec::Codec;
 pub(crate) use codec::named_schemas;
+pub use data_type::{DataType, DataTypes};
 pub use ends::Ends;
 pub use filter::Filter;
-pub use json::{parse_json, write_json};
+pub use json::{parse_json, parse_typed_json, write_json};
 pub use position::{Position, format_time, parse_time};
 pub use record::{Decoded, Draft, Encoding, Form, Record, write_printable};
-pub(crate) use scan::size;
-pub use scan::{Limits, Progress, Query, Scan, Stop};
+pub use scan::{Limits, Progress, Query, Scan, Stop, size};
 pub use template::Template;
 pub(crate) use time_search::{Searches, first_since};

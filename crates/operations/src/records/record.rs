@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use ottla_client::RecordHeader;
 use ottla_schema_client::{Format, SchemaId};
 
+use super::data_type::DataType;
 use crate::shell::is_control;
 
 /// A decoded record. Filters and output formats see only this.
@@ -38,8 +39,10 @@ pub enum Form<'a> {
     /// It is the stored bytes.
     #[default]
     Stored,
-    /// It is the stored bytes, which name a schema but were not decoded for this reason.
+    /// It is the stored bytes, which have a schema or a type but were not decoded for this reason.
     Failed(String),
+    /// It is the text of this type.
+    Typed(DataType),
     /// It is JSON.
     Decoded(Decoded<'a>),
 }

@@ -1,15 +1,16 @@
-//! Reads a range of a topic, or follows it, and returns the records that match. A scan joins no
-//! group and commits nothing.
+//! Reads a range of some topics, or follows them, and returns the records that match. A scan joins
+//! no group and commits nothing.
 //!
 //! Each call of [`Scan::next`] does a bounded amount of work and returns within a moment, so the
 //! caller can show progress in between, and cancels a scan by no longer calling it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::{DescribeTopic, ListPartitionOffsets};
+use ottla_client::admin::{DescribeTopics, ListPartitionOffsets, ListTopics, TopicDescription};
 use ottla_client::{
-    Admin, Batch, Builder, Consumer, ConsumerRecord, Error, Polled, Start, TopicPartition,
+    Admin, Batch, Builder, Consumer, ConsumerRecord, Error, ErrorCode, Polled, Start,
+    TopicPartition,
 };
 use ottla_machine::CollectBTree;
 
@@ -19,11 +20,12 @@ use super::filter::Filter;
 use super::position::Position;
 use super::time_search::{Searches, first_since};
 use crate::offload::offload;
+use crate::selection::Pattern;
 
 /// The longest wait for records. A position that moves past markers does not end a poll.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const POLL_RECORDS: usize = 5_000;
-/// How often a live tail looks for new partitions.
+/// How often a live tail looks for new partitions and topics.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// A scan with a shorter time limit still gets this long to find a position by its time.
 const MIN_SEARCH_TIME: Duration = Duration::from_secs(10);
@@ -33,13 +35,15 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 /// The records to read. Positions outside a partition's log move to its nearest end.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
-    /// The topic's name.
-    pub topic: String,
-    /// The partitions, or none for all.
+    /// The topics' names.
+    pub topics: Vec<String>,
+    /// Selects the topics instead of `topics`. It matches no internal topic.
+    pub pattern: Option<Pattern>,
+    /// The partitions of each topic, or none for all.
     pub partitions: Vec<i32>,
     /// The first record.
     pub from: Position,
-    /// The first record that is left out. `None` follows the topic.
+    /// The first record that is left out. `None` follows the topics.
     pub until: Option<Position>,
     /// Overrides `from` by partition, to continue from [`Scan::positions`].
     pub resume: BTreeMap<i32, i64>,
@@ -101,7 +105,7 @@ pub struct Scan {
     query: Query,
     /// The selected partitions that had a leader at the start, and the others.
     online: Vec<TopicPartition>,
-    offline: Vec<i32>,
+    offline: Vec<TopicPartition>,
     positions: Offsets,
     ends: Option<Ends>,
     progress: Progress,
@@ -111,25 +115,56 @@ pub struct Scan {
 }
 
 impl Query {
-    /// The selected partitions that have a leader, and the indexes of those that have none.
+    /// Whether it can select more than one topic.
+    pub fn has_several_topics(&self) -> bool {
+        self.pattern.is_some() || 1 < self.topics.len()
+    }
+
+    /// The selected topics that exist, and the error of each named topic that does not.
+    pub async fn describe(
+        &self,
+        admin: &Admin,
+    ) -> Result<(Vec<TopicDescription>, BTreeMap<String, Error>), Error> {
+        if let Some(pattern) = &self.pattern {
+            let mut found = admin.run(ListTopics { internal: false }).await?;
+            found.retain(|it| pattern.matches(&it.name));
+            return Ok((found, BTreeMap::new()));
+        }
+        let topics = self.topics.clone();
+        let (found, errors) = admin.run(DescribeTopics { topics }).await?.split();
+        match (errors.values()).find(|it| !it.is(ErrorCode::UnknownTopicOrPartition)) {
+            Some(error) => Err(error.clone()),
+            None => Ok((found.into_values().collect(), errors)),
+        }
+    }
+
+    /// The selected partitions that have a leader, and those that have none. A live tail needs only
+    /// one of its topics to exist.
     pub async fn partitions(
         &self,
         admin: &Admin,
-    ) -> Result<(Vec<TopicPartition>, Vec<i32>), Error> {
-        let topic = self.topic.clone();
-        let all = admin.run(DescribeTopic { topic }).await?.partitions;
-        let count = all.len() as i32;
-        if let Some(index) = self.partitions.iter().find(|it| !(0..count).contains(it)) {
-            let (topic, last) = (&self.topic, count - 1);
+    ) -> Result<(Vec<TopicPartition>, Vec<TopicPartition>), Error> {
+        let (topics, mut missing) = self.describe(admin).await?;
+        if let Some((_, error)) = missing.pop_first()
+            && (self.until.is_some() || topics.is_empty())
+        {
+            return Err(error);
+        }
+        if let Some(largest) = topics.iter().max_by_key(|it| it.partitions.len())
+            && let count = largest.partitions.len() as i32
+            && let Some(index) = self.partitions.iter().find(|it| !(0..count).contains(it))
+        {
+            let (topic, last) = (&largest.name, count - 1);
             let why = format!("topic {topic} has no partition {index}: use 0 to {last}");
             return Err(Error::invalid(why));
         }
         let (mut online, mut offline) = (Vec::new(), Vec::new());
-        for it in all {
-            match it.leader {
-                _ if !self.partitions.is_empty() && !self.partitions.contains(&it.partition) => {}
-                Some(_) => online.push(TopicPartition::new(self.topic.as_str(), it.partition)),
-                None => offline.push(it.partition),
+        for topic in topics {
+            for it in topic.partitions {
+                if self.partitions.is_empty() || self.partitions.contains(&it.partition) {
+                    let list = it.leader.map_or(&mut offline, |_| &mut online);
+                    list.push(TopicPartition::new(topic.name.as_str(), it.partition));
+                }
             }
         }
         Ok((online, offline))
@@ -316,7 +351,7 @@ impl Scan {
         self.progress
     }
 
-    /// The offset at which to continue in each partition; see [`Query::resume`].
+    /// The offset at which to continue in each partition of a single topic; see [`Query::resume`].
     pub fn positions(&self) -> BTreeMap<i32, i64> {
         let positions = self.positions.iter();
         positions
@@ -326,7 +361,7 @@ impl Scan {
 
     /// The partitions that are left out because they had no leader. A live tail adds each one when
     /// it has a leader again.
-    pub fn offline(&self) -> &[i32] {
+    pub fn offline(&self) -> &[TopicPartition] {
         &self.offline
     }
 
@@ -381,21 +416,28 @@ impl Scan {
 
     /// Adds the partitions that have been created, or have got a leader, since the scan started.
     async fn discover(&mut self) -> Result<(), Error> {
-        if self.discovered.elapsed() < DISCOVERY_INTERVAL || self.obstacle().is_some() {
+        // Among several topics, the obstacle may be one that was deleted.
+        let is_stuck = || !self.query.has_several_topics() && self.obstacle().is_some();
+        if self.discovered.elapsed() < DISCOVERY_INTERVAL || is_stuck() {
             return Ok(());
         }
         self.discovered = Instant::now();
         // The consumer reports the failures that persist.
         let admin = self.admin.with_timeout(DISCOVERY_INTERVAL);
-        let Ok((online, _)) = self.query.partitions(&admin).await else {
+        let Ok((online, offline)) = self.query.partitions(&admin).await else {
             return Ok(());
         };
+        // The consumer would wait for a deleted topic. Stale metadata alone must not remove one.
+        if self.query.pattern.is_some() && self.obstacle().is_some() {
+            let existing: BTreeSet<_> = online.iter().chain(&offline).collect_btree();
+            self.positions.retain(|id, _| existing.contains(id));
+        }
         // `Committed` keeps the position of a partition that is already assigned.
         let keep = |id: &TopicPartition| (id.clone(), Start::Committed);
         let mut starts: BTreeMap<_, _> = self.positions.keys().map(keep).collect_btree();
         for id in online {
-            let was_offline = self.offline.contains(&id.partition);
-            self.offline.retain(|it| *it != id.partition);
+            let was_offline = self.offline.contains(&id);
+            self.offline.retain(|it| *it != id);
             self.positions.entry(id.clone()).or_insert(0);
             starts.entry(id).or_insert(match self.query.from {
                 Position::Time(ms) => Start::Timestamp(ms),
@@ -503,7 +545,7 @@ fn is_match(filters: &[Filter], codec: &Codec, record: &ConsumerRecord) -> bool 
 }
 
 /// The bytes of a record's key, value and headers.
-pub(crate) fn size(record: &ConsumerRecord) -> u64 {
+pub fn size(record: &ConsumerRecord) -> u64 {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers().map(|it| it.key.len() + length(it.value));
     (length(record.key()) + length(record.value()) + headers.sum::<usize>()) as u64
