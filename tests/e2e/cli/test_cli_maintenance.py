@@ -1,5 +1,6 @@
 """`ottla cluster drain`, `undrain` and `log-level` against running nodes."""
 
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -100,6 +101,24 @@ def test_drain_reports_the_partitions_that_cannot_move(cluster: Growing) -> None
     cli("cluster", "undrain", 1)
     assert cluster.replicas() == {("single", 0): [1], ("lagging", 0): [1, 3], ("moving", 0): [1, 3], ("skipping", 0): [1, 3, 2]}
     assert set(leaders(cluster).values()) == {1}
+
+
+@pytest.mark.nightly
+def test_killed_runs_can_be_continued_or_reversed(cluster: Growing) -> None:
+    cli = cluster.cli
+    create(cluster, "orders", [3, 1, 2], [3, 2, 1], [1, 3, 2], [2, 1, 3])
+    before, started = cluster.replicas(), time.monotonic()
+    cli("cluster", "drain", 3)
+    seconds = time.monotonic() - started
+    for step in range(12):
+        # The kills are spread over the duration of a run. The result must not depend on where they hit.
+        with cli.start("cluster", ("undrain", "drain")[step % 2], 3) as process:
+            time.sleep(seconds * (12 - step) / 12)
+            process.kill()
+        cluster.replicas()
+    cli("cluster", "undrain", 3)
+    assert cluster.replicas() == before
+    assert leaders(cluster) == {partition: replicas[0] for partition, replicas in before.items()}
 
 
 def levels(cli: Cli, *arguments: object) -> dict[tuple[int, str], str]:
