@@ -31,6 +31,7 @@ pub mod logging;
 pub mod metrics;
 pub mod metrics_endpoint;
 pub mod metrics_help;
+mod mirror_metrics;
 pub mod node_control;
 pub mod security_init;
 pub mod segment;

@@ -149,7 +149,9 @@ impl Drop for Supervisor {
     }
 }
 
-fn bind_metrics((address, by): &(Address, String)) -> Result<(TcpListener, Address), Failure> {
+pub(crate) fn bind_metrics(
+    (address, by): &(Address, String),
+) -> Result<(TcpListener, Address), Failure> {
     let listen = || {
         let listener = open(address)?;
         listener.set_nonblocking(true)?;

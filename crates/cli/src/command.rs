@@ -52,8 +52,8 @@ pub enum Command {
     Profile(Nested<profile::Command>),
 }
 
-/// Runs a command, reports its error and returns the exit code.
-pub fn run(command: Command) -> u8 {
+/// Runs a command, reports its error and returns the exit code. The caller has the HTTP server.
+pub fn run(command: Command, serve_metrics: mirror::ServeMetrics) -> u8 {
     match command {
         Command::Produce(it) => it.run(produce::run),
         Command::Consume(it) => it.run(consume::run),
@@ -69,7 +69,7 @@ pub fn run(command: Command) -> u8 {
         Command::Doctor(it) => it.run(doctor::run),
         Command::Ready(it) => it.run(ready::run),
         Command::Bench(it) => it.run(bench::run),
-        Command::Mirror(it) => it.run(mirror::run),
+        Command::Mirror(it) => it.run(|arguments, cx| mirror::run(arguments, serve_metrics, cx)),
         Command::Profile(it) => it.run(profile::run),
     }
 }

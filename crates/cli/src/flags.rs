@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_operations::records::Position;
-use ottla_operations::units::{now_ms, parse_duration};
+use ottla_operations::units::{now_ms, parse_bytes, parse_duration};
 
 const HEADING: &str = "Connection and output";
+/// A lower throttle is a mistake in the unit, and no copy would complete.
+const MIN_THROTTLE: u64 = 1000;
 
 /// The flags that select the cluster and the output format.
 #[derive(Args, Clone, Debug, Default)]
@@ -120,6 +122,21 @@ pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().into(), value.into())),
         _ => Err("expected KEY=VALUE".into()),
+    }
+}
+
+/// Bytes per second, or `None` for no limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rate(pub(crate) Option<u64>);
+
+/// Parses `--throttle` for clap.
+pub(crate) fn parse_throttle(text: &str) -> Result<Rate, String> {
+    if text == "none" {
+        return Ok(Rate(None));
+    }
+    match parse_bytes(text.strip_suffix("/s").unwrap_or(text))? {
+        ..MIN_THROTTLE => Err("expected at least 1kB, such as 50MB, or none".into()),
+        rate => Ok(Rate(Some(rate))),
     }
 }
 

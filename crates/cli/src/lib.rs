@@ -48,5 +48,6 @@ pub use error::{Error, Failures, Result, exit_code};
 pub use escape::{escape, escape_json};
 pub use flags::{Confirm, Flags, move_leading_flags};
 pub use interrupt::Interrupt;
+pub use mirror::ServeMetrics;
 pub use output::{Output, Table, watch_reader};
 pub use target::{Resolved, Target, VARIABLES, Variables};

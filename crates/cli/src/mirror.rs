@@ -1,5 +1,6 @@
 //! `ottla mirror`: the flags and the output of [`Mirror`]. `docs/mirror.md` is the manual.
 
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -8,14 +9,15 @@ use indicatif::ProgressBar;
 use ottla_client::Blocking;
 use ottla_machine::CollectBTree;
 use ottla_operations::mirror::{
-    Action, Cutover, Event, Failure, Mirror, Options, Pattern, SCHEMAS_TOPIC, SchemaCopy,
-    SchemaCutover,
+    Action, Cutover, Event, Failure, Metrics, Mirror, Options, Pattern, SCHEMAS_TOPIC, SchemaCopy,
+    SchemaCutover, Verified,
 };
 use ottla_operations::units::{bytes, count};
+use ottla_runtime::address::Address;
 
 use crate::context::{Cluster, Context};
 use crate::error::{Error, Result};
-use crate::flags::parse_pair;
+use crate::flags::{Rate, parse_pair, parse_throttle};
 use crate::output::Table;
 use crate::target::{Resolved, Target};
 
@@ -23,7 +25,12 @@ use crate::target::{Resolved, Target};
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const SHORT_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Serves a mirror's metrics until the process ends, and returns the bound address.
+pub type ServeMetrics = fn(Address, Metrics) -> Result<Address>;
+
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("records").multiple(true).args(["topics", "pattern"])))]
+#[command(group(ArgGroup::new("comparison").args(["verify", "cutover"])))]
 #[command(group(ArgGroup::new("selection").required(true).multiple(true)
     .args(["topics", "pattern", "schemas", "to_registry"])))]
 #[command(group(ArgGroup::new("destination").required(true).multiple(true)
@@ -31,8 +38,15 @@ const SHORT_LOG_INTERVAL: Duration = Duration::from_secs(1);
 #[command(
     after_help = "The connection flags select the source, which the mirror only reads.
 
+To move clients to another cluster:
+  1. Start the mirror, and wait until its lag is small.
+  2. Run the same command with --verify beside it. Repeat that until it is quick.
+  3. Stop the clients, and run the command with --cutover.
+
 Examples:
   ottla mirror orders payments -b old:9092 --to new:9092
+  ottla mirror --pattern '.*' -b old:9092 --to new:9092 --throttle 50MB --metrics 127.0.0.1:9101
+  ottla mirror --pattern '.*' -b old:9092 --to new:9092 --verify
   ottla mirror --pattern '.*' --profile old --to-profile new --schemas --cutover
   ottla mirror --registry http://old:8081 --to-registry http://new:8081 --cutover"
 )]
@@ -60,9 +74,22 @@ pub(crate) struct Arguments {
     /// Copy the Schema Registry with its ids; without topics, copy nothing else
     #[arg(long)]
     schemas: bool,
-    /// Copy the rest, compare both clusters, translate the final group offsets and exit
+    /// Compare what has been copied, beside the running mirror, so that the cutover can skip it
+    #[arg(long, requires = "records", conflicts_with = "dry_run")]
+    verify: bool,
+    /// Copy and compare the rest, translate the final group offsets and exit
     #[arg(long)]
     cutover: bool,
+    /// With --verify or --cutover, also compare the records that were verified before
+    #[arg(long, requires = "comparison")]
+    reread: bool,
+    /// The most bytes of uncompressed records per second to copy or compare, such as 50MB
+    #[arg(long, value_name = "RATE", default_value = "none", value_parser = parse_throttle)]
+    throttle: Rate,
+    /// Serve metrics (Prometheus), /healthz and /readyz here while copying topics
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse, requires = "records")]
+    #[arg(conflicts_with_all = ["comparison", "dry_run"])]
+    metrics: Option<Address>,
     /// Show what would be copied, without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -94,6 +121,23 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
+    fn options(&self) -> Options {
+        Options {
+            name: self.name.clone(),
+            topics: self.topics.clone(),
+            patterns: self.pattern.clone(),
+            excluded: self.exclude.clone(),
+            groups: self.groups.clone(),
+            excluded_groups: self.exclude_groups.clone(),
+            replication_factor: self.replication_factor,
+            configs: self.config.iter().cloned().collect_btree(),
+            skip_lost: self.skip_lost,
+            recopy: self.recopy.clone(),
+            throttle: self.throttle.0.and_then(NonZeroU64::new),
+            reread: self.reread,
+        }
+    }
+
     fn target(&self, cx: &Context) -> Target {
         Target {
             bootstrap: self.to.clone(),
@@ -107,7 +151,7 @@ impl Arguments {
     }
 }
 
-pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
+pub(crate) fn run(arguments: Arguments, serve_metrics: ServeMetrics, cx: &Context) -> Result {
     let resolved = arguments
         .target(cx)
         .resolve(&cx.out)
@@ -130,20 +174,8 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         ));
     }
     let target = Cluster::connect(&resolved).map_err(|it| it.within("target"))?;
-    let options = Options {
-        name: arguments.name,
-        topics: arguments.topics,
-        patterns: arguments.pattern,
-        excluded: arguments.exclude,
-        groups: arguments.groups,
-        excluded_groups: arguments.exclude_groups,
-        replication_factor: arguments.replication_factor,
-        configs: arguments.config.into_iter().collect_btree(),
-        skip_lost: arguments.skip_lost,
-        recopy: arguments.recopy,
-    };
     let clients = |it: &Cluster| (it.connection.clone(), it.admin.clone());
-    let mirror = Mirror::new(clients(source), clients(&target), options).wait()?;
+    let mirror = Mirror::new(clients(source), clients(&target), arguments.options()).wait()?;
     if let Some(schemas) = schemas.as_ref().filter(|_| arguments.dry_run) {
         show_schema_plan(schemas, cx)?;
     }
@@ -159,6 +191,14 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         return Ok(());
     }
     target.check_writable()?;
+    if arguments.verify {
+        cx.out.note(format!("Comparing {source} with {target}."));
+        return verify(&mirror, cx);
+    }
+    if let Some(address) = arguments.metrics {
+        let bound = serve_metrics(address, mirror.metrics())?;
+        cx.out.note(format!("Metrics: http://{bound}/metrics"));
+    }
     cx.out.note(format!("Mirroring from {source} to {target}."));
     let mut display = Display::new(cx);
     let observer = &mut |event| display.show(event);
@@ -172,6 +212,26 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         &cutover.ok_or_else(|| Error::failed("interrupted: the cutover is incomplete"))??,
         cx,
     )
+}
+
+fn verify(mirror: &Mirror, cx: &Context) -> Result {
+    let mut display = Display::new(cx);
+    let result = (cx.interrupt()).until(mirror.verify(&mut |event| display.show(event)));
+    display.bar.finish_and_clear();
+    let ahead =
+        result.ok_or_else(|| Error::failed("interrupted: the comparison is incomplete"))??;
+    cx.out.object(&ahead)?;
+    report_records(&ahead.verified, cx)?;
+    if 0 < ahead.lag {
+        let lag = count(ahead.lag, "offset");
+        cx.out.line(format!("The mirror had {lag} left to copy."))?;
+    }
+    if ahead.skipped_partitions == 0 {
+        return Ok(());
+    }
+    let skipped = count(ahead.skipped_partitions, "partition");
+    Err(Error::failed(format!("the comparison left out {skipped}"))
+        .hint("Run it again when the mirror has caught up."))
 }
 
 /// The copy of the Schema Registry, if the arguments request one and the clusters have two.
@@ -294,23 +354,29 @@ fn show_plan(mirror: &Mirror, cx: &Context) -> Result {
     cx.out.list(&table, "No topic matches.")
 }
 
-fn report(cutover: &Cutover, cx: &Context) -> Result {
-    let (records, topics) = (
-        count(cutover.records, "record"),
-        count(cutover.topics, "topic"),
-    );
-    cx.out
-        .result(cutover, format!("Verified {records} in {topics}."))?;
-    cutover
-        .schemas
-        .iter()
-        .try_for_each(|it| report_schemas(it, cx))?;
-    if 0 < cutover.expired {
-        let expired = cutover.expired;
+fn report_records(verified: &Verified, cx: &Context) -> Result {
+    let records = count(verified.records, "record");
+    let topics = count(verified.topics, "topic");
+    cx.out.line(format!("Verified {records} in {topics}."))?;
+    if let expired @ 1.. = verified.expired {
         cx.out.warn(format!(
             "the target's retention has already deleted {expired} of them"
         ));
     }
+    if let earlier @ 1.. = verified.verified_earlier {
+        let earlier = count(earlier, "record");
+        cx.out.line(format!("Earlier runs verified {earlier}."))?;
+    }
+    Ok(())
+}
+
+fn report(cutover: &Cutover, cx: &Context) -> Result {
+    cx.out.object(cutover)?;
+    report_records(&cutover.verified, cx)?;
+    cutover
+        .schemas
+        .iter()
+        .try_for_each(|it| report_schemas(it, cx))?;
     let groups = Table::of(&cutover.groups, ["GROUP", "RESULT"], |it| {
         [it.group.clone(), it.status.describe().into()]
     });
@@ -363,6 +429,7 @@ impl<'a> Display<'a> {
                     self.bar.finish_and_clear();
                     self.bar = out.progress("Comparing", Some(total));
                 }
+                self.bar.set_length(total);
                 self.bar.set_position(done);
             }
         }

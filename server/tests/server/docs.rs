@@ -17,13 +17,14 @@ use crate::resource_limits::produced;
 
 /// Prefixes of the metrics that appear only on a secured node, with groups of the newer protocols,
 /// or after a limit was exceeded.
-const CONDITIONAL: [&str; 11] = [
+const CONDITIONAL: [&str; 12] = [
     "ottla_audit_",
     "ottla_authentications",
     "ottla_authorization_",
     "ottla_certificate_",
     "ottla_connections_rejected",
     "ottla_group_state",
+    "ottla_mirror_",
     "ottla_other_clients",
     "ottla_sharegroup_",
     "ottla_tiered_",

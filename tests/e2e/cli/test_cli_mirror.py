@@ -26,10 +26,10 @@ class Pair:
         self.command = ["mirror", "--pattern", f"{topic}(-new)?", "--to", target.address, "--name", topic]
         self.logs: dict[subprocess.Popen[bytes], Path] = {}
 
-    def start(self) -> subprocess.Popen[bytes]:
+    def start(self, *flags: object) -> subprocess.Popen[bytes]:
         path = self.old.home / f"mirror-{len(self.logs)}.log"
         with path.open("wb") as log:
-            process = self.old.start(*self.command, stdout=log, stderr=log)
+            process = self.old.start(*self.command, *flags, stdout=log, stderr=log)
         self.logs[process] = path
         return process
 
@@ -45,6 +45,10 @@ class Pair:
 
     def cut_over(self, *flags: object, code: int = 0) -> str:
         done = self.old.run(*self.command, "--cutover", *flags, code=code)
+        return done.stdout + done.stderr
+
+    def verify(self, *flags: object, code: int = 0) -> str:
+        done = self.old.run(*self.command, "--verify", *flags, code=code)
         return done.stdout + done.stderr
 
     def await_value(self, value: str, topic: str | None = None) -> None:

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::ProgressBar;
 use ottla_operations::moves::{Journal, Limits, Observer, Options, Progress, Session};
-use ottla_operations::units::{bytes, count, parse_bytes};
+use ottla_operations::units::{bytes, count};
 
 use crate::context::Context;
 use crate::error::{Error, Result};
-use crate::flags::Confirm;
+use crate::flags::{Confirm, Rate, parse_throttle};
 use crate::interrupt::Interrupt;
 use crate::output::Table;
 
@@ -21,9 +21,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// After this long without a gain on the producers, the throttle is a likely cause.
 const STALL: Duration = Duration::from_secs(60);
-
-/// A lower throttle is a mistake in the unit, and no move would complete.
-const MIN_THROTTLE: u64 = 1000;
 
 #[derive(Args, Debug)]
 #[command(about = None, long_about = None)]
@@ -47,19 +44,6 @@ pub(super) struct ApplyFlags {
 
     #[command(flatten)]
     confirm: Confirm,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Rate(Option<u64>);
-
-fn parse_throttle(text: &str) -> Result<Rate, String> {
-    if text == "none" {
-        return Ok(Rate(None));
-    }
-    match parse_bytes(text.strip_suffix("/s").unwrap_or(text))? {
-        ..MIN_THROTTLE => Err("expected at least 1kB, such as 50MB, or none".into()),
-        rate => Ok(Rate(Some(rate))),
-    }
 }
 
 impl ApplyFlags {

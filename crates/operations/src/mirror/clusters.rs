@@ -2,26 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_client::admin::{
     AdminCall, DescribeCluster, ListFencedBrokers, ListPartitionOffsets, Results,
 };
 use ottla_client::{
-    Admin, Consumer, ConsumerRecord, Error, ErrorCode, Polled, Start, TopicPartition,
+    Admin, Batch, Builder, Consumer, ConsumerRecord, Error, ErrorCode, Polled, Producer, Start,
+    TopicPartition,
 };
 use ottla_machine::CollectBTree;
 
 use super::failure::{Failure, Result};
+use super::throttle::Throttle;
 use crate::connection::Connection;
-use crate::records::Ends;
+use crate::records::{Ends, size};
 
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 pub(super) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 
 /// The most calls at a time, for the APIs that take one group.
 pub(super) const CONCURRENT_CALLS: usize = 100;
-pub(super) const POLL_RECORDS: usize = 10_000;
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub(super) struct Side {
@@ -90,6 +91,16 @@ impl Side {
         Ok(found.map(|(id, it)| (id, it.offset)).collect_btree())
     }
 
+    /// The last stable offsets: no transaction is open before them.
+    pub(super) async fn stable_offsets(
+        &self,
+        partitions: impl IntoIterator<Item = &TopicPartition>,
+    ) -> Result<Offsets> {
+        let call = ListPartitionOffsets::new(partitions.into_iter().cloned(), Start::Latest);
+        let found = self.all(call.committed()).await?.into_iter();
+        Ok(found.map(|(id, it)| (id, it.offset)).collect_btree())
+    }
+
     /// The log start offset and the high watermark of each partition.
     pub(super) async fn ranges(
         &self,
@@ -112,11 +123,46 @@ impl Side {
         self.check(builder.build())
     }
 
-    /// Visits the committed records in ranges, in order within each partition. `progress` receives
-    /// the number of offsets that remain.
+    /// A producer that loses and duplicates nothing, whatever the profile says.
+    pub(super) fn producer(&self) -> Builder<Producer> {
+        (self.connection.producer().log(|_, _| {}))
+            .set("acks", "all")
+            .set("enable.idempotence", true)
+            .set("allow.auto.create.topics", false)
+    }
+
+    /// Waits for the throttle, and then up to `timeout` for records.
+    pub(super) async fn poll(
+        &self,
+        consumer: &Consumer,
+        throttle: &mut Throttle,
+        timeout: Duration,
+    ) -> std::result::Result<Option<Batch>, Error> {
+        let delay = throttle.delay(Instant::now());
+        if !delay.is_zero() {
+            self.admin.sleep(delay).await?;
+        }
+        let Some(Polled::Records(batch)) = consumer.poll(throttle.records(), timeout).await? else {
+            return Ok(None);
+        };
+        throttle.on_batch(Instant::now(), batch.iter().map(|it| size(&it)));
+        Ok(Some(batch))
+    }
+
+    /// Visits the committed records in short ranges, in order within each partition.
     pub(super) async fn read(
         &self,
+        ranges: Ranges,
+        visit: impl FnMut(&ConsumerRecord) -> Result,
+    ) -> Result {
+        (self.scan(ranges, &mut Throttle::new(None), visit, drop)).await
+    }
+
+    /// Like `read`, for long ranges. `progress` receives the number of offsets that remain.
+    pub(super) async fn scan(
+        &self,
         mut ranges: Ranges,
+        throttle: &mut Throttle,
         mut visit: impl FnMut(&ConsumerRecord) -> Result,
         mut progress: impl FnMut(u64),
     ) -> Result {
@@ -135,8 +181,7 @@ impl Side {
         );
         while let remaining @ 1.. = self.check(ends.remaining(&consumer))? {
             progress(remaining);
-            let polled = self.check(consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await)?;
-            if let Some(Polled::Records(batch)) = polled {
+            if let Some(batch) = self.check(self.poll(&consumer, throttle, POLL_TIMEOUT).await)? {
                 let mut records = batch.iter().filter(|it| ends.includes(it));
                 records.try_for_each(|it| visit(&it))?;
                 // Records may always be ready, and the caller can cancel only while this waits.

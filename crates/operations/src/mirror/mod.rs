@@ -5,10 +5,13 @@
 //! failure, the mirror discards its memory, fences its old producer and loads that progress again,
 //! so it never needs to know whether a commit succeeded.
 
+mod ahead;
 mod catalog;
 mod clusters;
+mod compare;
 mod failure;
 mod groups;
+mod metrics;
 mod offset_map;
 mod options;
 mod registries;
@@ -17,13 +20,17 @@ mod run;
 mod schema_copy;
 mod session;
 mod state;
+mod throttle;
 mod topics;
 mod verify;
 
+pub use ahead::Ahead;
 pub use failure::Failure;
 pub use groups::{GroupReport, GroupStatus};
+pub use metrics::Metrics;
 pub use options::{Event, Options, Pattern, SCHEMAS_TOPIC, STATE_TOPIC_PREFIX};
 pub use registries::{SchemaChanges, SchemaCutover};
 pub use run::{Cutover, Mirror};
 pub use schema_copy::SchemaCopy;
 pub use topics::{Action, TopicPlan};
+pub use verify::Verified;

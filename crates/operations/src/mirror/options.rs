@@ -1,6 +1,7 @@
 //! What a mirror copies, and what it reports while it runs.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 pub use crate::selection::Pattern;
 
@@ -35,6 +36,10 @@ pub struct Options {
     pub skip_lost: bool,
     /// Topics to copy from their start if one of the clusters has recreated them.
     pub recopy: Vec<String>,
+    /// The most bytes of keys, values and headers per second, to copy or to compare.
+    pub throttle: Option<NonZeroU64>,
+    /// Whether a comparison ignores the results of earlier ones.
+    pub reread: bool,
 }
 
 fn any(patterns: &[Pattern], name: &str) -> bool {
@@ -72,7 +77,7 @@ pub enum Event {
         /// The number of source offsets that remain.
         lag: u64,
     },
-    /// The state of a cutover's comparison, in offsets of both clusters.
+    /// The state of a comparison, in offsets of both clusters.
     Verifying {
         /// The offsets that have been read.
         done: u64,

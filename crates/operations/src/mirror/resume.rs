@@ -24,15 +24,24 @@ pub(super) fn is_replaced(saved: &str, current: &str) -> bool {
     saved != current && saved != NO_TOPIC_ID
 }
 
+/// The target's partitions in which to look for the records of other writers. Beside a running
+/// mirror, its new records would be taken for those.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Writers {
+    All,
+    /// Those without saved progress.
+    New,
+    None,
+}
+
 /// Returns the progress of each partition, and the offset that its next record will get on the
-/// target. It changes only `plans`. A `dry_run` may run beside a mirror, whose new records it would
-/// take for another writer's.
+/// target. It changes only `plans`.
 pub(super) async fn inspect(
     [source, target]: [&Side; 2],
     plans: &mut [TopicPlan],
     state: &State,
     options: &Options,
-    dry_run: bool,
+    writers: Writers,
 ) -> Result<BTreeMap<TopicPartition, (Copied, i64)>> {
     let all: Vec<_> = plans.iter().flat_map(TopicPlan::ids).collect();
     let existing = plans.iter().flat_map(|plan| {
@@ -51,20 +60,16 @@ pub(super) async fn inspect(
                     check(&id, &mut copied, [ours, &theirs], plan, options)?;
                     let last = copied.last.filter(|it| ours.start <= it.offset);
                     tails.extend(last.map(|it| (id.clone(), Tail::new(it, &copied, plan))));
-                    let end = if dry_run {
-                        theirs.end
-                    } else {
-                        copied.map.end().1
-                    };
+                    let end = (writers == Writers::All).then(|| copied.map.end().1);
                     (copied, end)
                 }
                 None => (
                     Copied::new(plan.topic_ids.clone(), ours.start, theirs.end),
-                    0,
+                    (writers != Writers::None).then_some(0),
                 ),
             };
             plan.lag += ours.end.abs_diff(copied.next);
-            unaccounted.insert(id.clone(), known_end.max(theirs.start)..theirs.end);
+            unaccounted.extend(known_end.map(|it| (id.clone(), it.max(theirs.start)..theirs.end)));
             found.insert(id, (copied, theirs.end));
         }
     }
@@ -114,7 +119,7 @@ async fn find_writers(
             );
             Err(Failure::diverged(&id.topic, why))
         };
-        let result = target.read(ranges.clone(), reject, drop).await;
+        let result = target.read(ranges.clone(), reject).await;
         let Some(topic) = written.filter(|it| was_cut_over(it)) else {
             return result.map(|()| topics);
         };
@@ -197,7 +202,7 @@ async fn check_tails(source: &Side, mut tails: BTreeMap<TopicPartition, Tail>) -
             false => Err(replaced(id, record.offset())),
         }
     };
-    source.read(ranges, compare, drop).await?;
+    source.read(ranges, compare).await?;
     match tails.iter().find(|it| it.1.is_missing) {
         Some((id, tail)) => Err(replaced(id, tail.last.offset)),
         None => Ok(()),

@@ -8,17 +8,19 @@ use ottla_client::{Admin, Start, TopicPartition};
 use ottla_machine::{CollectBTree, quoted};
 use serde::Serialize;
 
+use super::ahead::{Ahead, verify_ahead};
 use super::clusters::{Offsets, Side};
 use super::failure::{Failure, Result, Scope};
 use super::groups::{self, GroupReport, GroupStatus, Refined, SourceGroups};
+use super::metrics::Metrics;
 use super::options::{Event, Observer, Options, SCHEMAS_TOPIC, STATE_TOPIC_PREFIX};
 use super::registries::SchemaCutover;
-use super::resume::inspect;
+use super::resume::{Writers, inspect};
 use super::schema_copy::SchemaCopy;
 use super::session::{Session, Setup};
 use super::state::{Owner, State};
 use super::topics::{self, TopicPlan};
-use super::verify::verify;
+use super::verify::{Purpose, Subject, Verified, verify};
 use crate::connection::Connection;
 use crate::units;
 
@@ -26,20 +28,17 @@ use crate::units;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 /// The first delay after a failed session. It doubles up to the second.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(16));
-/// A cutover gives up after this many sessions in a row have failed without copying anything.
-const CUTOVER_ATTEMPTS: u32 = 6;
+/// A cutover or a comparison gives up after this many failures in a row without copying anything.
+const ATTEMPTS: u32 = 6;
 /// Longer than the default transaction timeout, after which the source aborts an open transaction.
 const DRAIN_STALL: Duration = Duration::from_secs(90);
 
 /// The result of a cutover that found the copy to be right.
 #[derive(Clone, Debug, Serialize)]
 pub struct Cutover {
-    /// The number of topics that were compared. Those that clients use on the target are not.
-    pub topics: usize,
-    /// The number of source records that were compared.
-    pub records: u64,
-    /// Those of them that the target's retention has already deleted.
-    pub expired: u64,
+    /// The records.
+    #[serde(flatten)]
+    pub verified: Verified,
     /// The groups that have offsets in the topics.
     pub groups: Vec<GroupReport>,
     /// The Schema Registry, if the mirror copies it.
@@ -54,8 +53,6 @@ pub struct Mirror(Setup);
 #[derive(Default)]
 struct Memory {
     was_owner: bool,
-    records: u64,
-    bytes: u64,
     failures: u32,
     statuses: BTreeMap<String, GroupStatus>,
     /// The partitions with a record that the target rejects.
@@ -106,6 +103,7 @@ impl Mirror {
             target,
             options,
             schemas: None,
+            metrics: Metrics::default(),
         }))
     }
 
@@ -113,6 +111,11 @@ impl Mirror {
     pub fn with_schemas(mut self, schemas: Option<SchemaCopy>) -> Mirror {
         self.0.schemas = schemas;
         self
+    }
+
+    /// The metrics that [`Mirror::run`] updates.
+    pub fn metrics(&self) -> Metrics {
+        self.0.metrics.clone()
     }
 
     /// A warning if the source seems to have a Schema Registry that the mirror leaves behind.
@@ -144,7 +147,14 @@ impl Mirror {
             false => State::default(),
         };
         let mut plans = topics::plan(setup.sides(), &selected, &setup.options).await?;
-        let found = inspect(setup.sides(), &mut plans, &state, &setup.options, true).await;
+        let found = inspect(
+            setup.sides(),
+            &mut plans,
+            &state,
+            &setup.options,
+            Writers::New,
+        )
+        .await;
         found.map_err(|it| state.advise(it))?;
         Ok(plans)
     }
@@ -163,19 +173,49 @@ impl Mirror {
         self.repeat(true, observer).await
     }
 
-    async fn repeat(&self, cuts_over: bool, observer: Observer<'_>) -> Result<Cutover> {
-        // A command with a mistake should fail before it fences a mirror that works.
+    /// Compares what has been copied, while the mirror and the clients keep running. The next
+    /// comparison, including that of the cutover, continues from there.
+    pub async fn verify(&self, observer: &mut dyn FnMut(Event)) -> Result<Ahead> {
+        self.check_selection(true, observer).await?;
+        let mut failures = 0;
+        loop {
+            failures += 1;
+            match verify_ahead(&self.0, observer).await {
+                Err(failure) if failure.is_transient && failures < ATTEMPTS => {
+                    observer(Event::Warning(format!("{failure}; trying again")));
+                    self.back_off(failures).await?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn back_off(&self, failures: u32) -> Result {
+        let backoff = BACKOFF.0 * (1 << failures.min(10));
+        self.0.target.sleep(backoff.min(BACKOFF.1)).await
+    }
+
+    async fn check_selection(&self, needs_topics: bool, observer: Observer<'_>) -> Result {
         let selected = topics::select(&self.0.source, &self.0.options).await?;
         if selected.is_empty() {
             let why = "no topic of the source matches";
-            if cuts_over {
+            if needs_topics {
                 return Err(Failure::stop(why, "A pattern has to match the whole name."));
             }
             observer(Event::Warning(format!("{why} yet")));
         }
+        Ok(())
+    }
+
+    async fn repeat(&self, cuts_over: bool, observer: Observer<'_>) -> Result<Cutover> {
+        // A command with a mistake should fail before it fences a mirror that works.
+        self.check_selection(cuts_over, observer).await?;
         let memory = &mut Memory::default();
         loop {
-            let failure = match self.attempt(cuts_over, memory, observer).await {
+            let result = self.attempt(cuts_over, memory, observer).await;
+            self.0.metrics.values().is_copying = false;
+            self.0.metrics.values().errors += u64::from(result.is_err());
+            let failure = match result {
                 Err(failure) if failure.is_transient => failure,
                 Err(Failure {
                     scope: Scope::Partition(id),
@@ -193,14 +233,13 @@ impl Mirror {
                 result => return result,
             };
             memory.failures += 1;
-            if cuts_over && CUTOVER_ATTEMPTS <= memory.failures {
+            if cuts_over && ATTEMPTS <= memory.failures {
                 return Err(failure);
             }
             observer(Event::Warning(format!(
                 "{failure}; resuming from the last commit"
             )));
-            let backoff = BACKOFF.0 * (1 << memory.failures.min(10));
-            self.0.target.sleep(backoff.min(BACKOFF.1)).await?;
+            self.back_off(memory.failures).await?;
         }
     }
 
@@ -233,6 +272,7 @@ impl Mirror {
             return cut_over(session, memory, observer).await;
         }
         loop {
+            self.0.metrics.values().contact_ms = units::now_ms();
             follow_groups(session, memory, observer).await?;
             let refreshed = Instant::now();
             while refreshed.elapsed() < REFRESH_INTERVAL {
@@ -242,6 +282,7 @@ impl Mirror {
             // Records with known schemas need not wait for an unavailable registry.
             match self.follow_schemas(observer).await {
                 Err(failure) if failure.is_transient => {
+                    self.0.metrics.values().errors += 1;
                     observer(Event::Warning(format!("schemas are delayed: {failure}")));
                 }
                 result => result?,
@@ -263,8 +304,12 @@ async fn copy(session: &mut Session<'_>, memory: &mut Memory, observer: Observer
     if 0 < records {
         memory.failures = 0;
     }
-    (memory.records, memory.bytes) = (memory.records + records, memory.bytes + bytes);
-    let (records, bytes) = (memory.records, memory.bytes);
+    let (records, bytes) = {
+        let mut it = session.setup.metrics.values();
+        (it.records, it.bytes, it.lag) = (it.records + records, it.bytes + bytes, Some(lag));
+        (it.stopped_partitions, it.is_copying) = (session.stopped_partitions(), true);
+        (it.records, it.bytes)
+    };
     observer(Event::Copying {
         records,
         bytes,
@@ -302,6 +347,7 @@ async fn follow_groups(
     };
     let reports = match committed {
         Err(failure) if failure.is_transient => {
+            session.setup.metrics.values().errors += 1;
             observer(Event::Warning(format!(
                 "group offsets are delayed: {failure}"
             )));
@@ -375,7 +421,7 @@ async fn cut_over(
     check_groups_stopped(source, &groups).await?;
     let ends = drain(session, memory, observer).await?;
     check_ends(session, &ends).await?;
-    let verified = verify(session, &groups.offsets, observer).await?;
+    let (verified, refined) = verify_rest(session, &groups, observer).await?;
     check_ends(session, &ends).await?;
     check_groups_stopped(source, &groups).await?;
     if session.follow_topics(observer).await? || groups::read_source(session).await? != groups {
@@ -389,7 +435,7 @@ async fn cut_over(
         Some(schemas) => Some(schemas.cut_over(observer).await?),
         None => None,
     };
-    let mut changes = groups::plan(session, &groups, &verified.refined).await?;
+    let mut changes = groups::plan(session, &groups, &refined).await?;
     // A repeated cutover leaves the configs as the target's operator has set them since.
     let plans = session.topics.values();
     let due = plans.filter(|it| it.ids().any(|id| session.is_handover_due(&id)));
@@ -399,11 +445,29 @@ async fn cut_over(
     session.save(entries).await?;
     Ok(Cutover {
         groups: changes.commit(target).await?,
-        topics: session.topics.values().filter(|it| !it.is_in_use).count(),
-        records: verified.records,
-        expired: verified.expired,
+        verified,
         schemas,
     })
+}
+
+/// Compares up to the target's end, where no other records may follow the copied ones.
+async fn verify_rest(
+    session: &Session<'_>,
+    groups: &SourceGroups,
+    observer: Observer<'_>,
+) -> Result<(Verified, Refined)> {
+    let (setup, state, ids) = (session.setup, &session.state, session.unused_partitions());
+    let ends = setup.target.offsets(ids, Start::Latest).await?;
+    let subjects = ends.into_iter().map(|(id, target_end)| {
+        let subject = Subject {
+            topic: &session.topics[&*id.topic],
+            copied: &state.partitions[&id],
+            target_end,
+        };
+        (id, subject)
+    });
+    let purpose = Purpose::Cutover(&groups.offsets);
+    verify(setup, state, &subjects.collect_btree(), purpose, observer).await
 }
 
 async fn check_ends(session: &Session<'_>, ends: &Offsets) -> Result {

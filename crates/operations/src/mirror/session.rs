@@ -11,17 +11,19 @@ use std::time::{Duration, Instant};
 
 use ottla_client::admin::DescribeTopics;
 use ottla_client::{
-    Batch, Consumer, ConsumerRecord, Delivery, Error, ErrorCode, Outgoing, Polled, Producer, Start,
+    Batch, Consumer, ConsumerRecord, Delivery, Error, ErrorCode, Outgoing, Producer, Start,
     TopicPartition, Transaction,
 };
 use ottla_machine::CollectBTree;
 
-use super::clusters::{Offsets, POLL_RECORDS, Side};
+use super::clusters::{Offsets, Side};
 use super::failure::{Failure, Result, Scope};
+use super::metrics::Metrics;
 use super::options::{Event, Observer, Options};
-use super::resume::{inspect, is_replaced};
+use super::resume::{Writers, inspect, is_replaced};
 use super::schema_copy::SchemaCopy;
 use super::state::{Copied, Entry, Handover, Key, Owner, Stamp, State};
+use super::throttle::Throttle;
 use super::topics::{self, Action, TopicPlan};
 
 /// A transaction ends after this many bytes, or this long after it began to collect records.
@@ -42,6 +44,7 @@ pub(super) struct Setup {
     /// The topic for the progress, which is also the transactional id.
     pub(super) state_topic: String,
     pub(super) owner: Owner,
+    pub(super) metrics: Metrics,
 }
 
 impl Setup {
@@ -63,6 +66,21 @@ impl Setup {
             )),
             _ => Ok(state),
         }
+    }
+
+    /// Sends changes of the state. The producer's next commit or flush reports a failure.
+    pub(super) async fn write(&self, producer: &Producer, entries: Vec<Entry>) -> Result {
+        for (key, value) in entries {
+            let record = Outgoing {
+                key: Some(&key),
+                value: value.as_deref(),
+                timestamp: Producer::now_ms(),
+                partition: Some(0),
+                ..Outgoing::default()
+            };
+            (self.target).check(producer.send_outgoing(&self.state_topic, &record).await)?;
+        }
+        Ok(())
     }
 }
 
@@ -93,6 +111,7 @@ pub(super) struct Session<'a> {
     lag: u64,
     producer: Producer,
     consumer: Consumer,
+    throttle: Throttle,
 }
 
 impl<'a> Session<'a> {
@@ -106,11 +125,8 @@ impl<'a> Session<'a> {
         topics::ensure_state_topic(target, &setup.state_topic, &setup.options).await?;
         // A process that has been replaced should not disturb its successor.
         setup.load(false, *was_owner).await?;
-        let builder = (target.connection.producer().log(|_, _| {}))
+        let builder = (target.producer())
             .set("transactional.id", &setup.state_topic)
-            .set("acks", "all")
-            .set("enable.idempotence", true)
-            .set("allow.auto.create.topics", false)
             .set("max.request.size", MAX_RECORD_BYTES)
             .set("buffer.memory", MAX_RECORD_BYTES);
         let producer = target.check(builder.build())?;
@@ -127,6 +143,7 @@ impl<'a> Session<'a> {
             lag: 0,
             producer,
             consumer: setup.source.consumer()?,
+            throttle: Throttle::new(setup.options.throttle),
         };
         // Loading may have taken longer than a transaction may, but this one is still empty.
         session
@@ -146,6 +163,12 @@ impl<'a> Session<'a> {
     pub(super) fn unused_partitions(&self) -> impl Iterator<Item = &TopicPartition> + Clone {
         self.partitions()
             .filter(|id| !self.topics[&*id.topic].is_in_use)
+    }
+
+    /// The number of partitions that have no leader, or a record that the target rejects.
+    pub(super) fn stopped_partitions(&self) -> usize {
+        let all = self.topics.values().map(|it| it.partitions).sum::<usize>();
+        all.saturating_sub(self.expected.len())
     }
 
     /// Starts to copy the partitions that are new or have got a leader, and stops copying those that
@@ -183,7 +206,7 @@ impl<'a> Session<'a> {
             &mut plans,
             &self.state,
             &setup.options,
-            false,
+            Writers::All,
         )
         .await?;
         topics::apply(&setup.target, &mut plans).await?;
@@ -264,20 +287,7 @@ impl<'a> Session<'a> {
     }
 
     async fn write(&self, entries: Vec<Entry>) -> Result {
-        for (key, value) in entries {
-            let record = Outgoing {
-                key: Some(&key),
-                value: value.as_deref(),
-                timestamp: Producer::now_ms(),
-                partition: Some(0),
-                ..Outgoing::default()
-            };
-            let sent = self
-                .producer
-                .send_outgoing(&self.setup.state_topic, &record);
-            self.setup.target.check(sent.await)?;
-        }
-        Ok(())
+        self.setup.write(&self.producer, entries).await
     }
 
     fn entries(&mut self, changed: BTreeSet<TopicPartition>) -> Vec<Entry> {
@@ -334,19 +344,20 @@ impl<'a> Session<'a> {
     }
 
     /// The records before an error are still copied, because the source may be about to lose them.
-    async fn collect(&self) -> (Batch, Option<Error>) {
+    async fn collect(&mut self) -> (Batch, Option<Error>) {
         let (started, mut batches, mut bytes) = (Instant::now(), Vec::new(), 0);
         let mut error = None;
         while bytes < TRANSACTION_BYTES && error.is_none() {
             let Some(left) = TRANSACTION_TIME.checked_sub(started.elapsed()) else {
                 break;
             };
-            match self.consumer.poll(POLL_RECORDS, left).await {
-                Ok(Some(Polled::Records(batch))) => {
+            let source = &self.setup.source;
+            match source.poll(&self.consumer, &mut self.throttle, left).await {
+                Ok(Some(batch)) => {
                     bytes += batch.iter().map(|it| size(&it) + 64).sum::<usize>();
                     batches.push(batch);
                 }
-                Ok(_) => break,
+                Ok(None) => break,
                 Err(why) => error = Some(why),
             }
         }

@@ -6,11 +6,11 @@
 //! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs, the last cutover | with each change |
 //! | `history` | the older runs | after [`HEAD_RUNS`] new ones |
 //! | `group` | the offsets that the mirror has committed for a group | before it commits them |
+//! | `verified` | a [`Checkpoint`] | by `--verify`, outside the mirror's transactions |
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::ListPartitionOffsets;
-use ottla_client::{ConsumerRecord, Start, TopicPartition};
+use ottla_client::{ConsumerRecord, TopicPartition};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,7 @@ pub(super) enum Key {
     History(TopicPartition),
     /// A group and a topic.
     Group(String, String),
+    Verified(TopicPartition),
 }
 
 impl Key {
@@ -81,6 +82,32 @@ pub(super) struct Handover {
     pub(super) time_ms: i64,
     /// The end offset that the source had.
     pub(super) end: i64,
+}
+
+/// An offset on the source and one on the target.
+pub(super) type Pair = [i64; 2];
+
+/// How far a partition has been found to be the same in both clusters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    pub(super) topic_ids: [String; 2],
+    /// The last verified record on the source and on the target.
+    pub(super) last: [Stamp; 2],
+    /// The offsets of some records in both clusters, from the first one that both had. Unlike the
+    /// offset map, they are evenly spaced. For a compacted topic, only the first mark counts: it
+    /// has the offsets at which the comparison started.
+    pub(super) marks: Vec<Pair>,
+    /// The number of source records that were compared.
+    pub(super) records: u64,
+    /// For a compacted topic, a time at which the source had no later committed record.
+    pub(super) compacted_ms: Option<i64>,
+}
+
+impl Checkpoint {
+    /// The offsets at which the next comparison starts.
+    pub(super) fn end(&self) -> Pair {
+        self.last.map(|it| it.offset + 1)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,6 +177,7 @@ impl Copied {
 pub(super) struct State {
     pub(super) owner: Option<Owner>,
     pub(super) partitions: BTreeMap<TopicPartition, Copied>,
+    pub(super) checkpoints: BTreeMap<TopicPartition, Checkpoint>,
     /// By group and topic.
     pub(super) groups: BTreeMap<(String, String), Commits>,
 }
@@ -161,8 +189,7 @@ impl State {
         let id = TopicPartition::new(topic, 0);
         let mut ranges = target.ranges([&id]).await?;
         if !is_fenced {
-            let call = ListPartitionOffsets::new([id.clone()], Start::Latest);
-            let stable = target.all(call.committed()).await?[&id].offset;
+            let stable = target.stable_offsets([&id]).await?[&id];
             ranges.values_mut().for_each(|it| it.end = stable);
         }
         let corrupt = |why: String| {
@@ -188,7 +215,7 @@ impl State {
             };
             Ok(())
         };
-        target.read(ranges, visit, drop).await?;
+        target.read(ranges, visit).await?;
         // Compaction beside a running mirror can make an unfenced read inconsistent.
         State::decode(&values).map_err(|why| Failure {
             is_transient: !is_fenced,
@@ -226,6 +253,10 @@ impl State {
                 Key::Owner => state.owner = Some(parse(value)?),
                 Key::Group(group, topic) => _ = state.groups.insert((group, topic), parse(value)?),
                 Key::History(_) => {}
+                Key::Verified(id) => match parse::<Checkpoint>(value)? {
+                    it if it.marks.is_empty() => return Err(format!("{id} has no marks")),
+                    it => _ = state.checkpoints.insert(id, it),
+                },
                 Key::Partition(id) => {
                     let head: Head = parse(value)?;
                     // A topic that was copied again leaves a history that it does not use.

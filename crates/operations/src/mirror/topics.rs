@@ -76,6 +76,9 @@ pub struct TopicPlan {
     pub(super) target_partitions: usize,
     #[serde(skip)]
     pub(super) is_compacted: bool,
+    /// The lower `delete.retention.ms` of the two clusters.
+    #[serde(skip)]
+    pub(super) tombstone_ms: i64,
     /// Whether the target's topic gets `LogAppendTime` at the cutover, like the source's.
     #[serde(skip)]
     pub(super) wants_append_time: bool,
@@ -213,6 +216,11 @@ fn compacts(configs: &BTreeMap<String, String>) -> bool {
     (configs.get("cleanup.policy")).is_some_and(|it| it.contains("compact"))
 }
 
+fn tombstone_ms(entries: &[ConfigEntry]) -> i64 {
+    let entry = entries.iter().find(|it| it.name == "delete.retention.ms");
+    (entry.and_then(|it| it.value.as_ref()?.parse().ok())).unwrap_or(0)
+}
+
 fn new_topic(
     topic: &TopicDescription,
     entries: &[ConfigEntry],
@@ -253,6 +261,7 @@ fn new_topic(
             .replication_factor
             .map_or(default_factor, |it| it as usize),
         is_compacted: is_compacted || compacts(&configs),
+        tombstone_ms: tombstone_ms(entries),
         configs,
         lag: 0,
         warnings: Vec::from_iter((!skipped.is_empty()).then_some(warning)),
@@ -284,6 +293,7 @@ fn adapt_to(plan: &mut TopicPlan, existing: &TopicDescription, entries: &[Config
         Action::Keep
     };
     plan.is_compacted |= compacts(&plan.configs);
+    plan.tombstone_ms = plan.tombstone_ms.min(tombstone_ms(entries));
     (plan.replication_factor, plan.target_partitions) = (replicas(existing), theirs);
     plan.topic_ids[1] = existing.id.clone();
 }

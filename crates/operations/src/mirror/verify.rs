@@ -1,319 +1,309 @@
-//! Compares every record of the source with the target.
+//! Decides which parts of each partition to compare, and remembers the result in a [`Checkpoint`].
 //!
-//! The two clusters are read one after the other, and each partition is reduced to a digest per
-//! block of records. Only a block that differs is read again, to find the record. Compaction removes
-//! different records in each cluster, so a compacted partition is compared by the last record of
-//! each key instead.
+//! A log changes only at its end, at its start, by truncation and by compaction. With a checkpoint,
+//! a comparison therefore reads only:
+//! - the last verified record in both clusters, to rule out a truncation;
+//! - the records after it;
+//! - the records that the target has deleted since, which its retention has to explain;
+//! - the records around a group's offset that the offset map cannot translate exactly.
+//!
+//! Invariant: a doubt about a checkpoint never fails a comparison. It only makes it complete.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_client::{ConsumerRecord, Producer, Start, TopicPartition};
+use ottla_machine::CollectBTree;
+use serde::Serialize;
 
-use super::clusters::{Ranges, Side};
-use super::failure::{Failure, Result};
+use super::clusters::Ranges;
+use super::compare::{Outcome, Progress, SOURCE, TARGET, Window, compare};
+use super::failure::Result;
 use super::groups::{GroupOffsets, Refined};
 use super::options::{Event, Observer};
-use super::session::Session;
+use super::session::Setup;
+use super::state::{Checkpoint, Copied, Key, Pair, Stamp, State};
 use super::topics::TopicPlan;
 use crate::units::now_ms;
 
-const BLOCK_RECORDS: u64 = 4096;
-const SOURCE: usize = 0;
-const TARGET: usize = 1;
+/// Partitions are compared in batches of at least this many partitions and offsets. A larger batch
+/// would lose more work to an interruption, and a smaller one would keep fewer brokers busy.
+const BATCH: (usize, u64) = (16, 20_000_000);
+/// Marks are dropped as long as the others stay within this part of the partition of each other.
+const MARK_SPACING: i64 = 128;
 
 /// The result of a comparison that found no difference.
-#[derive(Debug, Default)]
-pub(super) struct Verified {
-    /// The source's records.
-    pub(super) records: u64,
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Verified {
+    /// The number of topics that were compared. Those that clients use on the target are not.
+    pub topics: usize,
+    /// The number of source records that were compared.
+    pub records: u64,
     /// Those of them that the target's retention has already deleted.
-    pub(super) expired: u64,
-    pub(super) refined: Refined,
+    pub expired: u64,
+    /// The number of source records that earlier runs have compared.
+    pub verified_earlier: u64,
 }
 
-/// Stands for one record, or for a block that starts at `offset`.
-#[derive(Clone, Copy, Debug, Default)]
-struct Digest {
-    offset: i64,
-    contents: u64,
-    /// `None` if a record has no timestamp, so that its copy has a new one.
-    timestamps: Option<u64>,
-    /// Whether the other cluster may have deleted this record's key.
-    is_optional: bool,
-    is_tombstone: bool,
+/// A partition to compare up to `copied.next` on the source, and up to `target_end`.
+pub(super) struct Subject<'a> {
+    pub(super) topic: &'a TopicPlan,
+    pub(super) copied: &'a Copied,
+    pub(super) target_end: i64,
 }
 
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+/// The reason for a comparison.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose<'a> {
+    /// Finds the exact translations of these offsets.
+    Cutover(&'a GroupOffsets),
+    /// Saves checkpoints. The compacted partitions include all that the source had at `time_ms`.
+    Ahead {
+        producer: &'a Producer,
+        time_ms: i64,
+    },
 }
 
-fn headers(record: &ConsumerRecord) -> Vec<(&[u8], Option<&[u8]>)> {
-    record.headers().map(|it| (it.key, it.value)).collect()
-}
-
-impl Digest {
-    fn of(record: &ConsumerRecord) -> Digest {
-        Digest {
-            offset: record.offset(),
-            contents: hash((record.key(), record.value(), headers(record))),
-            timestamps: u64::try_from(record.timestamp()).ok(),
-            is_optional: false,
-            is_tombstone: record.value().is_none(),
-        }
-    }
-
-    fn extend(&mut self, next: Digest) {
-        self.contents = hash((self.contents, next.contents));
-        self.timestamps = self.timestamps.zip(next.timestamps).map(hash);
-    }
-
-    fn is_copied_as(&self, copy: &Digest) -> bool {
-        self.contents == copy.contents
-            && self.timestamps.is_none_or(|it| Some(it) == copy.timestamps)
-    }
-}
-
-/// The comparison of one partition. Arrays have the source first.
-struct Partition<'a> {
+/// The comparison of one partition.
+struct Job<'a> {
+    id: &'a TopicPartition,
     topic: &'a TopicPlan,
-    ends: [i64; 2],
-    /// From these offsets on, retention has deleted nothing in either cluster.
-    anchor: [i64; 2],
-    target_has_expired: bool,
-    /// The records at the start that the other cluster no longer has.
-    skipped: [u64; 2],
-    counts: [u64; 2],
-    blocks: [Vec<Digest>; 2],
-    keys: HashMap<u64, [Option<Digest>; 2]>,
-    /// The groups' source offsets that the source has not reached yet.
-    wanted: BTreeSet<i64>,
-    /// Those offsets, by the number of records before them.
-    places: BTreeMap<u64, Vec<i64>>,
+    checkpoint: Option<&'a Checkpoint>,
+    target_start: i64,
+    /// The first one reaches the end of the partition.
+    windows: Vec<Window<'a>>,
+    outcomes: Vec<Outcome>,
 }
 
-impl Partition<'_> {
-    /// The keys of a compacted topic that have a value only on the source.
-    fn expired_keys(&self) -> u64 {
-        let pairs = self.keys.values();
-        let expired = pairs.filter(|it| matches!(it, [Some(ours), None] if !ours.is_tombstone));
-        expired.count() as u64
-    }
-
-    fn add(
-        &mut self,
-        side: usize,
-        record: &ConsumerRecord,
-        now: i64,
-        result: &mut Verified,
-    ) -> Result {
-        if self.topic.rejects(record.key()) {
-            return Ok(());
-        }
-        let (id, mut digest) = (record.topic_partition(), Digest::of(record));
-        result.records += u64::from(side == SOURCE);
-        let may_be_deleted = || {
-            let may_expire =
-                self.target_has_expired && self.topic.may_expire(record.timestamp(), now);
-            record.offset() < self.anchor[side] && (side == TARGET || may_expire)
-        };
-        if self.topic.is_compacted {
-            digest.is_optional = digest.is_tombstone || may_be_deleted();
-            self.keys.entry(hash(record.key())).or_default()[side] = Some(digest);
-            return Ok(());
-        }
-        if 0 < self.skipped[side] {
-            if !may_be_deleted() {
-                return Err(difference(id, [Some(record.offset()), None], ""));
-            }
-            self.skipped[side] -= 1;
-            result.expired += u64::from(side == SOURCE);
-            return Ok(());
-        }
-        let place = self.counts[side];
-        while side == SOURCE && self.wanted.first().is_some_and(|it| *it <= record.offset()) {
-            self.places
-                .entry(place)
-                .or_default()
-                .extend(self.wanted.pop_first());
-        }
-        if side == TARGET {
-            for offset in self.places.remove(&place).unwrap_or_default() {
-                result.refined.insert((id.clone(), offset), record.offset());
-            }
-        }
-        match self.blocks[side].last_mut() {
-            Some(block) if !place.is_multiple_of(BLOCK_RECORDS) => block.extend(digest),
-            _ => self.blocks[side].push(digest),
-        }
-        self.counts[side] += 1;
-        Ok(())
-    }
-
-    async fn compare(&self, id: &TopicPartition, sides: [&Side; 2]) -> Result {
-        let differing = self.keys.values().filter(|pair| match pair {
-            [Some(ours), Some(theirs)] => !ours.is_copied_as(theirs),
-            _ => pair.iter().flatten().any(|it| !it.is_optional),
-        });
-        let offsets = differing.map(|pair| pair.map(|it| it.map(|it| it.offset)));
-        if let Some(offsets) = offsets.min_by_key(|it| (it[0].unwrap_or(i64::MAX), it[1])) {
-            return Err(difference(id, offsets, " (the last record of its key)"));
-        }
-        let [ours, theirs] = &self.blocks;
-        let pairs = ours.iter().zip(theirs);
-        let index = pairs
-            .take_while(|(ours, theirs)| ours.is_copied_as(theirs))
-            .count();
-        if index == ours.len().max(theirs.len()) {
-            return Ok(());
-        }
-        let mut records = [Vec::new(), Vec::new()];
-        for side in [SOURCE, TARGET] {
-            let start = |index| {
-                self.blocks[side]
-                    .get(index)
-                    .map_or(self.ends[side], |it: &Digest| it.offset)
-            };
-            let range = Ranges::from([(id.clone(), start(index)..start(index + 1))]);
-            let visit = |it: &ConsumerRecord| {
-                records[side].push(Digest::of(it));
-                Ok(())
-            };
-            sides[side].read(range, visit, drop).await?;
-        }
-        let pairs = records[SOURCE].iter().zip(&records[TARGET]);
-        let index = pairs
-            .take_while(|(ours, theirs)| ours.is_copied_as(theirs))
-            .count();
-        Err(difference(
-            id,
-            records.map(|it| Some(it.get(index)?.offset)),
-            "",
-        ))
-    }
-}
-
-fn difference(id: &TopicPartition, offsets: [Option<i64>; 2], detail: &str) -> Failure {
-    let what = match offsets {
-        [Some(ours), Some(theirs)] => {
-            format!(
-                "offset {ours} on the source{detail} differs from offset {theirs} on the target"
-            )
-        }
-        [Some(ours), None] => {
-            format!("offset {ours} on the source{detail} is missing on the target")
-        }
-        [None, Some(theirs)] => {
-            format!("offset {theirs} on the target{detail} is missing on the source")
-        }
-        [None, None] => return Failure::retry(format!("{id} changed during the comparison")),
-    };
-    Failure::diverged(&id.topic, format!("the copy of {id} is wrong: {what}"))
-}
-
-/// Compares all partitions of a session that has copied everything, and stops at a difference.
-pub(super) async fn verify(
-    session: &Session<'_>,
-    groups: &GroupOffsets,
-    observer: Observer<'_>,
-) -> Result<Verified> {
-    let sides = session.setup.sides();
-    let mut ranges = [
-        sides[SOURCE].ranges(session.unused_partitions()).await?,
-        sides[TARGET].ranges(session.unused_partitions()).await?,
-    ];
-    let mut partitions = align(session, &mut ranges).await?;
-    for (id, offset) in groups.values().flatten() {
+impl<'a> Job<'a> {
+    fn new(
+        (id, subject): (&'a TopicPartition, &Subject<'a>),
+        checkpoint: Option<&'a Checkpoint>,
+        starts: Pair,
+        mut offsets: BTreeSet<i64>,
+    ) -> Job<'a> {
+        let Subject { topic, copied, .. } = *subject;
+        let window = |from, to| Window::new(topic, copied, starts, from, to);
+        let end = checkpoint.map(Checkpoint::end);
+        let mut windows = vec![window(end, [copied.next, subject.target_end])];
         // The target may still have the records before the source's start; the map finds those.
-        if let Some(it) = partitions
-            .get_mut(id)
-            .filter(|_| ranges[SOURCE][id].start <= *offset)
-        {
-            it.wanted.insert(*offset);
+        offsets.retain(|it| starts[SOURCE] <= *it && !topic.is_compacted);
+        windows[0].wanted = offsets.split_off(&end.map_or(0, |it| it[SOURCE]));
+        if let Some((Checkpoint { marks, .. }, end)) = checkpoint.zip(end) {
+            let mark = |index: usize| marks.get(index).copied().unwrap_or(end);
+            let kept = marks.partition_point(|it| it[TARGET] < starts[TARGET]);
+            if 0 < kept && starts[SOURCE] < mark(kept)[SOURCE] {
+                windows.push(window(Some(marks[0]), mark(kept)));
+            }
+            offsets.retain(|it| !copied.map.translate(*it).1);
+            for offset in offsets {
+                let found = windows.iter().position(|it| it.contains(offset));
+                let index = found.unwrap_or_else(|| {
+                    let after = marks.partition_point(|it| it[SOURCE] <= offset);
+                    windows.push(window(after.checked_sub(1).map(mark), mark(after)));
+                    windows.len() - 1
+                });
+                windows[index].wanted.insert(offset);
+            }
+        }
+        Job {
+            id,
+            topic,
+            checkpoint,
+            target_start: starts[TARGET],
+            windows,
+            outcomes: Vec::new(),
         }
     }
-    let size = |ranges: &Ranges| {
-        ranges
-            .values()
-            .map(|it| (it.end - it.start).max(0) as u64)
-            .sum::<u64>()
-    };
-    let sizes = [size(&ranges[SOURCE]), size(&ranges[TARGET])];
-    let (total, now, mut result) = (sizes[SOURCE] + sizes[TARGET], now_ms(), Verified::default());
-    for (side, ranges) in ranges.into_iter().enumerate() {
-        let visit = |record: &ConsumerRecord| {
-            let partition = partitions
-                .get_mut(record.topic_partition())
-                .expect("it was assigned");
-            partition.add(side, record, now, &mut result)
-        };
-        let end = sizes[..=side].iter().sum::<u64>();
-        let progress = |left| {
-            observer(Event::Verifying {
-                done: end.saturating_sub(left),
-                total,
-            })
-        };
-        sides[side].read(ranges, visit, progress).await?;
+
+    fn size(&self) -> u64 {
+        self.windows.iter().map(Window::size).sum()
     }
-    for (id, partition) in &partitions {
-        partition.compare(id, sides).await?;
-        result.expired += partition.expired_keys();
+
+    /// The checkpoint after the comparison, unless one of the clusters has no records.
+    fn checkpoint(&self, time_ms: i64) -> Option<Checkpoint> {
+        let (tail, old) = (&self.outcomes[0], self.checkpoint);
+        let last = |side: usize| tail.last[side].or(old.map(|it| it.last[side]));
+        let mut marks = old.map_or(Vec::new(), |it| it.marks.clone());
+        marks.retain(|it| self.target_start <= it[TARGET]);
+        marks.extend(self.outcomes.iter().flat_map(|it| &it.marks));
+        Some(Checkpoint {
+            topic_ids: self.topic.topic_ids.clone(),
+            last: [last(SOURCE)?, last(TARGET)?],
+            marks: thin(marks)?,
+            records: old.map_or(0, |it| it.records) + tail.records,
+            compacted_ms: self.topic.is_compacted.then_some(time_ms),
+        })
     }
-    Ok(result)
 }
 
-/// Retention deletes at different times in the two clusters. This counts the records up to a pair
-/// of offsets that are known to correspond, which tells how many to skip on one side.
-async fn align<'a>(
-    session: &'a Session<'_>,
-    ranges: &mut [Ranges; 2],
-) -> Result<BTreeMap<TopicPartition, Partition<'a>>> {
-    let (mut partitions, mut heads) = (BTreeMap::new(), [Ranges::new(), Ranges::new()]);
-    for id in session.unused_partitions() {
-        let (copied, topic) = (&session.state.partitions[id], &session.topics[&*id.topic]);
-        let (ours, theirs) = (
-            ranges[SOURCE][id].start..copied.next,
-            ranges[TARGET][id].clone(),
-        );
-        let start = theirs.start.max(copied.map.translate(ours.start).0);
-        let anchor = copied.map.anchor(ours.start, start);
-        let anchor = anchor.map_or([ours.end, start.max(copied.map.end().1)], Into::into);
-        if !topic.is_compacted {
-            heads[SOURCE].insert(id.clone(), ours.start..anchor[SOURCE]);
-            heads[TARGET].insert(id.clone(), start..anchor[TARGET]);
+/// Sorts marks and drops those that are not needed. Returns `None` if there are none.
+fn thin(mut marks: Vec<Pair>) -> Option<Vec<Pair>> {
+    marks.sort_unstable();
+    marks.dedup();
+    let (first, last) = (*marks.first()?, *marks.last()?);
+    let spacing = (last[SOURCE] - first[SOURCE]) / MARK_SPACING;
+    let mut kept = vec![first];
+    for pair in marks[1..].windows(2) {
+        if spacing < pair[1][SOURCE] - kept[kept.len() - 1][SOURCE] {
+            kept.push(pair[0]);
         }
-        let partition = Partition {
-            topic,
-            ends: [ours.end, theirs.end],
-            anchor,
-            target_has_expired: 0 < theirs.start,
-            skipped: [0; 2],
-            counts: [0; 2],
-            blocks: Default::default(),
-            keys: HashMap::new(),
-            wanted: BTreeSet::new(),
-            places: BTreeMap::new(),
-        };
-        partitions.insert(id.clone(), partition);
-        ranges[SOURCE].insert(id.clone(), ours);
-        ranges[TARGET].insert(id.clone(), start..theirs.end);
     }
-    for (side, heads) in heads.into_iter().enumerate() {
-        let count = |record: &ConsumerRecord| {
-            partitions
-                .get_mut(record.topic_partition())
-                .expect("it was assigned")
-                .skipped[side] += 1;
+    kept.extend((first != last).then_some(last));
+    Some(kept)
+}
+
+/// Why a checkpoint does not apply, as far as that is known without reading records.
+fn doubt(it: &Checkpoint, subject: &Subject, starts: Pair) -> Option<&'static str> {
+    let (topic, ends) = (subject.topic, [subject.copied.next, subject.target_end]);
+    let is_kept = |side: usize| (starts[side]..ends[side]).contains(&it.last[side].offset);
+    // A tombstone that the source removes before it is copied leaves its key on the target, among
+    // the verified records. The other half of the time allows for clocks that differ.
+    let is_old = |time_ms: i64| topic.tombstone_ms / 2 <= now_ms().saturating_sub(time_ms);
+    if it.topic_ids != topic.topic_ids || it.compacted_ms.is_some() != topic.is_compacted {
+        Some("the topic has changed")
+    } else if !is_kept(SOURCE) || !is_kept(TARGET) {
+        Some("the last verified record was deleted")
+    } else if it.compacted_ms.is_some_and(is_old) {
+        Some("half of delete.retention.ms has passed")
+    } else if topic.is_compacted && it.marks[0][TARGET] < starts[TARGET] {
+        Some("the target has deleted records")
+    } else {
+        None
+    }
+}
+
+/// Looks up the checkpoint of each partition, and plans the windows that it leaves.
+async fn plan<'a>(
+    setup: &Setup,
+    state: &'a State,
+    subjects: &'a BTreeMap<TopicPartition, Subject<'a>>,
+    purpose: Purpose<'_>,
+    observer: Observer<'_>,
+) -> Result<Vec<Job<'a>>> {
+    let ids = subjects.keys();
+    let ours = setup.source.offsets(ids.clone(), Start::Earliest).await?;
+    let theirs = setup.target.offsets(ids, Start::Earliest).await?;
+    let starts = |id: &TopicPartition| [ours[id], theirs[id]];
+    let mut drop_checkpoint = |id: &TopicPartition, why: &str| {
+        let note = format!("Comparing all of {id} again, because {why}.");
+        observer(Event::Note(note));
+    };
+    let mut checkpoints = BTreeMap::new();
+    for (id, subject) in subjects.iter().filter(|_| !setup.options.reread) {
+        if let Some(it) = state.checkpoints.get(id) {
+            match doubt(it, subject, starts(id)) {
+                Some(why) => drop_checkpoint(id, why),
+                None => _ = checkpoints.insert(id, it),
+            }
+        }
+    }
+    for (side, cluster) in setup.sides().into_iter().enumerate() {
+        let last = |it: &Checkpoint| it.last[side].offset..it.last[side].offset + 1;
+        let ranges = checkpoints.iter().map(|(id, it)| ((*id).clone(), last(it)));
+        let (ranges, mut found): (Ranges, _) = (ranges.collect_btree(), BTreeMap::new());
+        let visit = |record: &ConsumerRecord| {
+            found.insert(record.topic_partition().clone(), Stamp::of(record));
             Ok(())
         };
-        session.setup.sides()[side].read(heads, count, drop).await?;
+        cluster.read(ranges, visit).await?;
+        let changed = checkpoints.extract_if(.., |id, it| found.get(*id) != Some(&it.last[side]));
+        for (id, _) in changed {
+            drop_checkpoint(id, "the last verified record was compacted or replaced");
+        }
     }
-    for it in partitions.values_mut() {
-        let shared = it.skipped[SOURCE].min(it.skipped[TARGET]);
-        it.skipped = it.skipped.map(|count| count - shared);
+    let mut offsets = BTreeMap::<_, BTreeSet<_>>::new();
+    if let Purpose::Cutover(groups) = purpose {
+        for (id, offset) in groups.values().flatten() {
+            offsets.entry(id).or_default().insert(*offset);
+        }
     }
-    Ok(partitions)
+    let job = |it @ (id, _): (&'a TopicPartition, &Subject<'a>)| {
+        let offsets = offsets.remove(id).unwrap_or_default();
+        Job::new(it, checkpoints.get(id).copied(), starts(id), offsets)
+    };
+    Ok(subjects.iter().map(job).collect())
+}
+
+/// Compares the windows of the jobs. A consumer reads one range of a partition at a time.
+async fn run(setup: &Setup, jobs: &mut [Job<'_>], progress: &mut Progress<'_>) -> Result {
+    for round in 0..jobs.iter().map(|it| it.windows.len()).max().unwrap_or(0) {
+        let windows = jobs.iter();
+        let windows = windows.filter_map(|it| Some((it.id, it.windows.get(round)?)));
+        let mut outcomes = compare(setup, windows.collect_btree(), progress).await?;
+        for job in jobs.iter_mut() {
+            job.outcomes.extend(outcomes.remove(job.id));
+        }
+    }
+    Ok(())
+}
+
+/// Compares all that no checkpoint covers, and stops at a difference.
+pub(super) async fn verify(
+    setup: &Setup,
+    state: &State,
+    subjects: &BTreeMap<TopicPartition, Subject<'_>>,
+    purpose: Purpose<'_>,
+    observer: Observer<'_>,
+) -> Result<(Verified, Refined)> {
+    let jobs = plan(setup, state, subjects, purpose, observer).await?;
+    let progress = &mut Progress::new(jobs.iter().map(Job::size).sum(), observer);
+    let topics: BTreeSet<_> = subjects.keys().map(|it| &it.topic).collect_btree();
+    let mut refined = Refined::new();
+    let mut verified = Verified {
+        topics: topics.len(),
+        ..Verified::default()
+    };
+    let (mut jobs, mut batch, mut size) = (jobs.into_iter(), Vec::new(), 0);
+    while let Some(job) = jobs.next() {
+        size += job.size();
+        batch.push(job);
+        if 0 < jobs.len() && (batch.len() < BATCH.0 || size < BATCH.1) {
+            continue;
+        }
+        run(setup, &mut batch, progress).await?;
+        if let Purpose::Ahead { producer, time_ms } = purpose {
+            let entries = batch.iter().filter_map(|job| {
+                let new = job.checkpoint(time_ms);
+                let is_changed = new.as_ref() != state.checkpoints.get(job.id);
+                is_changed.then(|| Key::Verified(job.id.clone()).entry(new.as_ref()))
+            });
+            setup.write(producer, entries.collect()).await?;
+            (setup.target).check(producer.flush(producer.max_block()).await)?;
+        }
+        for job in batch.drain(..) {
+            verified.verified_earlier += job.checkpoint.map_or(0, |it| it.records);
+            for it in job.outcomes {
+                verified.records += it.records;
+                verified.expired += it.expired;
+                let exact = it.refined.into_iter();
+                refined.extend(exact.map(|[ours, theirs]| ((job.id.clone(), ours), theirs)));
+            }
+        }
+        size = 0;
+    }
+    Ok((verified, refined))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_machine::Rng;
+
+    use super::*;
+
+    #[test]
+    fn marks_stay_few_and_evenly_spaced() {
+        let (rng, mut marks) = (&mut Rng::new([3; 32]), vec![[0, 0]]);
+        for _ in 0..300 {
+            for _ in 0..rng.below(200) {
+                let next = marks[marks.len() - 1][SOURCE] + 1 + rng.below(10) as i64;
+                marks.push([next, next * 2]);
+            }
+            let last = marks[marks.len() - 1];
+            marks = thin(marks).unwrap();
+            assert_eq!((marks[0], marks[marks.len() - 1]), ([0, 0], last));
+            assert!(marks.len() as i64 <= 2 * MARK_SPACING + 2);
+            let widest = (last[SOURCE] / MARK_SPACING).max(10);
+            assert!(marks.windows(2).all(|it| it[1][0] - it[0][0] <= widest));
+        }
+    }
 }

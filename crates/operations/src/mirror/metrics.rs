@@ -1,0 +1,47 @@
+//! The metrics of a running mirror. The mirror updates them, and any thread can report them.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ottla_machine::Inspect;
+
+/// A handle to the metrics of one mirror.
+#[derive(Clone, Debug, Default)]
+pub struct Metrics(Arc<Mutex<Values>>);
+
+#[derive(Debug, Default)]
+pub(super) struct Values {
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+    /// Unknown until the first copy.
+    pub(super) lag: Option<u64>,
+    pub(super) errors: u64,
+    pub(super) stopped_partitions: usize,
+    /// When both clusters last listed their topics.
+    pub(super) contact_ms: i64,
+    pub(super) is_copying: bool,
+}
+
+impl Metrics {
+    pub(super) fn values(&self) -> MutexGuard<'_, Values> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// False while the mirror starts, or starts again after an error.
+    pub fn is_copying(&self) -> bool {
+        self.values().is_copying
+    }
+
+    /// Reports the metrics that `docs/metrics.md` describes.
+    pub fn inspect(&self, out: &mut dyn Inspect) {
+        let it = self.values();
+        out.counter("ottla_mirror_records_total", &[], it.records);
+        out.counter("ottla_mirror_bytes_total", &[], it.bytes);
+        out.counter("ottla_mirror_errors_total", &[], it.errors);
+        if let Some(lag) = it.lag {
+            out.gauge("ottla_mirror_lag", &[], lag as i64);
+        }
+        let (stopped, contact) = (it.stopped_partitions as i64, it.contact_ms / 1000);
+        out.gauge("ottla_mirror_stopped_partitions", &[], stopped);
+        out.gauge("ottla_mirror_contact_timestamp_seconds", &[], contact);
+    }
+}
