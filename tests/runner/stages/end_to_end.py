@@ -110,7 +110,7 @@ def crash() -> None:
     pytest("crash", workers=4)
 
 
-@folder_stage("tests/e2e/migration/*")
+@folder_stage("tests/e2e/migration/*", "docs/data-directory.md")
 def cluster() -> None:
     """real clusters: crashes under load, rolling restarts, reassignment, coordinator failover, dedicated controllers and tiered storage"""
     programs("openssl", "strace")
