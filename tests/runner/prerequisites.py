@@ -104,12 +104,13 @@ def deployment_tools() -> None:
         if not shutil.which(program):
             raise Failed(f"{program} is missing; this stage needs {package}")
     tools = CACHE / "deploy"
-    if (tools / "installed").exists():
+    if (tools / "installed").exists() and (tools / "kubernetes").exists():
         return
     shutil.rmtree(tools, ignore_errors=True)
     run(sys.executable, "-m", "venv", tools / "venv")
     pip_install("kubernetes-validate==1.37.0", python=tools / "venv" / "bin" / "python")
     conda_packages(tools / "conda", "kubernetes-helm=4.2", "docker-compose=5.5")
+    conda_packages(tools / "kubernetes", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd")
     # Only Debian's package has promtool. Installing it would start a Prometheus service.
     run("apt-get", "download", "--quiet=2", "prometheus", cwd=tools, attempts=3)
     run("dpkg", "--extract", *tools.glob("*.deb"), tools / "debian")

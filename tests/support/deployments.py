@@ -20,7 +20,9 @@ CHART = DEPLOY / "helm" / "ottla"
 TOOLS = Path(os.environ.get("OTTLA_DEPLOY_TOOLS", ROOT / ".cache" / "deploy"))
 HELM, COMPOSE = TOOLS / "conda" / "bin" / "helm", TOOLS / "conda" / "bin" / "docker-compose"
 PROMETHEUS, PROMTOOL = TOOLS / "debian" / "usr" / "bin" / "prometheus", TOOLS / "debian" / "usr" / "bin" / "promtool"
-VENV = TOOLS / "venv" / "bin"
+VENV, KUBERNETES = TOOLS / "venv" / "bin", TOOLS / "kubernetes" / "bin"
+HOST_IP = "${env:HOST_IP}"
+DNS_NAME = "external-dns.alpha.kubernetes.io/hostname"
 
 
 def run(*command, stdin="", code=0):
@@ -44,6 +46,16 @@ def parse_yaml(text):
     return [document for document in json.loads(run(VENV / "python", "-c", program, stdin=text)) if document]
 
 
+def example(*names):
+    """The values of these examples in the manual, merged as by Helm."""
+    values = {}
+    for name in names:
+        text = re.search(rf"```yaml {name}\n(.*?)```", (ROOT / "docs" / "deployment.md").read_text(), re.S)[1]
+        for key, value in parse_yaml(text)[0].items():
+            values[key] = values[key] | value if key in values else value
+    return values
+
+
 def template(values, release="ottla", code=0):
     values = json.dumps({"image": {"repository": "example/ottla"}, **values})
     return run(HELM, "template", release, CHART, "--namespace", "data", "--values", "-", stdin=values, code=code)
@@ -53,7 +65,12 @@ class Network:
     """The local ports of the containers' addresses."""
 
     def __init__(self):
-        self.port = functools.cache(lambda host, port: free_port())
+        self._own_port = functools.cache(lambda host, port: free_port())
+        # The container address behind each address of a Service.
+        self.routes = {}
+
+    def port(self, host, port):
+        return self._own_port(*self.routes.get((host, port), (host, port)))
 
     def localize(self, text, host, published=None):
         """Rewrites the addresses in a setting of the container `host`.
@@ -62,10 +79,12 @@ class Network:
         """
         def local(found):
             name, port = found[1], int(found[2])
+            if name == HOST_IP:
+                return f"{name}:{self.port(name, port)}"
             if name in ("127.0.0.1", "localhost"):
                 return f"{name}:{self.port(*(published or {}).get(port, (host, port)))}"
             return f"127.0.0.1:{self.port(host if name in ('', '0.0.0.0') else name, port)}"
-        return re.sub(r"([a-z0-9.-]*):(\d{4,5})\b", local, text)
+        return re.sub(rf"({re.escape(HOST_IP)}|[a-z0-9.-]*):(\d{{4,5}})\b", local, text)
 
 
 class Container(Broker):
@@ -120,11 +139,20 @@ class Release:
         self.objects = {(it["kind"], it["metadata"]["name"]): it for it in parse_yaml(template(values))}
         stateful_set = self.objects["StatefulSet", "ottla"]["spec"]
         self.domain = f"{stateful_set['serviceName']}.data.svc.cluster.local"
+        self._route_external_services()
         for ordinal in range(stateful_set["replicas"]):
             if ordinal == len(self.pods):
                 self.pods.append(self.make(f"ottla-{ordinal}", Container))
             self._configure(self.pods[ordinal], stateful_set["template"]["spec"]["containers"][0])
         return self
+
+    def _route_external_services(self):
+        """A node port is open on the Kubernetes node, and a load balancer has the name in its annotation."""
+        for (kind, _), service in self.objects.items():
+            if kind == "Service" and (pod := service["spec"]["selector"].get("statefulset.kubernetes.io/pod-name")):
+                (port,) = service["spec"]["ports"]
+                address = (HOST_IP, port["nodePort"]) if "nodePort" in port else (service["metadata"]["annotations"][DNS_NAME], port["port"])
+                self.network.routes[address] = (f"{pod}.{self.domain}", port.get("targetPort", port["port"]))
 
     def _configure(self, pod, container):
         name = pod.directory.name
@@ -140,6 +168,7 @@ class Release:
             (pod.directory / "settings" / file).write_text(localize(text))
         pod.ports = {it["name"]: self.network.port(host, it["containerPort"]) for it in container["ports"]}
         pod.port = pod.ports["internal"]
+        pod.environment = {it["name"]: "127.0.0.1" for it in container["env"] if it.get("valueFrom") == {"fieldRef": {"fieldPath": "status.hostIP"}}}
         pod.arguments = [localize(word) for word in container["args"]]
         pod.commands = [[localize(word) for word in container["startupProbe"]["exec"]["command"][1:]]]
         probes = (container[kind]["httpGet"] for kind in ("readinessProbe", "livenessProbe"))

@@ -17,11 +17,35 @@ config: {}
 # Settings for single nodes, by node id, such as `"0": {broker.rack: zone-a}`.
 nodeConfig: {}
 # The chart exposes the ports that these settings or `extraEnv` enable, such as
-# `schema-registry: ":8081"`. List any that it cannot see here, as `{name: external, port: 9095}`.
+# `schema-registry: ":8081"`. List any that it cannot see here, as `{name: replication, port: 9096}`.
 extraPorts: []
 
+# Access from outside the Kubernetes cluster: the listener EXTERNAL on port 9095, a bootstrap
+# Service, and a Service for each broker.
+external:
+  # NodePort or LoadBalancer.
+  type: ""
+  # Required: SASL_SSL, SSL, SASL_PLAINTEXT or PLAINTEXT. Put its keystore and mechanisms in `config`.
+  protocol: ""
+  # The host that each broker advertises, with {id} for its id, such as kafka-{id}.example.org.
+  # With NodePort, the default is the IPv4 address of the pod's Kubernetes node.
+  host: ""
+  # Also exposes the Schema Registry, on the bootstrap Service.
+  registry: false
+  # With NodePort, broker N has the port firstNodePort + N. Each release needs its own ports.
+  bootstrapNodePort: 30092
+  firstNodePort: 30100
+  registryNodePort: 30081
+  # With LoadBalancer, admits only these CIDR ranges.
+  sourceRanges: []
+  # Local keeps the clients' addresses for ACLs, but a node port then works only on its pod's node.
+  trafficPolicy: Cluster
+  bootstrapAnnotations: {}
+  # These may contain {id}.
+  brokerAnnotations: {}
+
 storage:
-  # Kubernetes rejects a change of this value; docs/deployment.md explains how to grow the volumes.
+  # After a change, `helm upgrade` stops and prints the command that grows the volumes.
   size: 20Gi
   # The default is the cluster's default storage class.
   className: ""

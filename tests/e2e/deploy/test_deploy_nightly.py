@@ -16,12 +16,13 @@ from confluent_kafka import Producer
 
 from brokers import BINARY, ROOT, TARGET, Ottla, free_port, wait_until
 from commands import Cli
-from deployments import CHART, DEPLOY, HELM, PROMETHEUS, PROMTOOL, VENV, Release, compose, get, parse_yaml, run, template
+from deployments import CHART, DEPLOY, HELM, PROMETHEUS, PROMTOOL, VENV, Release, compose, example, get, parse_yaml, run, template
 from launcher import start_together
 
 pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
 
 UNIT = DEPLOY / "systemd" / "ottla.service"
+OPEN_NODE_PORTS = {"type": "NodePort", "protocol": "PLAINTEXT"}
 
 
 def start(containers):
@@ -29,9 +30,13 @@ def start(containers):
     start_together(containers, pause=0.2)
 
 
-def secured_values():
-    """The example in the manual."""
-    return parse_yaml(re.search(r"```yaml secured.yaml\n(.*?)```", (ROOT / "docs" / "deployment.md").read_text(), re.S)[1])[0]
+def admin_properties(directory):
+    """The login of the user admin, with the CA of `ottla security init`."""
+    (directory / "admin.properties").write_text(
+        f"security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={directory}/secure/ca.crt\n"
+        'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="secret";\n'
+        "basic.auth.credentials.source=SASL_INHERIT\n")
+    return "--command-config", "admin.properties"
 
 
 def partitions_seen_by(node):
@@ -165,7 +170,7 @@ def test_node_uses_only_the_system_calls_that_the_unit_allows(own, tmp_path):
 
 
 def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
-    everything = {**secured_values(), "replicas": 5, "antiAffinity": "preferred", "console": {"enabled": True},
+    everything = {**example("secured.yaml", "external.yaml"), "replicas": 5, "antiAffinity": "preferred", "console": {"enabled": True},
                   "storage": {"className": "fast"}, "imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"disk": "ssd"},
                   "tolerations": [{"operator": "Exists"}], "priorityClassName": "high", "podAnnotations": {"a": 1},
                   "podLabels": {"a": 1}, "serviceAccountName": "ottla", "podSecurityContext": {"runAsUser": 2000},
@@ -185,6 +190,13 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
     ({"config": {"log": {"retention": 1}}}, "ottla", "config/log"),
     ({"config": {"node.id": 1}}, "ottla", "cannot set node.id"),
     ({"podLabels": {"app.kubernetes.io/name": "a"}}, "ottla", "cannot set the label"),
+    ({"external": {"type": "NodePort"}}, "ottla", "set external.protocol"),
+    ({"external": {**OPEN_NODE_PORTS, "type": "LoadBalancer", "host": "kafka"}}, "ottla", "a name with {id}"),
+    ({"external": {**OPEN_NODE_PORTS, "host": "kafka:9092"}}, "ottla", "external/host"),
+    ({"external": {**OPEN_NODE_PORTS, "registry": True}}, "ottla", "set config.schema-registry"),
+    ({"external": {**OPEN_NODE_PORTS, "sourceRanges": ["10.0.0.0/8"]}}, "ottla", "use a firewall"),
+    ({"external": OPEN_NODE_PORTS, "config": {"listeners": "CLIENT://:9092, external://:9096"}}, "ottla", "remove it from listeners"),
+    ({"external": {**OPEN_NODE_PORTS, "protocol": "SSL"}, "config": {"super.users": "User:ANONYMOUS"}}, "ottla", "would be the super user"),
     ({}, "a" * 47, "choose a release name"),
 ])
 def test_chart_rejects_bad_values(values, release, message):
@@ -212,7 +224,7 @@ def test_platform_can_assign_the_user_id():
 
 def test_values_of_an_earlier_chart_keep_the_user_id():
     # Null removes the key, as `helm upgrade --reuse-values` from such a chart does.
-    manifests = parse_yaml(template({"podSecurityContext": None, "podLabels": None, "extraPorts": None}))
+    manifests = parse_yaml(template({"podSecurityContext": None, "podLabels": None, "extraPorts": None, "external": None}))
     pod = next(it["spec"]["template"]["spec"] for it in manifests if it["kind"] == "StatefulSet")
     assert [pod["securityContext"][it] for it in ("runAsUser", "runAsGroup", "fsGroup")] == [10001] * 3
 
@@ -220,8 +232,8 @@ def test_values_of_an_earlier_chart_keep_the_user_id():
 def test_only_changed_settings_restart_the_pods():
     def pod(**values):
         return next(it["spec"]["template"] for it in parse_yaml(template(values)) if it["kind"] == "StatefulSet")
-    assert pod() == pod(replicas=4)
-    for values in ({"replicas": 1}, {"config": {"num.partitions": 2}}, {"nodeConfig": {"2": {"broker.rack": "c"}}}):
+    assert pod() == pod(replicas=4) and pod(external=OPEN_NODE_PORTS) == pod(external=OPEN_NODE_PORTS, replicas=4)
+    for values in ({"replicas": 1}, {"config": {"num.partitions": 2}}, {"nodeConfig": {"2": {"broker.rack": "c"}}}, {"external": OPEN_NODE_PORTS}):
         assert pod() != pod(**values), values
 
 
@@ -273,6 +285,42 @@ def test_release_grows_from_one_node_to_four(own, tmp_path):
     cli("topic", "create", "wide", "-r", 4)
 
 
+def test_node_ports_are_added_to_a_running_release(own, tmp_path):
+    release = Release(own).apply({})
+    start(release.pods)
+    Cli(tmp_path, release.pods[0].address)("topic", "create", "orders", "--partitions", 3)
+    release.apply({"external": OPEN_NODE_PORTS})
+    for pod in reversed(release.pods):
+        assert pod.stop() == 0
+        start([pod])
+    assert_served_externally(Cli(tmp_path, release.pods[0].address_of("external")), release)
+
+
+def test_load_balancers_serve_logins_and_the_registry(own, tmp_path):
+    Cli(tmp_path, None)("security", "init", "--hosts", "localhost", "--out", "secure")
+    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(example("secured.yaml", "external.yaml"))
+    start(release.pods)
+    Cli(tmp_path, release.pods[0].address)("user", "add", "admin", "--password-file", "-", stdin="secret")
+    ports = {it["name"]: release.network.port(f"ottla-1.{release.domain}", it["port"]) for it in release.objects["Service", "ottla-external"]["spec"]["ports"]}
+    cli = Cli(tmp_path, f"127.0.0.1:{ports['external']}", {"OTTLA_COMMAND_CONFIG": admin_properties(tmp_path)[1]})
+    cli("topic", "create", "orders", "--partitions", 3)
+    assert_served_externally(cli, release)
+    (tmp_path / "order.avsc").write_text('"string"')
+    registry = ("--registry", f"https://127.0.0.1:{ports['schema-registry']}")
+    cli("schema", "register", "orders-value", "order.avsc", *registry)
+    assert "orders-value" in cli("schema", "list", *registry)
+
+
+def assert_served_externally(cli, release):
+    """Each broker advertises the address of its own Service, and the NetworkPolicy admits everyone to it."""
+    expected = [pod.address_of("external") for pod in release.pods]
+    wait_until(lambda: all(it in cli("cluster", "describe") for it in expected), "the external addresses", 60, 0.2)
+    for partition in range(3):
+        cli("produce", "orders", "--partition", partition, "--value", partition)
+    assert sorted(cli("consume", "orders", "--count", 3).split()) == ["0", "1", "2"]
+    assert {"port": 9095} in release.objects["NetworkPolicy", "ottla"]["spec"]["ingress"][0]["ports"]
+
+
 # Prometheus and Grafana
 
 
@@ -304,14 +352,11 @@ def prometheus(directory, targets):
 
 def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
     Cli(tmp_path, None)("security", "init", "--hosts", "localhost", "--out", "secure")
-    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(secured_values())
+    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(example("secured.yaml"))
     start(release.pods)
     internal = Cli(tmp_path, release.pods[0].address)
     internal("user", "add", "admin", "--password-file", "-", stdin="secret")
-    (tmp_path / "admin.properties").write_text(
-        f"security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={tmp_path}/secure/ca.crt\n"
-        'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="secret";\n')
-    login = ("--bootstrap", release.pods[0].address_of("client"), "--command-config", "admin.properties")
+    login = ("--bootstrap", release.pods[0].address_of("client"), *admin_properties(tmp_path))
     wait_until(lambda: internal.run("topic", "create", "orders", "--if-not-exists", *login, code=None).returncode == 0, "the login", 60, 0.2)
 
     dashboard = json.loads((DEPLOY / "grafana" / "ottla.json").read_text())

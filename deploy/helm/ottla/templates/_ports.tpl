@@ -18,6 +18,9 @@ The ports that the values enable besides the chart's own, as a JSON object. Each
 {{- range $values.extraPorts -}}
 {{- $_ := set $ports (int .port | toString) (dict "name" .name "internal" false "balanced" true) -}}
 {{- end -}}
+{{- if include "ottla.external" . | fromJson -}}
+{{- $_ := set $ports "9095" (dict "name" "external" "internal" false "balanced" false) -}}
+{{- end -}}
 {{- $sources := list $common -}}
 {{- range $values.nodeConfig -}}
 {{- $sources = append $sources (merge (deepCopy .) $common) -}}

@@ -46,6 +46,9 @@
 {{- $_ := set $settings $key $value -}}
 {{- end -}}
 {{- end -}}
+{{- with include "ottla.external" $root | fromJson -}}
+{{- include "ottla.addExternalListener" (list . $id $settings) -}}
+{{- end -}}
 
 {{- range $key, $value := $settings }}
 {{- /* toString would write a large number with an exponent. */}}

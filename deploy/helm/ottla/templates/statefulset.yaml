@@ -1,9 +1,12 @@
 {{- $name := include "ottla.name" . -}}
+{{- include "ottla.checkStorage" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "ottla.labels" . | nindent 4 }}
+  annotations:
+    ottla/storage-size: {{ .Values.storage.size | quote }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -57,6 +60,11 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            {{- if include "ottla.external" . | fromJson }}
+            - name: HOST_IP
+              valueFrom:
+                fieldRef: {fieldPath: status.hostIP}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
