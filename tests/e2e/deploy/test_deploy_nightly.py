@@ -352,7 +352,10 @@ def prometheus(directory, targets):
 
 def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
     Cli(tmp_path, None)("security", "init", "--hosts", "localhost", "--out", "secure")
-    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(example("secured.yaml"))
+    values = example("secured.yaml")
+    # Only a node with an object store has the metrics of tiered storage.
+    values["config"] |= {"remote.log.storage.system.enable": True, "remote.log.storage.url": (tmp_path / "store").as_uri()}
+    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(values)
     start(release.pods)
     internal = Cli(tmp_path, release.pods[0].address)
     internal("user", "add", "admin", "--password-file", "-", stdin="secret")
