@@ -26,6 +26,9 @@ pub struct Arguments {
 pub enum Command {
     /// Run one node, until SIGTERM or Ctrl-C
     Serve(Box<Serve>),
+    /// Try a temporary cluster of three nodes, with generated orders and the web console
+    #[command(after_help = DEMO_HELP)]
+    Demo,
     /// Check an Ottla or Kafka data directory for corruption, without modifying it
     Check(Check),
     /// Inspect log files
@@ -47,7 +50,7 @@ pub enum Command {
 
 /// The sections of `ottla --help`. A command that is not listed goes into the last one.
 const SECTIONS: [(&str, &str); 5] = [
-    ("Run a node", "serve security check log"),
+    ("Run a node", "serve demo security check log"),
     ("Read and write records", "produce consume sql mirror"),
     (
         "Manage a cluster",
@@ -81,6 +84,21 @@ pub fn definition() -> clap::Command {
     let start = "{about}\n\n{usage-heading} {usage}\n\n";
     command.help_template(format!("{start}{list}Options:\n{{options}}{{after-help}}"))
 }
+
+const DEMO_HELP: &str = "\
+Runs three nodes, the Schema Registry and the web console in one process, on free ports of
+127.0.0.1. A producer writes to the topic orders, and the group billing reads it. Commands on
+standard input kill and start nodes, and check that no acknowledged order is lost.
+
+Examples:
+  ottla demo
+  printf 'kill 2\\nstart 2\\nquit\\n' | ottla demo
+
+The data is in a new directory under TMPDIR or /tmp, which is deleted at the end. The topic orders
+retains 4 MiB per partition, and a check covers the latest 10,000 orders. Without input, the demo
+runs until Ctrl-C or SIGTERM.
+
+Exit codes: 0 after quit or a signal, 1 after a failure or if a check has found a lost order.";
 
 const COMPLETION_EXAMPLES: &str = "\
 Examples:

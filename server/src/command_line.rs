@@ -32,6 +32,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
     };
     let result = match parsed.command {
         Command::Serve(flags) => serve(&flags).map(|()| true),
+        Command::Demo => crate::demo::run(),
         Command::Check(flags) => {
             let mut out = io::BufWriter::new(io::stdout().lock());
             check(&flags.dirs, &mut out)

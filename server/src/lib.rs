@@ -8,6 +8,7 @@
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
 //! | The web console | [`console`] |
+//! | A cluster to try things on | `demo`, with the embedded cluster of the crate `ottla` |
 //! | SQL, which is a separate program | [`sql`] |
 //! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
 //! | Commands for a running cluster | the crate [`ottla_cli`] |
@@ -20,6 +21,7 @@ pub mod arguments;
 pub mod check;
 pub mod command_line;
 pub mod console;
+mod demo;
 mod disk_space;
 pub mod dump;
 pub mod environment;

@@ -146,7 +146,7 @@ fn reserve_descriptors_for_nodes(configuration: &mut Configuration) {
 
 /// Raises the open file limit, because every connection and segment needs a descriptor. The low
 /// soft limit only protects programs that use `select`.
-fn raise_open_files() {
+pub(crate) fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current < limit.maximum || limit.maximum.is_none() {
         let raised = Rlimit {

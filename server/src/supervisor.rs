@@ -115,6 +115,24 @@ impl SupervisorSetup {
         })
     }
 
+    /// For a command that has no node of its own: calls `stop` on another thread after the first
+    /// signal. A later Ctrl-C exits immediately.
+    pub(crate) fn notify(mut self, stop: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        let receive = move || {
+            self.runtime.block_on(next_signal(&mut self.signals));
+            let first = Instant::now();
+            stop();
+            loop {
+                let signal = self.runtime.block_on(next_signal(&mut self.signals));
+                if signal.is_interactive && first.elapsed() > REPEAT_WINDOW {
+                    std::process::exit(1);
+                }
+            }
+        };
+        let thread = thread::Builder::new().name("ottla-signals".to_owned());
+        thread.spawn(receive).map(drop)
+    }
+
     /// Starts the supervisor thread for a node.
     pub fn start(self, node: Arc<dyn NodeControl>) -> io::Result<Supervisor> {
         let (close, closed) = oneshot::channel();
@@ -187,6 +205,18 @@ fn is_ignored(number: i32) -> bool {
     mask.is_some_and(|mask| mask >> (number - 1) & 1 == 1)
 }
 
+async fn next_signal(signals: &mut [(StopSignal, unix::Signal)]) -> StopSignal {
+    poll_fn(|context| {
+        for (stop, signal) in signals.iter_mut() {
+            if signal.poll_recv(context).is_ready() {
+                return Poll::Ready(*stop);
+            }
+        }
+        Poll::Pending
+    })
+    .await
+}
+
 async fn supervise(
     node: Arc<dyn NodeControl>,
     mut signals: Vec<(StopSignal, unix::Signal)>,
@@ -205,20 +235,12 @@ async fn supervise(
     tokio::task::spawn_local(systemd::feed_watchdog(Health::new(node.clone())));
     let mut stop_requested: Option<Instant> = None;
     loop {
-        let any = poll_fn(|context| {
-            for (stop, signal) in &mut signals {
-                if signal.poll_recv(context).is_ready() {
-                    return Poll::Ready(*stop);
-                }
-            }
-            Poll::Pending
-        });
         let StopSignal {
             name,
             is_interactive,
             ..
         } = tokio::select! {
-            stop = any => stop,
+            stop = next_signal(&mut signals) => stop,
             _ = &mut closed => return,
         };
         match stop_requested {

@@ -44,10 +44,10 @@ const LAYERS: &[(&str, u32)] = &[
     ("crates/proxy", 8),
     ("crates/registry", 8),
     ("bindings/rust", 9),
-    ("server", 9),
+    ("server", 10),
     ("bindings/c", 10),
-    ("bindings/node", 10),
-    ("bindings/python", 10),
+    ("bindings/node", 11),
+    ("bindings/python", 11),
     ("sql/dialect", 1),
     ("sql/engine", 2),
     ("sql/flink", 2),
@@ -209,18 +209,18 @@ fn dependencies_point_down() {
 #[test]
 fn upward_dependency_is_found_in_every_kind_of_table() {
     let violations = |text: &str| {
-        let (path, text) = ("server/Cargo.toml".to_owned(), text.to_owned());
-        layer_violations("server", &Source { path, text })
+        let (path, text) = ("crates/cli/Cargo.toml".to_owned(), text.to_owned());
+        layer_violations("crates/cli", &Source { path, text })
     };
     for text in [
-        "[dependencies]\nottla = { path = '../bindings/rust' }",
+        "[dependencies]\nottla = { path = '../../bindings/rust' }",
         "[dependencies]\nottla.workspace = true",
-        "[build-dependencies.renamed]\npath = '../bindings/rust'",
-        "[target.'cfg(unix)'.dependencies]\nottla.path = '../bindings/rust'",
+        "[build-dependencies.renamed]\npath = '../../bindings/rust'",
+        "[target.'cfg(unix)'.dependencies]\nottla.path = '../../bindings/rust'",
     ] {
-        assert_eq!(violations(text), ["server -> bindings/rust"], "{text}");
+        assert_eq!(violations(text), ["crates/cli -> bindings/rust"], "{text}");
     }
-    assert!(violations("[dev-dependencies]\nottla.path = '../bindings/rust'").is_empty());
+    assert!(violations("[dev-dependencies]\nottla.path = '../../bindings/rust'").is_empty());
 }
 
 #[test]

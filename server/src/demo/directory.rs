@@ -1,0 +1,81 @@
+//! The demo's temporary directory, which is deleted however the process ends.
+//!
+//! No handler runs after SIGKILL, so a shell waits for the end of a pipe that only this process
+//! holds, and then deletes the directory.
+
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+/// A supervisor may signal all of the demo's processes, and the shell has to outlast the demo.
+const CLEANER: &str = "trap '' HUP INT QUIT TERM; read -r line; exec rm -rf -- \"$1\"";
+
+/// A new directory that only this user can read.
+pub struct Directory {
+    path: PathBuf,
+    /// `None` on a system without a shell, such as Ottla's container image.
+    cleaner: Option<Child>,
+}
+
+impl Directory {
+    pub fn create() -> Result<Directory, String> {
+        let parent = std::env::var_os("TMPDIR").filter(|it| !it.is_empty());
+        let parent = parent.map_or_else(|| "/tmp".into(), PathBuf::from);
+        Directory::create_in(&parent).map_err(|why| {
+            let parent = parent.display();
+            format!("cannot create a directory in {parent}: {why}: set TMPDIR to a writable one")
+        })
+    }
+
+    fn create_in(parent: &Path) -> io::Result<Directory> {
+        let name = format!("ottla-demo-{:08x}", getrandom::u32()?);
+        let path = parent.canonicalize()?.join(name);
+        DirBuilder::new().mode(0o700).create(&path)?;
+        let cleaner = Command::new("/bin/sh")
+            .args(["-c", CLEANER, "ottla-demo-cleaner"])
+            .arg(&path)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .process_group(0)
+            .spawn();
+        let mut directory = Directory {
+            path,
+            cleaner: None,
+        };
+        match cleaner {
+            Ok(cleaner) => directory.cleaner = Some(cleaner),
+            Err(why) if why.kind() == ErrorKind::NotFound => {}
+            Err(why) => return Err(why),
+        }
+        Ok(directory)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Deletes the directory. Unlike dropping it, this reports a failure.
+    pub fn remove(self) -> Result<(), String> {
+        match fs::remove_dir_all(&self.path) {
+            Err(why) if why.kind() != ErrorKind::NotFound => {
+                Err(format!("cannot delete {}: {why}", self.path.display()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        // Either `remove` has reported the result, or the caller is reporting another failure.
+        let _ = match &mut self.cleaner {
+            // Waiting closes the pipe.
+            Some(cleaner) => cleaner.wait().map(drop),
+            None => fs::remove_dir_all(&self.path),
+        };
+    }
+}
