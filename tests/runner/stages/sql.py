@@ -19,13 +19,14 @@ def sql_rust() -> None:
     run("cargo", "fmt", "--all", "--check", cwd=SQL)
 
 
-@folder_stage(*INPUTS, "tests/e2e/cli/test_console.py", "tests/browser/*")
+@folder_stage(*INPUTS, "tests/e2e/cli/test_console.py", "tests/browser/*", "docs/tutorial.md", *builds.PYTHON_PACKAGE)
 def sql() -> None:
-    """ottla-sql against real nodes: queries, workers that are killed and frozen, Parquet sinks, and the console's SQL page"""
+    """ottla-sql against real nodes: queries, workers that are killed and frozen, Parquet sinks, the console's SQL page, and the tutorial"""
     programs("chromium", "openssl")
     node_modules("browser")
     kafka_jars()
     seaweedfs()
+    builds.python_package()
     pytest("sql", "--dist=loadfile", OTTLA_SQL_BIN=builds.sql())
     if not options.pytest_arguments:
         run("node", "--test", TESTS / "browser" / "sql.test.mjs", OTTLA_BIN=builds.server(options.profile), OTTLA_SQL_BIN=builds.sql())
