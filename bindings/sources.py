@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Installs each package from this checkout into an empty directory, as docs/testing.md describes, and runs one of that page's
-examples with it.
+"""Installs each package from this checkout into an empty directory, as docs/testing.md describes, and runs a test from
+examples/ with it.
 
 It tests the last commit. The arguments name the tests to run; the default is all.
 """
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -19,7 +18,7 @@ ROOT = Path(__file__).resolve().parent.parent
 URL = f"file://{ROOT}"
 # The dependencies are built once for all.
 TARGET = ROOT / ".cache" / "sources"
-BLOCKS = dict(re.findall(r"```\w+ (\S+)\n(.*?)```", (ROOT / "docs" / "testing.md").read_text(), re.S))
+EXAMPLES = ROOT / "examples"
 
 
 def run(where: Path, *command: object, **environment: str) -> None:
@@ -28,30 +27,25 @@ def run(where: Path, *command: object, **environment: str) -> None:
     subprocess.run([str(word) for word in command], cwd=where, env=surroundings, check=True)
 
 
-def copy(where: Path, *names: str) -> None:
-    for name in names:
-        (where / name).parent.mkdir(parents=True, exist_ok=True)
-        (where / name).write_text(BLOCKS[name])
-
-
 def pip(where: Path) -> None:
     run(where, sys.executable, "-m", "venv", "venv")
     run(where, "venv/bin/pip", "install", "--quiet", f"git+{URL}", "confluent-kafka", "pytest")
-    copy(where, "test_orders.py")
+    shutil.copy(EXAMPLES / "test-a-service-with-pytest" / "test_orders.py", where)
     run(where, "venv/bin/pytest", "--quiet")
 
 
 def npm(where: Path) -> None:
     run(where, "npm", "init", "--yes", "--silent")
     run(where, "npm", "install", "--save-dev", "--no-audit", "--no-fund", f"git+{URL}", "kafkajs", "jest")
-    copy(where, "orders.test.js")
+    shutil.copy(EXAMPLES / "test-a-service-with-jest" / "orders.test.js", where)
     run(where, "npx", "--no-install", "jest", "--ci")
 
 
 def cargo_add(where: Path) -> None:
     run(where, "cargo", "init", "--quiet", "--lib", "--name", "orders", "--vcs", "none")
     run(where, "cargo", "add", "--quiet", "--dev", "--git", URL, "ottla")
-    copy(where, "tests/orders.rs")
+    (where / "tests").mkdir()
+    shutil.copy(EXAMPLES / "test-with-cargo" / "crash.rs", where / "tests")
     run(where, "cargo", "test", "--quiet")
 
 
@@ -66,7 +60,8 @@ def cargo_client(where: Path) -> None:
 def cargo_install(where: Path) -> None:
     """The server, which Java's tests start."""
     run(where, "cargo", "install", "--quiet", "--locked", "--git", URL, "ottla-server", "--root", "installed")
-    java(where, where / "installed" / "bin")
+    shutil.copytree(EXAMPLES / "test-with-junit", where / "junit")
+    run(where, EXAMPLES / "run", where / "junit", PATH=f"{where / 'installed' / 'bin'}:{os.environ['PATH']}")
 
 
 def sql(where: Path) -> None:
@@ -90,18 +85,10 @@ def sql(where: Path) -> None:
             node.terminate()
 
 
-def java(where: Path, binaries: Path) -> None:
-    copy(where, "src/test/java/Ottla.java", "src/test/java/OrdersTest.java")
-    (where / "pom.xml").write_text((ROOT / "tests" / "java" / "junit" / "pom.xml").read_text())
-    run(where, "mvn", "--quiet", "--batch-mode", "test", PATH=f"{binaries}:{os.environ['PATH']}")
-
-
 def make(where: Path) -> None:
     run(where, "git", "clone", "--quiet", "--depth=1", URL, "ottla")
     run(where / "ottla", "make", "install", f"PREFIX={where}/installed")
-    libraries = where / "installed" / "lib"
-    compiles = "cc ottla/bindings/c/examples/start.c -o start $(pkg-config --cflags --libs ottla) && ./start"
-    run(where, "sh", "-c", compiles, PKG_CONFIG_PATH=f"{libraries}/pkgconfig", LD_LIBRARY_PATH=str(libraries))
+    run(where, "ottla/examples/run", "embed-a-broker/start.c", PKG_CONFIG_PATH=f"{where}/installed/lib/pkgconfig")
 
 
 def mac(where: Path) -> None:

@@ -2,12 +2,10 @@
 // them with other libraries.
 
 const assert = require('node:assert/strict')
-const { execFile } = require('node:child_process')
 const { once } = require('node:events')
-const { readFileSync } = require('node:fs')
 const net = require('node:net')
 const { describe, test } = require('node:test')
-const { inspect, promisify } = require('node:util')
+const { inspect } = require('node:util')
 const { Worker } = require('node:worker_threads')
 
 const { Schema, SchemaError, SchemaRegistry } = require('../index.js')
@@ -239,13 +237,5 @@ describe('serializers', { concurrency: true, timeout: 300_000 }, () => {
     assert.ok(await registry.register('s', ORDER))
     await assert.rejects(new SchemaRegistry(kafka, { basicAuthUserInfo: 'ada:wrong' }).register('s', ORDER), { reason: 'denied' })
     assert.doesNotMatch(inspect(new SchemaRegistry('http://ada:secret@127.0.0.1:1')), /secret/)
-  })
-
-  test("the manual's example runs", async (t) => {
-    const { kafka } = await start(t)
-    const [, source] = readFileSync(require.resolve('../../docs/serializers.md'), 'utf8').match(/```js orders.mjs\n(.*?)```/s)
-    const env = { ...process.env, KAFKA: kafka.bootstrap, REGISTRY: kafka.schemaRegistryUrl }
-    const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', source], { env, cwd: __dirname, timeout: 120_000 })
-    assert.equal(stdout, "{ id: 7, customer: 'Ada' }\n")
   })
 })

@@ -3,14 +3,8 @@
 import asyncio
 import contextlib
 import enum
-import functools
-import os
-import re
-import subprocess
-import sys
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -23,7 +17,6 @@ pytestmark = pytest.mark.kafka(topics=["t", "orders"], schema_registry=True)
 
 T0 = ("t", 0)
 ID = {"name": "id", "type": "long"}
-EXAMPLES = dict(re.findall(r"```python (\S+)\n(.*?)```", (Path(__file__).parents[2] / "docs" / "serializers.md").read_text(), re.S))
 
 
 def order(*fields: dict[str, Any]) -> Schema:
@@ -270,10 +263,3 @@ async def test_commit_accepts_no_record_that_waits_for_its_schema(kafka: ottla.B
         assert await consumer.commit() == {}
         gate.opened.set()
         assert [(it.value, it.delivery_count) for it in await poll] == [({"id": 1}, 2)]
-
-
-def test_examples_run_in_order(kafka: ottla.Broker) -> None:
-    environment = {**os.environ, "KAFKA": kafka.bootstrap, "REGISTRY": kafka.schema_registry_url or ""}
-    run = functools.partial(subprocess.check_output, env=environment, text=True, timeout=120)
-    printed = {name: run([sys.executable, "-c", source]) for name, source in EXAMPLES.items()}
-    assert printed == {"orders.py": "Order(id=7, customer='Ada')\n", "skip.py": "{'id': 7, 'customer': 'Ada'}\n", "references.py": "{'amount': {'cents': 250}}\n"}

@@ -46,3 +46,11 @@ def python_package() -> None:
 @functools.cache
 def node_addon() -> None:
     run("node", "node/build.mjs", *(["--release"] if options.profile == "release" else []))
+
+
+@functools.cache
+def node_project() -> Path:
+    """Returns a project in which the packed npm package is installed, with the test runners."""
+    node_addon()
+    run("node", "node/test/install.mjs", CACHE / "installed")
+    return CACHE / "installed"

@@ -19,7 +19,7 @@ WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "sql/Cargo.toml", "tests/codec-com
 EVERYTHING = ("Cargo.toml", "Cargo.lock", "rust-toolchain*", "tests/vectors/*")
 # Files that the tests of a crate read from outside its folder.
 READ_BY_TESTS = {
-    "ottla": ("bindings/*scenarios.json", "docs/client/rust.md", "docs/client/settings.md"),
+    "ottla": ("bindings/*scenarios.json", "docs/client/settings.md"),
     "ottla-fuzz-targets": ("core/protocol/tests/protocol/recode.rs",),
     "ottla-server": ("deploy/image/ottla.toml", "docs/configuration.md", "docs/metrics.md"),
 }

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from .commands import Failed, run
+from .commands import Failed, output_of, run
 from .paths import CACHE, PYTHON, TESTS
 
 
@@ -66,8 +66,17 @@ def flink_jars() -> None:
 def programs(*names: str) -> None:
     """Installs the Debian packages that are named after these programs."""
     missing = [name for name in names if not shutil.which(name)]
-    if not missing:
-        return
+    if missing:
+        _debian_packages(*missing)
+
+
+def postgresql() -> None:
+    # Debian keeps the server's programs off the PATH.
+    if not shutil.which("pg_config") or not Path(output_of("pg_config", "--bindir").strip(), "initdb").exists():
+        _debian_packages("postgresql")
+
+
+def _debian_packages(*missing: str) -> None:
     if os.geteuid() != 0 or not shutil.which("apt-get"):
         raise Failed(f"required programs are missing; run `apt-get install {' '.join(missing)}` and try again")
     run("apt-get", "update", "--quiet=2", attempts=3)
@@ -89,7 +98,7 @@ def seaweedfs() -> None:
 
 
 def spark() -> None:
-    """Installs Apache Spark, where tests/e2e/sql/test_sql_parquet.py expects it."""
+    """Installs Apache Spark, where the tests of `sql-slow` and `jvm-examples` expect it."""
     home = CACHE / "spark"
     if not (home / "bin" / "spark-submit").exists():
         shutil.rmtree(home, ignore_errors=True)

@@ -108,7 +108,7 @@ class Container(Broker):
 def compose(file, make):
     """The services of a compose file by name, and the local port of each published port."""
     services = json.loads(run(COMPOSE, "--file", DEPLOY / file, "config", "--format", "json"))["services"]
-    ports = [(name, port) for name, service in services.items() for port in service["ports"]]
+    ports = [(name, port) for name, service in services.items() for port in service.get("ports", ())]
     assert {port["host_ip"] for _, port in ports} == {"127.0.0.1"}
     published = {int(port["published"]): (name, port["target"]) for name, port in ports}
     dockerfile = (DEPLOY / "Dockerfile").read_text()

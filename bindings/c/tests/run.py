@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests the installed C interface: the headers compile, the examples run, and the broker and the client pass every scenario.
+"""Tests the installed C interface: the headers compile, and the broker and the client pass every scenario.
 
 It runs `make install` into a temporary directory. PROFILE in the environment names the Cargo profile; the default is `dev`.
 """
@@ -18,14 +18,13 @@ from typing import Any
 
 sys.dont_write_bytecode = True
 
-import client_guide  # noqa: E402
 import client_scenarios  # noqa: E402
 from library import (  # noqa: E402
     HERE, ROOT, Committed, Error, Group, Header, Library, LogLine, Message, NewTopic, Options, Position, Record, Requests, Setting, Topic,
     build, data, holds, run, text, utf8,
 )
 
-EXAMPLES = HERE.parent / "examples"
+START = ROOT / "examples" / "embed-a-broker" / "start.c"
 
 
 class Broker:
@@ -258,7 +257,7 @@ def cmake(prefix: Path) -> None:
 project(start C)
 find_package(ottla REQUIRED)
 foreach(kind ottla static)
-  add_executable(start-${{kind}} {EXAMPLES / "start.c"})
+  add_executable(start-${{kind}} {START})
   target_link_libraries(start-${{kind}} ottla::${{kind}})
 endforeach()
 """)
@@ -269,16 +268,8 @@ endforeach()
 
 
 def csharp(prefix: Path) -> None:
-    run("mcs", f"-out:{prefix / 'start.exe'}", EXAMPLES / "Start.cs")
+    run("mcs", f"-out:{prefix / 'start.exe'}", HERE / "Start.cs")
     started("mono", prefix / "start.exe", prefix=prefix)
-
-
-def sanitized(library: Library, name: str, program: Path) -> None:
-    """A sanitizer's finding makes the program exit with an error."""
-    if name == "pipeline":
-        run(program)
-    else:
-        client_guide.check(Broker(library, client_guide.TOPICS, {}), name, program)
 
 
 def main() -> None:
@@ -287,11 +278,9 @@ def main() -> None:
         prefix = Path(name)
         run("make", "-C", ROOT, "install", f"PROFILE={os.environ.get('PROFILE', 'dev')}", "ALSO=--package ottla-server", f"PREFIX={prefix}")
         library = Library(prefix / "lib" / "libottla.so.0")
-        sources = [EXAMPLES / "start.c", EXAMPLES / "start.cpp", HERE / "client.c", HERE / "steps.cpp", HERE / "pipeline.cpp", *client_guide.sources(prefix)]
+        sources = [HERE / "client.c", HERE / "steps.cpp", HERE / "pipeline.cpp"]
         builds = {source.name: compilers.submit(build, source, prefix) for source in sources}
         tests: dict[str, Callable[[], object]] = {
-            "C99": lambda: started(builds["start.c"].result(), prefix=prefix),
-            "C++17": lambda: started(builds["start.cpp"].result(), prefix=prefix),
             "cmake": lambda: cmake(prefix),
             "mcs": lambda: csharp(prefix),
             "mistakes": lambda: mistakes(library),
@@ -309,14 +298,11 @@ def main() -> None:
         for told in json.loads((ROOT / "bindings" / "client-scenarios.json").read_text())["scenarios"]:
             tests[f"C client: {told['name']}"] = lambda told=told: client_scenarios.in_c(library, told)
             tests[f"C++ client: {told['name']}"] = lambda told=told: client_scenarios.in_cpp(library, builds["steps.cpp"].result(), told)
-        for source in client_guide.sources(prefix):
-            tests[f"guide: {source.name}"] = lambda it=source: client_guide.check(Broker(library, client_guide.TOPICS, {}), it.stem, builds[it.name].result())
         (prefix / "suppressions").write_text("called_from_lib:libottla.so\n")
         os.environ["TSAN_OPTIONS"] = f"suppressions={prefix / 'suppressions'} halt_on_error=1"
         for sanitizer in ("address", "thread"):
-            for source in (HERE / "pipeline.cpp", *(prefix / name for name in ("pool.c", "reports.c", "copier.c", "loop.c"))):
-                built = compilers.submit(build, source, prefix, sanitizer)
-                tests[f"{sanitizer} sanitizer: {source.name}"] = lambda name=source.stem, built=built: sanitized(library, name, built.result())
+            built = compilers.submit(build, HERE / "pipeline.cpp", prefix, sanitizer)
+            tests[f"{sanitizer} sanitizer: pipeline.cpp"] = lambda built=built: run(built.result())
         for name, test in tests.items():
             try:
                 test()

@@ -1,12 +1,6 @@
-// `Tests SCENARIOS.json` runs all tests. `Tests example NAME SERVERS` runs a program of the guide.
+// `Tests SCENARIOS.json` runs all tests.
 using System.Reflection;
 using System.Text.Json.Nodes;
-
-if (args is ["example", var example, var servers])
-{
-    await (Task)Type.GetType($"Example_{example}")!.GetMethod("Run")!.Invoke(null, [new[] { servers }])!;
-    return 0;
-}
 
 var tests = new List<(string Name, Func<Task> Run)>();
 foreach (var scenario in JsonNode.Parse(File.ReadAllText(args[0]))!["scenarios"]!.AsArray())

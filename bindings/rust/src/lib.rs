@@ -87,11 +87,6 @@ cfg_if::cfg_if! {
             pub use ottla_runtime::node::{Failure, Node, NodeHandle, Stopped};
         }
 
-        /// Runs the examples of the client's guide as tests.
-        #[cfg(doctest)]
-        #[doc = include_str!("../../../docs/client/rust.md")]
-        struct ClientGuide;
-
         /// Locks a mutex and ignores poisoning. Holders only move values in and out, so a panic cannot
         /// leave the value inconsistent.
         fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -170,7 +170,7 @@ def deploy() -> None:
     pytest("deploy", workers=0)
 
 
-@stage("deploy/*", kind="nightly")
+@stage("deploy/*", "examples/replace-kafka-in-compose/*", kind="nightly")
 def deploy_tools() -> None:
     """the image, compose files, systemd unit, Helm chart and alerts: their own tools, and nodes with the rendered settings"""
     deployment_tools()

@@ -3,43 +3,44 @@
 import os
 import shutil
 import sys
+from typing import Any
 
 from .. import builds, options
 from ..commands import run
 from ..paths import CACHE, PYTHON, ROOT
 from ..prerequisites import conda_packages, node_modules, programs
 from ..stage import stage
+from .end_to_end import pytest
 
 SCENARIOS = "bindings/*scenarios.json"
-GUIDES = ("docs/testing.md", "docs/serializers.md")
 
 
-@stage("ottla-c", "include/*", "bindings/c/*", SCENARIOS, "docs/client/c.md", "Makefile")
+@stage("ottla-c", "include/*", "bindings/c/*", SCENARIOS, "examples/embed-a-broker/start.c", "Makefile")
 def c() -> None:
-    """the C library and its C++ wrapper: headers, installation, examples, and the scenarios that all languages share"""
+    """the C library and its C++ wrapper: headers, installation, and the scenarios that all languages share"""
     programs("make", "pkg-config")
     run(sys.executable, ROOT / "bindings" / "c" / "tests" / "run.py", PROFILE=options.profile)
 
 
-@stage(*builds.PYTHON_PACKAGE, "python/*", "tests/requirements.txt", SCENARIOS, "docs/client/python.md", *GUIDES)
+@stage(*builds.PYTHON_PACKAGE, "python/*", "tests/requirements.txt", SCENARIOS)
 def python() -> None:
     """the Python package: builds and installs the wheel, and tests it with third-party clients"""
     builds.python_package()
     run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, ROOT / "python" / "tests")
 
 
-@stage(*builds.NODE_PACKAGE, "tests/node/*", SCENARIOS, "docs/client/node.md", *GUIDES)
+@stage(*builds.NODE_PACKAGE, "tests/node/*", SCENARIOS)
 def node() -> None:
     """the npm package: tests its client and its broker, then installs it and tests it with Jest, Vitest, node:test and TypeScript"""
     node_modules()
     builds.node_addon()
     run("node", "--test", *sorted((ROOT / "node" / "test").glob("*.test.js")))
-    run("node", "node/test/installed.mjs", CACHE / "installed")
+    run("node", "node/test/installed.mjs", builds.node_project())
 
 
 @stage(kind="nightly")
 def dotnet() -> None:
-    """the .NET package: packs and installs it, and runs the client scenarios and the guide's programs"""
+    """the .NET package: packs and installs it, and runs the client scenarios and the examples"""
     programs("make")
     path = os.environ["PATH"]
     if not shutil.which("dotnet"):
@@ -47,12 +48,17 @@ def dotnet() -> None:
         if not (sdk / "dotnet").exists():
             conda_packages(CACHE / "dotnet", "dotnet-sdk=10")
         path = f"{sdk}:{path}"
-    run(sys.executable, ROOT / "bindings" / "dotnet" / "tests" / "run_tests.py", PATH=path, DOTNET_SYSTEM_GLOBALIZATION_INVARIANT="1")
+    shutil.rmtree(CACHE / "nuget", ignore_errors=True)
+    environment: dict[str, Any] = {"PATH": path, "NUGET": str(CACHE / "nuget"), "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT": "1",
+                                   "DOTNET_CLI_TELEMETRY_OPTOUT": "1", "DOTNET_NOLOGO": "1"}
+    run("make", "dotnet", "PROFILE=dev", "ALSO=--package ottla-server", **environment)
+    run(sys.executable, ROOT / "bindings" / "dotnet" / "tests" / "run_tests.py", **environment)
+    pytest("examples", "-k", "dotnet", marked="nightly", workers=2, OTTLA_BIN=builds.server("dev"), **environment)
 
 
 @stage(kind="nightly")
 def install() -> None:
-    """installation from the Git URL with pip, npm, cargo and make, including ottla-sql; the examples in docs/testing.md; a macOS build check"""
+    """installation from the Git URL with pip, npm, cargo and make, including ottla-sql; a test with each; a macOS build check"""
     programs("make", "pkg-config")
     run(sys.executable, ROOT / "bindings" / "sources.py")
 

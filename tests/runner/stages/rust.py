@@ -31,7 +31,7 @@ def core() -> None:
 def rust() -> None:
     """all Rust tests; those that enumerate crash points run a sample"""
     cargo_test(options.crates or changed.tested_crates(changed.crates()))
-    # Only the embedding crate has examples that run.
+    # Only the embedding crate has doctests that run.
     run("cargo", "test", "--locked", "--quiet", "--doc", "--package", "ottla", "--package", "ottla-server")
     if not options.crates or "ottla-io" in options.crates:
         # The system calls for other platforms.

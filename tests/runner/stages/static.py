@@ -28,6 +28,9 @@ def lint() -> None:
     run(PYTHON, "-m", "mypy", "--config-file", TESTS / "mypy.ini", "--cache-dir", CACHE / "mypy", "--scripts-are-modules",
         *typed_scripts, TESTS / "support" / "launcher.py", *sources,
         MYPYPATH=":".join(str(ROOT / folder) for folder in ("tests", "tests/support", "python", "bench", "scripts")))
+    # The examples have the same module names as some of those files.
+    run(PYTHON, "-m", "mypy", "--config-file", TESTS / "mypy.ini", "--cache-dir", CACHE / "mypy-examples",
+        *sorted((ROOT / "examples").glob("*/*.py")), MYPYPATH=str(ROOT / "python"))
     scripts = output_of("git", "ls-files", "*.js", "*.mjs", "*.ts").split()
     run("npx", "--no-install", "biome", "lint", "--error-on-warnings", *(ROOT / name for name in scripts), cwd=TESTS / "node")
     run(PYTHON, "-B", "-m", "pytest", "--quiet", TESTS / "runner")

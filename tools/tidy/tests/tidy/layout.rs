@@ -6,7 +6,7 @@ use crate::report;
 
 fn rust_files() -> Vec<Source> {
     [
-        "core", "crates", "bindings", "server", "sql", "tests", "tools",
+        "core", "crates", "bindings", "examples", "server", "sql", "tests", "tools",
     ]
     .iter()
     .flat_map(|folder| sources(folder, ".rs"))

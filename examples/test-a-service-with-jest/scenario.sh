@@ -1,0 +1,2 @@
+need jest
+KAFKAJS_NO_PARTITIONER_WARNING=1 jest --verbose

@@ -1,0 +1,1 @@
+python3 -B -m pytest --verbose -p no:cacheprovider

@@ -1,0 +1,3 @@
+need ottla
+maven test
+echo "ok: the tests pass"
