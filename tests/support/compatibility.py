@@ -24,11 +24,23 @@ CLIENTS = {
     "confluent-kafka": r"confluent-kafka-python (\S+)",
     "kcat, librdkafka": r"librdkafka (\S+)",
     "kafka-python": r"kafka-python (\S+)",
-    "aiokafka": r"aiokafka-(\S+)",
+    # Its producers have a counter in place of the version.
+    "aiokafka": r"aiokafka-(?:producer-\d+|(\S+))",
     "kafkajs": r"kafkajs-(\S+)",
 }
 
 ABOVE = """# Client compatibility
+
+## Applications
+
+These applications work unmodified. Each has an example that checks its result in a nightly test.
+
+- [Debezium](../examples/capture-changes-with-debezium) 3.7.1 on Kafka Connect 4.3.1 with PostgreSQL 15, exactly once
+- [Flink](../examples/aggregate-with-flink) 2.2.0 with its Kafka connector 5.0.0 and the exactly-once sink
+- [Spark](../examples/filter-with-spark) 4.3.0 with Structured Streaming
+- [Spring](../examples/dead-letters-with-spring) Boot 4.2.0 with transactions and dead letters
+
+## API versions
 
 The table lists the API versions that each unmodified client used successfully in Ottla's tests. An empty cell means that
 the tests did not see that client use that API, not that it is unsupported. See also
@@ -64,7 +76,7 @@ def seen():
             for client, pattern in CLIENTS.items():
                 if match := re.fullmatch(pattern, said):
                     cells.add((client, api, int(version)))
-                    versions.setdefault(client, set()).add(match[1])
+                    versions.setdefault(client, set()).update(filter(None, match.groups()))
     return cells, versions
 
 
