@@ -6,13 +6,14 @@ from typing import Any
 
 from .. import builds, options
 from ..commands import run
-from ..paths import CACHE, PYTHON, SKIPPED, TESTS
+from ..paths import CACHE, PYTHON, ROOT, SKIPPED, TESTS
 from ..prerequisites import deployment_tools, kafka_jars, node_modules, programs, python_environment, seaweedfs
 from ..stage import Function, stage
 
 E2E = TESTS / "e2e"
 SHARED_INPUTS = ("ottla-server", "tests/support/*", "tests/e2e/conftest.py", "tests/pytest.ini", "tests/requirements.txt",
                  "tests/java/*", "tests/node/*")
+COMMAND_REFERENCE = ("docs/reference/cli.md", "scripts/reference*")
 
 
 def folder_stage(*inputs: str) -> Callable[[Function], Function]:
@@ -37,6 +38,11 @@ def count_api_versions(name: str) -> dict[str, Any]:
     file.parent.mkdir(exist_ok=True)
     file.write_text("")
     return {"OTTLA_CELLS": str(file)}
+
+
+def check_command_reference(**environment: Any) -> None:
+    """docs/reference/cli.md matches the help texts. Its part about `ottla sql` is checked only with OTTLA_SQL_BIN."""
+    run(PYTHON, "-B", ROOT / "scripts" / "reference", "--check", "cli", OTTLA_BIN=builds.server(options.profile), **environment)
 
 
 def third_party_clients() -> None:
@@ -128,11 +134,12 @@ def security() -> None:
     pytest("security", "--dist=loadfile")
 
 
-@folder_stage("tests/e2e/cluster/*", "tests/e2e/protocol/*", "docs/cli.md")
+@folder_stage("tests/e2e/cluster/*", "tests/e2e/protocol/*", "docs/cli.md", *COMMAND_REFERENCE)
 def cli() -> None:
     """the commands of `ottla` and the console's pages, against real nodes"""
     programs("openssl")
     pytest("cli", "--dist=loadfile", workers=4)
+    check_command_reference()
 
 
 @stage(*SHARED_INPUTS, "tests/browser/*")

@@ -5,7 +5,7 @@ from ..commands import run
 from ..paths import SQL, TESTS
 from ..prerequisites import flink_jars, kafka_jars, node_modules, programs, seaweedfs, spark
 from ..stage import stage
-from .end_to_end import folder_stage, pytest
+from .end_to_end import COMMAND_REFERENCE, check_command_reference, folder_stage, pytest
 
 INPUTS = ("ottla-sql", "docs/sql/*")
 
@@ -19,7 +19,7 @@ def sql_rust() -> None:
     run("cargo", "fmt", "--all", "--check", cwd=SQL)
 
 
-@folder_stage(*INPUTS, "tests/e2e/cli/test_console.py", "tests/browser/*", "docs/tutorial.md", *builds.PYTHON_PACKAGE)
+@folder_stage(*INPUTS, "tests/e2e/cli/test_console.py", "tests/browser/*", "docs/tutorial.md", *builds.PYTHON_PACKAGE, *COMMAND_REFERENCE)
 def sql() -> None:
     """ottla-sql against real nodes: queries, workers that are killed and frozen, Parquet sinks, the console's SQL page, and the tutorial"""
     programs("chromium", "openssl")
@@ -29,6 +29,7 @@ def sql() -> None:
     builds.python_package()
     pytest("sql", "--dist=loadfile", OTTLA_SQL_BIN=builds.sql())
     if not options.pytest_arguments:
+        check_command_reference(OTTLA_SQL_BIN=builds.sql())
         run("node", "--test", TESTS / "browser" / "sql.test.mjs", OTTLA_BIN=builds.server(options.profile), OTTLA_SQL_BIN=builds.sql())
 
 

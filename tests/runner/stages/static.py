@@ -13,17 +13,19 @@ def fmt() -> None:
     run("cargo", "fmt", "--all", "--check")
 
 
-@stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "scripts/*", "tests/*")
+@stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "scripts/*", "tests/*",
+       "*.pyi", "include/*", "docs/reference/*")
 def lint() -> None:
-    """ruff, mypy and biome on Python and JavaScript; the tests of ./test itself"""
+    """ruff, mypy and biome on Python and JavaScript; the API references are current; the tests of ./test itself"""
     python_environment()
     node_modules()
     # Lambdas in loops are called in the same iteration here, and zip may stop at the shorter input.
     rules = ("--target-version=py311", "--select=E,F,W,B,UP", "--ignore=B023,B905,E501,UP031")
-    typed_scripts = ("test", "jepsen/run", "jepsen/check", "scripts/release")
+    typed_scripts = ("test", "jepsen/run", "jepsen/check", "scripts/release", "scripts/reference")
     run(PYTHON, "-m", "ruff", "check", "--quiet", "--no-cache", "--isolated", *rules, ".", *typed_scripts, "bench/run", "scripts/fuzz")
     # Only source is type-checked: the package, and the tools that run the tests.
-    folders = ("python/ottla", "python/ottla/compat", "jepsen", "jepsen/overload", "bench", "scripts", "tests/runner", "tests/runner/stages")
+    folders = ("python/ottla", "python/ottla/compat", "jepsen", "jepsen/overload", "bench", "scripts", "scripts/references",
+               "tests/runner", "tests/runner/stages")
     sources = [path for folder in folders for path in sorted((ROOT / folder).glob("*.py")) if not path.name.startswith("test_")]
     run(PYTHON, "-m", "mypy", "--config-file", TESTS / "mypy.ini", "--cache-dir", CACHE / "mypy", "--scripts-are-modules",
         *typed_scripts, TESTS / "support" / "launcher.py", *sources,
@@ -33,6 +35,7 @@ def lint() -> None:
         *sorted((ROOT / "examples").glob("*/*.py")), MYPYPATH=str(ROOT / "python"))
     scripts = output_of("git", "ls-files", "*.js", "*.mjs", "*.ts").split()
     run("npx", "--no-install", "biome", "lint", "--error-on-warnings", *(ROOT / name for name in scripts), cwd=TESTS / "node")
+    run(PYTHON, "-B", ROOT / "scripts" / "reference", "--check", "python", "node", "c")
     run(PYTHON, "-B", "-m", "pytest", "--quiet", TESTS / "runner")
 
 
@@ -73,7 +76,7 @@ def rustdoc() -> None:
 
 @stage("*")
 def tidy() -> None:
-    """the workspace rules (layers, purity, lengths, headers); generated files are current; no stage rebuilds the server"""
+    """the workspace rules (layers, purity, lengths, headers, links); generated files are current; no stage rebuilds the server"""
     run("cargo", "test", "--locked", "--quiet", "--package", "ottla-tidy", "--package", "ottla-generator")
     check_shared_features()
 
