@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use ottla_metadata::config::{Definition, Scope, StaticConfig, definitions};
+use ottla_metadata::config::{Definition, Scope, StaticConfig, definitions, topic_synonyms};
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Settings, Source};
 use ottla_server::metrics_help::HELP;
@@ -73,46 +73,81 @@ fn default_settings() -> StaticConfig {
     configuration.statics
 }
 
-fn row(setting: &Definition, defaults: &StaticConfig) -> String {
-    let default_with = |brokers| match defaults.for_cluster_size(brokers).text(setting.name) {
+/// The default of a broker setting, or an empty string.
+fn broker_default(name: &str, defaults: &StaticConfig) -> String {
+    let default_with = |brokers| match defaults.for_cluster_size(brokers).text(name) {
         None | Some("") => String::new(),
         Some(value) => format!("`{value}`"),
     };
-    let default = match (default_with(1), default_with(3)) {
+    match (default_with(1), default_with(3)) {
         // The default depends on the machine.
-        _ if matches!(setting.name, "num.io.threads" | "num.network.threads") => String::new(),
+        _ if matches!(name, "num.io.threads" | "num.network.threads") => String::new(),
         (single, cluster) if single == cluster => single,
         (single, cluster) => format!("{cluster} ({single} on a single node)"),
+    }
+}
+
+/// The broker setting that supplies the default of a topic or group config.
+fn broker_setting(config: &Definition) -> Option<&'static str> {
+    if config.scope == Scope::Topic {
+        return topic_synonyms(config.name).first().map(|(name, _)| *name);
+    }
+    let mut names = definitions(Scope::Broker).iter().map(|it| it.name);
+    names.find(|name| name.strip_prefix("group.") == Some(config.name))
+}
+
+fn row(setting: &Definition, defaults: &StaticConfig) -> String {
+    let (default, detail) = if setting.scope == Scope::Broker {
+        let dynamic = if setting.is_dynamic() { "yes" } else { "" };
+        (broker_default(setting.name, defaults), dynamic.to_owned())
+    } else {
+        let name = broker_setting(setting);
+        let inherited = name.map(|name| broker_default(name, defaults));
+        let own = setting.default().filter(|value| !value.is_empty());
+        let default = inherited.filter(|value| !value.is_empty());
+        let default = default.or(own.map(|value| format!("`{value}`")));
+        let name = name.map(|name| format!("`{name}`"));
+        (default.unwrap_or_default(), name.unwrap_or_default())
     };
     let allowed = setting.allowed().replace('*', "\\*");
     let allowed = allowed.trim_start_matches("a ").trim_start_matches("an ");
     let row = format!(
-        "| `{}` | {allowed} | {default} | {} | {} |\n",
+        "| `{}` | {allowed} | {default} | {detail} | {} |\n",
         setting.name,
-        if setting.is_dynamic() { "yes" } else { "" },
         setting.documentation(),
     );
     row.replace(&i64::MAX.to_string(), "2^63-1")
         .replace(&i32::MAX.to_string(), "2^31-1")
 }
 
-#[test]
-fn configuration_page_matches_the_catalog() {
-    let (path, text) = page("configuration.md");
-    let [before, _, rest] = part(&text, "<!-- settings", "<!-- end of settings");
-    let [between, _, after] = part(rest, "<!-- ignored", "<!-- end of ignored");
-    let defaults = default_settings();
-    let mut table = "| Setting | Values | Default | Dynamic | Description |\n".to_owned();
+/// Replaces the table of a scope's settings, and the list of those that have no effect.
+fn with_settings(text: &str, scope: Scope, marker: &str, defaults: &StaticConfig) -> String {
+    let mut table = match scope {
+        Scope::Broker => "| Setting | Values | Default | Dynamic | Description |\n",
+        _ => "| Config | Values | Default | Broker setting | Description |\n",
+    }
+    .to_owned();
     table.push_str("|---|---|---|---|---|\n");
     let mut ignored = Vec::new();
-    for setting in definitions(Scope::Broker).iter().filter(|it| !it.internal) {
+    for setting in definitions(scope).iter().filter(|it| !it.internal) {
         if setting.has_effect() {
-            table.push_str(&row(setting, &defaults));
+            table.push_str(&row(setting, defaults));
         } else if !setting.security {
             ignored.push(format!("`{}`", setting.name));
         }
     }
-    let fresh = format!("{before}{table}{between}{}\n{after}", ignored.join(",\n"));
+    let [before, _, rest] = part(text, &format!("<!-- {marker}"), "<!-- end");
+    let [between, _, after] = part(rest, &format!("<!-- ignored {marker}"), "<!-- end");
+    format!("{before}{table}{between}{}\n{after}", ignored.join(",\n"))
+}
+
+#[test]
+fn configuration_page_matches_the_catalog() {
+    let (path, text) = page("configuration.md");
+    let defaults = default_settings();
+    let fresh = with_settings(&text, Scope::Broker, "settings", &defaults);
+    let fresh = with_settings(&fresh, Scope::Topic, "topic configs", &defaults);
+    let fresh = with_settings(&fresh, Scope::Group, "group configs", &defaults);
     if std::env::var_os("OTTLA_WRITE_DOCS").is_some() {
         fs::write(&path, fresh).expect("the page can be written");
         return;
