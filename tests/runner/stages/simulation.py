@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 import time
 from pathlib import Path
 
@@ -43,9 +44,23 @@ def new_seeds(count: int) -> str:
     return f"{first}..{first + count - 1}"
 
 
-@stage("sim/*", "jepsen/check*", "jepsen/history.py", "ottla-sim")
+def check_readme(simulator: Path, readme: str) -> None:
+    """The README's run of the simulator fails, and prints the lines that the README shows."""
+    example = re.search(r"^\$ cd sim && cargo run --release -- (.+)\n((?:.+\n)+?)```", readme, re.M)
+    if not example:
+        raise Failed("README.md has no run of the simulator")
+    done = subprocess.run([simulator, *example[1].split()], cwd=SIM, stdout=subprocess.PIPE, text=True)
+    if done.returncode != 1:
+        raise Failed(f"`{example[1]}` in README.md exits with {done.returncode} instead of finding its bug; "
+                     "choose another seed with `hunt --first --planted BUG`", done.stdout)
+    lines = done.stdout.splitlines()
+    if any(line != "..." and line not in lines for line in example[2].splitlines()):
+        raise Failed(f"the output of `{example[1]}` has changed; put these lines into README.md:\n{lines[0]}\n...\n{lines[-1]}")
+
+
+@stage("sim/*", "jepsen/check*", "jepsen/history.py", "ottla-sim", "README.md")
 def sim() -> None:
-    """the simulator: its own tests, saved scripts, 500 seeds, determinism, planted bugs"""
+    """the simulator: its own tests, saved scripts, 500 seeds, determinism, planted bugs, the README's example"""
     run("cargo", "fmt", "--check", cwd=SIM)
     # One profile for all commands, so that build scripts and macros are compiled once.
     run("cargo", "clippy", "--locked", "--release", "--all-targets", "--", "--deny", "warnings", cwd=SIM)
@@ -55,6 +70,7 @@ def sim() -> None:
     run("cargo", "test", "--locked", "--release", "--quiet", "--bins", "--test=*", cwd=SIM)
     # These take two seconds, and optimizing them takes a minute.
     run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM)
+    check_readme(SIMULATOR, (ROOT / "README.md").read_text())
     once, again = CACHE / "hashes", CACHE / "hashes-again"
     search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--also", "tiered=60",
            "--most", "20", "--hashes", once)
