@@ -1,4 +1,4 @@
-//! The files, functions and links that the documentation mentions exist.
+//! The files and functions that the documentation mentions exist.
 
 use ottla_tidy::{root, sources};
 
@@ -35,43 +35,31 @@ fn functions_named_in_architecture_exist() {
 }
 
 #[test]
-fn links_and_paths_exist() {
-    let mut violations = Vec::new();
+fn paths_in_code_spans_exist() {
+    let folders = [
+        "bindings/",
+        "core/",
+        "crates/",
+        "docs/",
+        "server/",
+        "sim/",
+        "sql/",
+        "tests/",
+        "tools/",
+    ];
+    let (root, mut violations) = (root(), Vec::new());
     for page in sources("", ".md") {
-        let here = root().join(&page.path);
+        let here = root.join(&page.path);
         let here = here.parent().expect("a page has a parent directory");
         for (at, line) in page.text.lines().enumerate() {
-            let links = line.split("](").skip(1);
-            let links = links.filter_map(|rest| rest.split([')', '#']).next());
-            let links = links.filter(|to| !to.is_empty() && !to.contains("://"));
-            let mut broken: Vec<&str> = links.filter(|to| !here.join(to).exists()).collect();
-            let from_root = [
-                "core/",
-                "crates/",
-                "server/",
-                "bindings/",
-                "sim/",
-                "sql/",
-                "tools/",
-                "tests/",
-            ];
-            broken.extend(names(line).filter(|name| {
-                let is_path = from_root.iter().any(|folder| name.starts_with(folder));
-                is_path
+            let missing = names(line).filter(|name| {
+                folders.iter().any(|folder| name.starts_with(folder))
                     && !name.contains(['<', '*', '{', ' ', ':'])
-                    && !root().join(name).exists()
+                    && !root.join(name).exists()
                     && !here.join(name).exists()
-            }));
-            violations.extend(
-                broken
-                    .iter()
-                    .map(|to| format!("{}:{}: {to}", page.path, at + 1)),
-            );
+            });
+            violations.extend(missing.map(|name| format!("{}:{}: {name}", page.path, at + 1)));
         }
     }
-    assert!(
-        violations.is_empty(),
-        "broken links and paths:\n{}",
-        violations.join("\n")
-    );
+    crate::report("a path in the documentation exists", violations);
 }

@@ -4,6 +4,7 @@ mod cycles;
 mod dependencies;
 mod documents;
 mod layout;
+mod links;
 mod planted;
 mod purity;
 mod tokens;
