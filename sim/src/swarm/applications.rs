@@ -10,7 +10,7 @@ use crate::draw::{Domain, Draw, Stream};
 use crate::script::applications::{
     Application, DELIVERY_LIMIT, Offered, Pool, Program, SHARE_GROUP, Topic, TopicScript,
 };
-use crate::script::{Aim, Direction, Fault, MS, SECOND, Script, TimedFault, Trigger, US};
+use crate::script::{Aim, Chance, Direction, Fault, MS, SECOND, Script, TimedFault, Trigger, US};
 
 /// The prefixes of the broker settings that are kept. The others delete or reject records, or only
 /// cost CPU time.
@@ -416,6 +416,8 @@ fn adapt_faults(stream: &mut Stream, script: &mut Script) {
         }
         _ => true,
     });
+    // The oracles read the segments, and would miss a record that only the journal still has.
+    script.chances.rates.remove(&Chance::SyncFailsReverts);
     // With too many faults, the applications get nothing done.
     let (most, all) = (stream.size(1, 12), script.faults.len() as u64);
     script.faults.retain(|_| stream.below(all) < most);
