@@ -9,16 +9,16 @@
 //! | Syncing | the response | Stable |
 //! | Joining, Syncing | an error | Outside; the member keeps its partitions |
 //! | any | the member is unknown | Outside; its partitions are lost |
-//! | any | its session has expired | Expired; its partitions are lost |
-//! | Expired | LeaveGroup has succeeded | Outside |
+//! | any | its session has expired, or its generation is rejected | Expired; its partitions are lost |
+//! | Expired | LeaveGroup has succeeded | Outside, without a member id |
 //! | any | `leave` | Outside |
 //!
 //! Invariants:
 //! - Claimed until released: a revoked partition is reported as owned until its offset is
 //!   committed, so no other member gets it earlier.
 //! - Unbroken ownership: the member keeps its partitions only if it has missed no generation.
-//! - Fenced after a loss: the member never returns to the generation in which it lost partitions.
-//!   A transaction could otherwise commit their offsets after the member has fetched them again.
+//! - Fenced after a loss: the member rejoins with a new id. With the old one it may get its
+//!   generation back, and a transaction could then commit offsets after it has fetched them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -187,7 +187,7 @@ impl Classic {
         match &self.state {
             State::Outside | State::Stable if self.needs_join => self.join(cx, assignment, node),
             State::Expired if self.call.is_none() && cx.is_due(self.group.backoff.until) => {
-                let reason = "the session has expired";
+                let reason = "the consumer has lost its partitions";
                 let call = requests::leave(cx.config, &self.group.name, &self.member_id, reason);
                 self.send(cx, node, call);
             }
@@ -312,7 +312,6 @@ impl Classic {
         }
     }
 
-    /// The member keeps its id, so that its JoinGroup tells whether another instance has replaced it.
     fn on_expired_left(
         &mut self,
         cx: &mut Context<'_>,
@@ -321,11 +320,17 @@ impl Classic {
     ) {
         let what = || format!("cannot leave group {}", quoted(&self.group.name));
         let decoded = response.decode(LeaveGroupResponse::decode);
-        match decoded.and_then(|it| Error::check(it.error_code, None, what)) {
-            Err(error) if !error.is(ErrorCode::GroupIdNotFound) => {
+        let left = decoded.and_then(|it| {
+            Error::check(it.error_code, None, what)?;
+            Error::check(it.members.first().map_or(0, |it| it.error_code), None, what)
+        });
+        match left {
+            Err(error)
+                if !error.is_any(&[ErrorCode::GroupIdNotFound, ErrorCode::UnknownMemberId]) =>
+            {
                 self.on_error(cx, assignment, response.node, error)
             }
-            _ => self.state = State::Outside,
+            _ => (self.state, self.member_id) = (State::Outside, String::new()),
         }
     }
 
@@ -503,10 +508,11 @@ impl Classic {
             self.member_id.clear();
             self.group.on_replaced(error);
         } else if error.is_any(&[ErrorCode::UnknownMemberId, ErrorCode::IllegalGeneration]) {
-            if error.is(ErrorCode::UnknownMemberId) {
-                self.member_id.clear();
-            }
             self.reset(cx, assignment, Some(error.message()));
+            match error.is(ErrorCode::UnknownMemberId) {
+                true => self.member_id.clear(),
+                false => self.state = State::Expired,
+            }
         } else if !error.is_retriable() && !error.is(ErrorCode::RebalanceInProgress) {
             self.group.report(cx, &mut assignment.error, error);
         }

@@ -94,7 +94,7 @@ pub(super) fn leave(config: &Config, group: &str, member_id: &str, reason: &str)
         group_id: owned(group),
         members: vec![MemberIdentity {
             member_id: owned(member_id),
-            group_instance_id: None,
+            group_instance_id: config.consumer.instance_id.as_deref().map(owned),
             reason: Some(owned(reason)),
         }],
         ..LeaveGroupRequest::default()
