@@ -72,7 +72,14 @@ impl StartupReport {
     }
 
     /// Scans one slice of the unopened directories for orphans, and logs them after the last one.
-    pub fn scan_some(&mut self, metadata: &MetadataCache, opener: &Opener, fx: &mut ShardEffects) {
+    /// `copies` returns the orphans among the partial copies of moves.
+    pub fn scan_some(
+        &mut self,
+        metadata: &MetadataCache,
+        opener: &Opener,
+        copies: impl FnOnce() -> Vec<Name>,
+        fx: &mut ShardEffects,
+    ) {
         if !self.has_work(metadata) {
             return;
         }
@@ -90,6 +97,9 @@ impl StartupReport {
         }
         fx.spend(Spend::Partitions, seen);
         self.scan_done = seen < limit;
+        if self.scan_done {
+            copies().into_iter().for_each(|it| self.orphans.add(it));
+        }
         if let Some((count, names)) = self.orphans.summary().filter(|_| self.scan_done) {
             let text = format!(
                 "{count} of the partition directories ({names}) belong to no topic of this \

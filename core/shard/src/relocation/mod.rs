@@ -159,6 +159,18 @@ impl Relocations {
             .unwrap_or_default()
     }
 
+    /// The directories of earlier runs' moves whose replica this node no longer has.
+    pub fn orphans(&self, partitions: &Partitions) -> Vec<Name> {
+        let mut rest = Relocations {
+            found: self.found.clone(),
+            ..Relocations::default()
+        };
+        for (_, partition) in partitions.iter() {
+            rest.take_found(&partition.dir_name);
+        }
+        rest.found.into_values().flatten().map(|it| it.1).collect()
+    }
+
     /// Requests a move to log directory `to`. A replica that does not exist yet is created there.
     pub fn request(
         &mut self,
@@ -171,6 +183,9 @@ impl Relocations {
         let to = dirs.index_of(to).ok_or(ErrorCode::KafkaStorageError)?;
         if dirs[to].offline {
             return Err(ErrorCode::KafkaStorageError);
+        }
+        if dirs[to].cordoned {
+            return Err(ErrorCode::InvalidReplicaAssignment);
         }
         if partitions.slot_of(id).is_none() {
             self.preferred.insert(id, to);

@@ -24,8 +24,9 @@ impl Shard {
         }
         if self.is_running() {
             self.apply_some(now, fx);
+            let copies = || self.relocations.orphans(&self.partitions);
             self.startup_report
-                .scan_some(&self.metadata, &self.opener, fx);
+                .scan_some(&self.metadata, &self.opener, copies, fx);
             self.open_some(now, fx);
             // The cleaner and retention share one slice of the work budget.
             if !self.retention.has_work() {

@@ -139,6 +139,17 @@ fn interrupted_move_loses_nothing_and_restarts() {
 }
 
 #[test]
+fn move_to_a_cordoned_log_directory_is_rejected() {
+    let mut setting = setting(1);
+    (setting.broker).insert("cordoned.log.dirs".to_owned(), "second".to_owned());
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting).up();
+    match world.query(1, 0, Query::Relocate(SECOND)) {
+        Answer::Refused(it) => assert_eq!(it.error, ErrorCode::InvalidReplicaAssignment),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
 fn move_to_an_invalid_log_directory_is_rejected() {
     let mut world = World::over(Media::new(1 << 30), cluster(), setting(1)).up();
     let mut refused = |id, to| match world.query(id, 0, Query::Relocate(to)) {
@@ -195,8 +206,8 @@ fn restart_removes_the_copies_of_all_interrupted_moves() {
     world.run();
     assert!(world.stop());
     let mut media = world.disk.media;
-    for id in ["1", "2"] {
-        let path = format!("second/t-0.{}-future", id.repeat(32));
+    for (topic, id) in [("t", "1"), ("t", "2"), ("deleted", "3")] {
+        let path = format!("second/{topic}-0.{}-future", id.repeat(32));
         media.make_dir(&path).expect("the log directory exists");
     }
     let mut world = World::over(media, cluster(), setting(1)).up();
@@ -204,7 +215,10 @@ fn restart_removes_the_copies_of_all_interrupted_moves() {
     world.pass(2_000);
     assert_eq!(place(&mut world), (SECOND, false));
     let paths = world.disk.media.paths().into_keys();
-    assert_eq!(paths.filter(|path| path.contains("future")).count(), 0);
+    assert_eq!(paths.filter(|path| path.contains("/t-0.")).count(), 0);
+    let reports =
+        |(_, text): &(_, String)| text.contains("deleted-0.3") && text.contains("no topic");
+    assert!(world.notes.iter().any(reports), "{:?}", world.notes);
 }
 
 #[test]
