@@ -29,8 +29,8 @@ pub enum Promise {
     Registered(NodeId, i64),
     /// The broker is unfenced in this epoch.
     Unfenced(NodeId, i64),
-    /// The partition has reached this partition epoch.
-    PartitionEpoch(Partition, i32),
+    /// The partition has this ISR in this partition epoch.
+    Isr(Partition, i32, Vec<NodeId>),
     /// The block of producer ids that ends here is reserved.
     ProducerIds(i64),
     /// The broker's replica is assigned to this log directory.
@@ -74,7 +74,8 @@ pub(super) fn decode(
             for topic in AlterPartitionResponse::decode(response, version)?.topics {
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
                     let partition = Partition::new(topic.topic_id.0, it.partition_index);
-                    promises.push(Promise::PartitionEpoch(partition, it.partition_epoch));
+                    let isr = it.isr.iter().copied().map(NodeId).collect();
+                    promises.push(Promise::Isr(partition, it.partition_epoch, isr));
                 }
             }
         }

@@ -91,8 +91,8 @@ pub enum RpcEvent {
     VoteGranted(Vote),
     /// The controller accepted a heartbeat, which was sent at this time, of an unfenced broker.
     HeartbeatAccepted(Nanos),
-    /// The sender of the request received this promise.
-    Promised(Promise),
+    /// The sender of the request received this promise. It sent the request at this time.
+    Promised(Promise, Nanos),
 }
 
 /// The state of a partition on which its leader bases an ISR proposal.
@@ -350,7 +350,7 @@ impl Tap {
             for promise in
                 promises::decode(self.from, (key, version), &mut sent, &mut body.clone())?
             {
-                self.report(RpcEvent::Promised(promise), out);
+                self.report(RpcEvent::Promised(promise, request.sent), out);
             }
         }
         if let Some(vote) = request.vote {

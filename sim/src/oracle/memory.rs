@@ -3,7 +3,7 @@
 //! - A pool exceeds its limit only by the work that has started: twice the largest request, and in
 //!   the response pool one response per connection.
 //! - The pools of requests and responses have the configured limits.
-//! - They are empty on an idle node, unless a client never cooperates.
+//! - They are empty on an idle node, unless one of its clients never cooperates.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::hang_ups::payload_bytes;
 use super::{Oracle, Rest, Scene, Verdict, excuses, require};
 use crate::history::Seen;
 use crate::observer::ReplicaState;
-use crate::script::{Fault, Hog};
+use crate::script::{Aim, Fault, Hog};
 
 const NAME: &str = "memory";
 
@@ -93,10 +93,10 @@ impl Oracle for Memory {
 }
 
 fn hogs(scene: &Scene<'_>) -> impl Iterator<Item = Hog> {
-    scene
-        .script
-        .faults
-        .iter()
+    let aim = Aim::Node(scene.node.0);
+    let faults = scene.script.faults.iter();
+    faults
+        .filter(move |fault| fault.aim == aim)
         .filter_map(|fault| match fault.what {
             Fault::Hog(hog) => Some(hog),
             _ => None,

@@ -9,6 +9,9 @@
 //! - While its leader epoch is the committed one, it also waits for the newest committed ISR, even
 //!   if it has not learned of that yet (KIP-497).
 //!
+//! A directory assignment must have held since its request. In transaction version 1, a producer
+//! keeps its epoch, so only its first transaction in each partition is checked.
+//!
 //! The rules about leaders also cover their calls to a controller on the same node. Promises about
 //! a topic's records are exempt after its deletion or an unclean election.
 
@@ -24,7 +27,7 @@ use crate::net::{Promise, RpcEvent};
 use crate::observer::{
     Assignment, ClusterEvent, MetadataCommit, ReplicaState, StoredBatch, describe_assignment,
 };
-use crate::script::{ConfigResource, Operation, Place};
+use crate::script::{ConfigResource, Nanos, Operation, Place};
 use crate::transaction_log::{self, ONGOING, TransactionLog};
 use crate::transactions;
 
@@ -35,8 +38,8 @@ const NAME: &str = "promises";
 pub struct Promises {
     /// The facts that some committed state has had.
     committed: BTreeSet<Promise>,
-    /// Every committed state of each partition, by partition epoch.
-    states: BTreeMap<(Partition, i32), Assignment>,
+    /// Every committed state of each partition, by partition epoch, and when it was committed.
+    states: BTreeMap<(Partition, i32), (Nanos, Assignment)>,
     /// The partitions that the current turn has changed. It may commit several states of one.
     changed: BTreeSet<Partition>,
     transactions: TransactionLog,
@@ -55,13 +58,18 @@ impl Oracle for Promises {
                 partition, after, ..
             }) => self.on_partition(scene, *partition, after),
             Seen::Rpc(rpc) => {
-                if let RpcEvent::Promised(promise) = &rpc.event {
-                    return self.check(scene, promise, &format!("node {}", rpc.from));
+                if let RpcEvent::Promised(promise, sent) = &rpc.event {
+                    return self.check(scene, promise, *sent, &format!("node {}", rpc.from));
                 }
             }
             Seen::Answered(asked, reply) => {
                 if let Some(promise) = promise_to_client(&asked.ask, reply) {
-                    return self.check(scene, &promise, &format!("request #{}", asked.number));
+                    return self.check(
+                        scene,
+                        &promise,
+                        asked.at,
+                        &format!("request #{}", asked.number),
+                    );
                 }
             }
             _ => {}
@@ -122,12 +130,10 @@ impl Promises {
 
     fn on_partition(&mut self, scene: &Scene<'_>, partition: Partition, after: &Assignment) {
         self.changed.insert(partition);
-        self.states
-            .insert((partition, after.partition_epoch), after.clone());
-        let directories = after.replicas.iter().zip(&after.directories);
-        let facts = &mut self.committed;
-        facts.extend(directories.map(|(node, dir)| Promise::Directory(*node, partition, *dir)));
-
+        self.states.insert(
+            (partition, after.partition_epoch),
+            (scene.at, after.clone()),
+        );
         let unclean = scene.truth(partition).filter(|it| it.unclean);
         self.unobserved
             .extend(unclean.map(|it| it.topic.to_string()));
@@ -163,21 +169,31 @@ impl Promises {
         Ok(())
     }
 
-    fn check(&mut self, scene: &Scene<'_>, promise: &Promise, receiver: &str) -> Verdict {
+    fn check(
+        &mut self,
+        scene: &Scene<'_>,
+        promise: &Promise,
+        sent: Nanos,
+        receiver: &str,
+    ) -> Verdict {
         let is_kept = match promise {
             Promise::ProducerIds(_) => self.committed.remove(promise),
             // One batch may change a partition twice, and the state in between is not observed.
-            Promise::PartitionEpoch(partition, epoch) => {
-                self.states_from(*partition, *epoch).next().is_some()
+            Promise::Isr(partition, epoch, isr) => {
+                let first = self.states_from(*partition, *epoch).next();
+                first.is_some_and(|(_, it)| *epoch < it.partition_epoch || it.isr == *isr)
             }
             // The controller keeps the id of an absent disk, which alone may make it leader again.
             Promise::Directory(.., ottla_metadata::Partition::LOST) => true,
             // The controller skips a replica that has been removed, and so does its broker.
-            Promise::Directory(node, partition, _) => {
-                let mut states = self.states_from(*partition, i32::MIN);
-                self.committed.contains(promise)
-                    || scene.truth(*partition).is_none()
-                    || states.any(|it| !it.replicas.contains(node))
+            Promise::Directory(node, partition, dir) => {
+                let states: Vec<_> = self.states_from(*partition, i32::MIN).collect();
+                let first = states.iter().rposition(|(at, _)| *at < sent).unwrap_or(0);
+                let fits = |it: &Assignment| {
+                    let at = it.replicas.iter().position(|id| id == node);
+                    at.is_none_or(|at| it.directories[at] == *dir)
+                };
+                scene.truth(*partition).is_none() || states[first..].iter().any(|(_, it)| fits(it))
             }
             Promise::Marker(_, topic, index) => {
                 self.committed.contains(promise)
@@ -193,7 +209,11 @@ impl Promises {
     }
 
     /// The committed states of a partition, from this partition epoch on.
-    fn states_from(&self, partition: Partition, epoch: i32) -> impl Iterator<Item = &Assignment> {
+    fn states_from(
+        &self,
+        partition: Partition,
+        epoch: i32,
+    ) -> impl Iterator<Item = &(Nanos, Assignment)> {
         let states = self
             .states
             .range((partition, epoch)..=(partition, i32::MAX));
@@ -207,7 +227,10 @@ impl Promises {
             return Ok(());
         };
         let name = || format!("{}-{}: node {node}", replica.topic, partition.index);
-        let basis = self.states.get(&(partition, partition_epoch));
+        let basis = self
+            .states
+            .get(&(partition, partition_epoch))
+            .map(|it| &it.1);
         let Some(basis) = basis.filter(|it| (it.leader, it.leader_epoch) == (node, epoch)) else {
             let state = basis.map(describe_assignment);
             return fired!(

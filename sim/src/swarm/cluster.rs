@@ -1,5 +1,7 @@
 //! Generates the nodes of a cluster, and adapts a script's settings and workload to them.
 
+use std::ops::Range;
+
 use super::Profile;
 use crate::draw::Stream;
 use crate::script::{
@@ -277,6 +279,37 @@ pub(super) fn add_idle_topic(script: &mut Script) {
         settings: Vec::new(),
     };
     add_client(script, false, vec![(0, create)]);
+}
+
+/// Adds a client that writes to all partitions of a topic of its own, at this interval.
+pub(super) fn add_steady_writer(script: &mut Script, during: Range<Nanos>, interval: Nanos) {
+    const TOPIC: u32 = 95;
+    let partitions = 4;
+    let create = Operation::CreateTopic {
+        topic: TOPIC,
+        partitions,
+        replicas: 0,
+        settings: Vec::new(),
+    };
+    let is_new = script.created_topics().all(|(topic, _)| topic != TOPIC);
+    let mut ops = Vec::from_iter(is_new.then_some((STARTUP / 2, create)));
+    ops.extend(during.step_by(interval as usize).zip(0..).map(|(at, nth)| {
+        let places = vec![Place::new(TOPIC, nth % partitions)];
+        (
+            at,
+            Operation::Produce {
+                places,
+                acks: -1,
+                records: 1,
+                bytes: 100,
+                codec: 0,
+                skew: 0,
+            },
+        )
+    }));
+    // A write that waits for a stalled leader must not delay the others.
+    let client = add_client(script, false, ops);
+    (client.patience, client.retries) = (interval.max(SECOND), 2);
 }
 
 /// Gives some topics their own replication settings.

@@ -6,7 +6,7 @@
 
 use ottla_protocol::ApiKey;
 
-use super::cluster::{Focus, STARTUP};
+use super::cluster::{Focus, STARTUP, add_steady_writer};
 use super::{Profile, faults};
 use crate::draw::Stream;
 use crate::node_config;
@@ -462,7 +462,7 @@ impl Generator<'_> {
 
     /// Deposes a leader, and then each of its successors just after its election. Each leaves
     /// records of its own epoch that few or none of the others have.
-    fn succession(&mut self, profile: Profile, script: &Script) {
+    fn succession(&mut self, profile: Profile, script: &mut Script) {
         let nth = self.stream.below(1_000) as u32;
         let (first, election, timeout, longest_tenure) = match self.focus {
             Focus::Metadata => (
@@ -500,6 +500,11 @@ impl Generator<'_> {
         );
         let fault = self.add(at, Aim::Source, what);
         (fault.after, fault.repeats, fault.down) = (Some((election, tenure)), repeats, lasts);
+        let end = at + (u64::from(repeats) * lasts).min(20 * SECOND);
+        if script.horizon < end && self.focus == Focus::Replication {
+            add_steady_writer(script, script.horizon..end, 200 * MS);
+        }
+        script.horizon = script.horizon.max(end);
     }
 
     /// Splits the network into two sides, each of which stays connected.
@@ -595,12 +600,21 @@ impl Generator<'_> {
                 .for_each(|it| _ = it.settings.remove(name));
             lasts += 2 * LAG_MS * MS;
         }
+        // These leave no entry in the atlas, so nothing is checked while they can occur.
+        for chance in [Chance::SegmentBreaks, Chance::AcceptRefused, Chance::Busy] {
+            script.chances.rates.remove(&chance);
+        }
+        add_steady_writer(script, at..at + lasts, SECOND);
         for _ in 0..self.stream.within(1, (self.nodes - 1).div_euclid(2).max(1)) {
             let what = match is_half_alive {
                 true => self.half_alive(lasts),
                 false => self.away(lasts),
             };
-            let aim = self.aim(Kind::Isolate, false);
+            let nth = self.stream.below(1_000) as u32;
+            let any = Aim::Node(self.stream.within(1, self.nodes) as i32);
+            let aim = *self
+                .stream
+                .pick(&[any, any, Aim::Controller, Aim::Leader(nth)]);
             self.add(at, aim, what).down = if is_half_alive { 0 } else { lasts };
         }
         at + lasts
@@ -622,7 +636,8 @@ impl Generator<'_> {
     }
 
     fn half_alive(&mut self, lasts: Nanos) -> Fault {
-        let dir = self.stream.below(6) as usize;
+        // A stall of the first directory stops the metadata log too, like a stall of all disks.
+        let dir = *self.stream.pick(&[0, 1, 1, 2]);
         let of_disk = |what| Fault::LogDir { dir, what, lasts };
         let direction = *self.stream.pick(&[Direction::In, Direction::Out]);
         match self.stream.below(5) {

@@ -4,9 +4,6 @@ use super::*;
 
 pub(super) fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
     let (operation, case) = match key {
-        ApiKey::ListGroups => {
-            return Some(case!(v, ListGroupsRequest {}, ListGroupsResponse).listing());
-        }
         ApiKey::ConsumerGroupHeartbeat => {
             let case = case!(
                 v,
@@ -78,6 +75,9 @@ pub(super) fn of_groups(key: ApiKey, v: i16) -> Option<Case> {
 
 fn of_group_admin(key: ApiKey, v: i16) -> Option<Case> {
     let (operation, case) = match key {
+        ApiKey::ListGroups => {
+            return Some(case!(v, ListGroupsRequest {}, ListGroupsResponse).listing());
+        }
         ApiKey::DescribeGroups => (
             Describe,
             case!(
