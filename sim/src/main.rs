@@ -336,11 +336,12 @@ fn history(seed: u64, planted: Option<&str>) -> Outcome {
 
 fn measure_scale(size: scale::Size) -> Outcome {
     println!(
-        "{:<26} {:>9} {:>9} {:>9} {:>9} {:>9} {:>8} {:>8} {:>8} {:>8} {:>8}",
+        "{:<26} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>8} {:>8} {:>8} {:>8} {:>8}",
         "phase",
         "virtual s",
         "records",
         "events",
+        "visits",
         "disk ops",
         "requests",
         "MiB sent",
@@ -355,11 +356,12 @@ fn measure_scale(size: scale::Size) -> Outcome {
             phase.work.cpu.values().map(Duration::as_secs_f64),
         );
         println!(
-            "{:<26} {:>9.1} {:>9} {:>9} {:>9} {:>9} {:>8.1} {:>8.2} {:>8.2} {:>8} {:>8}",
+            "{:<26} {:>9.1} {:>9} {:>9} {:>9} {:>9} {:>9} {:>8.1} {:>8.2} {:>8.2} {:>8} {:>8}",
             phase.name,
             phase.lasted as f64 / 1e9,
             phase.records,
             work.events,
+            work.visits,
             work.disk_operations,
             work.requests.values().sum::<u64>(),
             work.bytes as f64 / f64::from(1 << 20),

@@ -27,6 +27,8 @@ const OPERATOR: u32 = 1;
 pub struct Work {
     /// The events that they have stepped.
     pub events: u64,
+    /// Their visits to partitions, as they count them for the work budget.
+    pub visits: u64,
     /// Their disk operations.
     pub disk_operations: u64,
     /// The requests between them, by API.
@@ -47,12 +49,13 @@ impl Watch for Work {
         }
     }
 
-    fn stepped(&mut self, _: Spent) -> bool {
+    fn stepped(&mut self, spent: Spent) -> bool {
+        self.visits += spent.partitions;
         true
     }
 
-    fn settled(&mut self, _: &Broker, _: Spent) -> bool {
-        true
+    fn settled(&mut self, _: &Broker, spent: Spent) -> bool {
+        self.stepped(spent)
     }
 
     fn effect(&mut self, effect: &Effect<Broker>) {

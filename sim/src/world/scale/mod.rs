@@ -46,7 +46,7 @@ pub struct Size {
 pub struct Phase {
     /// What happened in it.
     pub name: &'static str,
-    /// Its virtual duration.
+    /// Its virtual duration, rounded up to 100 ms.
     pub lasted: Nanos,
     /// The records that it added to the metadata log.
     pub records: i64,
