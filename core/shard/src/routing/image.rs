@@ -135,10 +135,16 @@ impl Shard {
             (Some(metadata), None) => self.add_replica(topic, id, metadata, fx),
             (Some(metadata), Some(slot)) => {
                 let partition = &mut self.partitions[slot];
+                let settings = self.metadata.settings_of(topic);
+                // Every request finds its partition here while the topic is pending. Waking the
+                // followers each time would cause further requests.
+                if Arc::ptr_eq(&partition.metadata, metadata) && partition.settings == settings {
+                    return;
+                }
                 let before = std::mem::replace(&mut partition.metadata, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
                 let was_tiered = partition.settings.log.tiered;
-                if partition.update_settings(self.metadata.settings_of(topic)) {
+                if partition.update_settings(settings) {
                     if partition.settings.log.tiered != was_tiered {
                         // A tiered log takes its start offset from the checkpoint alone.
                         self.partitions.mark_offsets_changed(slot);
