@@ -367,6 +367,12 @@ pub enum Fault {
     },
     /// An operator removes the node from the voters of a dynamic quorum, or adds it again.
     ChangeVoter,
+    /// An operator upgrades a static quorum to a dynamic one, whatever the aim.
+    UpgradeQuorum,
+    /// An operator unregisters the broker, which may be running.
+    Unregister,
+    /// An operator sends the node a few requests that must change nothing, generated from this seed.
+    Inquire(u64),
     /// A proxy in front of the running node restarts: it resets and refuses other nodes'
     /// connections.
     Refuse {

@@ -1,6 +1,7 @@
 //! Generates a script from a seed (swarm testing). Each fault class and workload feature is either
 //! disabled, with probability 1/2, or given random parameters. Omitting features exposes more bugs.
 
+mod admin;
 mod application_steps;
 mod applications;
 mod cluster;
@@ -173,6 +174,9 @@ fn generate(seed: u64, profile: Profile) -> Script {
     }
     if script.aged && size != Profile::Quorum && stream(21).coin() {
         age_offsets(&mut script);
+    }
+    if script.is_cluster() && !is_secured && profile != Profile::Calm {
+        admin::add(&mut stream(70), &mut script);
     }
     if is_secured {
         security::add(&mut stream(24), &mut script);

@@ -177,6 +177,9 @@ impl World {
                     self.break_links(LinkSelector::Link(link), how);
                 }
             }
+            Fault::UpgradeQuorum => self.upgrade_quorum(),
+            Fault::Unregister => self.unregister(id),
+            Fault::Inquire(seed) => self.inquire(id, seed),
             Fault::ChangeVoter => {
                 self.late(id, Slow::Node, 0);
                 self.change_voter(id);

@@ -11,6 +11,7 @@ mod clients;
 mod disks;
 mod faults;
 mod hogs;
+mod inquiries;
 mod lives;
 mod log_dirs;
 mod phases;

@@ -1,22 +1,26 @@
-//! An operator who removes and adds the voters of a dynamic quorum (KIP-853).
+//! An operator who acts on the nodes themselves: it removes and adds the voters of a dynamic quorum
+//! (KIP-853), upgrades a static quorum, unregisters brokers and sends [inquiries](super::inquiries).
 //!
-//! These requests name directory ids, so the simulation sends them itself and ignores the
-//! responses. The `quorum` oracle checks their effects. After the faults, the operator adds the
-//! removed voters again.
+//! Some of these requests name directory ids, so the simulation sends them itself and ignores the
+//! responses. The oracles check their effects. After the faults, the operator adds the removed
+//! voters again.
 
 use bytes::Bytes;
+use ottla_api_cases::message;
 use ottla_machine::NodeId;
-use ottla_protocol::messages::add_raft_voter_request::Listener;
-use ottla_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
-use ottla_protocol::{ApiKey, Uuid, request};
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_protocol::messages::{UnregisterBrokerRequest, UpdateFeaturesRequest};
 
+use super::inquiries::{add_voter, frame, inquiry, remove_voter};
 use super::{Phase, World};
-use crate::net::{CONTROLLER_PORT, ClientSocketEvent, LISTENERS};
+use crate::atlas::Slow;
+use crate::draw::{Domain, Draw};
+use crate::net::{ClientSocketEvent, LISTENERS};
 use crate::on_disk;
 use crate::script::SECOND;
 use crate::security::accounts;
 use crate::security::login::PipelinedLogin;
-use crate::topology::{host, index};
+use crate::topology::index;
 
 /// The operator's id on the network.
 pub(super) const OPERATOR: u32 = 1 << 22;
@@ -25,9 +29,9 @@ impl World {
     /// Asks the controller to remove this node from the voters, or to add it if it is not one.
     pub(super) fn change_voter(&mut self, id: NodeId) {
         let (topology, observer) = (&self.script.topology, &self.observer);
-        let Some((controller, ..)) = observer.controller else {
+        if observer.controller.is_none() {
             return;
-        };
+        }
         let has_lost = topology.ids().any(|it| observer.has_lost_metadata(it));
         let voter = observer.metadata.voters.iter().find(|(it, _)| *it == id);
         let frame = match (voter, on_disk::directory_id(self.view(id).media)) {
@@ -39,11 +43,52 @@ impl World {
             }
             _ => return,
         };
-        let listener =
-            LISTENERS.len() as u16 * u16::from(topology.node(controller).role.is_broker());
         self.nodes[index(id)].was_removed = true;
+        self.send_to_controller(frame);
+    }
+
+    pub(super) fn upgrade_quorum(&mut self) {
+        let update = message!(FeatureUpdateKey {
+            feature: "kraft.version".into(),
+            max_version_level: 1
+        });
+        let request = message!(UpdateFeaturesRequest {
+            feature_updates: vec![update]
+        });
+        self.send_to_controller(frame!(UpdateFeatures, 1, request));
+    }
+
+    pub(super) fn unregister(&mut self, id: NodeId) {
+        if self.script.topology.node(id).role.is_broker() {
+            // The broker serves nothing until it has noticed, and registered again.
+            self.late(
+                id,
+                Slow::Node,
+                crate::node_config::recovery_time(&self.script),
+            );
+            let request = UnregisterBrokerRequest { broker_id: id.0 };
+            self.send_to_controller(frame!(UnregisterBroker, 0, request));
+        }
+    }
+
+    pub(super) fn inquire(&mut self, id: NodeId, seed: u64) {
+        let mut stream = Draw::new(seed).stream(Domain::Script, 0);
+        for _ in 0..4 {
+            let frame = inquiry(&mut stream, &self.script.topology);
+            self.send_as_operator(id, 0, frame);
+        }
+    }
+
+    fn send_to_controller(&mut self, frame: Bytes) {
+        if let Some((id, ..)) = self.observer.controller {
+            let is_broker = self.script.topology.node(id).role.is_broker();
+            self.send_as_operator(id, LISTENERS.len() as u16 * u16::from(is_broker), frame);
+        }
+    }
+
+    fn send_as_operator(&mut self, id: NodeId, listener: u16, frame: Bytes) {
         let (net, mut air) = self.air();
-        let link = net.connect(OPERATOR, controller, listener, &mut air);
+        let link = net.connect(OPERATOR, id, listener, &mut air);
         let mechanism = self.script.security.as_ref().map(|it| it.controllers);
         let (login, first) = PipelinedLogin::start(mechanism, accounts::NODE).unwrap_or_default();
         self.voter_changes
@@ -83,32 +128,4 @@ impl World {
             ClientSocketEvent::HungUp(_) => {}
         }
     }
-}
-
-fn remove_voter(id: NodeId, voter_directory_id: Uuid) -> Bytes {
-    let body = RemoveRaftVoterRequest {
-        cluster_id: None,
-        voter_id: id.0,
-        voter_directory_id,
-    };
-    let frame = request(ApiKey::RemoveRaftVoter, 0, 1, None, |it| body.encode(it, 0));
-    frame.expect("the request is valid").bytes
-}
-
-fn add_voter(id: NodeId, voter_directory_id: Uuid) -> Bytes {
-    let listener = Listener {
-        name: "CONTROLLER".into(),
-        host: host(id).into(),
-        port: CONTROLLER_PORT,
-    };
-    let body = AddRaftVoterRequest {
-        cluster_id: None,
-        timeout_ms: 2_000,
-        voter_id: id.0,
-        voter_directory_id,
-        listeners: vec![listener],
-        ..Default::default()
-    };
-    let frame = request(ApiKey::AddRaftVoter, 0, 1, None, |it| body.encode(it, 0));
-    frame.expect("the request is valid").bytes
 }

@@ -1,0 +1,49 @@
+//! Generates an administrator who acts on the cluster itself, often just after another fault.
+
+use super::cluster::STARTUP;
+use crate::draw::Stream;
+use crate::script::{Aim, Fault, MS, SECOND, Script, TimedFault};
+
+pub(super) fn add(stream: &mut Stream, script: &mut Script) {
+    let loses_disk = |it: &TimedFault| {
+        matches!(
+            it.what,
+            Fault::Wipe | Fault::Unmount { .. } | Fault::Restore
+        )
+    };
+    let mut actions = Vec::new();
+    if stream.one_in(4) {
+        actions.extend((0..stream.size(4, 60)).map(|_| Fault::Inquire(stream.bits())));
+    }
+    if stream.one_in(6) {
+        actions.extend(vec![Fault::Unregister; stream.size(1, 4) as usize]);
+    }
+    // After the upgrade, a voter with a new disk would have to be replaced by hand.
+    if !script.topology.dynamic_quorum && !script.faults.iter().any(loses_disk) && stream.one_in(3)
+    {
+        actions.extend(vec![Fault::UpgradeQuorum; stream.size(1, 6) as usize]);
+    }
+    if stream.one_in(4) {
+        // By default, the controller's own elections are five minutes apart.
+        let seconds = stream.size(1, 8);
+        for (name, value) in [
+            ("leader.imbalance.check.interval.seconds", seconds),
+            ("unclean.leader.election.interval.ms", seconds * 1_000),
+        ] {
+            script.settings.insert(name.to_owned(), value.to_string());
+        }
+    }
+    let others: Vec<_> = script.faults.iter().map(|it| it.at).collect();
+    for what in actions {
+        let at = match others.is_empty() || stream.coin() {
+            true => stream.within(STARTUP, script.horizon),
+            false => stream.pick(&others) + stream.size(MS, 3 * SECOND),
+        };
+        let aim = Aim::Node(stream.within(1, script.topology.nodes.len() as u64) as i32);
+        let at = at.min(script.horizon - MS);
+        script.faults.push(TimedFault {
+            aim,
+            ..TimedFault::new(at, what)
+        });
+    }
+}
