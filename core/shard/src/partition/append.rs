@@ -28,8 +28,9 @@ use crate::{
     ShardReply, Transactional, limits,
 };
 
-/// The verification calls in flight, each with its partition's slot and generation.
-pub(crate) type VerificationCalls = BTreeMap<CallId, (u32, u32, Producer)>;
+/// The verification calls in flight, each with its partition's slot. They outlast the slot's
+/// generation, because writes keep waiting while their log moves to another directory.
+pub(crate) type VerificationCalls = BTreeMap<CallId, (u32, Producer)>;
 
 /// The append path, with the shared state that it needs.
 pub(crate) struct Appender<'a> {
@@ -170,10 +171,10 @@ impl Appender<'_> {
         fx: &mut ShardEffects,
     ) {
         let job = self.operations.complete(number);
-        if !self.partitions.is_current(job.slot, job.generation) {
+        let is_same_log = self.partitions.is_current(job.slot, job.generation);
+        let Some(partition) = self.partitions.get_mut(job.slot) else {
             return; // the append was rejected when its topic was deleted
-        }
-        let partition = &mut self.partitions[job.slot];
+        };
         if !partition.appends.end_validation(number) {
             sometimes!(
                 fx,
@@ -182,6 +183,8 @@ impl Appender<'_> {
             return;
         }
         match partition.validate_again() {
+            // The batch stays queued, and is validated again after the move.
+            _ if partition.relocating || !is_same_log => {}
             Ok(()) => self.append_validated(now, job.slot, validated, fx),
             Err(error) => self.reject_front(job.slot, error, fx),
         }
@@ -306,11 +309,9 @@ impl Appender<'_> {
         result: Result<(), ErrorCode>,
         fx: &mut ShardEffects,
     ) -> Option<(u32, VecDeque<(Ticket, PendingWrite)>)> {
-        let (slot, generation, producer) = self.calls.remove(&call).expect("a call completes once");
-        if !self.partitions.is_current(slot, generation) {
-            return None; // its topic was deleted
-        }
-        let verifications = &mut self.partitions[slot].verifications;
+        let (slot, producer) = self.calls.remove(&call).expect("a call completes once");
+        // Another partition in this slot does not wait for this call.
+        let verifications = &mut self.partitions.get_mut(slot)?.verifications;
         if let Err(error) = result {
             for (ticket, write) in verifications.on_rejected(producer, call) {
                 self.tickets
@@ -339,8 +340,7 @@ impl Appender<'_> {
         fx: &mut ShardEffects,
     ) {
         let id = CallId(self.operations.next_number());
-        self.calls
-            .insert(id, (slot, self.partitions.generation(slot), producer));
+        self.calls.insert(id, (slot, producer));
         let partition = &mut self.partitions[slot];
         partition.verifications.on_call(producer, id);
         let call = PartitionCall::AddPartition(AddPartition {

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use ottla_machine::{Dir, DiskOp, Fault};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
+use ottla_record::{BuilderSettings, Compression};
 use ottla_shard::{Answer, Query, ShardCommand};
 
 use crate::cluster::Cluster;
 use crate::disk::ROOT;
 use crate::reopening::start_move;
-use crate::world::{SECOND, Sent, Setting, World};
+use crate::world::{SECOND, Sent, Setting, World, batch};
 
 pub fn setting(seed: u64) -> Setting {
     Setting {
@@ -37,6 +38,13 @@ pub fn place(world: &mut World) -> (Dir, bool) {
 fn relocate(world: &mut World, to: Dir) {
     let answer = world.query(1, 0, Query::Relocate(to));
     assert!(matches!(answer, Answer::Relocating), "{answer:?}");
+}
+
+pub fn move_to_the_other_directory(world: &mut World) {
+    let to = if place(world).0 == ROOT { SECOND } else { ROOT };
+    relocate(world, to);
+    world.pass(2_000);
+    assert_eq!(place(world), (to, false));
 }
 
 /// Checks that every acknowledged record is at its offset, and that no offset occurs twice.
@@ -166,6 +174,34 @@ fn move_to_an_invalid_log_directory_is_rejected() {
         panic!("it is there");
     };
     assert_eq!(place.dir, SECOND);
+}
+
+#[test]
+fn batch_is_appended_if_its_log_moves_during_validation() {
+    let setting = Setting {
+        strict: true,
+        ..setting(2)
+    };
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting).up();
+    world.produce(1, 0, -1, "before");
+    world.run();
+    world.holds_jobs = true;
+    let records = batch(
+        &["held"],
+        Compression::Gzip,
+        BuilderSettings::default(),
+        world.now.wall.0,
+    );
+    let held = world.send(1, 0, -1, "held", records);
+    move_to_the_other_directory(&mut world);
+    assert_eq!(world.produce_result(held), None);
+    world.holds_jobs = false;
+    let later = world.produce(1, 0, -1, "later");
+    world.run();
+    assert_eq!(
+        [held, later].map(|it| world.produce_result(it)),
+        [Some(Ok(1)), Some(Ok(2))]
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ use ottla_shard::{
 };
 
 use crate::cluster::{Cluster, topic_id};
+use crate::relocations;
 use crate::replication::{following, give, led};
 use crate::world::{Setting, World, batch, partition, read_at};
 
@@ -176,6 +177,22 @@ fn batches_wait_in_order_for_transaction_verification() {
     assert_eq!(world.stable(), (1, 0));
     assert!(matches!(world.end(1, 1, false), Answer::Appended(_)));
     assert_eq!(world.stable(), (5, 1));
+}
+
+#[test]
+fn batch_is_appended_if_its_log_moves_during_verification() {
+    let mut world = World::over(
+        Media::new(1 << 30),
+        relocations::cluster(),
+        relocations::setting(1),
+    )
+    .up();
+    let ticket = world.transact(0, 0);
+    world.run();
+    let (id, _) = world.asked_for();
+    relocations::move_to_the_other_directory(&mut world);
+    world.called(id, Ok(()));
+    assert!(matches!(world.answers[&ticket], Answer::Appended(_)));
 }
 
 #[test]

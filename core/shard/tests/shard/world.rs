@@ -98,6 +98,8 @@ pub struct World {
     setting: Setting,
     fx: Effects<Shard>,
     pending: VecDeque<Pending>,
+    /// Whether jobs stay in flight. It needs a seed above 1.
+    pub holds_jobs: bool,
     /// A log directory whose new operations never complete.
     pub stalled: Option<Dir>,
     stalled_ops: Vec<Pending>,
@@ -142,6 +144,7 @@ impl World {
             setting,
             fx: Effects::new(),
             pending: VecDeque::new(),
+            holds_jobs: false,
             stalled: None,
             stalled_ops: Vec::new(),
             next_ticket: 0,
@@ -376,6 +379,7 @@ impl World {
                         possible.push(at);
                     }
                 }
+                Pending::Job(..) if self.holds_jobs => {}
                 Pending::Syncing(..) | Pending::Job(..) => possible.push(at),
             }
         }
@@ -446,7 +450,7 @@ impl World {
     /// Whether nothing is in flight or due.
     pub fn is_idle(&self) -> bool {
         let due = self.shard.deadline().is_some_and(|at| at <= self.now.mono);
-        self.pending.is_empty() && !due
+        self.possible().is_empty() && !due
     }
 
     /// Advances the clock, and runs the work that is due.
