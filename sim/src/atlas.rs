@@ -64,6 +64,8 @@ pub enum Entry {
         /// When the operator restarts the node.
         until: Nanos,
     },
+    /// A coordinator's log has moved to another log directory, so the coordinator loads it again.
+    Reloaded,
     /// A shutdown was requested. The node completes waiting requests and closes its connections.
     Stops {
         /// When the shutdown times out.

@@ -297,12 +297,13 @@ pub(super) fn tenure_ended_since(scene: &Scene<'_>, since: Nanos) -> bool {
     scene.ledger.died_since(since) || undone_since(scene, since)
 }
 
-/// Whether a coordinator may have reloaded after a failed append since then. A disk error counts
-/// only until its process ends.
+/// Whether a coordinator may have reloaded after a failed append or a move since then. A disk
+/// error counts only until its process ends.
 pub(super) fn undone_since(scene: &Scene<'_>, since: Nanos) -> bool {
     let undone = |(at, entry): (Nanos, &Entry)| match entry {
         Entry::Full { until } => *until >= since,
         Entry::Failed { .. } => !scene.ledger.died_since(at),
+        Entry::Reloaded => at >= since,
         _ => false,
     };
     scene.atlas.entries().any(undone)

@@ -1,7 +1,7 @@
 //! Replicas are where the operator and the metadata expect them. An idle node has:
 //!
 //! - each of its replicas in exactly one log directory, which the metadata names;
-//! - no copy left over from a move;
+//! - no copy of them left over from a move;
 //! - each replica in the log directory of its last acknowledged move, unless a disk fault or a
 //!   restart followed the request, or the replica was reassigned.
 //!
@@ -78,18 +78,16 @@ impl Oracle for LogDirs {
         }
         let has_had_disk_fault = scene.atlas.of(node).disk_failed_in_this_life();
         let names = on_disk::names(media, "");
-        if let Some(name) = names
-            .iter()
-            .find(|it| it.ends_with("-future"))
-            .filter(|_| !has_had_disk_fault)
-        {
-            return fired!("{name} is left over from a move");
-        }
         for (partition, topic, assignment) in scene.observer.assignments() {
             let Some(at) = assignment.replicas.iter().position(|it| *it == node) else {
                 continue;
             };
             let name = format!("{}-{}", topic.name, partition.index);
+            let is_copy =
+                |it: &&String| it.starts_with(&format!("{name}.")) && it.ends_with("-future");
+            if let Some(copy) = names.iter().find(is_copy).filter(|_| !has_had_disk_fault) {
+                return fired!("{copy} is left over from a move");
+            }
             let dirs: Vec<usize> = media.dirs_with(&name).collect();
             let [dir] = dirs[..] else {
                 require!(

@@ -8,7 +8,7 @@
 //!
 //! - a voter that is not away is the active controller, and every healthy broker is ready and unfenced;
 //! - a partition with a healthy member of its ISR or ELR has a healthy leader;
-//! - if its ISR is large enough, what that leader appends is committed, and its coordinator loads;
+//! - if its ISR has enough healthy members, what that leader appends is committed, and its coordinator loads;
 //! - a healthy replica outside the ISR catches up;
 //! - a leader whose additional log directory is stalled hands over a partition with waiting
 //!   appends, if the rest of the ISR is healthy and has all written records.
@@ -271,7 +271,13 @@ fn find_stalled_replicas(
     }
     let min_isr =
         || node_config::min_isr(scene.script, scene.observer.image(), &truth.topic, leader);
-    if assignment.isr.len() < assignment.replicas.len() && assignment.isr.len() < min_isr() {
+    // As in Kafka, a follower with a full disk keeps rejoining an ISR that cannot commit without it.
+    let members = assignment
+        .isr
+        .iter()
+        .filter(|id| healthy.contains(id))
+        .count();
+    if members < assignment.replicas.len() && members < min_isr() {
         return;
     }
     if log.high_watermark < log.assigned {

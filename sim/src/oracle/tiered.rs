@@ -5,7 +5,7 @@
 //!   start offset.
 //! - A replica lacks only records that the manifest has, or that the log start offset has passed.
 //! - The log start offset passes only records that retention or DeleteRecords may delete.
-//! - At rest, all stable records are uploaded, and no segment is left that the manifest lacks.
+//! - Once the store is idle, all stable records are uploaded, and no segment is left that the manifest lacks.
 //!
 //! After an unclean election only the existence of objects is checked.
 
@@ -31,8 +31,6 @@ struct Known {
     batches: Vec<Header>,
     /// Its directory in the store, and its manifest when it was last checked.
     stored: Option<(String, Manifest)>,
-    /// When that manifest was written.
-    changed: Nanos,
     /// The keys of the objects of each segment whose content was checked, by id.
     verified: BTreeMap<u64, Vec<String>>,
     /// The highest log start offset that was checked.
@@ -45,6 +43,8 @@ pub struct Tiered {
     partitions: BTreeMap<Partition, Known>,
     /// How many of the store's changes were checked.
     checked: usize,
+    /// When the store last changed.
+    changed: Nanos,
 }
 
 fn partition_of(dir: &str) -> Option<Partition> {
@@ -72,6 +72,7 @@ impl Oracle for Tiered {
         }
         let changes = &scene.observer.store.changes;
         for dir in &changes[std::mem::replace(&mut self.checked, changes.len())..] {
+            self.changed = scene.at;
             if let Some(partition) = partition_of(dir).filter(|it| scene.truth(*it).is_some()) {
                 self.partitions
                     .entry(partition)
@@ -93,6 +94,10 @@ impl Oracle for Tiered {
     }
 
     fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
+        // A backlog of tiny segments can outlast the idle time, and retention continues in it.
+        if scene.at < self.changed + SECOND {
+            return Ok(());
+        }
         let leaders = scene.broker.iter().flat_map(|it| it.logs());
         for leader in leaders.filter(|it| it.is_open() && it.leader_epoch.is_some()) {
             let partition = Partition::of(&leader);
@@ -110,10 +115,7 @@ impl Oracle for Tiered {
                 stable <= end,
                 "{name} is stable up to {stable}, but uploaded up to {end}"
             )?;
-            // Retention continues on an idle node, and deletes the objects after the manifest.
-            if known.is_some_and(|it| it.changed + SECOND < scene.at) {
-                check_orphans(scene, dir, manifest)?;
-            }
+            check_orphans(scene, dir, manifest)?;
         }
         Ok(())
     }
@@ -156,7 +158,6 @@ impl Known {
         let truth = &scene.observer.partitions[&partition];
         let name = &truth.log.dir;
         if let Some((_, old)) = self.stored.as_ref().filter(|it| it.1 != manifest) {
-            self.changed = scene.at;
             let [before, after] = [old, &manifest].map(|it| (it.generation, it.owner));
             let advances = before.0 < after.0 && before.1 <= after.1;
             require!(

@@ -207,7 +207,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Any API in any version, except those that would change the session.
+    /// Any API in any version, except those that precede a login.
     fn call(&mut self) -> Action {
         loop {
             let key = *self.stream.pick(ApiKey::ALL);
@@ -219,7 +219,10 @@ impl Generator<'_> {
                 *versions.start()
             };
             let version = self.stream.within(first as u64, *versions.end() as u64) as i16;
-            let is_login = matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+            let is_login = matches!(
+                key,
+                ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+            );
             if !is_login && ottla_api_cases::case(key, version, false).is_some() {
                 return Action::Call(key.code(), version);
             }

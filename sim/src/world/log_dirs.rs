@@ -42,6 +42,12 @@ impl World {
         }
     }
 
+    pub(super) fn watch_for_moved_coordinator(&mut self, id: NodeId, note: &Note) {
+        if note.text.starts_with("__") && note.text.contains(": moved to log directory") {
+            self.note(id, Entry::Reloaded);
+        }
+    }
+
     /// Plans a restart if the node reports that a log directory is offline. Only a fault of a disk
     /// justifies that.
     pub(super) fn watch_for_offline_dir(&mut self, id: NodeId, note: &Note) {

@@ -217,6 +217,7 @@ impl World {
                 format!("logs {:?}: {}", note.level, note.text)
             });
             self.watch_for_offline_dir(id, note);
+            self.watch_for_moved_coordinator(id, note);
             if note.level == Level::Warn {
                 self.tell(Lane::Node(id), id, &Seen::Warned(&note.text));
             }

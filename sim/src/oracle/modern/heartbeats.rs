@@ -153,6 +153,10 @@ impl Heartbeats {
         // The previous heartbeat counts, because after a pause a request may overtake a timer.
         let previous = std::mem::replace(&mut timers.renewed, asked.at);
         if timers.revoking_from.is_some() {
+            // A coordinator that has loaded the group starts the timer again.
+            timers
+                .revoking_by
+                .take_if(|by| excuses::tenure_ended_since(scene, *by));
             let by = *timers.revoking_by.get_or_insert(scene.at);
             let deadline =
                 by.max(scene.atlas.quiet_since()) + timers.rebalance + excuses::shortly(scene);
