@@ -114,12 +114,19 @@ impl MetadataLog {
 
 /// The end offset of the newest metadata snapshot on a disk.
 pub fn snapshot_end(media: &Storage) -> i64 {
+    snapshot_ends(media).pop().unwrap_or(0)
+}
+
+/// The end offsets of the metadata snapshots on a disk, in ascending order.
+pub fn snapshot_ends(media: &Storage) -> Vec<i64> {
     let names = on_disk::names(media, METADATA_DIR);
     let ends = names.iter().filter_map(|name| {
         let (end, _) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         end.parse().ok()
     });
-    ends.max().unwrap_or(0)
+    let mut ends: Vec<i64> = ends.collect();
+    ends.sort_unstable();
+    ends
 }
 
 /// Applies a batch of the metadata log.

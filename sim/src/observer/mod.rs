@@ -24,7 +24,7 @@ use crate::script::{Nanos, Script};
 use crate::storage::Storage;
 use crate::topology::{MAX_NODES, index};
 pub use committed_log::{CommittedLog, LogCursor, Requirement, StoredBatch};
-pub use metadata_log::{MetadataCommit, MetadataLog, Voters, replay, snapshot_end};
+pub use metadata_log::{MetadataCommit, MetadataLog, Voters, replay, snapshot_end, snapshot_ends};
 pub use store::StoreTruth;
 
 /// A partition's state in the metadata.

@@ -35,6 +35,8 @@ pub struct Monitoring {
     stopped_at: [Nanos; MAX_NODES],
     /// The warnings of each node's current process.
     warnings: [String; MAX_NODES],
+    /// When the nodes were asked to refresh the end offsets for the lag.
+    refreshed: Nanos,
 }
 
 impl Oracle for Monitoring {
@@ -58,6 +60,7 @@ impl Oracle for Monitoring {
                         .try_for_each(|topic| check_offline_replicas(scene, topic));
                 }
             }
+            Seen::Over => self.refreshed = scene.at,
             Seen::Started { .. } => self.warnings[index(scene.node)].clear(),
             Seen::Warned(text) if text.contains("format 1") && !text.contains("topic trim") => {
                 return fired!("a warning lacks the remedy: {text}");
@@ -118,7 +121,11 @@ impl Oracle for Monitoring {
                 let has_lag = gauges
                     .get("kafka_consumergroup_lag", name, &topic.name, index)
                     .is_some();
-                if group.commit(&topic.name, index).is_some() && !has_lag {
+                // A periodic election may have moved the group since.
+                let has_led = |it| scene.observer.has_led_since(scene.node, it, self.refreshed);
+                let is_refreshed =
+                    !scene.script.is_cluster() || scene.group_partition(name).is_some_and(has_led);
+                if group.commit(&topic.name, index).is_some() && !has_lag && is_refreshed {
                     return fired!(
                         "group {name} has an offset for {}, but no lag",
                         truth.log.dir

@@ -19,6 +19,7 @@ use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
 use crate::observer::{
     CommittedLog, Guarantee, LogCursor, NodeView, ReplicaState, Requirement, snapshot_end,
+    snapshot_ends,
 };
 use crate::on_disk::{self, METADATA_DIR};
 use crate::script::Operation;
@@ -81,7 +82,14 @@ impl Oracle for Preservation {
             && let Some(log) = scene.metadata_log()
         {
             let segments = on_disk::segments(scene.media, METADATA_DIR);
-            let start = segments.into_keys().next().unwrap_or(0);
+            // The segments before the older snapshot are deleted, even if their files still exist.
+            let older = snapshot_ends(scene.media)
+                .into_iter()
+                .rev()
+                .nth(1)
+                .unwrap_or(0);
+            let kept = segments.keys().rfind(|base| **base <= older);
+            let start = kept.or(segments.keys().next()).map_or(0, |it| *it);
             if log.leads {
                 *trimmed_to = start.max(*trimmed_to);
             }

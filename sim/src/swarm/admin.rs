@@ -11,12 +11,19 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             Fault::Wipe | Fault::Unmount { .. } | Fault::Restore
         )
     };
+    let loses_records = |it: &TimedFault| {
+        loses_disk(it) || matches!(it.what, Fault::LoseReplica { .. } | Fault::Damage(_))
+    };
     let mut actions = Vec::new();
     if stream.one_in(4) {
         actions.extend((0..stream.size(4, 60)).map(|_| Fault::Inquire(stream.bits())));
     }
     if stream.one_in(6) {
-        actions.extend(vec![Fault::Unregister; stream.size(1, 4) as usize]);
+        let count = stream.size(1, 4) as usize;
+        // An unregistered broker is no longer eligible, so one lost replica could be the last.
+        if !script.is_lossy() && !script.faults.iter().any(loses_records) {
+            actions.extend(vec![Fault::Unregister; count]);
+        }
     }
     // After the upgrade, a voter with a new disk would have to be replaced by hand.
     if !script.topology.dynamic_quorum && !script.faults.iter().any(loses_disk) && stream.one_in(3)

@@ -86,6 +86,10 @@ fn add_faults(stream: &mut Stream, moves: &[(Nanos, Operation)], script: &mut Sc
     }
     kinds.extend(script.is_cluster().then_some(DirFault::Replaced));
     kinds.retain(|_| stream.coin());
+    if kinds.iter().any(|it| matches!(it, DirFault::Replaced)) {
+        // As in `admin`, the lost replica could be the last eligible one.
+        (script.faults).retain(|it| !matches!(it.what, Fault::Unregister));
+    }
     let sync = script.weather.sync.least + script.weather.sync.spread;
     for _ in 0..stream.size(1, 8) {
         let (at, Operation::MoveReplica { broker, .. }) = *stream.pick(moves) else {
