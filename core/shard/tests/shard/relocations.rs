@@ -192,16 +192,15 @@ fn batch_is_appended_if_its_log_moves_during_validation() {
         BuilderSettings::default(),
         world.now.wall.0,
     );
-    let held = world.send(1, 0, -1, "held", records);
+    // A compressed value is not visible in the file, so the test reads the records back.
+    let held = world.send(1, 0, 0, "held", records);
     move_to_the_other_directory(&mut world);
     assert_eq!(world.produce_result(held), None);
     world.holds_jobs = false;
-    let later = world.produce(1, 0, -1, "later");
+    world.produce(1, 0, -1, "later");
     world.run();
-    assert_eq!(
-        [held, later].map(|it| world.produce_result(it)),
-        [Some(Ok(1)), Some(Ok(2))]
-    );
+    let values = world.all(1, 0).into_iter().map(|it| it.1);
+    assert_eq!(Vec::from_iter(values), ["before", "held", "later"]);
 }
 
 #[test]
