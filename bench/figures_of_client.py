@@ -7,12 +7,14 @@ processing. Three rounds take about two minutes after the builds.
 """
 
 import os
+import shutil
 import statistics
 import subprocess
 import sys
 from pathlib import Path
 from typing import NamedTuple
 
+import artifacts
 from brokers import ROOT, TARGET, Ottla
 from measuring import PAGE_CACHE, PARTITIONS, show
 from wire import Connection
@@ -56,14 +58,13 @@ def run(*command: object, **environment: str) -> str:
 
 
 def build() -> None:
-    """Builds the packages as they are shipped, and installs the rivals."""
+    """Installs the packages and their rivals. The C library is distributed as source, so this builds it."""
     if subprocess.run(["pkg-config", "--exists", "rdkafka"]).returncode != 0:
         sys.exit("--client needs librdkafka: apt-get install librdkafka-dev, or set PKG_CONFIG_PATH.")
-    run(sys.executable, "-m", "maturin", "build", "--out", BUILT / "wheels")
-    run(sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "--upgrade",
-        "--target", BUILT / "python", *(BUILT / "wheels").glob("*.whl"))
-    run("node", "node/build.mjs", "--release")
-    run("npm", "install", "--prefix", BUILT, "--no-audit", "--no-fund", "--loglevel=error", *NODE_RIVALS)
+    artifacts.install_wheel(BUILT / "python")
+    artifacts.install_npm(BUILT / "node", *NODE_RIVALS)
+    # Inside the checkout's package, `require('ottla')` would load the checkout.
+    shutil.copy(PROGRAMS / "node.cjs", BUILT / "node")
     # With the server, cargo reuses what it has built for the other packages.
     run("make", "all", "ALSO=--package ottla-server --lib")
     library = TARGET / "release" / "libottla_c.a"
@@ -78,11 +79,10 @@ def seconds(language: str, library: str, action: str, servers: str, topic: str, 
     """Runs one program, and returns the time that it prints."""
     program: tuple[object, ...] = {
         "Python": (sys.executable, PROGRAMS / "python.py", library),
-        "Node": ("node", PROGRAMS / "node.cjs", library),
+        "Node": ("node", BUILT / "node" / "node.cjs", library),
         "C": (BUILT / library,),
     }[language]
-    return float(run(*program, action, servers, topic, records,
-                     PYTHONPATH=str(BUILT / "python"), NODE_PATH=str(BUILT / "node_modules")))
+    return float(run(*program, action, servers, topic, records, PYTHONPATH=str(BUILT / "python")))
 
 
 def microseconds(node: Ottla, match: Match, library: str) -> float:
