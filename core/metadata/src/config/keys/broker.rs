@@ -287,8 +287,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "log.flush.interval.ms" Long null any High cluster;
     "log.flush.journal.max.bytes" Int "131072" [0..131072] Medium readonly
         => "The most unsynced bytes of a partition that share one fsync of a journal with other \
-            partitions. 0 disables the journal. The server lowers the default to 4096 on ext4 with \
-            Linux 6.13 or later. Kafka does not have this setting.";
+            partitions. 0 disables the journal. A node that stores its data in memory has 0 by \
+            default. Kafka does not have this setting.";
     "log.flush.offset.checkpoint.interval.ms" Int "60000" [0..] High readonly
         => "How often recovery points are saved. A shorter interval leaves less to scan after a \
             crash.";
