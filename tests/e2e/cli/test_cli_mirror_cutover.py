@@ -124,8 +124,8 @@ def test_cutover_finds_verified_records_that_the_target_has_deleted(pair: Pair) 
         assert "offset 4 on the source is missing on the target" in output
 
 
-def test_cutover_finds_verified_records_that_the_source_has_replaced(pair: Pair) -> None:
-    """The last copied record stays the same, so only the comparison can notice."""
+def replace_verified_records(pair: Pair, *replacements: str) -> None:
+    """Verifies a, b and c, and copies d. Then the source replaces the last three, with the same timestamps."""
     def write(*values: str) -> None:
         pair.old("produce", pair.topic, "--json", stdin="".join(json.dumps({"value": it, "timestamp": now}) + "\n" for it in values))
 
@@ -138,9 +138,21 @@ def test_cutover_finds_verified_records_that_the_source_has_replaced(pair: Pair)
     write("d")
     copy(pair)
     restore(pair.source, backup)
-    write("x", "longer", "d")
+    write(*replacements)
+
+
+def test_cutover_finds_verified_records_that_the_source_has_replaced(pair: Pair) -> None:
+    """The last copied record stays the same, so only the comparison can notice."""
+    replace_verified_records(pair, "x", "longer", "d")
     output = pair.cut_over(code=1)
     assert "Comparing all of orders-0 again" in output and "offset 1 on the source differs" in output
+
+
+@pytest.mark.parametrize("comparison", ["--verify", pytest.param("--cutover", marks=pytest.mark.nightly)])
+def test_cutover_fails_after_a_reread_has_found_a_difference(pair: Pair, comparison: str) -> None:
+    replace_verified_records(pair, "x", "c", "d")
+    assert "offset 1 on the source differs" in pair.old.error(*pair.command, comparison, "--reread")
+    assert "offset 1 on the source differs" in pair.cut_over(code=1)
 
 
 @pytest.mark.nightly

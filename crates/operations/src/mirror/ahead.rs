@@ -84,8 +84,7 @@ pub(super) async fn verify_ahead(setup: &Setup, observer: Observer<'_>) -> Resul
         for why in &skipped {
             observer(Event::Warning(format!("{why}, so it is not compared")));
         }
-        let producer = &target.check(target.producer().build())?;
-        let purpose = Purpose::Ahead { producer, time_ms };
+        let purpose = Purpose::Ahead { time_ms };
         Ok(Ahead {
             verified: verify(setup, &state, &subjects, purpose, observer).await?.0,
             lag: plans.iter().map(|it| it.lag).sum(),

@@ -6,7 +6,7 @@
 //! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs, the last cutover | with each change |
 //! | `history` | the older runs | after [`HEAD_RUNS`] new ones |
 //! | `group` | the offsets that the mirror has committed for a group | before it commits them |
-//! | `verified` | a [`Checkpoint`] | by `--verify`, outside the mirror's transactions |
+//! | `verified` | a [`Checkpoint`] | by a comparison, outside the mirror's transactions |
 
 use std::collections::BTreeMap;
 

@@ -7,11 +7,14 @@
 //! - the records that the target has deleted since, which its retention has to explain;
 //! - the records around a group's offset that the offset map cannot translate exactly.
 //!
-//! Invariant: a doubt about a checkpoint never fails a comparison. It only makes it complete.
+//! Invariants:
+//! - A doubt about a checkpoint never fails a comparison. It only makes it complete.
+//! - A comparison first deletes the checkpoints that it does not use. They could otherwise hide the
+//!   difference that it finds from the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::{ConsumerRecord, Producer, Start, TopicPartition};
+use ottla_client::{ConsumerRecord, Start, TopicPartition};
 use ottla_machine::CollectBTree;
 use serde::Serialize;
 
@@ -21,7 +24,7 @@ use super::failure::Result;
 use super::groups::{GroupOffsets, Refined};
 use super::options::{Event, Observer};
 use super::session::Setup;
-use super::state::{Checkpoint, Copied, Key, Pair, Stamp, State};
+use super::state::{Checkpoint, Copied, Entry, Key, Pair, Stamp, State};
 use super::topics::TopicPlan;
 use crate::units::now_ms;
 
@@ -57,10 +60,7 @@ pub(super) enum Purpose<'a> {
     /// Finds the exact translations of these offsets.
     Cutover(&'a GroupOffsets),
     /// Saves checkpoints. The compacted partitions include all that the source had at `time_ms`.
-    Ahead {
-        producer: &'a Producer,
-        time_ms: i64,
-    },
+    Ahead { time_ms: i64 },
 }
 
 /// The comparison of one partition.
@@ -237,6 +237,17 @@ async fn run(setup: &Setup, jobs: &mut [Job<'_>], progress: &mut Progress<'_>) -
     Ok(())
 }
 
+/// Writes checkpoints outside the mirror's transactions, so that a running mirror is not fenced.
+async fn save(setup: &Setup, entries: Vec<Entry>) -> Result {
+    if entries.is_empty() {
+        return Ok(());
+    }
+    let target = &setup.target;
+    let producer = target.check(target.producer().build())?;
+    setup.write(&producer, entries).await?;
+    target.check(producer.flush(producer.max_block()).await)
+}
+
 /// Compares all that no checkpoint covers, and stops at a difference.
 pub(super) async fn verify(
     setup: &Setup,
@@ -246,6 +257,10 @@ pub(super) async fn verify(
     observer: Observer<'_>,
 ) -> Result<(Verified, Refined)> {
     let jobs = plan(setup, state, subjects, purpose, observer).await?;
+    let unused = jobs.iter().filter(|it| it.checkpoint.is_none());
+    let unused = unused.filter(|it| state.checkpoints.contains_key(it.id));
+    let deletions = unused.map(|it| Key::Verified(it.id.clone()).entry(None::<&Checkpoint>));
+    save(setup, deletions.collect()).await?;
     let progress = &mut Progress::new(jobs.iter().map(Job::size).sum(), observer);
     let topics: BTreeSet<_> = subjects.keys().map(|it| &it.topic).collect_btree();
     let mut refined = Refined::new();
@@ -261,14 +276,13 @@ pub(super) async fn verify(
             continue;
         }
         run(setup, &mut batch, progress).await?;
-        if let Purpose::Ahead { producer, time_ms } = purpose {
+        if let Purpose::Ahead { time_ms } = purpose {
             let entries = batch.iter().filter_map(|job| {
                 let new = job.checkpoint(time_ms);
-                let is_changed = new.as_ref() != state.checkpoints.get(job.id);
+                let is_changed = new.as_ref() != job.checkpoint;
                 is_changed.then(|| Key::Verified(job.id.clone()).entry(new.as_ref()))
             });
-            setup.write(producer, entries.collect()).await?;
-            (setup.target).check(producer.flush(producer.max_block()).await)?;
+            save(setup, entries.collect()).await?;
         }
         for job in batch.drain(..) {
             verified.verified_earlier += job.checkpoint.map_or(0, |it| it.records);
