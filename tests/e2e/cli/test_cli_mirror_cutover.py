@@ -170,7 +170,8 @@ def test_mirror_continues_into_a_restored_target(pair: Pair) -> None:
 
 
 @pytest.mark.nightly
-def test_cutover_finds_a_key_whose_tombstone_expired_before_it_was_copied(pair: Pair) -> None:
+@pytest.mark.parametrize("later_ms", [0, 86_400_000])
+def test_cutover_finds_a_key_whose_tombstone_expired_before_it_was_copied(pair: Pair, later_ms: int) -> None:
     configs = ["cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0", "delete.retention.ms=0"]
     pair.old("topic", "create", pair.topic, *(word for it in configs for word in ("-c", it)))
     pair.old("produce", pair.topic, "-K", "=", stdin="gone=1\nkept=2\n")
@@ -183,6 +184,7 @@ def test_cutover_finds_a_key_whose_tombstone_expired_before_it_was_copied(pair: 
         return all(it.key != b"gone" for it in stored(pair.source, pair.topic)[0])
 
     eventually(is_removed, "the removal of the tombstone")
+    pair.old("topic", "alter", pair.topic, "-c", f"delete.retention.ms={later_ms}", "--yes")
     output = pair.cut_over(code=1)
     assert "half of delete.retention.ms" in output and "offset 0 on the target (the last record of its key) is missing" in output
 

@@ -101,6 +101,9 @@ pub(super) struct Checkpoint {
     pub(super) records: u64,
     /// For a compacted topic, a time at which the source had no later committed record.
     pub(super) compacted_ms: Option<i64>,
+    /// The lower `delete.retention.ms` at that time. Raising it brings no tombstone back.
+    #[serde(default)]
+    pub(super) tombstone_ms: i64,
 }
 
 impl Checkpoint {

@@ -132,6 +132,7 @@ impl<'a> Job<'a> {
             marks: thin(marks)?,
             records: old.map_or(0, |it| it.records) + tail.records,
             compacted_ms: self.topic.is_compacted.then_some(time_ms),
+            tombstone_ms: self.topic.tombstone_ms,
         })
     }
 }
@@ -158,7 +159,8 @@ fn doubt(it: &Checkpoint, subject: &Subject, starts: Pair) -> Option<&'static st
     let is_kept = |side: usize| (starts[side]..ends[side]).contains(&it.last[side].offset);
     // A tombstone that the source removes before it is copied leaves its key on the target, among
     // the verified records. The other half of the time allows for clocks that differ.
-    let is_old = |time_ms: i64| topic.tombstone_ms / 2 <= now_ms().saturating_sub(time_ms);
+    let tombstone_ms = topic.tombstone_ms.min(it.tombstone_ms);
+    let is_old = |time_ms: i64| tombstone_ms / 2 <= now_ms().saturating_sub(time_ms);
     if it.topic_ids != topic.topic_ids || it.compacted_ms.is_some() != topic.is_compacted {
         Some("the topic has changed")
     } else if !is_kept(SOURCE) || !is_kept(TARGET) {
