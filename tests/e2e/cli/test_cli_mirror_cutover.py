@@ -141,9 +141,10 @@ def replace_verified_records(pair: Pair, *replacements: str) -> None:
     write(*replacements)
 
 
-def test_cutover_finds_verified_records_that_the_source_has_replaced(pair: Pair) -> None:
+@pytest.mark.parametrize("last_verified", ["y", pytest.param("longer", marks=pytest.mark.nightly)])
+def test_cutover_finds_verified_records_that_the_source_has_replaced(pair: Pair, last_verified: str) -> None:
     """The last copied record stays the same, so only the comparison can notice."""
-    replace_verified_records(pair, "x", "longer", "d")
+    replace_verified_records(pair, "x", last_verified, "d")
     output = pair.cut_over(code=1)
     assert "Comparing all of orders-0 again" in output and "offset 1 on the source differs" in output
 

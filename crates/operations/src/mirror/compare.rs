@@ -129,7 +129,7 @@ impl Progress<'_> {
 
 /// Stands for one record, or for a block that starts at `offset`.
 #[derive(Clone, Copy, Debug, Default)]
-struct Digest {
+pub(super) struct Digest {
     offset: i64,
     contents: u64,
     /// `None` if a record has no timestamp, so that its copy has a new one.
@@ -150,7 +150,7 @@ fn headers(record: &ConsumerRecord) -> Vec<(&[u8], Option<&[u8]>)> {
 }
 
 impl Digest {
-    fn of(record: &ConsumerRecord) -> Digest {
+    pub(super) fn of(record: &ConsumerRecord) -> Digest {
         Digest {
             offset: record.offset(),
             contents: hash((record.key(), record.value(), headers(record))),
@@ -165,7 +165,7 @@ impl Digest {
         self.timestamps = self.timestamps.zip(next.timestamps).map(hash);
     }
 
-    fn is_copied_as(&self, copy: &Digest) -> bool {
+    pub(super) fn is_copied_as(&self, copy: &Digest) -> bool {
         self.contents == copy.contents
             && self.timestamps.is_none_or(|it| Some(it) == copy.timestamps)
     }

@@ -19,7 +19,7 @@ use ottla_machine::CollectBTree;
 use serde::Serialize;
 
 use super::clusters::Ranges;
-use super::compare::{Outcome, Progress, SOURCE, TARGET, Window, compare};
+use super::compare::{Digest, Outcome, Progress, SOURCE, TARGET, Window, compare};
 use super::failure::Result;
 use super::groups::{GroupOffsets, Refined};
 use super::options::{Event, Observer};
@@ -174,6 +174,27 @@ fn doubt(it: &Checkpoint, subject: &Subject, starts: Pair) -> Option<&'static st
     }
 }
 
+/// Reads the last verified records in one cluster, and returns those that have kept their stamps.
+/// A stamp does not cover the contents, so the caller compares them between the clusters.
+async fn last_records(
+    setup: &Setup,
+    side: usize,
+    checkpoints: &BTreeMap<&TopicPartition, &Checkpoint>,
+) -> Result<BTreeMap<TopicPartition, Digest>> {
+    let last = |it: &Checkpoint| it.last[side].offset..it.last[side].offset + 1;
+    let ranges = checkpoints.iter().map(|(id, it)| ((*id).clone(), last(it)));
+    let (ranges, mut found): (Ranges, _) = (ranges.collect_btree(), BTreeMap::new());
+    let visit = |record: &ConsumerRecord| {
+        let id = record.topic_partition();
+        if Stamp::of(record) == checkpoints[id].last[side] {
+            found.insert(id.clone(), Digest::of(record));
+        }
+        Ok(())
+    };
+    setup.sides()[side].read(ranges, visit).await?;
+    Ok(found)
+}
+
 /// Looks up the checkpoint of each partition, and plans the windows that it leaves.
 async fn plan<'a>(
     setup: &Setup,
@@ -199,19 +220,14 @@ async fn plan<'a>(
             }
         }
     }
-    for (side, cluster) in setup.sides().into_iter().enumerate() {
-        let last = |it: &Checkpoint| it.last[side].offset..it.last[side].offset + 1;
-        let ranges = checkpoints.iter().map(|(id, it)| ((*id).clone(), last(it)));
-        let (ranges, mut found): (Ranges, _) = (ranges.collect_btree(), BTreeMap::new());
-        let visit = |record: &ConsumerRecord| {
-            found.insert(record.topic_partition().clone(), Stamp::of(record));
-            Ok(())
-        };
-        cluster.read(ranges, visit).await?;
-        let changed = checkpoints.extract_if(.., |id, it| found.get(*id) != Some(&it.last[side]));
-        for (id, _) in changed {
-            drop_checkpoint(id, "the last verified record was compacted or replaced");
-        }
+    let originals = last_records(setup, SOURCE, &checkpoints).await?;
+    let copies = last_records(setup, TARGET, &checkpoints).await?;
+    let is_intact = |id: &TopicPartition| {
+        let pair = originals.get(id).zip(copies.get(id));
+        pair.is_some_and(|(original, copy)| original.is_copied_as(copy))
+    };
+    for (id, _) in checkpoints.extract_if(.., |id, _| !is_intact(id)) {
+        drop_checkpoint(id, "the last verified record was compacted or replaced");
     }
     let mut offsets = BTreeMap::<_, BTreeSet<_>>::new();
     if let Purpose::Cutover(groups) = purpose {
