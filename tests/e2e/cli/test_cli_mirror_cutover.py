@@ -124,6 +124,19 @@ def test_cutover_finds_verified_records_that_the_target_has_deleted(pair: Pair) 
         assert "offset 4 on the source is missing on the target" in output
 
 
+def test_cutover_still_reports_records_that_were_missing_at_an_earlier_comparison(pair: Pair) -> None:
+    pair.old("topic", "create", pair.topic, "-c", "retention.ms=-1")
+    produce(pair, range(6))
+    copy(pair, "-c", "retention.bytes=1000000")
+    pair.new("topic", "trim", pair.topic, "--before", 4, "--yes")
+    assert result(pair, "--verify")["expired"] == 4
+    for output in (pair.verify(), pair.cut_over()):
+        assert "Verified 0 records" in output and "deleted records of topic orders that the source still has" in output
+    pair.new("topic", "alter", pair.topic, "-c", "retention.bytes=-1", "--yes")
+    eventually(lambda: result(pair, "--dry-run")["configs"]["retention.bytes"] == "-1", "the new retention")
+    assert "offset 0 on the source is missing on the target" in pair.cut_over(code=1)
+
+
 def replace_verified_records(pair: Pair, *replacements: str) -> None:
     """Verifies a, b and c, and copies d. Then the source replaces the last three, with the same timestamps."""
     def write(*values: str) -> None:

@@ -16,7 +16,7 @@ use super::clusters::{Ranges, Side};
 use super::failure::{Failure, Result};
 use super::options::{Event, Observer};
 use super::session::Setup;
-use super::state::{Copied, Pair, Stamp};
+use super::state::{Copied, Expired, Pair, Stamp};
 use super::throttle::Throttle;
 use super::topics::TopicPlan;
 use crate::units::now_ms;
@@ -97,12 +97,24 @@ pub(super) struct Outcome {
     pub(super) records: u64,
     /// Those of them that the target's retention has already deleted.
     pub(super) expired: u64,
+    pub(super) newest_expired: Option<Expired>,
     /// The last record on the source and on the target.
     pub(super) last: [Option<Stamp>; 2],
     /// The first record of each block, or the start of a compacted window.
     pub(super) marks: Vec<Pair>,
     /// The wanted offsets with their translations.
     pub(super) refined: Vec<Pair>,
+}
+
+impl Outcome {
+    fn add_expired(&mut self, record: &Digest) {
+        let new = Expired {
+            offset: record.offset,
+            timestamp: record.timestamps.map_or(-1, |it| it as i64),
+        };
+        self.expired += 1;
+        self.newest_expired = Some(self.newest_expired.map_or(new, |it| it.merge(new)));
+    }
 }
 
 /// Reports how far the comparison of all windows has come.
@@ -210,9 +222,13 @@ impl<'a> Partition<'a> {
 
     fn finish(mut self) -> Outcome {
         let (window, outcome) = (self.window, &mut self.outcome);
-        let pairs = self.keys.values();
-        let expired = pairs.filter(|it| matches!(it, [Some(ours), None] if !ours.is_tombstone));
-        outcome.expired += expired.count() as u64;
+        for pair in self.keys.values() {
+            if let [Some(ours), None] = pair
+                && !ours.is_tombstone
+            {
+                outcome.add_expired(ours);
+            }
+        }
         let blocks = self.blocks[SOURCE].iter().zip(&self.blocks[TARGET]);
         outcome.marks = blocks.map(|it| [it.0.offset, it.1.offset]).collect();
         if window.topic.is_compacted {
@@ -250,7 +266,9 @@ impl<'a> Partition<'a> {
                 return Err(difference(id, [Some(record.offset()), None], ""));
             }
             self.skipped[side] -= 1;
-            result.expired += u64::from(side == SOURCE);
+            if side == SOURCE {
+                result.add_expired(&digest);
+            }
             return Ok(());
         }
         let place = self.counts[side];

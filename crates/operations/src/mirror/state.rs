@@ -87,6 +87,22 @@ pub(super) struct Handover {
 /// An offset on the source and one on the target.
 pub(super) type Pair = [i64; 2];
 
+/// The highest source offset and timestamp of the records that only the target has deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Expired {
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+}
+
+impl Expired {
+    pub(super) fn merge(self, other: Expired) -> Expired {
+        Expired {
+            offset: self.offset.max(other.offset),
+            timestamp: self.timestamp.max(other.timestamp),
+        }
+    }
+}
+
 /// How far a partition has been found to be the same in both clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
@@ -104,12 +120,19 @@ pub(super) struct Checkpoint {
     /// The lower `delete.retention.ms` at that time. Raising it brings no tombstone back.
     #[serde(default)]
     pub(super) tombstone_ms: i64,
+    /// The target's retention has to explain these records for as long as the source has them.
+    pub(super) expired: Option<Expired>,
 }
 
 impl Checkpoint {
     /// The offsets at which the next comparison starts.
     pub(super) fn end(&self) -> Pair {
         self.last.map(|it| it.offset + 1)
+    }
+
+    /// The records that the target has deleted, unless a source that starts at `start` has too.
+    pub(super) fn expired_from(&self, start: i64) -> Option<Expired> {
+        self.expired.filter(|it| start <= it.offset)
     }
 }
 

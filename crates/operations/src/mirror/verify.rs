@@ -24,7 +24,7 @@ use super::failure::Result;
 use super::groups::{GroupOffsets, Refined};
 use super::options::{Event, Observer};
 use super::session::Setup;
-use super::state::{Checkpoint, Copied, Entry, Key, Pair, Stamp, State};
+use super::state::{Checkpoint, Copied, Entry, Expired, Key, Pair, Stamp, State};
 use super::topics::TopicPlan;
 use crate::units::now_ms;
 
@@ -68,7 +68,8 @@ struct Job<'a> {
     id: &'a TopicPartition,
     topic: &'a TopicPlan,
     checkpoint: Option<&'a Checkpoint>,
-    target_start: i64,
+    /// The log start offsets.
+    starts: Pair,
     /// The first one reaches the end of the partition.
     windows: Vec<Window<'a>>,
     outcomes: Vec<Outcome>,
@@ -109,7 +110,7 @@ impl<'a> Job<'a> {
             id,
             topic,
             checkpoint,
-            target_start: starts[TARGET],
+            starts,
             windows,
             outcomes: Vec::new(),
         }
@@ -119,13 +120,19 @@ impl<'a> Job<'a> {
         self.windows.iter().map(Window::size).sum()
     }
 
+    /// The records that an earlier comparison found only on the source, if it still has any.
+    fn expired_earlier(&self) -> Option<Expired> {
+        self.checkpoint?.expired_from(self.starts[SOURCE])
+    }
+
     /// The checkpoint after the comparison, unless one of the clusters has no records.
     fn checkpoint(&self, time_ms: i64) -> Option<Checkpoint> {
         let (tail, old) = (&self.outcomes[0], self.checkpoint);
         let last = |side: usize| tail.last[side].or(old.map(|it| it.last[side]));
         let mut marks = old.map_or(Vec::new(), |it| it.marks.clone());
-        marks.retain(|it| self.target_start <= it[TARGET]);
+        marks.retain(|it| self.starts[TARGET] <= it[TARGET]);
         marks.extend(self.outcomes.iter().flat_map(|it| &it.marks));
+        let expired = self.outcomes.iter().filter_map(|it| it.newest_expired);
         Some(Checkpoint {
             topic_ids: self.topic.topic_ids.clone(),
             last: [last(SOURCE)?, last(TARGET)?],
@@ -133,6 +140,7 @@ impl<'a> Job<'a> {
             records: old.map_or(0, |it| it.records) + tail.records,
             compacted_ms: self.topic.is_compacted.then_some(time_ms),
             tombstone_ms: self.topic.tombstone_ms,
+            expired: expired.chain(self.expired_earlier()).reduce(Expired::merge),
         })
     }
 }
@@ -161,6 +169,7 @@ fn doubt(it: &Checkpoint, subject: &Subject, starts: Pair) -> Option<&'static st
     // the verified records. The other half of the time allows for clocks that differ.
     let tombstone_ms = topic.tombstone_ms.min(it.tombstone_ms);
     let is_old = |time_ms: i64| tombstone_ms / 2 <= now_ms().saturating_sub(time_ms);
+    let is_lost = |expired: Expired| !topic.may_expire(expired.timestamp, now_ms());
     if it.topic_ids != topic.topic_ids || it.compacted_ms.is_some() != topic.is_compacted {
         Some("the topic has changed")
     } else if !is_kept(SOURCE) || !is_kept(TARGET) {
@@ -169,6 +178,8 @@ fn doubt(it: &Checkpoint, subject: &Subject, starts: Pair) -> Option<&'static st
         Some("half of delete.retention.ms has passed")
     } else if topic.is_compacted && it.marks[0][TARGET] < starts[TARGET] {
         Some("the target has deleted records")
+    } else if it.expired_from(starts[SOURCE]).is_some_and(is_lost) {
+        Some("the target's retention no longer explains the records that it has deleted")
     } else {
         None
     }
@@ -279,6 +290,15 @@ pub(super) async fn verify(
     let unused = unused.filter(|it| state.checkpoints.contains_key(it.id));
     let deletions = unused.map(|it| Key::Verified(it.id.clone()).entry(None::<&Checkpoint>));
     save(setup, deletions.collect()).await?;
+    let expired = jobs.iter().filter(|it| it.expired_earlier().is_some());
+    for topic in expired
+        .map(|it| &it.topic.topic)
+        .collect_btree::<BTreeSet<_>>()
+    {
+        observer(Event::Warning(format!(
+            "the target's retention has deleted records of topic {topic} that the source still has"
+        )));
+    }
     let progress = &mut Progress::new(jobs.iter().map(Job::size).sum(), observer);
     let topics: BTreeSet<_> = subjects.keys().map(|it| &it.topic).collect_btree();
     let mut refined = Refined::new();
