@@ -8,10 +8,10 @@
 {{- $kubectl := printf "kubectl --namespace %s" .Release.Namespace -}}
 {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $size))) | toJson -}}
 {{- fail (join "\n" (list
-  (printf "cannot change storage.size from %s to %s in a StatefulSet. Volumes can only grow. To grow them, run this command, which leaves the pods running, and upgrade again:" $current $size)
+  (printf "cannot change storage.size from %s to %s in a StatefulSet. Volumes can only grow. To grow them, run this command, which leaves the pods running, and upgrade again. If only the size changes, add --no-hooks, because a full disk can fail the upgrade check:" $current $size)
   (printf "  %s get pvc -o name -l app.kubernetes.io/name=ottla,app.kubernetes.io/instance=%s |" $kubectl .Release.Name)
   (printf "    xargs %s patch -p '%s' &&" $kubectl $patch)
-  (printf "    %s delete statefulset %s --cascade=orphan" $kubectl $name)
+  (printf "    %s delete statefulset %s --ignore-not-found --cascade=orphan" $kubectl $name)
 )) -}}
 {{- end -}}
 {{- end -}}
