@@ -1,7 +1,12 @@
 """`ottla cluster drain`, `undrain` and `log-level` against running nodes."""
 
+import select
+import socket
+import socketserver
+import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +19,7 @@ from test_cli_moves import Growing, eventually
 pytestmark = pytest.mark.ottla_only
 
 BROKER, BROKER_LOGGER = 4, 8
+FETCH = 1
 SET, DELETE, APPEND = 0, 1, 2
 INVALID_CONFIG, INVALID_REQUEST = 40, 42
 
@@ -101,6 +107,60 @@ def test_drain_reports_the_partitions_that_cannot_move(cluster: Growing) -> None
     cli("cluster", "undrain", 1)
     assert cluster.replicas() == {("single", 0): [1], ("lagging", 0): [1, 3], ("moving", 0): [1, 3], ("skipping", 0): [1, 3, 2]}
     assert set(leaders(cluster).values()) == {1}
+
+
+@contextmanager
+def relay(port: int, is_held: threading.Event) -> Iterator[int]:
+    """Yields a port that leads to `port`. While `is_held` is set, the responses to fetches are dropped."""
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)) as server:
+                is_fetch = False
+                while True:
+                    if self.request in select.select([self.request, server], [], [])[0]:
+                        if not (size := self.request.recv(4, socket.MSG_WAITALL)):
+                            return
+                        request = self.request.recv(int.from_bytes(size), socket.MSG_WAITALL)
+                        is_fetch = int.from_bytes(request[:2]) == FETCH
+                        server.sendall(size + request)
+                    elif not (response := server.recv(65536)):
+                        return
+                    elif not (is_fetch and is_held.is_set()):
+                        self.request.sendall(response)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as listener:
+        listener.daemon_threads = True
+        threading.Thread(target=listener.serve_forever, daemon=True).start()
+        try:
+            yield listener.server_address[1]
+        finally:
+            listener.shutdown()
+
+
+def test_stale_metadata_does_not_revert_a_reassignment(tmp_path: Path) -> None:
+    cluster, is_held = Growing(tmp_path), threading.Event()
+    for node, roles in {1: "", 2: "broker"}.items():
+        cluster.add(node, roles, {"broker.session.timeout.ms": "600000"})
+    # Broker 2 has to keep forwarding requests to the controller while its fetches fail.
+    cluster.nodes[2].settings["controller.quorum.fetch.timeout.ms"] = "600000"
+    with relay(cluster.nodes[1].controller_port, is_held) as port:
+        cluster.configure({"controller.quorum.voters": f"1@127.0.0.1:{port}"})
+        cluster.nodes[1].settings["advertised.listeners"] = f"PLAINTEXT://{cluster.nodes[1].address},CONTROLLER://127.0.0.1:{port}"
+        try:
+            cluster.start()
+            eventually(lambda: all(len(cluster.metadata(node).brokers) == 2 for node in cluster.nodes))
+            create(cluster, "moved", [2, 1])
+            is_held.set()
+            reassign(cluster, "moved", [1])
+            eventually(lambda: cluster.view(1)["moved", 0][0] == [1])
+            assert cluster.view(2)["moved", 0][0] == [2, 1]
+            # Each run takes its metadata from a random broker.
+            for _ in range(12):
+                done = cluster.cli.run("cluster", "drain", 2, "-b", cluster.nodes[1].address, code=None)
+                assert cluster.view(1)["moved", 0][0] == [1]
+                assert done.returncode == 0 or "it is being reassigned" in done.stdout, done
+        finally:
+            cluster.kill()
 
 
 @pytest.mark.nightly

@@ -8,12 +8,15 @@
 //! - A partition's original order is on disk before its replicas are reordered.
 //! - The target order follows from the original one, the drained brokers and the ISR. A run can
 //!   therefore end at any point, and drains of several brokers can end in any order.
-//! - A partition that is being reassigned is left alone: a new order would replace its move.
+//! - A partition that is being reassigned is left alone: a new order would replace its move. So
+//!   is one whose replicas the brokers disagree on: an order from stale metadata would revert it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use ottla_client::admin::{
-    ElectPartitionLeaders, ListReassignments, ListTopics, PartitionDescription, ReassignPartitions,
+    DescribeCluster, ElectPartitionLeaders, ListReassignments, ListTopics, PartitionDescription,
+    ReassignPartitions, TopicDescription,
 };
 use ottla_client::{Blocking, Error, ErrorCode, TopicPartition};
 use ottla_machine::CollectBTree;
@@ -21,6 +24,10 @@ use serde::Serialize;
 
 use super::journal::{Drains, Journal};
 use super::polling::Session;
+
+/// How many brokers' metadata a plan is compared with, and how long each has to respond.
+const COMPARED_BROKERS: usize = 3;
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A partition that a drain or its end concerns.
 #[derive(Clone, Debug, Serialize)]
@@ -96,12 +103,14 @@ impl Drains {
 impl Session<'_> {
     /// The partitions that need a change or have a problem. It adds their orders to `drains`.
     pub fn plan_handovers(self, drains: &mut Drains) -> Result<Vec<Handover>, Error> {
-        // This comes first: the metadata then shows the result of a reassignment that it omits.
+        // This comes first: current metadata then shows the result of a reassignment that it omits.
         let moving = self.admin.run(ListReassignments {}).wait()?.into_iter();
         let moving = moving.map(|it| TopicPartition::new(it.topic.as_str(), it.partition));
-        let moving: BTreeSet<_> = moving.collect_btree();
+        let mut moving: BTreeSet<_> = moving.collect_btree();
+        let topics = self.admin.run(ListTopics { internal: true }).wait()?;
+        moving.extend(self.disputed(&topics)?);
         let mut handovers = Vec::new();
-        for topic in self.admin.run(ListTopics { internal: true }).wait()? {
+        for topic in topics {
             for it in topic.partitions {
                 let id = TopicPartition::new(topic.name.as_str(), it.partition);
                 let is_moving = moving.contains(&id);
@@ -112,6 +121,31 @@ impl Session<'_> {
             }
         }
         Ok(handovers)
+    }
+
+    /// The partitions for which another broker reports other replicas than `topics` has.
+    fn disputed(self, topics: &[TopicDescription]) -> Result<Vec<TopicPartition>, Error> {
+        let brokers = self.admin.run(DescribeCluster {}).wait()?.brokers;
+        let admin = self.admin.with_timeout(COMPARISON_TIMEOUT);
+        let mut calls = Vec::new();
+        for broker in brokers.iter().take(COMPARED_BROKERS) {
+            calls.push(admin.via(broker.id).run(ListTopics { internal: true }));
+        }
+        let mut disputed = Vec::new();
+        for call in calls {
+            // A broker that does not respond must not prevent a drain, which may be its own.
+            for other in call.wait().unwrap_or_default() {
+                let Ok(at) = topics.binary_search_by(|it| it.name.cmp(&other.name)) else {
+                    continue;
+                };
+                for (it, seen) in topics[at].partitions.iter().zip(&other.partitions) {
+                    if BTreeSet::from_iter(&it.replicas) != BTreeSet::from_iter(&seen.replicas) {
+                        disputed.push(TopicPartition::new(other.name.as_str(), it.partition));
+                    }
+                }
+            }
+        }
+        Ok(disputed)
     }
 
     /// Reorders replicas and elects leaders until the cluster matches `drains`. Returns the
