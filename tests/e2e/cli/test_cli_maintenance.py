@@ -89,6 +89,17 @@ def test_drain_outlasts_the_automatic_rebalance_and_ends_exactly(cluster: Growin
         assert leaders(cluster) == {partition: replicas[0] for partition, replicas in before.items()}
 
 
+def test_undrain_leaves_the_partitions_of_other_brokers_alone(cluster: Growing) -> None:
+    create(cluster, "pair", [3, 1])
+    cluster.cli("cluster", "drain", 2, 3)
+    cluster.cli("cluster", "undrain", 3)
+    assert cluster.replicas() == {("pair", 0): [3, 1]}
+    reassign(cluster, "pair", [1, 3])
+    eventually(lambda: cluster.replicas() == {("pair", 0): [1, 3]})
+    cluster.cli("cluster", "undrain", 2)
+    assert cluster.replicas() == {("pair", 0): [1, 3]}
+
+
 def test_drain_reports_the_partitions_that_cannot_move(cluster: Growing) -> None:
     cli = cluster.cli
     for topic, replicas in {"single": [1], "lagging": [1, 3], "moving": [1, 2], "skipping": [1, 3, 2]}.items():

@@ -161,10 +161,12 @@ impl Session<'_> {
         for it in left.iter_mut().filter(|it| it.is_due()) {
             it.problem = Some("the change has not taken effect");
         }
-        if left.is_empty() && !drains.brokers.values().any(|is_drained| *is_drained) {
-            drains.orders.clear();
-            journal.save_drains(drains)?;
-        }
+        // A restored order would otherwise overwrite later changes while any broker is drained.
+        let unfinished: BTreeSet<_> = left.iter().map(|it| &it.id).collect_btree();
+        let Drains { brokers, orders } = &mut *drains;
+        let is_drained = |broker: &i32| brokers.get(broker) == Some(&true);
+        orders.retain(|id, order| unfinished.contains(id) || order.iter().any(is_drained));
+        journal.save_drains(drains)?;
         Ok(left)
     }
 
