@@ -100,6 +100,14 @@ def test_undrain_leaves_the_partitions_of_other_brokers_alone(cluster: Growing) 
     assert cluster.replicas() == {("pair", 0): [1, 3]}
 
 
+def test_only_plans_that_undo_a_drain_get_a_warning(cluster: Growing) -> None:
+    create(cluster, "single", [1])
+    cluster.replicas()
+    cluster.cli("cluster", "drain", 2, 3)
+    assert "a broker is drained" in cluster.cli.run("cluster", "decommission", 1, "--max-disk-usage", 100).stderr
+    assert "a broker is drained" not in cluster.cli.run("cluster", "rebalance", "--max-disk-usage", 100).stderr
+
+
 def test_drain_reports_the_partitions_that_cannot_move(cluster: Growing) -> None:
     cli = cluster.cli
     for topic, replicas in {"single": [1], "lagging": [1, 3], "moving": [1, 2], "skipping": [1, 3, 2]}.items():

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use ottla_operations::moves::{Journal, Limits, Observer, Options, Progress, Session};
+use ottla_operations::moves::{Journal, Limits, Move, Observer, Options, Progress, Session};
 use ottla_operations::units::{bytes, count};
 
 use crate::context::Context;
@@ -101,12 +101,15 @@ fn has_journal(cx: &Context) -> Result<bool> {
 }
 
 /// Warns that a plan would undo the effect of `ottla cluster drain`.
-pub(super) fn warn_about_drains(cx: &Context) -> Result {
-    if let Some(directory) = state_directory()
-        && Journal::has_drained_brokers(&directory, &cx.cluster()?.description.cluster_id)?
-    {
+pub(super) fn warn_about_drains(cx: &Context, moves: &[Move]) -> Result {
+    let Some(directory) = state_directory() else {
+        return Ok(());
+    };
+    let drained = Journal::drained_brokers(&directory, &cx.cluster()?.description.cluster_id)?;
+    let mut preferred = moves.iter().filter_map(|it| it.to.first());
+    if preferred.any(|id| drained.contains(id)) {
         cx.out.warn(
-            "a broker is drained, and this plan can make it a leader again: run `ottla cluster \
+            "a broker is drained, and this plan makes it a leader again: run `ottla cluster \
              undrain` first, or `ottla cluster drain` afterwards",
         );
     }

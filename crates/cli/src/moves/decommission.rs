@@ -5,7 +5,7 @@ use ottla_machine::CollectBTree;
 use ottla_operations::moves::{Departure, Goal, broker_list};
 use serde::Serialize;
 
-use super::applying::{ApplyFlags, with_resumable_session, with_session};
+use super::applying::{ApplyFlags, warn_about_drains, with_resumable_session, with_session};
 use super::plan_view::{show, warn_about_exclusions};
 use crate::context::Context;
 use crate::error::Result;
@@ -43,6 +43,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
     if journal.is_none() || !cx.out.is_json() {
         show(cx, &layout, &plan.moves, options.throttle)?;
     }
+    warn_about_drains(cx, &plan.moves)?;
     if !plan.dynamic_voters.is_empty() {
         let voters = broker_list(&plan.dynamic_voters);
         cx.out

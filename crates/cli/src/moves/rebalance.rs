@@ -44,7 +44,6 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
         .map(input::read_text)
         .transpose()?;
     let journal = flags.journal(cx)?;
-    warn_about_drains(cx)?;
     let layout = with_session(cx, |it| it.survey())?;
     let moves = match arguments.plan.as_deref().zip(text) {
         Some((path, text)) => read_plan(&text, &layout, options.limits)
@@ -52,6 +51,7 @@ pub(super) fn run(arguments: Arguments, cx: &Context) -> Result {
         None => plan_moves(&goal, &layout, cx)?,
     };
     show(cx, &layout, &moves, options.throttle)?;
+    warn_about_drains(cx, &moves)?;
     if let Some(path) = &arguments.save {
         std::fs::write(path, write_plan(&layout.cluster_id, &moves))
             .map_err(|why| Error::failed(why).within(format!("cannot write {}", path.display())))?;

@@ -128,11 +128,12 @@ impl Journal {
         read(&self.path.with_extension(DRAINS), "ottla cluster rebalance")
     }
 
-    /// Whether a broker has been drained from this machine and still is, without taking the lock.
-    pub fn has_drained_brokers(directory: &Path, cluster_id: &str) -> Result<bool, Error> {
+    /// The brokers that have been drained from this machine and still are, without taking the lock.
+    pub fn drained_brokers(directory: &Path, cluster_id: &str) -> Result<Vec<i32>, Error> {
         let path = path(directory, cluster_id).with_extension(DRAINS);
         let drains: Drains = read(&path, "ottla cluster rebalance")?;
-        Ok(drains.brokers.into_values().any(|is_drained| is_drained))
+        let drained = drains.brokers.into_iter().filter(|it| it.1);
+        Ok(drained.map(|it| it.0).collect())
     }
 
     pub(super) fn save_drains(&self, drains: &Drains) -> Result<(), Error> {
