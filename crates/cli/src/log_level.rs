@@ -59,6 +59,7 @@ pub(crate) fn run(arguments: &Arguments, cx: &Context) -> Result {
         nodes.extend(cluster.description.brokers.iter().map(|it| it.id));
     }
     nodes.sort_unstable();
+    nodes.dedup();
     let (mut rows, mut failures) = (Vec::new(), Failures::default());
     for broker in nodes {
         let levels = failures.check(arguments.visit(cluster, broker));
@@ -71,8 +72,11 @@ pub(crate) fn run(arguments: &Arguments, cx: &Context) -> Result {
     let table = Table::of(rows, ["BROKER", "LOGGER", "LEVEL"], |it| {
         [it.broker.to_string(), it.logger.clone(), it.level.clone()]
     });
-    cx.out.list(&table, "No loggers to show.")?;
-    failures.finish()
+    if let Err(failure) = failures.finish() {
+        cx.out.table(&table)?;
+        return Err(failure);
+    }
+    cx.out.list(&table, "No loggers to show.")
 }
 
 impl Arguments {

@@ -239,6 +239,8 @@ def test_invalid_changes_of_loggers_change_nothing(raw: Any, broker: Any, tmp_pa
     assert alter(resource(valid), validate_only=True) == [0]
     assert levels(cli) == {(1, "root"): "WARN", (1, "audit"): "INFO"}
     assert "has no logger" in cli.error("cluster", "log-level", "--logger", "other")
+    assert "No loggers" not in cli.error("cluster", "log-level", "info", "--broker", 7)
+    assert len(cli.json("cluster", "log-level", "--broker", "1,1", "--logger", "root")) == 1
 
 
 def test_log_level_needs_acls_and_is_audited(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
