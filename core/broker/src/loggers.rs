@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 /// The logger whose level applies to all loggers that have none of their own.
 pub const ROOT_LOGGER: &str = "root";
 
-/// The levels that Kafka accepts, from the most verbose.
+/// Log4j's levels, from the most verbose. Kafka accepts all but `OFF`.
 pub(crate) const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
 
 /// Each logger's own level, by Kafka's name for it. `None` follows [`ROOT_LOGGER`].

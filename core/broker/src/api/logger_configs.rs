@@ -69,6 +69,10 @@ fn new_levels(
     config_changes::check_broker(&alteration.resource.name, Some(context.config.node_id))?;
     let known = &context.loggers.levels;
     let level = |(name, change): (String, ConfigChange)| match change {
+        _ if known.is_empty() => {
+            let why = "This node is embedded in a program, which controls its log levels.";
+            Err((ErrorCode::InvalidConfig, why.to_owned()))
+        }
         _ if !known.contains_key(&name) => {
             let known: Vec<_> = known.keys().collect();
             let why = format!(
