@@ -1,3 +1,4 @@
+need_python duckdb
 start_node
 ottla topic create orders totals
 printf 'ada {"total": 1}\nbob {"total": 2}\nada {"total": 4}\n' | ottla produce orders --key-separator ' '
