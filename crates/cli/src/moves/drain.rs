@@ -56,7 +56,7 @@ pub(super) fn run(arguments: &Arguments, is_drained: bool, cx: &Context) -> Resu
     let moved = plan.iter().filter(|it| it.leader != it.new_leader).count();
     let state = match is_drained {
         true => "is drained and leads no partition",
-        false => "is not drained any more, and leads its partitions once it is in sync",
+        false => "is not drained any more, and leads its partitions whenever it is in sync",
     };
     cx.out.result(
         &serde_json::json!({"brokers": arguments.brokers, "drained": is_drained, "moved": moved}),

@@ -27,8 +27,8 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     let frame = Frame::new("SQL");
     let Some(worker) = &visit.app.sql else {
         let how = "A separate program runs the statements. Start it with the command below. Then \
-                   restart `ottla console` with --sql http://127.0.0.1:8088, or the node with \
-                   --console-sql and that URL.";
+                   start a console that knows it: ottla console --sql http://127.0.0.1:8088. For \
+                   the console of a node, the flag is --console-sql.";
         let start = command(&visit.schema_command(&["sql"], "serve", &[]));
         return frame.respond(
             visit,
