@@ -233,6 +233,12 @@ impl Producers {
         }
     }
 
+    /// Whether a batch is valid because of its sequence number, and not for lack of state.
+    pub(crate) fn has_predecessor(&self, header: &Header, switch: Switch) -> bool {
+        let known = self.by_id.get(&ProducerId(header.producer_id));
+        known.is_some_and(|it| it.epoch != -1) && self.validate(header, switch).is_ok()
+    }
+
     /// Applies a data batch with assigned offsets. Returns the producer's previous state.
     pub(crate) fn apply(&mut self, header: &Header, switch: Switch) -> Option<Producer> {
         let id = ProducerId(header.producer_id);

@@ -85,9 +85,9 @@ impl Log {
         })
     }
 
-    /// Whether the log has the state to check this producer's sequence numbers.
-    pub fn knows_producer(&self, id: ProducerId) -> bool {
-        self.producers.knows(id)
+    /// Whether the log certainly has the producer's batch before this one.
+    pub fn has_predecessor(&self, header: &Header) -> bool {
+        self.producers.has_predecessor(header, self.switch)
     }
 
     /// Whether the producer has an open transaction in this partition.

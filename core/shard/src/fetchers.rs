@@ -409,7 +409,6 @@ impl Fetchers {
         if is_throttled(partition) {
             self.quota.record(now.mono, records.len());
         }
-        partition.verifications.on_replicated(&records);
         let replica = partition.replica_mut().expect("a follower has a log");
         let appended =
             replica.append_as_follower(now, records, part.leader_epoch, part.high_watermark);

@@ -59,6 +59,7 @@ mod opener;
 mod operations;
 mod partition;
 mod query;
+mod rejected_batches;
 mod relocation;
 mod remote;
 mod retention;
@@ -105,6 +106,7 @@ use operations::{OpKind, Operations};
 use partition::Partitions;
 use partition::append::VerificationCalls;
 use query::QueryKind;
+pub use rejected_batches::BatchPosition;
 use relocation::Relocations;
 use retention::RetentionCheck;
 use shutdown::ShardShutdown;
@@ -230,9 +232,15 @@ impl Shard {
             ShardCommand::Start(start) => self.start(now, &start, fx),
             ShardCommand::Image(image) => self.on_image(now, image, fx),
             ShardCommand::Append(ticket, append) => {
+                let next = BatchPosition::after(&append.records, append.partition);
+                self.tickets.park_batch(ticket, next);
                 if let Some(slot) = self.route_write(now, ticket, append.partition, fx) {
                     self.on_append(now, slot, ticket, append, fx);
                 }
+            }
+            ShardCommand::Reject(ticket, next, error) => {
+                self.tickets.park_batch(ticket, Some(next));
+                self.tickets.reject(ticket, error, fx);
             }
             ShardCommand::Read(ticket, read) => {
                 self.on_query(now, ticket, QueryKind::Read(read), fx)
@@ -254,6 +262,7 @@ impl Shard {
                 self.coordinator_host().on_state_returned(now, id, call, fx);
             }
             ShardCommand::EndTransaction(ticket, id, end) => {
+                self.tickets.park(ticket);
                 if let Some(slot) = self.route_write(now, ticket, id, fx) {
                     self.on_end_transaction(now, slot, ticket, end, fx);
                 }

@@ -34,9 +34,9 @@ pub const APPENDS: usize = 4096;
 /// memory while a disk is stalled.
 pub const SYNCS: usize = 32;
 
-/// Producers per partition whose lowest sequence number is remembered until their first transaction
-/// ends. Only a producer that gives up after a rejected batch leaves an entry behind.
-pub const FIRST_SEQUENCES: usize = 1024;
+/// The latest rejected batches that are certainly remembered, so that their successors do not pass
+/// them. Up to twice as many are kept, in about 5 MB.
+pub const REJECTED_BATCHES: usize = 1 << 15;
 
 /// The queries that wait in one partition. As many places again are reserved for followers.
 pub const PARKED: usize = 4096;

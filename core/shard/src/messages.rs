@@ -1,9 +1,9 @@
 //! The messages between a shard and its owner: [`ShardCommand`] and [`ShardReply`].
 //!
 //! Invariants
-//! - Every `Append`, `Read`, `Query`, `Coordinate`, `Transact`, `ShareState` and `EndTransaction`
-//!   gets exactly one `Answer` with its ticket, possibly in the same call, unless it was forgotten
-//!   first.
+//! - Every `Append`, `Reject`, `Read`, `Query`, `Coordinate`, `Transact`, `ShareState` and
+//!   `EndTransaction` gets exactly one `Answer` with its ticket, possibly in the same call, unless
+//!   it was forgotten first.
 //! - Every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`], or for share state
 //!   one [`ShardCommand::StateReturned`].
 //! - A watch fires at most once. The next `Read` with the same key rearms it.
@@ -41,6 +41,9 @@ pub enum ShardCommand {
     Image(Arc<Image>),
     /// Appends one client's batch.
     Append(Ticket, Append),
+    /// Rejects the batch before this position, whose partition is not in the metadata. The shard
+    /// remembers that, because the partition may exist when the next batch arrives.
+    Reject(Ticket, crate::BatchPosition, ErrorCode),
     /// Reads from an offset.
     Read(Ticket, Read),
     /// A query about a partition.

@@ -6,6 +6,7 @@ use ottla_machine::{IdMap, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 use ottla_replica::Released;
 
+use crate::rejected_batches::{BatchPosition, RejectedBatches};
 use crate::{Answer, Appended, ShardEffects, ShardReply};
 
 /// A parked query's right to respond. A fetch session reuses its ticket, so the number
@@ -19,19 +20,28 @@ pub(crate) struct Claim {
 /// The tickets that wait for a response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tickets {
-    waiting: IdMap<Ticket, u64>,
+    /// The number of each claim, and for an idempotent batch the position that follows it.
+    waiting: IdMap<Ticket, (u64, Option<BatchPosition>)>,
     given: u64,
+    /// Every rejection passes through here, so none is missed.
+    pub rejected: RejectedBatches,
 }
 
 impl Tickets {
     /// Registers a ticket whose result comes later.
     pub fn park(&mut self, ticket: Ticket) -> Claim {
         self.given += 1;
-        self.waiting.insert(ticket, self.given);
+        self.waiting.insert(ticket, (self.given, None));
         Claim {
             ticket,
             number: self.given,
         }
+    }
+
+    /// Registers the ticket of a batch. `next` is the position that follows it.
+    pub fn park_batch(&mut self, ticket: Ticket, next: Option<BatchPosition>) {
+        self.given += 1;
+        self.waiting.insert(ticket, (self.given, next));
     }
 
     /// Redeems a claim. Returns the ticket if it still waits.
@@ -47,9 +57,13 @@ impl Tickets {
     /// Responds to a write or a coordinator request, unless it was cancelled. Their tickets are
     /// never reused.
     pub fn respond(&mut self, ticket: Ticket, answer: Answer, fx: &mut ShardEffects) {
-        if self.waiting.remove(&ticket).is_some() {
-            fx.reply(ShardReply::Answer(ticket, answer));
+        let Some((_, next)) = self.waiting.remove(&ticket) else {
+            return;
+        };
+        if let (Some(next), Answer::Refused(refused)) = (next, &answer) {
+            self.rejected.insert(next, refused.error);
         }
+        fx.reply(ShardReply::Answer(ticket, answer));
     }
 
     /// Rejects a write that has not reached the log.
@@ -79,12 +93,15 @@ impl Tickets {
 
     /// Whether this claim still waits.
     pub fn waits(&self, claim: Claim) -> bool {
-        self.waiting.get(&claim.ticket) == Some(&claim.number)
+        let waiting = self.waiting.get(&claim.ticket);
+        waiting.is_some_and(|(number, _)| *number == claim.number)
     }
 
-    /// Cancels a ticket.
+    /// Cancels a ticket. A batch counts as rejected, because its result is not reported here.
     pub fn forget(&mut self, ticket: Ticket) {
-        self.waiting.remove(&ticket);
+        if let Some((_, Some(next))) = self.waiting.remove(&ticket) {
+            self.rejected.insert(next, ErrorCode::RequestTimedOut);
+        }
     }
 
     /// The number of waiting tickets.

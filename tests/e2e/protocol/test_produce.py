@@ -43,6 +43,16 @@ def test_produce_to_nowhere(raw, topic):
     assert raw.produce(uuid.uuid4(), [b"x"], version=13).error_code == 100
 
 
+def test_batch_does_not_pass_one_that_was_rejected_for_an_unknown_topic(raw, name):
+    producer = raw.producer_id()
+    first, second = (batch([b"%d" % sequence], producer=(*producer, sequence)) for sequence in (0, 1))
+    assert raw.produce(name, first).error_code == 3
+    raw.create(name)
+    assert raw.produce(name, second).error_code in answers("the batch after a rejected one")
+    if not brokers.APACHE:
+        assert [raw.produce(name, it).base_offset for it in (first, second)] == [0, 1]
+
+
 def flipped(blob, at):
     return blob[:at] + bytes([blob[at] ^ 1]) + blob[at + 1:]
 

@@ -20,14 +20,16 @@ use bytes::Bytes;
 use ottla_machine::{Level, Now, plant};
 use ottla_metadata::Topic;
 use ottla_protocol::messages::ProduceRequest;
-use ottla_protocol::messages::produce_request::PartitionProduceData;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponse, TopicProduceResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Records};
 use ottla_record::Header;
-use ottla_shard::{Append, Appended, PartitionId, Refused, ShardCommand, Transactional};
+use ottla_shard::{
+    Append, Appended, BatchPosition, PartitionId, Refused, ShardCommand, Transactional,
+};
 
 use super::transaction_requests::transaction_version;
 use super::{Access, Api, ApiOutcome, refused, when_complete};
@@ -85,6 +87,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         for partition in &topic.partition_data {
             let validated = validate_request(found, partition.index, request.acks);
             match (validated, partition.records) {
+                (Err((code, _)), Some(Records::Bytes(records)))
+                    if code.is_retriable()
+                        && let Some(next) = position_after(records, topic, partition.index) =>
+                {
+                    let reject = ShardCommand::Reject(context.pending.expect(pending), next, code);
+                    context.shard_commands.push_back(reject);
+                }
                 (Err((code, message)), _) => {
                     context.pending.settle(pending, refused(code, message))
                 }
@@ -111,6 +120,16 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         }
     }
     Ok(when_complete(context, now, pending))
+}
+
+/// The position after an idempotent batch, in a topic that the request identifies by name or by id.
+fn position_after(records: &[u8], topic: &TopicProduceData, index: i32) -> Option<BatchPosition> {
+    let topic_id = topic.topic_id;
+    let next = BatchPosition::after(records, PartitionId { topic_id, index })?;
+    Some(match &*topic.name {
+        "" => next,
+        name => next.in_topic(name),
+    })
 }
 
 /// The transactional id that the batches may use, or the error for the entire request. The batches

@@ -494,6 +494,9 @@ impl Harness {
     fn shard(&mut self, ask: ShardCommand) -> Vec<ShardReply> {
         match ask {
             ShardCommand::Append(ticket, append) => self.append(ticket, &append),
+            ShardCommand::Reject(ticket, _, error) => {
+                vec![ShardReply::Answer(ticket, refused(error))]
+            }
             ShardCommand::Read(ticket, read) => {
                 self.reads.push(read);
                 vec![ShardReply::Answer(ticket, self.read(read))]

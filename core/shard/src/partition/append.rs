@@ -17,11 +17,13 @@ use ottla_log::{
 };
 use ottla_machine::{Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
+use ottla_record::Header;
 use ottla_replica::{Acks, Replica};
 
 use super::verification::{PendingWrite, Producer, VerificationStep};
 use super::{Partition, Partitions};
 use crate::operations::{OpKind, Operations};
+use crate::rejected_batches::RejectedBatches;
 use crate::tickets::Tickets;
 use crate::{
     AddPartition, Answer, Append, CallId, EndTransaction, PartitionCall, Refused, ShardEffects,
@@ -61,29 +63,19 @@ impl Partition {
     }
 
     /// Returns `None` if the queue is empty, or if its front waits for the log or for a job.
-    fn next_append(&mut self, now: Now) -> Option<AppendStep> {
+    fn next_append(&self, now: Now, rejected: &mut RejectedBatches) -> Option<AppendStep> {
         let replica = self
             .replica()
             .filter(|_| self.is_open() && !self.relocating)?;
         let (_, append) = self.appends.front()?;
-        let begin = append.transaction.as_ref();
-        let begin = begin.and_then(|_| replica.log().begins_transaction(&append.records));
-        if let Some(begin) = &begin {
-            self.verifications.note_sequence(begin);
-        }
-        let replica = self.replica()?;
-        if let Err(error) = replica.validate_append(acks(append.acks)) {
+        if let Err(error) = self.validate_front(rejected) {
             return Some(AppendStep::Reject(error));
         }
-        if self.appends.front_overtakes(replica.log()) {
-            return Some(AppendStep::Reject(ErrorCode::OutOfOrderSequenceNumber));
-        }
-        if let Some(begin) = begin {
+        let begin = append.transaction.as_ref();
+        if let Some(begin) = begin.and_then(|_| replica.log().begins_transaction(&append.records)) {
             let producer = producer_of(&begin);
             let is_pending = self.verifications.is_pending(producer);
-            let overtakes = self.admits(producer) && self.verifications.overtakes(&begin);
-            plant!(replica.log().switch(), "batch-overtakes-rejected-first" => let overtakes = false);
-            if overtakes || (!is_pending && skips_first_batch(append, &begin)) {
+            if !is_pending && skips_first_batch(append, &begin) {
                 return Some(AppendStep::Reject(ErrorCode::OutOfOrderSequenceNumber));
             }
             if !self.admits(producer) {
@@ -116,22 +108,28 @@ impl Partition {
         is_open || self.verifications.admits(producer)
     }
 
-    /// Repeats the checks whose result may have changed while a job validated the front append.
-    fn validate_again(&self) -> Result<(), ErrorCode> {
-        let (_, append) = self
-            .appends
-            .front()
-            .expect("a validation job belongs to the front append");
-        // The log may have been found corrupt meanwhile.
+    /// The checks of the front append whose result can change while a job validates its records.
+    fn validate_front(&self, rejected: &mut RejectedBatches) -> Result<(), ErrorCode> {
+        let (_, append) = self.appends.front().expect("an append is next");
+        // The log may have been found corrupt during the job.
         let replica = self.replica().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        replica.validate_append(acks(append.acks))
+        replica.validate_append(acks(append.acks))?;
+        plant!(replica.log().switch(), "batch-overtakes-rejected-first" => return Ok(()));
+        // The log reports a bad header.
+        if let Ok(header) = Header::parse(&append.records)
+            && let Some(error) = rejected.take(&header, self.id, &self.topic)
+            && !replica.log().has_predecessor(&header)
+        {
+            return Err(error);
+        }
+        Ok(())
     }
 }
 
 impl Appender<'_> {
     /// Validates and appends a partition's queued batches until one has to wait.
     pub fn process(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
-        while let Some(step) = self.partitions[slot].next_append(now) {
+        while let Some(step) = self.partitions[slot].next_append(now, &mut self.tickets.rejected) {
             match step {
                 AppendStep::Reject(error) => self.reject_front(slot, error, fx),
                 AppendStep::Append(validated) => self.append_validated(now, slot, validated, fx),
@@ -182,11 +180,12 @@ impl Appender<'_> {
             );
             return;
         }
-        match partition.validate_again() {
-            // The batch stays queued, and is validated again after the move.
-            _ if partition.relocating || !is_same_log => {}
-            Ok(()) => self.append_validated(now, job.slot, validated, fx),
-            Err(error) => self.reject_front(job.slot, error, fx),
+        // During a move, the batch stays queued, and is validated again afterwards.
+        if is_same_log && !partition.relocating {
+            match partition.validate_front(&mut self.tickets.rejected) {
+                Ok(()) => self.append_validated(now, job.slot, validated, fx),
+                Err(error) => self.reject_front(job.slot, error, fx),
+            }
         }
         self.process(now, job.slot, fx);
     }
@@ -200,7 +199,6 @@ impl Appender<'_> {
         validated: Result<Ready, AppendRejection>,
         fx: &mut ShardEffects,
     ) {
-        self.partitions[slot].appends.on_front_in_order();
         let (ticket, append) = self.take_front(slot);
         let partition = &mut self.partitions[slot];
         let replica = partition.replica().expect("a validated append has a log");

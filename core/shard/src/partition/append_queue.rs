@@ -14,11 +14,9 @@
 //! - Offsets are assigned in queue order, and the job belongs to the first entry.
 //! - At most [`crate::limits::APPENDS`] appends wait.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use ottla_log::Log;
-use ottla_machine::{ProducerId, Ticket, shrink};
-use ottla_record::Header;
+use ottla_machine::{Ticket, shrink};
 
 use crate::{Append, limits};
 
@@ -28,8 +26,6 @@ pub(crate) struct AppendQueue {
     waiting: VecDeque<(Ticket, Append)>,
     /// The job that validates the front.
     validating: Option<u64>,
-    /// The epoch and sequence number of each producer's first rejected batch.
-    rejected: BTreeMap<ProducerId, (i16, i32)>,
 }
 
 impl AppendQueue {
@@ -41,42 +37,6 @@ impl AppendQueue {
     /// Adds an append.
     pub fn push(&mut self, ticket: Ticket, append: Append) {
         self.waiting.push_back((ticket, append));
-    }
-
-    /// Records an append that was rejected instead of queued, and that its producer will retry.
-    pub fn on_rejected(&mut self, append: &Append) {
-        let Some((id, seen)) = sequence_of(append) else {
-            return;
-        };
-        let first = self.rejected.entry(id).or_insert(seen);
-        if first.0 < seen.0 || (first.0 == seen.0 && seen.1 < first.1) {
-            *first = seen;
-        }
-        if limits::FIRST_SEQUENCES < self.rejected.len() {
-            self.rejected.pop_first();
-        }
-    }
-
-    /// Whether the front would pass a rejected batch of its producer. The log cannot detect that
-    /// for a new producer, which may start with any sequence number.
-    pub fn front_overtakes(&self, log: &Log) -> bool {
-        self.front_sequence()
-            .is_some_and(|(id, (epoch, sequence))| {
-                let first = self.rejected.get(&id);
-                first.is_some_and(|it| it.0 == epoch && it.1 < sequence) && !log.knows_producer(id)
-            })
-    }
-
-    /// Leaves the order of the front's producer to the log from now on.
-    pub fn on_front_in_order(&mut self) {
-        if let Some((id, _)) = self.front_sequence() {
-            self.rejected.remove(&id);
-        }
-    }
-
-    fn front_sequence(&self) -> Option<(ProducerId, (i16, i32))> {
-        let (_, append) = self.front().filter(|_| !self.rejected.is_empty())?;
-        sequence_of(append)
     }
 
     /// Puts these appends ahead of all others, except one that is being validated.
@@ -129,13 +89,4 @@ impl AppendQueue {
         let waiting = std::mem::take(self).waiting;
         waiting.into_iter().map(|(ticket, _)| ticket).collect()
     }
-}
-
-/// The producer, epoch and sequence number of an idempotent batch. Validation reports a bad header.
-fn sequence_of(append: &Append) -> Option<(ProducerId, (i16, i32))> {
-    let header = Header::parse(&append.records).ok()?;
-    let sequence = (header.producer_epoch, header.base_sequence);
-    header
-        .has_producer_id()
-        .then_some((ProducerId(header.producer_id), sequence))
 }

@@ -10,19 +10,15 @@
 //! | pending | a transaction of this producer ends | pending again: the result may refer to that one |
 //! | admitted | its write, or the end of a transaction | (unknown) |
 //!
-//! Invariants
-//! - No transaction starts here unless its coordinator knows of this partition.
-//! - A batch does not overtake an earlier one that was rejected and will be retried.
+//! No transaction starts here unless its coordinator knows of this partition.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_log::BeginTransaction;
 use ottla_machine::{ProducerId, Ticket};
 use ottla_protocol::ErrorCode;
-use ottla_record::Batches;
 
 use crate::coordinator::CoordinatorRequest;
-use crate::{Answer, Append, CallId, Transactional, limits};
+use crate::{Answer, Append, CallId, Transactional};
 
 /// A producer's id and epoch.
 pub(crate) type Producer = (ProducerId, i16);
@@ -60,9 +56,6 @@ struct Verification {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verifications {
     producers: BTreeMap<Producer, Verification>,
-    /// For producers that the log does not know yet: the newest epoch seen, and the lowest sequence
-    /// number seen in it.
-    first_sequences: BTreeMap<ProducerId, (i16, i32)>,
 }
 
 /// The next step after the coordinator has confirmed a partition.
@@ -74,52 +67,6 @@ pub(crate) enum VerificationStep {
 }
 
 impl Verifications {
-    /// Records the sequence number of a batch that would start a transaction, whether or not the
-    /// batch is appended.
-    pub fn note_sequence(&mut self, begin: &BeginTransaction) {
-        let Some(sequence) = begin.unchecked_sequence.filter(|it| *it >= 0) else {
-            return;
-        };
-        let id = begin.producer_id;
-        if self.first_sequences.len() >= limits::FIRST_SEQUENCES
-            && !self.first_sequences.contains_key(&id)
-        {
-            // Ids are allocated in ascending order, so this is roughly the oldest producer.
-            self.first_sequences.pop_first();
-        }
-        let seen = (begin.producer_epoch, sequence);
-        let first = self.first_sequences.entry(id).or_insert(seen);
-        if seen.0 > first.0 || (seen.0 == first.0 && seen.1 < first.1) {
-            *first = seen;
-        }
-    }
-
-    /// Forgets the first sequence numbers of the producers whose markers a follower has fetched.
-    ///
-    /// A follower records the batches that it rejects, because it may be the leader when the next
-    /// one arrives. An entry that outlived its transaction would reject the producer's batches
-    /// once its state has expired from the log.
-    pub fn on_replicated(&mut self, batches: &[u8]) {
-        if self.first_sequences.is_empty() {
-            return;
-        }
-        // The replica reports malformed batches when it appends them.
-        for batch in Batches::new(batches).map_while(Result::ok) {
-            let header = batch.header();
-            if header.is_control() {
-                self.first_sequences.remove(&ProducerId(header.producer_id));
-            }
-        }
-    }
-
-    /// Whether a batch with a lower sequence number was seen and has not been appended.
-    pub fn overtakes(&self, begin: &BeginTransaction) -> bool {
-        let first = self.first_sequences.get(&begin.producer_id);
-        first.is_some_and(|(epoch, first)| {
-            *epoch == begin.producer_epoch && begin.unchecked_sequence.is_some_and(|it| it > *first)
-        })
-    }
-
     /// Whether this producer's transaction may start.
     pub fn admits(&self, producer: Producer) -> bool {
         let known = self.producers.get(&producer);
@@ -198,7 +145,6 @@ impl Verifications {
 
     /// A transaction of this producer has ended here.
     pub fn on_ended(&mut self, id: ProducerId) {
-        self.first_sequences.remove(&id);
         let epochs = (id, i16::MIN)..=(id, i16::MAX);
         for (_, known) in self.producers.range_mut(epochs.clone()) {
             known.stale = true;

@@ -10,8 +10,8 @@ use crate::partition::verification::PendingWrite;
 use crate::{Answer, Append, CallId, EndTransaction, PartitionId, Shard, ShardEffects};
 
 impl Shard {
-    /// Registers the ticket of a write and finds its partition. Rejects the write if the partition
-    /// is unknown or unavailable.
+    /// Finds the partition of a write whose ticket is parked. Rejects the write if the partition is
+    /// unknown or unavailable.
     pub(crate) fn route_write(
         &mut self,
         now: Now,
@@ -19,7 +19,6 @@ impl Shard {
         id: PartitionId,
         fx: &mut ShardEffects,
     ) -> Option<u32> {
-        self.tickets.park(ticket);
         let error = match self.find(now, id, fx) {
             Ok(slot) if self.partitions[slot].is_available(&self.dirs) => return Some(slot),
             Ok(_) => ErrorCode::KafkaStorageError,
@@ -48,7 +47,6 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         sometimes!(fx, "an append waited for its log to open", if !partition.is_open());
         if !is_admitted {
-            partition.appends.on_rejected(&append);
             let message = "Too many records wait for the disk of this partition. Retry later.";
             let answer = Answer::error(ErrorCode::NotLeaderOrFollower, Some(message.into()));
             return self.tickets.respond(ticket, answer, fx);

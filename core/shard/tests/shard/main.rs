@@ -25,6 +25,7 @@ mod lifecycle;
 mod log_start;
 mod produce_and_fetch;
 mod readers;
+mod rejected_batches;
 mod relocations;
 mod reopening;
 mod replication;

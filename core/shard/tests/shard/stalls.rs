@@ -179,6 +179,6 @@ fn stalled_directory_rejects_appends_beyond_its_share_and_keeps_their_order() {
     let results = [1, 0, 1].map(|nth| send(&mut world, 0, 8, nth));
     assert_eq!(
         results,
-        [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(5), Ok(6)].map(Some)
+        [Err(ErrorCode::NotLeaderOrFollower), Ok(5), Ok(6)].map(Some)
     );
 }

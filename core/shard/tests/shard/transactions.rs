@@ -299,13 +299,12 @@ fn batch_does_not_overtake_a_rejected_earlier_one() {
     world.called(id, Err(ErrorCode::NotCoordinator));
     assert_eq!(world.refusal(first), Some(ErrorCode::NotCoordinator));
     let second = world.transact_as(verified.clone(), 0, 4);
+    assert_eq!(world.refusal(second), world.refusal(first));
+    let retried = world.transact_as(verified.clone(), 0, 3);
     let (id, _) = world.asked_for();
     world.called(id, Ok(()));
-    let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(world.refusal(second), out_of_order);
-    for sequence in [3, 4] {
-        let retried = world.transact_as(verified.clone(), 0, sequence);
-        assert!(matches!(world.answers[&retried], Answer::Appended(_)));
+    for ticket in [retried, world.transact_as(verified, 0, 4)] {
+        assert!(matches!(world.answers[&ticket], Answer::Appended(_)));
     }
 }
 
@@ -323,13 +322,12 @@ fn batch_does_not_overtake_an_earlier_one_that_a_full_disk_rejected() {
     assert_eq!(world.refusal(first), Some(ErrorCode::KafkaStorageError));
     world.pass(5_000);
     let second = world.transact_as(verified.clone(), 0, 1);
+    assert_eq!(world.refusal(second), world.refusal(first));
+    let retried = world.transact_as(verified.clone(), 0, 0);
     let (id, _) = world.asked_for();
     world.called(id, Ok(()));
-    let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(world.refusal(second), out_of_order);
-    for sequence in [0, 1] {
-        let retried = world.transact_as(verified.clone(), 0, sequence);
-        assert!(matches!(world.answers[&retried], Answer::Appended(_)));
+    for ticket in [retried, world.transact_as(verified, 0, 1)] {
+        assert!(matches!(world.answers[&ticket], Answer::Appended(_)));
     }
 }
 
@@ -353,14 +351,11 @@ fn batch_does_not_overtake_one_that_was_rejected_before_the_election() {
     world.follow();
     world.run();
     let second = world.transact_as(verified, 0, 1);
-    let (id, _) = world.asked_for();
-    world.called(id, Ok(()));
-    let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(world.refusal(second), out_of_order);
+    assert_eq!(world.refusal(second), Some(ErrorCode::NotLeaderOrFollower));
 }
 
 #[test]
-fn replicated_marker_clears_the_sequence_of_a_rejected_batch() {
+fn outdated_rejection_costs_one_retry_after_the_producer_has_expired() {
     let verified = Transactional {
         verify_only: true,
         ..claim()
@@ -391,6 +386,8 @@ fn replicated_marker_clears_the_sequence_of_a_rejected_batch() {
     world.pass(2 * 86_400_000);
     world.ask(ShardCommand::Upkeep);
     world.run();
+    let stopped = world.transact_as(verified.clone(), 0, 1);
+    assert_eq!(world.refusal(stopped), Some(ErrorCode::NotLeaderOrFollower));
     let next = world.transact_as(verified, 0, 1);
     let (id, _) = world.asked_for();
     world.called(id, Ok(()));

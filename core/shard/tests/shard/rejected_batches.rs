@@ -1,0 +1,85 @@
+//! A batch does not pass the previous one of its producer, which was rejected and will be retried.
+
+use ottla_protocol::ErrorCode;
+use ottla_record::BuilderSettings;
+use ottla_shard::{BatchPosition, ShardCommand, limits};
+
+use crate::compaction::record;
+use crate::replication::following;
+use crate::world::{Setting, World, partition};
+
+const NOT_LEADER: Result<i64, ErrorCode> = Err(ErrorCode::NotLeaderOrFollower);
+
+fn batch(producer_id: i64, base_sequence: i32) -> bytes::Bytes {
+    let settings = BuilderSettings {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence,
+        ..BuilderSettings::default()
+    };
+    record(settings, "key", Some(b"value"))
+}
+
+fn send(world: &mut World, producer_id: i64, sequence: i32) -> Result<i64, ErrorCode> {
+    let ticket = world.send(1, 0, 1, "value", batch(producer_id, sequence));
+    world.run();
+    world.produce_result(ticket).expect("acks=1 does not wait")
+}
+
+fn elect(world: &mut World, leader: i32) {
+    world.cluster.elect(1, 0, leader);
+    world.follow();
+    world.run();
+}
+
+fn reject_for_unknown_topic(world: &mut World, producer_id: i64, topic: &str) {
+    let next = BatchPosition::after(&batch(producer_id, 0), partition(0, 0)).unwrap();
+    let (ticket, error) = (world.ticket(), ErrorCode::UnknownTopicOrPartition);
+    world.ask(ShardCommand::Reject(ticket, next.in_topic(topic), error));
+}
+
+#[test]
+fn new_producer_starts_with_the_batch_that_was_rejected_before_the_election() {
+    let mut world = following(1);
+    assert_eq!(send(&mut world, 7, 0), NOT_LEADER);
+    elect(&mut world, 1);
+    assert_eq!(send(&mut world, 8, 1), Ok(0), "another producer");
+    let results = [1, 2, 0, 1, 2].map(|sequence| send(&mut world, 7, sequence));
+    assert_eq!(results, [NOT_LEADER, NOT_LEADER, Ok(1), Ok(2), Ok(3)]);
+}
+
+#[test]
+fn only_a_gap_that_no_rejection_explains_is_out_of_order() {
+    let mut world = following(2);
+    elect(&mut world, 1);
+    assert_eq!(send(&mut world, 7, 0), Ok(0));
+    elect(&mut world, 2);
+    assert_eq!(send(&mut world, 7, 1), NOT_LEADER);
+    elect(&mut world, 1);
+    let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
+    let results = [2, 2, 1, 2].map(|sequence| send(&mut world, 7, sequence));
+    assert_eq!(results, [NOT_LEADER, out_of_order, Ok(1), Ok(2)]);
+}
+
+#[test]
+fn successor_of_a_retried_batch_is_not_delayed() {
+    let mut world = following(3);
+    assert_eq!(send(&mut world, 7, 0), NOT_LEADER);
+    elect(&mut world, 1);
+    assert_eq!([0, 1].map(|it| send(&mut world, 7, it)), [Ok(0), Ok(1)]);
+}
+
+#[test]
+fn latest_rejections_are_remembered_by_topic_name() {
+    let mut world = World::new(Setting::clean(4)).up();
+    let limit = limits::REJECTED_BATCHES as i64;
+    for producer_id in 0..=2 * limit {
+        reject_for_unknown_topic(&mut world, producer_id, "t");
+    }
+    reject_for_unknown_topic(&mut world, 0, "other");
+    world.cluster.topic("t", 1, 1);
+    let mut world = world.up();
+    let unknown = Err(ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(send(&mut world, limit, 1), unknown);
+    assert_eq!(send(&mut world, 0, 1), Ok(0), "the oldest are dropped");
+}
