@@ -28,7 +28,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The stage `install` clones this checkout.
+          # The stage `install` clones this checkout, and `upgrade` builds an earlier commit.
           fetch-depth: 0
           persist-credentials: false
       - name: Let root use the checkout

@@ -7,11 +7,12 @@ Every broker must still be alive at its end and leave with the exit code of a cl
 import itertools
 import os
 import re
+from pathlib import Path
 
 import pytest
 
 # They assert for the tests that call them: what differs is to be shown. Said before anybody loads them.
-pytest.register_assert_rewrite("abilities", "clients", "directories", "groups", "group_clients", "secured")
+pytest.register_assert_rewrite("abilities", "busy_clients", "clients", "directories", "groups", "group_clients", "secured")
 
 import brokers  # noqa: E402
 from abilities import PARTITIONS  # noqa: E402
@@ -117,6 +118,13 @@ def tools(tmp_path_factory):
     jvm = Tools(tmp_path_factory.mktemp("tools"))
     yield jvm
     jvm.close()
+
+
+@pytest.fixture(scope="session")
+def previous() -> Path:
+    """The binary of the previous release."""
+    assert "OTTLA_PREVIOUS_BIN" in os.environ, "set OTTLA_PREVIOUS_BIN to the previous release's binary, or run `./test upgrade`"
+    return Path(os.environ["OTTLA_PREVIOUS_BIN"]).absolute()
 
 
 @pytest.fixture(scope="module")

@@ -17,8 +17,8 @@ DEADLINE_SECONDS = 120
 class Cli:
     """`ottla` with a home and working directory of its own, and `address` as OTTLA_BOOTSTRAP."""
 
-    def __init__(self, home: Path, address: str | None, env: Mapping[str, str] | None = None) -> None:
-        self.home = home
+    def __init__(self, home: Path, address: str | None, env: Mapping[str, str] | None = None, binary: Path = BINARY) -> None:
+        self.home, self.binary = home, binary
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("OTTLA_", "KAFKA_", "XDG_"))}
         self.env = {**inherited, "HOME": str(home), **({"OTTLA_BOOTSTRAP": address} if address else {}), **(env or {})}
 
@@ -48,7 +48,7 @@ class Cli:
     def start(self, *arguments: object, **streams: Any) -> subprocess.Popen[bytes]:
         """Starts a command. The caller ends it."""
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **streams}
-        return subprocess.Popen([BINARY.absolute(), *map(str, arguments)], env=self.env, cwd=self.home, **streams)
+        return subprocess.Popen([self.binary.absolute(), *map(str, arguments)], env=self.env, cwd=self.home, **streams)
 
     def on_terminal(self, *arguments: object, typed: str = "") -> tuple[int, str]:
         """Runs a command on a pseudo-terminal, and returns its exit code and everything that it displayed."""
