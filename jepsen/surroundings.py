@@ -14,7 +14,6 @@ import signal
 import struct
 import subprocess
 import sys
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -98,20 +97,26 @@ class Disk:
     """A small disk in memory."""
 
     def __init__(self, place: Path, size: int) -> None:
-        self.place, self.filler = place, place / "filler"
+        self.place, self.size = place, size
         place.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "ottla-jepsen", place], check=True)
 
     def fill(self) -> None:
-        """Takes all that is free now. What the node has kept back, or deletes, is its own."""
-        with self.filler.open("wb") as file:
-            while (room := os.statvfs(self.place)).f_bavail:
-                # The node may take some of it meanwhile.
-                with suppress(OSError):
-                    os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, room.f_bavail * room.f_frsize)
+        """Shrinks the disk to its contents. A filler file would take long, and could take the reserve that the node releases meanwhile."""
+        for _ in range(100):
+            space = os.statvfs(self.place)
+            # This fails if the node has written more in the meantime.
+            if self._resize((space.f_blocks - space.f_bfree) * space.f_frsize).returncode == 0:
+                return
+        raise OSError(f"cannot shrink the file system at {self.place}")
 
     def free(self) -> None:
-        self.filler.unlink(missing_ok=True)
+        self._resize(self.size).check_returncode()
+
+    def _resize(self, size: int) -> subprocess.CompletedProcess[bytes]:
+        # A size of 0 would mean no limit.
+        return subprocess.run(["mount", "--options-source=disable", "-o", f"remount,size={max(size, 1)}", "ottla-jepsen", self.place],
+                              capture_output=True)
 
 
 class Clock:
