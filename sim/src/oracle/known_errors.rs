@@ -9,6 +9,9 @@ mod fenced;
 mod requests;
 mod share;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 
@@ -25,6 +28,8 @@ pub struct KnownErrors {
     producers: fenced::Producers,
     /// When the committed metadata last had too few brokers to place replicas.
     lacked_brokers: Nanos,
+    /// The generations of classic groups whose subscriptions do not fit a record batch.
+    oversized: BTreeSet<(Arc<str>, i32)>,
 }
 
 const NAME: &str = "known-errors";
@@ -49,6 +54,8 @@ impl Oracle for KnownErrors {
         let Seen::Answered(asked, reply) = seen else {
             return Ok(());
         };
+        let oversized = requests::oversized_generation(scene, &asked.ask, reply);
+        self.oversized.extend(oversized);
         if let (Ask::Share(_, ask), Reply::Share(reply)) = (&asked.ask, reply)
             && let Some(code) = share::fatal(scene.script, ask, reply)
         {
@@ -64,6 +71,7 @@ impl Oracle for KnownErrors {
                     || requests::deserves(scene, asked, named, error)
                     || error == ErrorCode::InvalidReplicationFactor
                         && self.cannot_place(scene, asked)
+                    || error == ErrorCode::UnknownServerError && self.cannot_store(asked)
                     || self.producers.justifies(scene, asked, named, error)
             }) {
                 let number = asked.number;
@@ -77,6 +85,12 @@ impl Oracle for KnownErrors {
 }
 
 impl KnownErrors {
+    /// Whether the request waits for a generation that is too large to store, as in Kafka.
+    fn cannot_store(&self, asked: &SentRequest) -> bool {
+        matches!(&asked.ask, Ask::Group(GroupRequest::Sync { who, .. })
+            if self.oversized.contains(&(who.group.clone(), who.generation)))
+    }
+
     /// Whether the request may create partitions, and the brokers for them may have been missing.
     fn cannot_place(&self, scene: &Scene<'_>, asked: &SentRequest) -> bool {
         let creates = matches!(

@@ -1,9 +1,11 @@
 //! Decides whether a request itself deserves an error that clients treat as fatal.
 
+use std::sync::Arc;
+
 use ottla_protocol::ErrorCode as E;
 
-use crate::groups::{Commit, GroupRequest};
-use crate::history::{Ask, Batch, Named, SentRequest};
+use crate::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::{Ask, Batch, Named, Reply, SentRequest};
 use crate::modern;
 use crate::oracle::Scene;
 use crate::oracle::excuses::setting;
@@ -13,7 +15,7 @@ use crate::transactions::TransactionRequest;
 const MAX_BATCH_BYTES: u64 = 1_048_588;
 /// The default of `message.timestamp.after.max.ms`.
 const MAX_AHEAD_MS: i64 = 3_600_000;
-/// The most bytes that the record of a committed offset needs besides its metadata.
+/// The most bytes that the record of a committed offset or a member needs besides its metadata.
 const RECORD_OVERHEAD: usize = 200;
 
 /// Whether the request's sizes, timestamps, version or fields justify this error for `named`.
@@ -56,6 +58,28 @@ pub(super) fn deserves(
         (Ask::Group(ask), _) => group_request_deserves(scene, ask, error),
         _ => false,
     }
+}
+
+/// The group and generation of a leader's JoinGroup response whose subscriptions exceed a batch.
+pub(super) fn oversized_generation(
+    scene: &Scene<'_>,
+    ask: &Ask,
+    reply: &Reply,
+) -> Option<(Arc<str>, i32)> {
+    let (
+        Ask::Group(GroupRequest::Join { who, .. }),
+        Reply::Group(GroupResponse::Join {
+            generation,
+            members,
+            ..
+        }),
+    ) = (ask, reply)
+    else {
+        return None;
+    };
+    let sizes = members.iter().map(|it| it.bytes.len() + RECORD_OVERHEAD);
+    let limit = setting(scene, "message.max.bytes", MAX_BATCH_BYTES);
+    (sizes.sum::<usize>() as u64 > limit).then(|| (who.group.clone(), *generation))
 }
 
 /// The values that a topic's config may have. A recreated topic may have another.
