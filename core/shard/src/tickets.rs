@@ -100,7 +100,7 @@ impl Tickets {
     /// Cancels a ticket. A batch counts as rejected, because its result is not reported here.
     pub fn forget(&mut self, ticket: Ticket) {
         if let Some((_, Some(next))) = self.waiting.remove(&ticket) {
-            self.rejected.insert(next, ErrorCode::RequestTimedOut);
+            self.rejected.insert(next, ErrorCode::NotLeaderOrFollower);
         }
     }
 
