@@ -220,10 +220,16 @@ impl Committer {
             .on_coordinator_error(&group.key, response.node, &error);
         // The group is deleted if it has lost all members, including this one.
         let is_outdated = error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound);
+        // The coordinator's metadata may lag behind ours, or the topic has been deleted.
+        let is_deleted = error.is(ErrorCode::UnknownTopicOrPartition) && {
+            cx.cluster.refresh();
+            let mut ids = commit.offsets.iter().map(|(id, ..)| id);
+            ids.any(|id| cx.cluster.topics.count(&id.topic) <= id.partition as usize)
+        };
         if is_outdated && group.is_subscribed() {
             group.check_membership();
             cx.back_off(&mut self.backoff, error);
-        } else if error.is_retriable() && !error.is(ErrorCode::UnknownTopicOrPartition) {
+        } else if error.is_retriable() && !is_deleted {
             cx.back_off(&mut self.backoff, error);
         } else if error.is_rebalance() {
             let error = error.within(

@@ -109,6 +109,28 @@ fn commit_survives_a_rebalance_error_and_keeps_the_assignment() -> Outcome {
 }
 
 #[test]
+fn commit_waits_for_a_lagging_coordinator_but_not_for_a_deleted_topic() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    fill(&broker, 0, &numbers(2));
+    let consumer = Consumer::builder(broker.bootstrap()).set("group.id", "g");
+    let consumer = consumer
+        .set("topic.metadata.propagation.max.ms", 0)
+        .build()?;
+    consumer.assign([(TopicPartition::new("t", 0), Start::Earliest)])?;
+    read(&consumer, 1);
+    let unknown = "UNKNOWN_TOPIC_OR_PARTITION";
+    broker.refuse("OffsetCommit", unknown, Requests::next(2))?;
+    consumer.commit().wait()?;
+    assert_eq!(committed(&broker), [1]);
+    read(&consumer, 1);
+    let admin = Admin::builder(broker.bootstrap()).build()?;
+    admin.run(DeleteTopic { topic: "t".into() }).wait()?;
+    let error = consumer.commit().wait().unwrap_err();
+    assert_eq!(error.code(), Some(unknown));
+    Ok(())
+}
+
+#[test]
 fn static_member_keeps_its_partitions_and_fences_its_predecessor() -> Outcome {
     let broker = Broker::builder().topic("t", 2).topic("more", 1).start()?;
     let join = |topics: &[&str]| {
