@@ -123,7 +123,10 @@ impl Oracle for PeriodicWork {
             }
             let (point, high) = (points.get(&dir).copied(), held.high_watermark.0);
             let often = statics.integer("log.flush.offset.checkpoint.interval.ms");
+            // Another log directory can still list an earlier topic with this name.
+            let has_files = high != 0 || scene.media.dirs_with(&dir).next().is_some();
             if rest.covers(often)
+                && has_files
                 && point.unwrap_or(0) != high
                 && !moved_lately(&self.high_watermarks)
             {

@@ -60,7 +60,10 @@ impl Oracle for Recovery {
             let now = scene.at + rehearsal.lasted;
             let forgets = |id| excuses::forgets(scene, held.topic, held.id.index, id, now);
             let all = found.filter(|_| goes_on).unwrap_or(left);
-            producers(&name, all, &known, compacted, forgets)?;
+            // A marker that the coordinator has just appended is not in the files yet.
+            if !goes_on || held.written == held.assigned {
+                producers(&name, all, &known, compacted, forgets)?;
+            }
             acknowledged(scene, partition, &known, forgets)?;
         }
         Ok(())

@@ -157,6 +157,10 @@ impl Oracle for ShareGroups {
     }
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        // Without share consumers, `see` does not follow the log, but other clients can write to it.
+        if self.topics.is_empty() {
+            return Ok(());
+        }
         let result = self.replay.compare(scene, &self.partitions);
         result.or_else(|what| fired(REPLAY, what))
     }

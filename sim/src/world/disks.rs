@@ -315,11 +315,16 @@ impl World {
         let (observer, topology) = (&self.observer, &self.script.topology);
         let is_affected = |other: &NodeId| *other == id || observer.losses[index(*other)].is_some();
         let affected = topology.brokers().filter(is_affected).count();
+        // With several log directories, a node that has stopped uncleanly leaves the ELR on its return.
+        let is_gone = |other: &NodeId| {
+            let has_several = self.view(*other).media.dirs().count() > 1;
+            is_affected(other) || has_several && !self.nodes[index(*other)].ready
+        };
         let has_other_copy = observer
             .assignments()
             .filter(|(.., it)| it.replicas.contains(&id))
             .all(|(.., it)| {
-                it.replication_factor() > affected && !it.isr.iter().chain(&it.elr).all(is_affected)
+                it.replication_factor() > affected && !it.isr.iter().chain(&it.elr).all(is_gone)
             });
         let role = topology.node(id).role;
         let spares_partitions =
