@@ -237,7 +237,7 @@ pub const HELP: &[(&str, &str)] = &[
     ("ottla_mirror_bytes_total",
         "Uncompressed size of their keys, values and headers"),
     ("ottla_mirror_lag",
-        "Source offsets that remain to be copied, as of the last fetch"),
+        "Source offsets that remain to be copied, as of the last fetch, without those behind an open transaction"),
     ("ottla_mirror_stopped_partitions",
         "Partitions that have no leader, or a record that the target rejects"),
     ("ottla_mirror_errors_total",

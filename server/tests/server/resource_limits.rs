@@ -174,6 +174,9 @@ fn limited(dir: &Path, descriptors: u32) -> Command {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
+    for (inherited, _) in ours.get_envs() {
+        limited.env_remove(inherited);
+    }
     limited
 }
 
