@@ -34,6 +34,18 @@ def consume(bootstrap: str, topic: str, group: str, count: int) -> list[bytes]:
     return values
 
 
+@pytest.mark.parametrize("fault, argument", [("refuse", "NOT_LEADER_OR_FOLLOWER"), ("delay", 0.2)])
+def test_pipelined_batches_do_not_pass_one_with_a_fault(fault, argument):
+    values = [b"%d" % number for number in range(5)]
+    with ottla.Broker(topics={"t": 1}) as kafka:
+        getattr(kafka, fault)("Produce", argument, times=1)
+        producer = confluent_kafka.Producer({"bootstrap.servers": kafka.bootstrap, "enable.idempotence": True, "batch.num.messages": 1})
+        for value in values:
+            producer.produce("t", value)
+        assert producer.flush(30) == 0
+        assert [record.value for record in kafka.records("t")] == values
+
+
 def test_a_client_writes_and_reads() -> None:
     with ottla.Broker(topics={"orders": 3}) as kafka:
         producer = confluent_kafka.Producer({"bootstrap.servers": kafka.bootstrap})

@@ -15,7 +15,7 @@ use ottla_protocol::{
     ApiKey, DecodeError, EncodeError, ErrorCode, Reader, RequestHeader, Uuid, Writer,
 };
 
-use crate::api::{fetch, metadata};
+use crate::api::{fetch, metadata, produce};
 use crate::connection::Reply;
 use crate::failure_detector::PROBE_CLIENT;
 use crate::partial_rejection::{self, RejectedTopics};
@@ -160,6 +160,7 @@ impl RequestFault {
     ) -> Option<Reply> {
         context.counters.error(call.key, code);
         match call.key {
+            ApiKey::Produce => produce::report_rejection(context, call, code),
             ApiKey::Metadata => return metadata::reject(context, call, code).ok(),
             ApiKey::Fetch if OF_SESSIONS.contains(&code) => {
                 return Some(fetch::reject(context, call, code));
@@ -216,6 +217,35 @@ impl RequestFaults {
 
     /// Applies the faults to a new request.
     pub fn apply(&mut self, now: Now, context: &mut RequestContext, call: ApiCall) -> FaultOutcome {
+        match self.apply_oldest(now, context, call) {
+            FaultOutcome::Proceed(call) if self.held_until(&call).is_some() => {
+                self.delay(now.mono, call)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// When the last delayed request of the same connection starts. Pipelined ones must not pass it.
+    fn held_until(&self, call: &ApiCall) -> Option<Time> {
+        let conn = |it: &ApiCall| it.reply_to.slot().map(|(conn, _)| conn);
+        let (own, mut delayed) = (conn(call)?, self.delayed.iter());
+        let ((until, _), _) = delayed.rfind(|(_, it)| conn(it) == Some(own))?;
+        Some(*until)
+    }
+
+    fn delay(&mut self, until: Time, call: ApiCall) -> FaultOutcome {
+        let until = self.held_until(&call).map_or(until, |it| it.max(until));
+        self.delays += 1;
+        self.delayed.insert((until, self.delays), call);
+        FaultOutcome::Delayed
+    }
+
+    fn apply_oldest(
+        &mut self,
+        now: Now,
+        context: &mut RequestContext,
+        call: ApiCall,
+    ) -> FaultOutcome {
         let client_id = client_id(&call);
         if client_id == FAULT_EXEMPT_CLIENT_ID || client_id == PROBE_CLIENT {
             return FaultOutcome::Proceed(call);
@@ -240,12 +270,7 @@ impl RequestFaults {
                     None => return FaultOutcome::Proceed(call),
                 },
             },
-            FaultAction::Delay(time) => {
-                self.delays += 1;
-                self.delayed
-                    .insert((now.mono.after(time), self.delays), call);
-                FaultOutcome::Delayed
-            }
+            FaultAction::Delay(time) => self.delay(now.mono.after(time), call),
             FaultAction::DropResponse => FaultOutcome::Proceed(ApiCall {
                 reply_to: call.reply_to.dropped(),
                 ..call

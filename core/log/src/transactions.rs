@@ -86,8 +86,8 @@ impl Log {
     }
 
     /// Whether the log certainly has the producer's batch before this one.
-    pub fn has_predecessor(&self, header: &Header) -> bool {
-        self.producers.has_predecessor(header, self.switch)
+    pub fn has_predecessor(&self, records: &[u8]) -> bool {
+        Header::parse(records).is_ok_and(|it| self.producers.has_predecessor(&it, self.switch))
     }
 
     /// Whether the producer has an open transaction in this partition.

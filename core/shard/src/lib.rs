@@ -106,7 +106,7 @@ use operations::{OpKind, Operations};
 use partition::Partitions;
 use partition::append::VerificationCalls;
 use query::QueryKind;
-pub use rejected_batches::BatchPosition;
+pub use rejected_batches::SequencedBatch;
 use relocation::Relocations;
 use retention::RetentionCheck;
 use shutdown::ShardShutdown;
@@ -232,15 +232,14 @@ impl Shard {
             ShardCommand::Start(start) => self.start(now, &start, fx),
             ShardCommand::Image(image) => self.on_image(now, image, fx),
             ShardCommand::Append(ticket, append) => {
-                let next = BatchPosition::after(&append.records, append.partition);
-                self.tickets.park_batch(ticket, next);
+                let batch = SequencedBatch::of(&append.records, append.partition);
+                self.tickets.park_batch(ticket, batch);
                 if let Some(slot) = self.route_write(now, ticket, append.partition, fx) {
                     self.on_append(now, slot, ticket, append, fx);
                 }
             }
-            ShardCommand::Reject(ticket, next, error) => {
-                self.tickets.park_batch(ticket, Some(next));
-                self.tickets.reject(ticket, error, fx);
+            ShardCommand::Reject(ticket, batch, error) => {
+                self.tickets.reject_batch(ticket, batch, error, fx);
             }
             ShardCommand::Read(ticket, read) => {
                 self.on_query(now, ticket, QueryKind::Read(read), fx)

@@ -41,9 +41,9 @@ pub enum ShardCommand {
     Image(Arc<Image>),
     /// Appends one client's batch.
     Append(Ticket, Append),
-    /// Rejects the batch before this position, whose partition is not in the metadata. The shard
-    /// remembers that, because the partition may exist when the next batch arrives.
-    Reject(Ticket, crate::BatchPosition, ErrorCode),
+    /// Rejects a batch whose partition is not in the metadata, or without a ticket, reports one that
+    /// an injected fault has rejected. The producer's next batch must not pass it.
+    Reject(Option<Ticket>, crate::SequencedBatch, ErrorCode),
     /// Reads from an offset.
     Read(Ticket, Read),
     /// A query about a partition.

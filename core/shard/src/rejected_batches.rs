@@ -8,8 +8,8 @@
 //!   epoch, which can duplicate them in other partitions.
 //!
 //! The next batch therefore gets the same error as the previous one, unless the log has that one.
-//! A rejection stops one batch only. A producer that has seen the error retries in order, so an
-//! outdated entry costs at most one retry.
+//! Its response ends the entry. A producer that has seen an error retries in order, so an outdated
+//! entry costs at most one retry.
 
 use std::collections::BTreeMap;
 
@@ -29,72 +29,111 @@ enum TopicKey {
 
 /// The place of a batch among its producer's batches for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct BatchPosition {
+struct Position {
     producer: (ProducerId, i16),
     sequence: i32,
     index: i32,
     topic: TopicKey,
 }
 
-impl BatchPosition {
-    /// The position that follows an idempotent batch. Returns `None` for any other bytes.
-    pub fn after(records: &[u8], partition: PartitionId) -> Option<BatchPosition> {
+/// Identifies the batch of an idempotent or transactional producer.
+#[derive(Clone, Copy, Debug)]
+pub struct SequencedBatch {
+    position: Position,
+    next_sequence: i32,
+    is_transactional: bool,
+}
+
+impl SequencedBatch {
+    /// Returns `None` if the batch has no producer, or no valid header.
+    pub fn of(records: &[u8], partition: PartitionId) -> Option<SequencedBatch> {
         let header = Header::parse(records).ok()?;
-        header.has_producer_id().then(|| BatchPosition {
-            sequence: sequence_after(header.last_sequence(), 1),
-            ..BatchPosition::of(&header, partition)
+        header.has_producer_id().then(|| SequencedBatch {
+            position: Position {
+                producer: (ProducerId(header.producer_id), header.producer_epoch),
+                sequence: header.base_sequence,
+                index: partition.index,
+                topic: TopicKey::Id(partition.topic_id),
+            },
+            next_sequence: sequence_after(header.last_sequence(), 1),
+            is_transactional: header.is_transactional(),
         })
     }
 
-    /// The same position in the topic with this name, whose id is not known.
-    pub fn in_topic(self, name: &str) -> BatchPosition {
-        BatchPosition {
-            topic: TopicKey::Name(crc32c(name.as_bytes())),
-            ..self
-        }
+    /// The same batch in the topic with this name, whose id is not known.
+    pub fn in_topic(mut self, name: &str) -> SequencedBatch {
+        self.position.topic = TopicKey::Name(crc32c(name.as_bytes()));
+        self
     }
 
-    fn of(header: &Header, partition: PartitionId) -> BatchPosition {
-        BatchPosition {
-            producer: (ProducerId(header.producer_id), header.producer_epoch),
-            sequence: header.base_sequence,
-            index: partition.index,
-            topic: TopicKey::Id(partition.topic_id),
+    /// The error for the next batch, if the producer will send this one again after `error`.
+    fn error_of_successor(&self, error: ErrorCode) -> Option<ErrorCode> {
+        use ErrorCode as E;
+        match error {
+            // Only Java retries these, after splitting a large batch. It would fail the transaction
+            // if the next batch were stored first, and otherwise recovers with a new epoch.
+            E::MessageTooLarge | E::CorruptMessage | E::OutOfOrderSequenceNumber => {
+                self.is_transactional.then_some(E::OutOfOrderSequenceNumber)
+            }
+            E::NotEnoughReplicasAfterAppend => Some(E::NotEnoughReplicas),
+            _ => error.is_retriable().then_some(error),
         }
     }
 }
 
-/// The errors of the latest rejected batches, by the position that follows each.
+/// The errors for the successors of the latest rejected batches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RejectedBatches {
-    newer: BTreeMap<BatchPosition, ErrorCode>,
-    older: BTreeMap<BatchPosition, ErrorCode>,
+    newer: BTreeMap<Position, ErrorCode>,
+    older: BTreeMap<Position, ErrorCode>,
 }
 
 impl RejectedBatches {
-    /// Records the rejection of the batch before `next`, if its producer will retry it.
-    pub fn insert(&mut self, next: BatchPosition, error: ErrorCode) {
-        // librdkafka fails a corrupt batch, although Kafka lists that error as retriable.
-        if !error.is_retriable() || error == ErrorCode::CorruptMessage {
-            return;
+    /// Records that a batch gets a response, with this error if it is rejected.
+    pub fn on_response(&mut self, batch: SequencedBatch, error: Option<ErrorCode>) {
+        self.remove(batch.position);
+        if let Some(error) = error {
+            self.on_rejected(batch, error);
         }
-        if limits::REJECTED_BATCHES <= self.newer.len() {
-            self.older = std::mem::take(&mut self.newer);
-        }
-        self.newer.insert(next, error);
     }
 
-    /// Removes and returns the error of the batch that precedes this one.
-    pub fn take(&mut self, header: &Header, id: PartitionId, topic: &str) -> Option<ErrorCode> {
+    /// Records a rejection. The batch's own entry stays, because another copy of it may be queued.
+    pub fn on_rejected(&mut self, batch: SequencedBatch, error: ErrorCode) {
+        if let Some(error) = batch.error_of_successor(error) {
+            let (position, sequence) = (batch.position, batch.next_sequence);
+            self.insert(
+                Position {
+                    sequence,
+                    ..position
+                },
+                error,
+            );
+        }
+    }
+
+    /// The error for a batch whose predecessor was rejected.
+    pub fn error_for(&mut self, records: &[u8], id: PartitionId, topic: &str) -> Option<ErrorCode> {
         if self.newer.is_empty() && self.older.is_empty() {
             return None;
         }
-        let by_id = BatchPosition::of(header, id);
-        let mut error = None;
-        for position in [by_id.in_topic(topic), by_id] {
-            error = self.older.remove(&position).or(error);
-            error = self.newer.remove(&position).or(error);
+        let batch = SequencedBatch::of(records, id)?;
+        let at = batch.position;
+        // The batch's response looks for the entry by topic id.
+        if let Some(error) = self.remove(batch.in_topic(topic).position) {
+            self.insert(at, error);
         }
-        error
+        self.newer.get(&at).or(self.older.get(&at)).copied()
+    }
+
+    fn insert(&mut self, position: Position, error: ErrorCode) {
+        if limits::REJECTED_BATCHES <= self.newer.len() {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.insert(position, error);
+    }
+
+    fn remove(&mut self, position: Position) -> Option<ErrorCode> {
+        let older = self.older.remove(&position);
+        self.newer.remove(&position).or(older)
     }
 }

@@ -6,7 +6,7 @@ use ottla_machine::{IdMap, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 use ottla_replica::Released;
 
-use crate::rejected_batches::{BatchPosition, RejectedBatches};
+use crate::rejected_batches::{RejectedBatches, SequencedBatch};
 use crate::{Answer, Appended, ShardEffects, ShardReply};
 
 /// A parked query's right to respond. A fetch session reuses its ticket, so the number
@@ -20,10 +20,10 @@ pub(crate) struct Claim {
 /// The tickets that wait for a response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tickets {
-    /// The number of each claim, and for an idempotent batch the position that follows it.
-    waiting: IdMap<Ticket, (u64, Option<BatchPosition>)>,
+    /// The number of each claim, and the batch of an idempotent producer.
+    waiting: IdMap<Ticket, (u64, Option<SequencedBatch>)>,
     given: u64,
-    /// Every rejection passes through here, so none is missed.
+    /// It is here because all responses to batches pass through here.
     pub rejected: RejectedBatches,
 }
 
@@ -38,10 +38,10 @@ impl Tickets {
         }
     }
 
-    /// Registers the ticket of a batch. `next` is the position that follows it.
-    pub fn park_batch(&mut self, ticket: Ticket, next: Option<BatchPosition>) {
+    /// Registers the ticket of an append.
+    pub fn park_batch(&mut self, ticket: Ticket, batch: Option<SequencedBatch>) {
         self.given += 1;
-        self.waiting.insert(ticket, (self.given, next));
+        self.waiting.insert(ticket, (self.given, batch));
     }
 
     /// Redeems a claim. Returns the ticket if it still waits.
@@ -57,11 +57,15 @@ impl Tickets {
     /// Responds to a write or a coordinator request, unless it was cancelled. Their tickets are
     /// never reused.
     pub fn respond(&mut self, ticket: Ticket, answer: Answer, fx: &mut ShardEffects) {
-        let Some((_, next)) = self.waiting.remove(&ticket) else {
+        let Some((_, batch)) = self.waiting.remove(&ticket) else {
             return;
         };
-        if let (Some(next), Answer::Refused(refused)) = (next, &answer) {
-            self.rejected.insert(next, refused.error);
+        if let Some(batch) = batch {
+            let error = match &answer {
+                Answer::Refused(refused) => Some(refused.error),
+                _ => None,
+            };
+            self.rejected.on_response(batch, error);
         }
         fx.reply(ShardReply::Answer(ticket, answer));
     }
@@ -69,6 +73,20 @@ impl Tickets {
     /// Rejects a write that has not reached the log.
     pub fn reject(&mut self, ticket: Ticket, error: ErrorCode, fx: &mut ShardEffects) {
         self.respond(ticket, Answer::error(error, None), fx);
+    }
+
+    /// Rejects a batch that has no partition. Without a ticket, it already has its response.
+    pub fn reject_batch(
+        &mut self,
+        ticket: Option<Ticket>,
+        batch: SequencedBatch,
+        error: ErrorCode,
+        fx: &mut ShardEffects,
+    ) {
+        self.rejected.on_response(batch, Some(error));
+        if let Some(ticket) = ticket {
+            fx.reply(ShardReply::Answer(ticket, Answer::error(error, None)));
+        }
     }
 
     /// Responds to the producers that a replica has released.
@@ -99,8 +117,9 @@ impl Tickets {
 
     /// Cancels a ticket. A batch counts as rejected, because its result is not reported here.
     pub fn forget(&mut self, ticket: Ticket) {
-        if let Some((_, Some(next))) = self.waiting.remove(&ticket) {
-            self.rejected.insert(next, ErrorCode::NotLeaderOrFollower);
+        if let Some((_, Some(batch))) = self.waiting.remove(&ticket) {
+            self.rejected
+                .on_rejected(batch, ErrorCode::NotLeaderOrFollower);
         }
     }
 

@@ -28,7 +28,7 @@ use ottla_protocol::messages::produce_response::{
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Records};
 use ottla_record::Header;
 use ottla_shard::{
-    Append, Appended, BatchPosition, PartitionId, Refused, ShardCommand, Transactional,
+    Append, Appended, PartitionId, Refused, SequencedBatch, ShardCommand, Transactional,
 };
 
 use super::transaction_requests::transaction_version;
@@ -89,9 +89,10 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
             match (validated, partition.records) {
                 (Err((code, _)), Some(Records::Bytes(records)))
                     if code.is_retriable()
-                        && let Some(next) = position_after(records, topic, partition.index) =>
+                        && let Some(batch) = sequenced(records, topic, partition.index) =>
                 {
-                    let reject = ShardCommand::Reject(context.pending.expect(pending), next, code);
+                    let ticket = Some(context.pending.expect(pending));
+                    let reject = ShardCommand::Reject(ticket, batch, code);
                     context.shard_commands.push_back(reject);
                 }
                 (Err((code, message)), _) => {
@@ -122,13 +123,29 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     Ok(when_complete(context, now, pending))
 }
 
-/// The position after an idempotent batch, in a topic that the request identifies by name or by id.
-fn position_after(records: &[u8], topic: &TopicProduceData, index: i32) -> Option<BatchPosition> {
+/// Tells the shard that an injected fault has rejected the batches of this request.
+pub(crate) fn report_rejection(context: &mut RequestContext, call: &ApiCall, code: ErrorCode) {
+    // The caller reports a malformed request.
+    let request = ProduceRequest::decode(&mut Reader::of_request(&call.body), call.version);
+    for topic in request.iter().flat_map(|it| &it.topic_data) {
+        for partition in &topic.partition_data {
+            if let Some(Records::Bytes(records)) = partition.records
+                && let Some(batch) = sequenced(records, topic, partition.index)
+            {
+                let command = ShardCommand::Reject(None, batch, code);
+                context.shard_commands.push_back(command);
+            }
+        }
+    }
+}
+
+/// An idempotent batch, in a topic that the request identifies by name or by id.
+fn sequenced(records: &[u8], topic: &TopicProduceData, index: i32) -> Option<SequencedBatch> {
     let topic_id = topic.topic_id;
-    let next = BatchPosition::after(records, PartitionId { topic_id, index })?;
+    let batch = SequencedBatch::of(records, PartitionId { topic_id, index })?;
     Some(match &*topic.name {
-        "" => next,
-        name => next.in_topic(name),
+        "" => batch,
+        name => batch.in_topic(name),
     })
 }
 

@@ -495,7 +495,7 @@ impl Harness {
         match ask {
             ShardCommand::Append(ticket, append) => self.append(ticket, &append),
             ShardCommand::Reject(ticket, _, error) => {
-                vec![ShardReply::Answer(ticket, refused(error))]
+                Vec::from_iter(ticket.map(|it| ShardReply::Answer(it, refused(error))))
             }
             ShardCommand::Read(ticket, read) => {
                 self.reads.push(read);

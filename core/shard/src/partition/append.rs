@@ -17,7 +17,6 @@ use ottla_log::{
 };
 use ottla_machine::{Now, Offset, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
-use ottla_record::Header;
 use ottla_replica::{Acks, Replica};
 
 use super::verification::{PendingWrite, Producer, VerificationStep};
@@ -115,14 +114,9 @@ impl Partition {
         let replica = self.replica().ok_or(ErrorCode::NotLeaderOrFollower)?;
         replica.validate_append(acks(append.acks))?;
         plant!(replica.log().switch(), "batch-overtakes-rejected-first" => return Ok(()));
-        // The log reports a bad header.
-        if let Ok(header) = Header::parse(&append.records)
-            && let Some(error) = rejected.take(&header, self.id, &self.topic)
-            && !replica.log().has_predecessor(&header)
-        {
-            return Err(error);
-        }
-        Ok(())
+        let error = rejected.error_for(&append.records, self.id, &self.topic);
+        let error = error.filter(|_| !replica.log().has_predecessor(&append.records));
+        error.map_or(Ok(()), Err)
     }
 }
 

@@ -135,8 +135,7 @@ impl Verifications {
         }
     }
 
-    /// The producer's transaction has started. Its first sequence number is kept until the marker,
-    /// because a full disk can still undo the append.
+    /// The producer's transaction has started.
     pub fn on_begun(&mut self, producer: Producer) {
         if self.admits(producer) {
             self.producers.remove(&producer);

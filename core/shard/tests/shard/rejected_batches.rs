@@ -2,7 +2,7 @@
 
 use ottla_protocol::ErrorCode;
 use ottla_record::BuilderSettings;
-use ottla_shard::{BatchPosition, ShardCommand, limits};
+use ottla_shard::{SequencedBatch, ShardCommand, limits};
 
 use crate::compaction::record;
 use crate::replication::following;
@@ -33,9 +33,9 @@ fn elect(world: &mut World, leader: i32) {
 }
 
 fn reject_for_unknown_topic(world: &mut World, producer_id: i64, topic: &str) {
-    let next = BatchPosition::after(&batch(producer_id, 0), partition(0, 0)).unwrap();
-    let (ticket, error) = (world.ticket(), ErrorCode::UnknownTopicOrPartition);
-    world.ask(ShardCommand::Reject(ticket, next.in_topic(topic), error));
+    let batch = SequencedBatch::of(&batch(producer_id, 0), partition(0, 0)).unwrap();
+    let error = ErrorCode::UnknownTopicOrPartition;
+    world.ask(ShardCommand::Reject(None, batch.in_topic(topic), error));
 }
 
 #[test]
@@ -67,6 +67,20 @@ fn successor_of_a_retried_batch_is_not_delayed() {
     assert_eq!(send(&mut world, 7, 0), NOT_LEADER);
     elect(&mut world, 1);
     assert_eq!([0, 1].map(|it| send(&mut world, 7, it)), [Ok(0), Ok(1)]);
+}
+
+#[test]
+fn cancelled_copy_of_a_batch_does_not_let_its_retry_pass() {
+    let mut world = World::new(Setting::clean(5)).up();
+    reject_for_unknown_topic(&mut world, 7, "t");
+    world.cluster.topic("t", 1, 1);
+    world.follow();
+    let [cancelled, retry] = [(); 2].map(|()| world.send(1, 0, 1, "value", batch(7, 1)));
+    assert_eq!(world.produce_result(cancelled), None, "the log is not open");
+    world.ask(ShardCommand::Forget(cancelled));
+    world.run();
+    let unknown = Err(ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(world.produce_result(retry), Some(unknown));
 }
 
 #[test]
