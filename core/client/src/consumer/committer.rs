@@ -16,6 +16,7 @@ use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::assignment::Assignment;
 use super::group::Group;
+use super::unknown_topic::UnknownTopic;
 use crate::backoff::Backoff;
 use crate::cluster::{Call, Lane, Response, owned};
 use crate::context::{Context, Outputs};
@@ -34,6 +35,7 @@ pub(super) struct Commit {
     pub(super) failure: Option<Error>,
     deadline: Option<Time>,
     may_be_written: bool,
+    unknown_topic: Option<UnknownTopic>,
 }
 
 impl Commit {
@@ -153,7 +155,11 @@ impl Committer {
             } else if !cx.is_due(self.backoff.until) {
                 return;
             } else {
-                match cx.cluster.coordinator(&group.key) {
+                let coordinator = match commit.unknown_topic.as_mut().map(|it| it.may_retry(cx)) {
+                    None | Some(Ok(true)) => cx.cluster.coordinator(&group.key),
+                    Some(waits_or_fails) => waits_or_fails.map(|_| None),
+                };
+                match coordinator {
                     Ok(Some(node)) => return self.send(cx, group, node),
                     Ok(None) => return,
                     Err(error) => Err(error),
@@ -220,12 +226,12 @@ impl Committer {
             .on_coordinator_error(&group.key, response.node, &error);
         // The group is deleted if it has lost all members, including this one.
         let is_outdated = error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound);
-        // The coordinator's metadata may lag behind ours, or the topic has been deleted.
-        let is_deleted = error.is(ErrorCode::UnknownTopicOrPartition) && {
-            cx.cluster.refresh();
-            let mut ids = commit.offsets.iter().map(|(id, ..)| id);
-            ids.any(|id| cx.cluster.topics.count(&id.topic) <= id.partition as usize)
-        };
+        let is_unknown = error.is(ErrorCode::UnknownTopicOrPartition);
+        if is_unknown && commit.unknown_topic.is_none() {
+            let partitions = commit.offsets.iter().map(|(id, ..)| id);
+            commit.unknown_topic = UnknownTopic::new(cx, partitions, &error);
+        }
+        let is_deleted = is_unknown && commit.unknown_topic.is_none();
         if is_outdated && group.is_subscribed() {
             group.check_membership();
             cx.back_off(&mut self.backoff, error);

@@ -30,6 +30,7 @@ mod subscriptions;
 mod survey;
 mod topic_errors;
 mod turn;
+mod unknown_topic;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
