@@ -177,7 +177,8 @@ fn check_retention(
     // A segment that expired in the second half may still be awaiting deletion.
     let aged = most_ms >= 0 && newest >= 0 && rest.wall - newest > most_ms;
     let lately = deletes && aged && rest.half() - newest <= most_ms;
-    let why = if lately {
+    // A tiered backlog is uploaded and expires one segment at a time.
+    let why = if lately || late.start && layers.is("remote.storage.enable") {
         return Ok(());
     } else if !late.start && *next <= held.log_start.0 {
         "it is below the log start offset"

@@ -229,6 +229,32 @@ impl World {
         for (node, loss) in self.nodes.iter().zip(&self.observer.losses) {
             pending.extend(loss.map(|_| format!("node {} has not caught up", node.id)));
         }
+        let offset = self.observer.image().offset;
+        for node in &self.nodes {
+            let id = node.id;
+            pending.extend(
+                node.needs_repair
+                    .then(|| format!("node {id} needs a repair")),
+            );
+            let Some(broker) = self.view(id).broker else {
+                continue;
+            };
+            let lags = broker
+                .committed_image()
+                .is_none_or(|it| it.offset != offset);
+            pending.extend(lags.then(|| format!("node {id} lacks metadata")));
+            let is_busy = broker.deadline() == Some(Time::ZERO);
+            pending.extend(is_busy.then(|| format!("node {id} is busy")));
+            let closed = broker
+                .logs()
+                .find(|it| !(it.is_open() || it.damaged || it.leaving));
+            pending.extend(closed.map(|it| {
+                format!(
+                    "{}-{} is {:?} on node {id}",
+                    it.topic, it.id.index, it.phase
+                )
+            }));
+        }
         let partitions = self.observer.assignments();
         for (partition, topic, it) in partitions.filter(|(.., it)| !is_healthy(it)).take(3) {
             let state = describe_assignment(it);
