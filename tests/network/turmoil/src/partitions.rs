@@ -29,13 +29,16 @@ fn client(id: u64) -> Client {
 
 fn play(seed: u64, disk: &Disk) {
     let mut rng = rng(seed);
+    // A small window makes senders wait. Turmoil also uses it as the listen backlog, and panics if
+    // a released link delivers more connection attempts than that.
+    let has_holds = rng.below(2) == 0;
+    let capacity = if has_holds { 256 } else { 4 + rng.below(60) };
     let mut builder = Builder::new();
     builder
         .rng_seed(seed)
         .enable_random_order()
         .max_message_latency(Duration::from_millis(1 + rng.below(40)))
-        // A small window makes senders wait.
-        .tcp_capacity(4 + rng.below(60) as usize)
+        .tcp_capacity(capacity as usize)
         .simulation_duration(TIME_LIMIT);
     let mut sim = builder.build();
     let disk = disk.clone();
@@ -57,7 +60,7 @@ fn play(seed: u64, disk: &Disk) {
     while !sim.step().expect("all clients finish in time") {
         if sim.elapsed() < FAULT_DURATION {
             if rng.below(60) == 0 {
-                inject_faults(&mut sim, &mut rng, &mut is_down);
+                inject_faults(&mut sim, &mut rng, has_holds, &mut is_down);
             }
         } else if !healed {
             healed = true;
@@ -77,15 +80,15 @@ fn name(id: u64) -> String {
 }
 
 /// Injects or heals one random fault.
-fn inject_faults(sim: &mut Sim<'_>, rng: &mut Rng, is_down: &mut bool) {
+fn inject_faults(sim: &mut Sim<'_>, rng: &mut Rng, has_holds: bool, is_down: &mut bool) {
     let client = name(rng.below(CLIENTS));
     match rng.below(12) {
         0..=1 => sim.partition(client, "server"),
         2 => sim.partition_oneway(client, "server"),
         3 => sim.partition_oneway("server", client),
         4..=6 => sim.repair(client, "server"),
-        7 => sim.hold(client, "server"),
-        8..=10 => sim.release(client, "server"),
+        7 if has_holds => sim.hold(client, "server"),
+        7..=10 => sim.release(client, "server"),
         _ if *is_down => {
             sim.bounce("server");
             *is_down = false;
