@@ -345,8 +345,11 @@ impl Observer {
         replica: FollowerState,
         events: &mut Vec<ClusterEvent>,
     ) {
+        // During a shutdown, a log can also open, lead and start to close within one turn.
+        let assignment = self.assignment(replica.partition);
+        let has_led = replica.is_closing && assignment.is_some_and(|it| it.leader == node.id);
         if let Some(truth) = self.partitions.get_mut(&replica.partition)
-            && truth.acting[index(node.id)]
+            && (truth.acting[index(node.id)] || has_led)
         {
             truth.acting[index(node.id)] = replica.is_closing;
             events.extend(truth.commit(replica.partition, node, replica.high_watermark, false));

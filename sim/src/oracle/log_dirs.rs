@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
+use ottla_metadata::Image;
 
 use super::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::atlas::Entry;
@@ -21,6 +22,7 @@ use crate::observer::ClusterEvent;
 use crate::on_disk;
 use crate::script::{Nanos, Operation, Place};
 use crate::storage::DIR_NAMES;
+use crate::topology::index;
 
 const NAME: &str = "log-dirs";
 
@@ -31,6 +33,8 @@ struct Moves {
     open: u32,
     /// The log directory of the last acknowledged one, and when it was sent.
     last: Option<(usize, Nanos)>,
+    /// Whether the last one may have reached an earlier topic with this name.
+    is_stale: bool,
 }
 
 /// See the module documentation.
@@ -48,12 +52,14 @@ impl Oracle for LogDirs {
             Seen::SentRequest(asked) => {
                 if let Some((moves, _)) = self.moves_of(asked) {
                     moves.open += 1;
+                    moves.is_stale = lags_behind(scene, asked);
                 }
             }
             Seen::Answered(asked, Reply::Admin { error }) => {
                 if let Some((moves, dir)) = self.moves_of(asked) {
                     moves.open -= 1;
-                    moves.last = (*error == 0 && moves.open == 0).then_some((dir, asked.at));
+                    let is_certain = *error == 0 && moves.open == 0 && !moves.is_stale;
+                    moves.last = is_certain.then_some((dir, asked.at));
                 }
             }
             Seen::Cluster(ClusterEvent::PartitionChanged {
@@ -108,6 +114,18 @@ impl Oracle for LogDirs {
         }
         Ok(())
     }
+}
+
+/// Whether the broker of a move still has an earlier topic with the requested name.
+fn lags_behind(scene: &Scene<'_>, asked: &SentRequest) -> bool {
+    let Ask::Admin(Operation::MoveReplica { place, .. }) = asked.ask else {
+        return false;
+    };
+    let name = Place::topic_name(place.topic);
+    let id_in = |image: &Image| image.topic_named(&name).map(|it| it.id);
+    let broker = scene.nodes[index(asked.node)].broker;
+    let known = broker.and_then(|it| id_in(it.image()));
+    known.is_some() && known != id_in(scene.observer.image())
 }
 
 impl LogDirs {

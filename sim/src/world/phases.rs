@@ -211,7 +211,10 @@ impl World {
         self.brokers().all(|broker| {
             // A replica that the image lists, but that has not been looked at, has no log yet.
             let is_unfinished = broker.deadline() == Some(Time::ZERO);
-            !is_unfinished
+            // With a limit of one producer per turn, their expiration can fill the whole interval.
+            let is_always_busy = self.script.limits.is_some()
+                && broker.logs().any(|it| it.producers().count() >= 100);
+            (!is_unfinished || is_always_busy)
                 && broker
                     .logs()
                     .all(|it| it.is_open() || it.damaged || it.leaving)
