@@ -392,8 +392,8 @@ impl Shard {
                 }
             }
             OpKind::Tiering => self.on_upload_read(op.seq, result, fx),
-            // Nothing waits for these.
-            OpKind::Close | OpKind::SetAside => {}
+            OpKind::Close => {}
+            OpKind::SetAside => opener::report_set_aside(result.err(), fx),
             OpKind::Relocation => {
                 let running = self.is_running();
                 let action = self.relocator().on_done(now, result, running, fx);

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Offset, Switch, Time, sometimes};
 use ottla_replica::Promise;
 
+pub(crate) use names::report_set_aside;
+
 use crate::partition::sync::Unflushed;
 use crate::partition::{CommitState, Partition, PartitionStage, Partitions};
 use crate::timers::{ShardTimer, ShardTimers};

@@ -4,14 +4,14 @@
 use std::ops::Bound;
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Name};
+use ottla_machine::{DiskOp, Emit, Fault, LeaderEpoch, Level, Name, Now};
 
 use super::Opener;
+use crate::ShardEffects;
 use crate::log_dir::LogDirs;
 use crate::operations::{OpKind, Operations};
 use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::settings::has_coordinator;
-use crate::{PartitionId, ShardEffects};
 
 impl Opener {
     /// Registers a partition directory that startup found in log directory `dir`.
@@ -41,7 +41,7 @@ impl Opener {
     /// first, so that every startup selects the same. Renames the others.
     pub fn set_duplicates_aside(
         &mut self,
-        id: PartitionId,
+        now: Now,
         name: &Name,
         assigned: Option<usize>,
         dirs: &LogDirs,
@@ -56,12 +56,14 @@ impl Opener {
         let first = all.iter().copied().fold(last, usize::min);
         let kept = assigned.filter(|dir| all.contains(dir)).unwrap_or(first);
         self.found.insert(name.clone(), kept);
+        // The time makes the name differ from that of an earlier duplicate.
+        let unique = i128::from(now.wall.0).to_be_bytes();
         for dir in all
             .into_iter()
             .filter(|dir| *dir != kept)
             .map(|dir| &dirs[dir])
         {
-            let stray = aside_name(name, &id.topic_id.0, "stray");
+            let stray = aside_name(name, &unique, "stray");
             let text = format!(
                 "{name} exists in more than one log directory: renaming the one in {} to {stray}, \
                  which is not used",
@@ -170,5 +172,14 @@ impl Opener {
                 self.claim_name(successor, partitions, dirs);
             }
         }
+    }
+}
+
+/// Logs the failure to rename a duplicate directory. The next startup tries again.
+pub(crate) fn report_set_aside(fault: Option<Fault>, fx: &mut ShardEffects) {
+    if let Some(fault) = fault {
+        let text =
+            format!("cannot rename a duplicate partition directory, which stays unused: {fault}");
+        fx.note(Level::Error, text);
     }
 }

@@ -132,7 +132,7 @@ impl Shard {
         match (assigned, self.partitions.slot_of(id)) {
             (None, None) => {}
             (None, Some(slot)) => self.remove_replica(slot, fx),
-            (Some(metadata), None) => self.add_replica(topic, id, metadata, fx),
+            (Some(metadata), None) => self.add_replica(now, topic, id, metadata, fx),
             (Some(metadata), Some(slot)) => {
                 let partition = &mut self.partitions[slot];
                 let settings = self.metadata.settings_of(topic);
@@ -165,6 +165,7 @@ impl Shard {
 
     fn add_replica(
         &mut self,
+        now: Now,
         topic: &Topic,
         id: PartitionId,
         metadata: &Arc<Metadata>,
@@ -180,7 +181,7 @@ impl Shard {
         let (node, dirs) = (self.metadata.node(), &self.dirs);
         let assigned = assigned_dir(metadata, node).and_then(|id| dirs.index_of_id(id));
         self.opener
-            .set_duplicates_aside(id, &name, assigned, dirs, &mut self.operations, fx);
+            .set_duplicates_aside(now, &name, assigned, dirs, &mut self.operations, fx);
         let preferred = self.relocations.take_preferred(id);
         let dir = (self.opener.found_in(&name))
             .or(preferred.filter(|dir| !dirs[*dir].offline))
