@@ -231,13 +231,7 @@ impl Shard {
         match command {
             ShardCommand::Start(start) => self.start(now, &start, fx),
             ShardCommand::Image(image) => self.on_image(now, image, fx),
-            ShardCommand::Append(ticket, append) => {
-                let batch = SequencedBatch::of(&append.records, append.partition);
-                self.tickets.park_batch(ticket, batch);
-                if let Some(slot) = self.route_write(now, ticket, append.partition, fx) {
-                    self.on_append(now, slot, ticket, append, fx);
-                }
-            }
+            ShardCommand::Append(ticket, append) => self.on_append(now, ticket, append, fx),
             ShardCommand::Reject(ticket, batch, error) => {
                 self.tickets.reject_batch(ticket, batch, error, fx);
             }

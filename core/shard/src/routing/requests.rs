@@ -7,7 +7,9 @@ use ottla_protocol::ErrorCode;
 use crate::coordinator::{CoordinatorRequest, CoordinatorStage};
 use crate::partition::Partition;
 use crate::partition::verification::PendingWrite;
-use crate::{Answer, Append, CallId, EndTransaction, PartitionId, Shard, ShardEffects};
+use crate::{
+    Answer, Append, CallId, EndTransaction, PartitionId, SequencedBatch, Shard, ShardEffects,
+};
 
 impl Shard {
     /// Finds the partition of a write whose ticket is parked. Rejects the write if the partition is
@@ -31,11 +33,15 @@ impl Shard {
     pub(crate) fn on_append(
         &mut self,
         now: Now,
-        slot: u32,
         ticket: Ticket,
         append: Append,
         fx: &mut ShardEffects,
     ) {
+        let batch = SequencedBatch::of(&append.records, append.partition);
+        self.tickets.park_batch(ticket, batch);
+        let Some(slot) = self.route_write(now, ticket, append.partition, fx) else {
+            return;
+        };
         let (backlogs, partitions) = (&mut self.write_backlogs, &self.partitions);
         let Partition { appends, dir, .. } = &partitions[slot];
         // With one directory, a full pool makes producers wait and harms no other disk.
