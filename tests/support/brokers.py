@@ -166,14 +166,22 @@ class Broker:
         self.process.wait()
         return self
 
-    def stop(self):
-        """SIGTERM; returns the exit code."""
+    def terminate(self):
+        """Sends SIGTERM, and does not wait."""
         if self.process.poll() is None:
             self.process.send_signal(signal.SIGTERM)
+
+    def stop(self):
+        """SIGTERM; returns the exit code."""
+        self.terminate()
+        return self.await_exit()
+
+    def await_exit(self):
+        """Waits for the exit that follows `terminate`, and returns its code."""
         try:
             return self.process.wait(STOP_SECONDS)
         except subprocess.TimeoutExpired:
-            self.kill()
+            Broker.kill(self)
             raise AssertionError(f"no end within {STOP_SECONDS} s of SIGTERM:\n{self.log()}") from None
 
     def alive(self):
@@ -233,9 +241,9 @@ class Ottla(Broker):
         self._note()
         return super().kill()
 
-    def stop(self):
+    def terminate(self):
         self._note()
-        return super().stop()
+        super().terminate()
 
     def _note(self):
         if self.alive():

@@ -4,7 +4,6 @@ tests/, jepsen/ and scripts/ all launch their clusters here. `brokers.py` runs t
 which may be Ottla, Apache Kafka or a mix of both.
 """
 
-import signal
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
@@ -100,9 +99,9 @@ class Cluster:
         for controllers in (False, True):
             nodes = [node for node in running if bool(node.controller_port) == controllers]
             for node in nodes:
-                node.process.send_signal(signal.SIGTERM)
+                node.terminate()
             for node in nodes:
-                assert node.stop() == node.CLEAN_EXIT, node.log()
+                assert node.await_exit() == node.CLEAN_EXIT, node.log()
         for node in self.nodes.values():
             assert not node.starts or "panicked" not in node.log(10_000), node.log()
 
