@@ -21,6 +21,13 @@ from typing import Any
 
 DEADLINE_SECONDS = 300
 
+# The interpreter exits while the daemon thread that forwards the log is in the library, and unwinds it.
+UNCLOSED_PROGRAM = """
+import ottla
+kafka = ottla.Broker(topics=["orders"])
+kafka.produce("orders", b"paid")
+"""
+
 PYTHON_PROGRAM = """
 import ottla
 with ottla.Broker(topics={"orders": 1}) as servers:
@@ -109,6 +116,7 @@ def test_wheel(wheel: Path, home: Path) -> None:
     machine.run(sys.executable, "-m", "venv", "venv")
     machine.run("venv/bin/python", "-m", "pip", "install", "--no-index", wheel)
     machine.run("venv/bin/python", "-c", PYTHON_PROGRAM, expect="paid\n")
+    machine.run("venv/bin/python", "-c", UNCLOSED_PROGRAM)
     machine.test_command("venv/bin/ottla")
 
 
