@@ -29,7 +29,9 @@ PIPELINE = 100
 BACKLOG, SHARE_CONSUMERS = 500_000, 4
 # Short intervals keep the wait for the first assignment out of the measured time.
 SETTINGS = {"group.share.heartbeat.interval.ms": "50", "group.share.min.heartbeat.interval.ms": "50",
-            "group.share.assignment.interval.ms": "0", "offsets.topic.num.partitions": "1"}
+            "group.share.assignment.interval.ms": "0", "offsets.topic.num.partitions": "1",
+            # The members of one broker send no heartbeats while the other broker is measured.
+            "group.consumer.session.timeout.ms": "600000", "group.consumer.max.session.timeout.ms": "600000"}
 
 Figures = dict[str, float]
 

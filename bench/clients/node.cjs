@@ -80,7 +80,7 @@ const programs = {
 }
 
 async function main() {
-  const loaded = require(library.replace(/^ottla/, '../../node'))
+  const loaded = require(library)
   const start = process.cpuUsage()
   const elapsed = await programs[library.replace('ottla/', '')][action](loaded)
   const { user, system } = process.cpuUsage(start)
