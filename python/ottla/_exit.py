@@ -2,8 +2,11 @@
 
 import atexit
 import sys
+import threading
 import weakref
 from collections.abc import Callable
+
+from ottla._ottla import KafkaError
 
 _pending: dict["Finalizer", Callable[[], object]] = {}
 """In the order of their creation."""
@@ -29,6 +32,18 @@ class Finalizer:
             action()
 
 
+def _end_daemon_threads_quietly() -> None:
+    """A daemon thread fails when the exit closes its client. Printing that traceback can abort the interpreter's shutdown."""
+    report = threading.excepthook
+
+    def report_other_errors(failure: threading.ExceptHookArgs) -> None:
+        error = failure.exc_value
+        if not (isinstance(error, KafkaError) and getattr(error, "kind", None) == "stopped"):
+            report(failure)
+
+    threading.excepthook = report_other_errors
+
+
 class _LastHandler:
     """`atexit` releases its handlers once all of them have run, which is the last moment at which the interpreter is intact."""
 
@@ -38,8 +53,11 @@ class _LastHandler:
         self._is_exiting = True
 
     def __del__(self) -> None:
+        if not self._is_exiting:
+            return
+        _end_daemon_threads_quietly()
         # The newest comes first, so a client closes before its embedded broker.
-        while self._is_exiting and _pending:
+        while _pending:
             try:
                 _pending.popitem()[1]()
             except Exception as error:

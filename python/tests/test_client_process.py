@@ -85,6 +85,21 @@ producer.send("t", "at exit")
     assert [it.value for it in kafka.records("t")] == [b"collected", b"worker", b"at exit"]
 
 
+def test_exit_ends_a_polling_daemon_thread_quietly(kafka: ottla.Broker) -> None:
+    program = """
+import threading
+polled = threading.Event()
+def poll():
+    consumer = ottla.Consumer(servers, assign=[("t", 0)])
+    while True:
+        consumer.poll(0.001)
+        polled.set()
+threading.Thread(target=poll, daemon=True).start()
+assert polled.wait(30)
+"""
+    assert run(kafka, program).stderr == ""
+
+
 def test_worker_of_a_fork_server_delivers_its_records(kafka: ottla.Broker, tmp_path: Path) -> None:
     (tmp_path / "main.py").write_text(f"""
 import multiprocessing, ottla
