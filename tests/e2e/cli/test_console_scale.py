@@ -1,4 +1,4 @@
-"""The console with 5,000 topics and 500 groups. `pytest -s` prints the figures of docs/console.md."""
+"""The console with 5,000 topics and 500 groups. `pytest -s` prints the figures of docs/benchmarks.md."""
 
 import os
 import statistics
