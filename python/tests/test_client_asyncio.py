@@ -167,8 +167,13 @@ async def test_transaction_waits_for_queued_sends_and_aborts_if_one_fails(kafka:
         with pytest.raises(ottla.KafkaError, match="missing"):
             await task
         async with producer.transaction() as transaction:
+            # The record stays queued, because the producer cannot get the topic's metadata.
+            kafka.pause()
             aborted = producer.send("t", "aborted")
-            await transaction.abort()
+            abort = asyncio.create_task(transaction.abort())
+            await asyncio.sleep(0)
+            kafka.resume()
+            await abort
         async with producer.transaction(batch := await consumer.poll()) as transaction:
             task = asyncio.create_task(producer.send("out", batch[0].value))
         assert transaction.committed and (await task).done()
