@@ -92,12 +92,11 @@ def make(where: Path) -> None:
 
 
 def mac(where: Path) -> None:
-    """Type-checks the macOS build. It is neither linked nor run."""
-    (where / "libzstd.pc").write_text("Name: zstd\nDescription: stands for the C code, which is not compiled\nVersion: 1.5.7\n")
+    """Type-checks the macOS build. It is neither linked nor run, so `true` stands in for the C compiler."""
     run(where, "rustup", "target", "add", "aarch64-apple-darwin")
     packages = [word for name in ("server", "python", "node", "c") for word in ("--package", f"ottla-{name}")]
-    run(ROOT, "cargo", "check", "--quiet", "--locked", "--target", "aarch64-apple-darwin", *packages, ZSTD_SYS_USE_PKG_CONFIG="1",
-        PKG_CONFIG_ALLOW_CROSS="1", PKG_CONFIG_PATH=str(where), PYO3_CROSS_PYTHON_VERSION="3.11")
+    run(ROOT, "cargo", "check", "--quiet", "--locked", "--target", "aarch64-apple-darwin", *packages,
+        CC_aarch64_apple_darwin="true", AR_aarch64_apple_darwin="true", PYO3_CROSS_PYTHON_VERSION="3.11")
 
 
 TESTS: dict[str, Callable[[Path], None]] = {"pip": pip, "npm": npm, "cargo-add": cargo_add, "cargo-client": cargo_client,
