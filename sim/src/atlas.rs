@@ -64,7 +64,7 @@ pub enum Entry {
         /// When the operator restarts the node.
         until: Nanos,
     },
-    /// A coordinator's log has moved to another log directory, so the coordinator loads it again.
+    /// A coordinator's log moves to another log directory, so the coordinator loads it again.
     Reloaded,
     /// A shutdown was requested. The node completes waiting requests and closes its connections.
     Stops {

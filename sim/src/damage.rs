@@ -43,6 +43,8 @@ pub fn damage(media: &mut Storage, damage: &Damage, draw: Draw) -> Option<Entry>
     match damage.kind {
         DamageKind::Rot => rot(media, chosen, at, &mut stream),
         DamageKind::Cut => {
+            // The fault is on the disk, so it leaves the pages of sockets alone.
+            media.evict(chosen.node, at).ok()?;
             media.truncate(chosen.node, at).ok()?;
             media.sync(chosen.node).ok()?;
         }
@@ -428,6 +430,24 @@ mod tests {
         }
         // An empty segment can only be deleted.
         assert!(damaged[&Target::Segment].contains(&format!("t1-0/{:020}.log", 60)));
+    }
+
+    #[test]
+    fn truncated_file_does_not_count_as_a_change_of_sent_bytes() {
+        let mut media = disk();
+        for (path, status) in media.paths() {
+            if path.ends_with(".log") {
+                media.mark_sent(status.node, 0, status.len).expect("a file");
+            }
+        }
+        let asked = Damage {
+            target: Target::Segment,
+            place: 100,
+            kind: DamageKind::Cut,
+        };
+        let entry = damage(&mut media, &asked, Draw::new(1));
+        assert!(matches!(entry, Some(Entry::Damaged { from: 1.., .. })));
+        assert_eq!(media.changed_sent_bytes(), None);
     }
 
     #[test]

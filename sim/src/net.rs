@@ -387,6 +387,12 @@ impl Net {
         }
     }
 
+    /// Whether a node is still receiving from a connection that its client has closed.
+    pub fn is_draining(&self, node: NodeId) -> bool {
+        let mut links = self.links.values();
+        links.any(|it| it.node == node && it.is_draining())
+    }
+
     /// Shuts down a client's sending side.
     #[cfg(test)]
     pub(crate) fn client_finish(&mut self, link: Link, air: &mut NetContext<'_>) {

@@ -104,6 +104,8 @@ impl Client {
         } else {
             // After an unclean election, a share partition may start beyond the end of its log.
             topics.retain(|topic| !self.script.allows_unclean_election(*topic));
+            // Behind long polls, one missing topic would expire from the cache during each lookup.
+            topics.retain(|topic| !self.topics.is_missing_since(*topic, self.script.horizon));
             let parts = self.partitions_of(&topics)?;
             if parts.is_empty() {
                 return self.on_drained();

@@ -145,6 +145,12 @@ impl Topics {
         found
     }
 
+    /// Whether the topic did not exist in the last response, and that arrived since then.
+    pub fn is_missing_since(&self, number: u32, since: Nanos) -> bool {
+        let state = self.topics.get(&number).map(|it| &it.state);
+        matches!(state, Some(TopicState::Missing { until }) if since + MISSING <= *until)
+    }
+
     /// The epoch of a partition's leader, or -1.
     pub fn leader_epoch(&self, place: Place) -> i32 {
         self.partition(place).map_or(-1, |(_, epoch)| epoch)

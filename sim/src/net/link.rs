@@ -579,6 +579,11 @@ impl State {
         }
     }
 
+    /// Whether the client has closed its end, and what it had sent is still on its way.
+    pub(super) fn is_draining(&self) -> bool {
+        self.client_end == ClientEnd::Closed && self.up.oldest().is_some()
+    }
+
     /// The number of bytes in the client's queue.
     #[cfg(test)]
     pub(super) fn held_back(&self) -> usize {

@@ -3,7 +3,8 @@
 //! - A pool exceeds its limit only by the work that has started: twice the largest request, and in
 //!   the response pool one response per connection.
 //! - The pools of requests and responses have the configured limits.
-//! - They are empty on an idle node, unless one of its clients never cooperates.
+//! - They are empty on an idle node, unless one of its clients never cooperates, or a slow network
+//!   is still delivering a request.
 
 use std::collections::BTreeMap;
 
@@ -79,14 +80,14 @@ impl Oracle for Memory {
         Ok(())
     }
 
-    fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+    fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
         let used = Pools::of(scene).used.into_iter();
         let mut used = used.filter(|(pool, _)| {
             ["produce_requests", "client_requests", "responses"].contains(&&**pool)
         });
         let leak = used.find(|(_, bytes)| *bytes > 0);
         require!(
-            leak.is_none() || hogs(scene).next().is_some(),
+            leak.is_none() || rest.is_receiving || hogs(scene).next().is_some(),
             "an idle node holds {leak:?}"
         )
     }

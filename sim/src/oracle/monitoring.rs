@@ -10,12 +10,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Inspect, Machine, Offset};
+use ottla_machine::{Inspect, Machine, NodeId, Offset};
 use ottla_metadata::{Image, Resource};
 use ottla_protocol::Uuid;
 
 use super::{Oracle, Rest, Scene, Verdict, fired};
-use crate::history::{Ask, Reply, Seen, TopicMetadata};
+use crate::history::{Ask, Partition, Reply, Seen, TopicMetadata};
 use crate::node_config;
 use crate::observer::NodeView;
 use crate::script::{Nanos, SECOND};
@@ -37,6 +37,8 @@ pub struct Monitoring {
     warnings: [String; MAX_NODES],
     /// When the nodes were asked to refresh the end offsets for the lag.
     refreshed: Nanos,
+    /// The partitions of the offsets topic that each node had loaded by then.
+    loaded: Vec<(NodeId, i32)>,
 }
 
 impl Oracle for Monitoring {
@@ -60,7 +62,14 @@ impl Oracle for Monitoring {
                         .try_for_each(|topic| check_offline_replicas(scene, topic));
                 }
             }
-            Seen::Over => self.refreshed = scene.at,
+            Seen::Over => {
+                self.refreshed = scene.at;
+                for node in scene.nodes {
+                    let loaded = node.broker.into_iter().flat_map(|it| it.groups());
+                    self.loaded
+                        .extend(loaded.map(|(id, ..)| (node.id, id.index)));
+                }
+            }
             Seen::Started { .. } => self.warnings[index(scene.node)].clear(),
             Seen::Warned(text) if text.contains("format 1") && !text.contains("topic trim") => {
                 return fired!("a warning lacks the remedy: {text}");
@@ -122,7 +131,10 @@ impl Oracle for Monitoring {
                     .get("kafka_consumergroup_lag", name, &topic.name, index)
                     .is_some();
                 // A periodic election may have moved the group since.
-                let has_led = |it| scene.observer.has_led_since(scene.node, it, self.refreshed);
+                let has_led = |it: Partition| {
+                    self.loaded.contains(&(scene.node, it.index))
+                        && scene.observer.has_led_since(scene.node, it, self.refreshed)
+                };
                 let is_refreshed =
                     !scene.script.is_cluster() || scene.group_partition(name).is_some_and(has_led);
                 if group.commit(&topic.name, index).is_some() && !has_lag && is_refreshed {

@@ -49,6 +49,8 @@ pub struct Rest {
     pub lasted: Nanos,
     /// The wall clock at its end, in milliseconds.
     pub wall: i64,
+    /// Whether the node is still receiving a request that its client has abandoned.
+    pub is_receiving: bool,
 }
 
 impl Rest {

@@ -9,6 +9,7 @@
 //! - partitions with a corrupt segment;
 //! - tiered partitions, which the oracle `tiered` checks;
 //! - `__share_group_state`, whose pruning `share-replay` checks;
+//! - the topic of the API cases, whose batches have a fixed timestamp and may be a week old;
 //! - processes in which a failed sync discarded data;
 //! - topics whose settings are uncertain, because their name may have been reused.
 
@@ -115,6 +116,7 @@ impl Retention {
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
                 || hurt
                 || log.dir.starts_with(share_log::TOPIC)
+                || log.dir.starts_with("t-")
                 || scene.ledger.may_be_deleted(&partition.topic)
             {
                 continue;

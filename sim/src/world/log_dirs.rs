@@ -43,7 +43,9 @@ impl World {
     }
 
     pub(super) fn watch_for_moved_coordinator(&mut self, id: NodeId, note: &Note) {
-        if note.text.starts_with("__") && note.text.contains(": moved to log directory") {
+        // The coordinator stops at some point between these two messages.
+        let steps = [": moving to log directory", ": moved to log directory"];
+        if note.text.starts_with("__") && steps.iter().any(|it| note.text.contains(it)) {
             self.note(id, Entry::Reloaded);
         }
     }

@@ -135,6 +135,7 @@ impl World {
             let rest = Rest {
                 lasted: self.now - self.rest.0,
                 wall: self.clock.wall_of(id, self.now),
+                is_receiving: self.around.net.is_draining(id),
             };
             self.judge(id, |oracles, stage| oracles.rested(stage, rest));
         }

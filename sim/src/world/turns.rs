@@ -114,6 +114,15 @@ impl Watch for Watcher<'_> {
                     high_watermark,
                     is_closing,
                 });
+            } else if !has_offsets
+                && let Some(last) = self.replicas.iter().find(|it| it.partition == partition)
+            {
+                // Its disk has failed, and it may have committed records earlier in this turn.
+                self.followers.push(FollowerState {
+                    partition,
+                    high_watermark: last.high_watermark,
+                    is_closing,
+                });
             }
             self.replicas.retain(|it| it.partition != partition);
             let state = ReplicaState::of(&replica);
