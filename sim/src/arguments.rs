@@ -159,9 +159,9 @@ pub struct MutantsArgs {
     /// Give up a search after this many CPU-seconds
     #[arg(long, default_value_t = 120)]
     pub seconds: u64,
-    /// The kind of scripts to generate
-    #[arg(long, value_parser = profile(), default_value = "mixed")]
-    pub profile: Profile,
+    /// The kind of scripts to generate; by default, the one that the bug's list gives
+    #[arg(long, value_parser = profile())]
+    pub profile: Option<Profile>,
     /// The number of threads
     #[arg(long, default_value_t = 2)]
     pub jobs: usize,

@@ -28,8 +28,8 @@ pub struct Search {
     pub budget: Duration,
     /// The number of threads.
     pub jobs: usize,
-    /// The kind of seeds.
-    pub profile: Profile,
+    /// The kind of seeds, or `None` for each bug's own.
+    pub profile: Option<Profile>,
 }
 
 /// The result of searching for one bug from one seed.
@@ -49,26 +49,24 @@ pub struct Found {
 
 /// Runs all searches, and calls `progress` after each.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
-    let is_wanted = |bug: &Planted| match search.profile {
-        _ if !search.only.is_empty() => search.only.contains(&bug.id),
-        Profile::Client => bug.list == "client",
-        Profile::Security => bug.list == "security",
-        Profile::Groups => bug.list == "groups",
-        Profile::Share => bug.list == "share",
-        Profile::Tiered => bug.list == "tiered",
-        _ => !["groups", "share", "client", "security", "tiered"].contains(&bug.list),
+    let feature = PLANTED
+        .iter()
+        .find_map(|bug| bug.feature().filter(|it| Some(*it) == search.profile));
+    let is_wanted = |bug: &&Planted| match search.only.is_empty() {
+        true => search.profile.is_none() || bug.feature() == feature,
+        false => search.only.contains(&bug.id),
     };
-    let bugs = PLANTED.iter().filter(|bug| is_wanted(bug));
-    let all: Vec<(&'static str, u64)> = bugs
-        .flat_map(|bug| search.starts.iter().map(|start| (&*bug.id, *start)))
+    let bugs = PLANTED.iter().filter(is_wanted);
+    let all: Vec<(&Planted, u64)> = bugs
+        .flat_map(|bug| search.starts.iter().map(move |start| (bug, *start)))
         .collect();
     let next = AtomicUsize::new(0);
     let found = Mutex::new(Vec::new());
     thread::scope(|scope| {
         for _ in 0..search.jobs.max(1) {
             scope.spawn(|| {
-                while let Some((id, start)) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let one = look(search, id, *start);
+                while let Some((bug, start)) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let one = look(search, bug, *start);
                     progress(&one);
                     found
                         .lock()
@@ -83,7 +81,8 @@ pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
     found
 }
 
-fn look(search: &Search, id: &'static str, start: u64) -> Found {
+fn look(search: &Search, bug: &'static Planted, start: u64) -> Found {
+    let (id, profile) = (&*bug.id, search.profile.unwrap_or(bug.profile()));
     let began = ThreadTime::now();
     let mut found = Found {
         id,
@@ -92,11 +91,7 @@ fn look(search: &Search, id: &'static str, start: u64) -> Found {
         cost: Duration::ZERO,
         real: Vec::new(),
     };
-    let fails = |seed, bug| {
-        World::new(script(seed, search.profile, bug), false)
-            .run()
-            .failure
-    };
+    let fails = |seed, bug| World::new(script(seed, profile, bug), false).run().failure;
     for seed in start..start.saturating_add(search.within) {
         let oracle = fails(seed, Some(id)).map(|failure| failure.violation.oracle);
         found.cost = began.elapsed();

@@ -5,9 +5,11 @@
 use std::sync::LazyLock;
 
 use ottla_machine::{Effects, Machine};
+use ron::extensions::Extensions;
 use serde::Deserialize;
 
 use crate::script::Script;
+use crate::swarm::Profile;
 
 /// One planted bug.
 #[derive(Deserialize, Clone, Debug)]
@@ -18,9 +20,27 @@ pub struct Planted {
     pub bug: String,
     /// The KIP, ticket, paper or release that it is taken from, if any.
     pub source: String,
+    /// The profile that reaches it most often, unless that is the profile of its list.
+    profile: Option<Profile>,
     /// The name of its list.
     #[serde(skip)]
     pub list: &'static str,
+}
+
+impl Planted {
+    /// The profile in which to search for it.
+    pub fn profile(&self) -> Profile {
+        self.profile.unwrap_or(match self.list {
+            "storage" | "coordinator" => Profile::Single,
+            _ => self.feature().unwrap_or(Profile::Mixed),
+        })
+    }
+
+    /// The profile that is named like its list. No other profile is meant to reach the bug.
+    pub fn feature(&self) -> Option<Profile> {
+        let mut profiles = Profile::ALL.into_iter();
+        profiles.find_map(|(name, profile)| (name == self.list).then_some(profile))
+    }
 }
 
 /// All planted bugs.
@@ -37,7 +57,8 @@ pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
         ("tiered", include_str!("../planted/tiered.ron")),
     ];
     let parse = |(list, text)| {
-        let bugs = ron::from_str::<Vec<Planted>>(text).expect("a list of planted bugs");
+        let options = ron::Options::default().with_default_extension(Extensions::IMPLICIT_SOME);
+        let bugs: Vec<Planted> = options.from_str(text).expect("a list of planted bugs");
         bugs.into_iter().map(move |bug| Planted { list, ..bug })
     };
     lists.into_iter().flat_map(parse).collect()

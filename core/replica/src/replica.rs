@@ -173,7 +173,6 @@ impl Replica {
     /// Follows another leader, or none, in this epoch. The leader's high watermark is retained
     /// within an epoch, because a fetch session sends it only once (KIP-227).
     pub fn follow(&mut self, epoch: LeaderEpoch, fx: &mut impl Emit, out: &mut Vec<Released>) {
-        plant!(fx, "leaders-high-watermark-forgotten" => self.followed = LeaderEpoch::NONE);
         if epoch != self.followed {
             self.resign(fx, out);
             self.followed = epoch;

@@ -1,21 +1,22 @@
 //! Observes the requests and responses on one connection between two nodes.
 //!
 //! Oracles use it to check decisions that leave no record, such as votes, and faults use it as a
-//! trigger. It also makes a node imitate Kafka 3.9, by rewriting three kinds of message:
+//! trigger. It also makes a node imitate Kafka 3.9, by rewriting four kinds of message:
 //!
 //! - ApiVersions offers only older versions.
 //! - ControllerRegistration supports no upgrade of `metadata.version`.
 //! - A Fetch response sometimes carries a batch of a later leader epoch. Kafka sends that when it
 //!   truncates and rewrites a file while it sends from it (KAFKA-18991). More rarely the batch
 //!   claims message format 1, which Kafka still serves from old logs.
+//! - A FetchSnapshot response is sometimes corrupt. Kafka sends the file without checking it.
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::messages::{
     AlterPartitionRequest, ApiVersionsResponse, BrokerHeartbeatResponse, EnvelopeRequest,
-    FetchResponse, IncrementalAlterConfigsRequest, VoteRequest, VoteResponse,
-    WriteTxnMarkersRequest,
+    FetchResponse, FetchSnapshotResponse, IncrementalAlterConfigsRequest, VoteRequest,
+    VoteResponse, WriteTxnMarkersRequest,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, RequestHeader, ResponseHeader};
 
@@ -87,7 +88,9 @@ pub enum RpcEvent {
     MarkersSent(Vec<Marker>),
     /// The coordinator received the response, or lost the connection.
     MarkersEnded,
-    /// The candidate received a vote. Pre-votes do not count.
+    /// A voter in this epoch received a pre-vote.
+    PreVoteGranted(i32),
+    /// The candidate received a vote.
     VoteGranted(Vote),
     /// The controller accepted a heartbeat, which was sent at this time, of an unfenced broker.
     HeartbeatAccepted(Nanos),
@@ -113,7 +116,7 @@ pub struct Marker {
     pub coordinator_epoch: i32,
 }
 
-/// A request for a binding vote.
+/// A request for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
     /// The candidate's epoch.
@@ -122,6 +125,7 @@ pub struct Vote {
     pub log_end: (i32, i64),
     /// When it sent the request.
     pub sent: Nanos,
+    is_pre_vote: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -303,10 +307,11 @@ impl Tap {
         if key == ApiKey::Vote {
             let request = VoteRequest::decode(&mut body, version)?;
             let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-            vote = partitions.find(|it| !it.pre_vote).map(|it| Vote {
+            vote = partitions.next().map(|it| Vote {
                 epoch: it.replica_epoch,
                 log_end: (it.last_offset_epoch, it.last_offset),
                 sent: now,
+                is_pre_vote: it.pre_vote,
             });
         } else if key == ApiKey::Envelope && has_invalid_broker_config(&mut body, version)? {
             self.report(RpcEvent::InvalidConfigForwarded, out);
@@ -322,6 +327,9 @@ impl Tap {
             ApiKey::Vote => true,
             ApiKey::ApiVersions => self.older,
             ApiKey::Fetch => self.older && self.injects_faults && self.fetches.is_multiple_of(50),
+            ApiKey::FetchSnapshot => {
+                self.older && self.injects_faults && mix(now).is_multiple_of(2)
+            }
             _ => frame.is_some(),
         };
         self.pending.push_back(Pending {
@@ -357,7 +365,11 @@ impl Tap {
             let response = VoteResponse::decode(&mut body, version)?;
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             if partitions.any(|it| it.vote_granted) {
-                self.report(RpcEvent::VoteGranted(vote), out);
+                let event = match vote.is_pre_vote {
+                    true => RpcEvent::PreVoteGranted(vote.epoch),
+                    false => RpcEvent::VoteGranted(vote),
+                };
+                self.report(event, out);
             }
         } else if request.key == ApiKey::AlterPartition {
             self.report(RpcEvent::IsrDecided, out);
@@ -373,6 +385,9 @@ impl Tap {
             return Ok(self
                 .with_unusable_batch(&frame, &response, out)
                 .unwrap_or_else(|| frame.clone()));
+        } else if request.key == ApiKey::FetchSnapshot && request.is_decoded {
+            let response = FetchSnapshotResponse::decode(&mut body, version)?;
+            return Ok(with_corrupt_snapshot(&frame, &response).unwrap_or_else(|| frame.clone()));
         } else if request.key == ApiKey::ApiVersions && self.older {
             let mut response = ApiVersionsResponse::decode(&mut body, version)?;
             let offers = |key: ApiKey| response.api_keys.iter().any(|it| it.api_key == key.code());
@@ -420,6 +435,23 @@ impl Tap {
         }
         Some(frame.into())
     }
+}
+
+/// The frame with a flipped bit in its chunk of a snapshot, if it has one.
+fn with_corrupt_snapshot(frame: &Bytes, response: &FetchSnapshotResponse<'_>) -> Option<Bytes> {
+    let partition = response.topics.first()?.partitions.first()?;
+    let Some(Records::Bytes(chunk)) = partition.unaligned_records else {
+        return None;
+    };
+    // The checksum does not cover the first bytes of a batch.
+    const CRC: usize = 17;
+    if partition.position != 0 || chunk.len() <= CRC {
+        return None;
+    }
+    let at = chunk.as_ptr().addr() - frame.as_ptr().addr() + CRC;
+    let mut frame = frame.to_vec();
+    frame[at] ^= 1;
+    Some(frame.into())
 }
 
 /// The request as an older node sends it, if it is a ControllerRegistration.

@@ -77,8 +77,9 @@ impl Oracle for Progress {
                 ),
             }
         }
-        self.waiting
-            .retain(|key, (state, _)| stalled.contains(&(*key, *state)));
+        self.waiting.retain(|key, (state, _)| {
+            stalled.contains(&(*key, *state)) || stalled.contains(&(*key, NOT_OPEN))
+        });
         for (key, state) in stalled {
             let (_, since) = *self.waiting.entry(key).or_insert((state, scene.at));
             let (node, partition, what) = key;
@@ -106,6 +107,9 @@ impl Oracle for Progress {
 }
 
 type Stalled = Vec<((NodeId, Partition, &'static str), i64)>;
+
+/// The state of a replica without an open log. Opening a log again and again is no progress.
+const NOT_OPEN: i64 = -1;
 
 const NO_PARTITION: Partition = Partition {
     topic: [0; 16],
@@ -263,10 +267,11 @@ fn find_stalled_replicas(
         .iter()
         .filter(|id| healthy.contains(id) && !assignment.isr.contains(id))
     {
+        let open = replica(*follower).filter(|it| it.is_open());
         stall(
             *follower,
             "does not catch up",
-            replica(*follower).map_or(-1, |it| it.written.0),
+            open.map_or(NOT_OPEN, |it| it.written.0),
         );
     }
     let min_isr =

@@ -5,8 +5,10 @@
 //! - It votes only for a log that is as up to date as its own. After it has lost its disk, it votes
 //!   only once it has caught up.
 //! - The voters change one at a time, and a removal leaves a live majority.
+//! - An idle node has the committed voters.
 //! - An epoch has one leader, which has the votes of a majority in that epoch and every record
 //!   committed in earlier epochs.
+//! - It had the pre-votes of a majority before it started that epoch, unless a node lacks them.
 //! - A committed batch is durable on a majority of the voters. A leader commits batches of earlier
 //!   epochs only together with one of its own.
 //! - A leader resigns if it cannot reach a majority.
@@ -14,12 +16,13 @@
 //! - No node sends an API version that its peer has not offered, or forwards an invalid config.
 //! - A controller offers the APIs that Kafka's tools send to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
 use super::excuses::setting;
-use super::{Oracle, Scene, Verdict, fired, require};
+use super::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::history::Seen;
 use crate::net::{Rpc, RpcEvent, Vote};
 use crate::observer::{
@@ -40,6 +43,8 @@ pub struct Quorum {
     votes: BTreeMap<(NodeId, i32), NodeId>,
     /// The voters whose votes each candidate has received, by candidate and epoch.
     received: BTreeMap<(NodeId, i32), Vec<NodeId>>,
+    /// The same for pre-votes, whose epoch precedes the candidate's.
+    pre_votes: BTreeMap<(NodeId, i32), Vec<NodeId>>,
     leaders: BTreeMap<i32, NodeId>,
     /// How far each node's log is known to match the committed one, and to be durable.
     matching: [LogCursor; MAX_NODES],
@@ -100,6 +105,20 @@ impl Oracle for Quorum {
             Ok(()) => Ok(()),
         }
     }
+
+    fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        let quorum = scene.broker.and_then(Broker::quorum);
+        let Some(quorum) = quorum.filter(|_| scene.script.topology.dynamic_quorum) else {
+            return Ok(());
+        };
+        let own: BTreeSet<i32> = quorum.nodes.iter().map(|it| it.id).collect();
+        let committed = &scene.observer.metadata.voters;
+        require!(
+            own == committed.iter().map(|(id, _)| id.0).collect(),
+            "node {} has the voters {own:?}, but {committed:?} are committed",
+            scene.node
+        )
+    }
 }
 
 impl Quorum {
@@ -112,6 +131,10 @@ impl Quorum {
             RpcEvent::UnofferedApi(key) => fired!("controller {to} lacks {key}"),
             RpcEvent::InvalidConfigForwarded => {
                 fired!("node {from} forwarded an invalid broker config")
+            }
+            RpcEvent::PreVoteGranted(epoch) => {
+                self.pre_votes.entry((from, epoch)).or_default().push(to);
+                Ok(())
             }
             RpcEvent::VoteGranted(vote) => {
                 let epoch = vote.epoch;
@@ -205,11 +228,19 @@ impl Quorum {
         self.vote(node, epoch, node)?;
         let received = self.received.remove(&(node, epoch)).unwrap_or_default();
         let sets = metadata.voter_sets(scene.media);
-        let has_voted = |voter: NodeId| voter == node || received.contains(&voter);
-        if !sets.is_empty() && !sets.iter().any(|voters| is_majority(voters, has_voted)) {
+        let suffice = |others: &[NodeId]| {
+            let has_voted = |voter: NodeId| voter == node || others.contains(&voter);
+            sets.is_empty() || sets.iter().any(|voters| is_majority(voters, has_voted))
+        };
+        if !suffice(&received) {
             return fired!(
                 "node {node} leads epoch {epoch} with only its own vote and those of {received:?}"
             );
+        }
+        let earlier = self.pre_votes.range((node, 0)..(node, epoch)).next_back();
+        let pre_votes = earlier.map_or(&[][..], |(_, voters)| voters);
+        if !suffice(pre_votes) && !scene.script.topology.nodes.iter().any(|it| it.older) {
+            return fired!("node {node} started epoch {epoch} with the pre-votes of {pre_votes:?}");
         }
         let to = metadata.log.end_before_epoch(epoch);
         match has_committed(scene, node, &mut self.matching[index(node)], to, false) {

@@ -3,11 +3,12 @@
 //! - Every object that a manifest lists exists, and has exactly the committed batches.
 //! - A manifest's generation and owner never decrease, and it loses only records below the log
 //!   start offset.
+//! - A leader with records of its own keeps none in its manifest that are beyond its log.
 //! - A replica lacks only records that the manifest has, or that the log start offset has passed.
 //! - The log start offset passes only records that retention or DeleteRecords may delete.
 //! - Once the store is idle, all stable records are uploaded, and no segment is left that the manifest lacks.
 //!
-//! After an unclean election only the existence of objects is checked.
+//! After an unclean election, the content of objects and the log start offset are not checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -136,6 +137,22 @@ pub(super) fn is_tiered(scene: &Scene<'_>, partition: Partition) -> bool {
     })
 }
 
+/// Checks that a manifest ends within the log of its owner. Only an empty log may continue after it.
+fn check_end(scene: &Scene<'_>, partition: Partition, manifest: &Manifest) -> Verdict {
+    let nodes = scene.script.topology.ids();
+    let mut replicas = nodes.filter_map(|id| scene.replica(id, partition));
+    let owner = replicas.find(|it| it.is_open() && it.leader_epoch == Some(manifest.owner));
+    let Some(owner) = owner.filter(|it| it.log_start < it.assigned) else {
+        return Ok(());
+    };
+    let (name, end) = (scene.name(partition), manifest.end());
+    require!(
+        end <= owner.assigned,
+        "{name}: the manifest ends at {end}, but the log of its owner at {}",
+        owner.assigned
+    )
+}
+
 fn check_orphans(scene: &Scene<'_>, dir: &str, manifest: &Manifest) -> Verdict {
     let listed = manifest.segments.iter().chain(&manifest.detached);
     let listed: BTreeSet<String> = listed.map(RemoteSegment::name).collect_btree();
@@ -171,6 +188,7 @@ impl Known {
                 "{name}: the manifest's end went from {from} to {to}"
             )?;
         }
+        check_end(scene, partition, &manifest)?;
         let (start, allowed) = (manifest.start.0, truth.highest_start);
         require!(
             start <= allowed || truth.unclean,
@@ -269,23 +287,26 @@ impl Known {
             layers.integer("retention.ms"),
             layers.integer("retention.bytes"),
         );
-        let tail =
-            LogCursor::at(truth.log.end()).read(scene.media, &truth.log.dir, replica.written);
-        let kept = self.batches.iter().chain(tail.iter().map(|it| &it.header));
-        let kept: usize = kept
-            .filter(|it| start < it.next_offset())
-            .map(Header::size)
-            .sum();
-        let by_size = 0 <= most && (most <= kept as i64 || replica.written < replica.assigned);
+        let now = scene.clock.latest(scene.at);
+        let is_expired = |it: &Header| 0 <= most_ms && most_ms < now - it.max_timestamp;
         let mut deleted = self
             .batches
             .iter()
             .filter(|it| (from..start).contains(&it.base_offset));
-        let now = scene.clock.latest(scene.at);
-        let by_age = 0 <= most_ms && deleted.all(|it| most_ms < now - it.max_timestamp);
+        // One pass may delete segments by size, and then later ones by age.
+        let Some(end) = deleted.rfind(|it| !is_expired(it)).map(Header::next_offset) else {
+            return Ok(());
+        };
+        let tail =
+            LogCursor::at(truth.log.end()).read(scene.media, &truth.log.dir, replica.written);
+        let kept = self.batches.iter().chain(tail.iter().map(|it| &it.header));
+        let kept: usize = kept
+            .filter(|it| end.min(start) < it.next_offset())
+            .map(Header::size)
+            .sum();
         require!(
-            by_size || by_age,
-            "{}: {from}..{start} were deleted, leaving {kept} bytes, with retention.bytes={most} and retention.ms={most_ms}",
+            0 <= most && (most <= kept as i64 || replica.written < replica.assigned),
+            "{}: {from}..{end} were deleted, leaving {kept} bytes, with retention.bytes={most} and retention.ms={most_ms}",
             truth.log.dir
         )
     }

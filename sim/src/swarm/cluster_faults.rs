@@ -254,9 +254,21 @@ impl Generator<'_> {
                 false => self.succession(profile, script),
             }
         }
-        let outage_odds = if self.focus == Focus::Share { 20 } else { 5 };
+        let outage_odds = match self.focus {
+            Focus::Share => 20,
+            Focus::Metadata => 3,
+            _ => 5,
+        };
         if self.stream.one_in(outage_odds) {
             script.horizon = self.outage(script);
+        }
+        if profile == Profile::Mixed && self.stream.one_in(8) {
+            script.horizon = self.late_registration(script.horizon + SECOND);
+        }
+        let topology = &script.topology;
+        let has_spare_voters = topology.controllers().count() > 2 && !topology.exceeds_tolerance;
+        if self.kinds.contains(&Kind::ChangeVoter) && has_spare_voters {
+            script.horizon = self.interrupted_removal(script);
         }
     }
 
@@ -507,6 +519,45 @@ impl Generator<'_> {
         script.horizon = script.horizon.max(end);
     }
 
+    /// Restarts a broker twice, and delays the first registration until the second is complete.
+    /// Returns the new horizon.
+    fn late_registration(&mut self, at: Nanos) -> Nanos {
+        let (kill, lasts) = (Fault::Kill { effects: None }, 3 * SECOND);
+        let request = Trigger::Request(ApiKey::BrokerRegistration.code());
+        self.add(at, Aim::Node(self.nodes as i32), kill.clone())
+            .down = 100 * MS;
+        self.add(at, Aim::Source, Fault::StallPeers { lasts }).after = Some((request, 0));
+        let again = self.add(at, Aim::Source, kill);
+        (again.after, again.down) = (Some((request, 10 * MS)), 100 * MS);
+        at + lasts + 2 * SECOND
+    }
+
+    /// After the other faults, lets the controller remove itself from the voters, and cuts it off
+    /// before it replicates that. If only two voters were left, it must lead again; otherwise its
+    /// record is truncated. Returns the new horizon.
+    fn interrupted_removal(&mut self, script: &Script) -> Nanos {
+        let mut at = script.horizon + SECOND;
+        if self.stream.coin() {
+            for nth in 0..script.topology.controllers().count() as u32 - 2 {
+                self.add(at, Aim::Standby(nth), Fault::ChangeVoter);
+                at += SECOND / 2;
+            }
+        }
+        let timeout = script.setting("controller.quorum.fetch.timeout.ms");
+        let lasts = 3 * timeout.map_or(SECOND, |ms| ms * MS);
+        let cut = Fault::Isolate {
+            peers: u8::MAX,
+            direction: Direction::Out,
+            clients: false,
+            lasts,
+        };
+        self.add(at, Aim::Controller, Fault::ChangeVoter);
+        // The controller appends the removal once the remaining voters have fetched.
+        let fetch = Trigger::Request(ApiKey::Fetch.code());
+        self.add(at, Aim::Controller, cut).after = Some((fetch, 0));
+        at + lasts
+    }
+
     /// Splits the network into two sides, each of which stays connected.
     fn split(&mut self, at: Nanos) {
         let side = self.stream.within(1, (1 << self.nodes) - 2) as u8;
@@ -612,9 +663,11 @@ impl Generator<'_> {
             };
             let nth = self.stream.below(1_000) as u32;
             let any = Aim::Node(self.stream.within(1, self.nodes) as i32);
-            let aim = *self
-                .stream
-                .pick(&[any, any, Aim::Controller, Aim::Leader(nth)]);
+            let leader = match self.focus {
+                Focus::Metadata => Aim::Controller,
+                _ => Aim::Leader(nth),
+            };
+            let aim = *self.stream.pick(&[any, any, Aim::Controller, leader]);
             self.add(at, aim, what).down = if is_half_alive { 0 } else { lasts };
         }
         at + lasts

@@ -6,6 +6,7 @@ mod application_steps;
 mod applications;
 mod cluster;
 mod cluster_faults;
+mod divergence;
 mod faults;
 mod log_dirs;
 mod members;
@@ -20,7 +21,10 @@ mod settings;
 mod share;
 mod sizes;
 mod tiered;
+mod tiny_segments;
 mod transactions;
+
+use serde::Deserialize;
 
 use crate::draw::{Domain, Draw, Stream};
 use crate::script::{Arm, ClientScript, MS, Nanos, Operation, SECOND, Script, Span, US, Weather};
@@ -28,7 +32,7 @@ use crate::script::{Fault, TimedFault};
 use cluster::Focus;
 
 /// Selects the faults, workload and cluster size of the generated runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
     /// A mix of the other profiles, chosen at random for each seed.
     Mixed,
@@ -172,6 +176,9 @@ fn generate(seed: u64, profile: Profile) -> Script {
     if script.is_cluster() && !is_secured && stream(25).one_in(12) {
         operator::add_inspector(&mut stream(26), &mut script);
     }
+    if !(is_secured || is_share || has_groups || focus == Focus::Metadata) {
+        add_epilogue(&mut stream(71), profile, is_tiered, &mut script);
+    }
     if script.aged && size != Profile::Quorum && stream(21).coin() {
         age_offsets(&mut script);
     }
@@ -183,6 +190,21 @@ fn generate(seed: u64, profile: Profile) -> Script {
     }
     script.faults.sort_by_key(|fault| fault.at);
     script
+}
+
+/// In some seeds, follows the other faults with a sequence that has topics of its own.
+fn add_epilogue(stream: &mut Stream, profile: Profile, is_tiered: bool, script: &mut Script) {
+    let is_safe = !script.topology.exceeds_tolerance && !script.is_lossy();
+    match (script.topology.nodes.len(), profile) {
+        (1, Profile::Crashes | Profile::Mixed) if !is_tiered && stream.one_in(8) => {
+            tiny_segments::add(stream, script);
+        }
+        (3.., Profile::Mixed) if is_safe && stream.one_in(3) => {
+            let allows_unclean = stream.one_in(if is_tiered { 2 } else { 8 });
+            divergence::add(stream, allows_unclean, script);
+        }
+        _ => {}
+    }
 }
 
 /// A script with nodes, settings and latencies, but no clients or scheduled faults.

@@ -123,30 +123,29 @@ def check_coverage_sites(server: Path) -> None:
         raise Failed("the simulator lacks the coverage sites, so their absence from the server proves nothing")
 
 
-def find_planted_bugs(profile: str, *files: str) -> None:
+def find_planted_bugs(*files: str, seconds: int = 120) -> None:
     build()
     bugs = [bug for file in files for bug in re.findall(r'\(id: "([^"]+)"', (SIM / "planted" / f"{file}.ron").read_text())]
-    limits = ("--within", 10_000, "--seconds", 600 if profile == "client" else 120)
-    run(SIMULATOR, "mutants", "--profile", profile, "--starts", "1", *limits, *(f"--only={bug}" for bug in bugs))
+    run(SIMULATOR, "mutants", "--starts", "1", "--within", 10_000, "--seconds", seconds, *(f"--only={bug}" for bug in bugs))
 
 
 @stage(kind="nightly")
 def planted_cluster() -> None:
     """the simulator finds each planted bug of KRaft and replication"""
-    find_planted_bugs("mixed", "broker", "shard")
+    find_planted_bugs("broker", "shard")
 
 
 @stage(kind="nightly")
 def planted_storage() -> None:
     """the simulator finds each planted bug of the log and the coordinators"""
-    find_planted_bugs("mixed", "storage", "coordinator")
+    find_planted_bugs("storage", "coordinator")
 
 
 @stage(kind="nightly")
 def planted_features() -> None:
     """the simulator finds each planted bug of the client, security, new groups and queues"""
-    for profile in ("client", "security", "groups", "share", "tiered"):
-        find_planted_bugs(profile, profile)
+    find_planted_bugs("client", seconds=600)
+    find_planted_bugs("security", "groups", "share", "tiered")
 
 
 def run_networks(seeds: str) -> None:

@@ -46,7 +46,7 @@ impl MetadataNode {
     }
 
     /// The quorum, as DescribeQuorum shows it.
-    pub(super) fn quorum_view(&self) -> QuorumView {
+    pub(crate) fn quorum_view(&self) -> QuorumView {
         let view = self.quorum.view();
         let replica = |replica: &ottla_quorum::Replica| QuorumReplica {
             id: replica.id.0,

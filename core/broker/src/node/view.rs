@@ -10,7 +10,7 @@ use ottla_metadata::Image;
 use ottla_shard::{IsrProposal, PartitionId, ReplicaView};
 
 use crate::metadata_node::{MetadataLogView, MetadataNode};
-use crate::{Broker, cluster};
+use crate::{Broker, QuorumView, cluster};
 
 impl Broker {
     /// The committed metadata that clients are served.
@@ -32,6 +32,11 @@ impl Broker {
     /// The state of the metadata log.
     pub fn metadata_log(&self) -> Option<MetadataLogView> {
         self.metadata_node.as_ref().map(MetadataNode::log_view)
+    }
+
+    /// The quorum, as this node knows it.
+    pub fn quorum(&self) -> Option<QuorumView> {
+        self.metadata_node.as_ref().map(MetadataNode::quorum_view)
     }
 
     /// The ISR changes that this node has proposed in its latest turn, which was at `now`.
