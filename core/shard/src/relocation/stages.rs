@@ -292,9 +292,9 @@ impl Relocator<'_> {
         if !self.state.waits_for_save(dir) {
             return;
         }
-        let ended = self.dirs[dir].checkpoints.ended();
+        let checkpoints = &self.dirs[dir].checkpoints;
         let is_saved = |it: &mut Relocation| match it.stage {
-            RelocationStage::Saving(Some(save)) => save <= ended,
+            RelocationStage::Saving(Some(save)) => checkpoints.has_saved(save),
             _ => true,
         };
         match self.state.current.take_if(is_saved) {
