@@ -138,6 +138,8 @@ pub struct Ledger {
     /// The partitions that clients have written in transactions. `transacted` has the groups whose
     /// offsets they have committed in transactions.
     pub written_in_transactions: BTreeSet<(Arc<str>, i32)>,
+    /// The partitions of AddPartitionsToTxn requests. They get a marker even without a write.
+    added_to_transactions: BTreeSet<(Arc<str>, i32)>,
     transacted: BTreeSet<Arc<str>>,
     /// Topics whose logs may be compacted.
     pub compacted: BTreeSet<Arc<str>>,
@@ -252,7 +254,7 @@ impl Ledger {
         [group_log::TOPIC, transactions::TOPIC, share_log::TOPIC].contains(&topic)
             || topic.starts_with(Place::DEAD_LETTER_PREFIX)
             || topic.starts_with(NAMESPACE)
-            || written.iter().any(is_it)
+            || written.iter().chain(&self.added_to_transactions).any(is_it)
     }
 
     /// Whether transactions commit offsets of this group.
@@ -340,6 +342,10 @@ impl Ledger {
                         self.written_in_transactions.insert(written);
                     }
                 }
+            }
+            Ask::Transaction(TransactionRequest::AddPartitions { parts, .. }) => {
+                let added = parts.iter().map(|it| (Arc::clone(&it.topic), it.index));
+                self.added_to_transactions.extend(added);
             }
             Ask::Transaction(TransactionRequest::Commit { group, .. })
                 if crate::modern::group_number(group).is_none() =>
