@@ -13,7 +13,7 @@ from concurrent.futures import Future
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
-from .clients import PATIENCE_SECONDS, Client, Shared, reading
+from .clients import LETTERS, PATIENCE_SECONDS, Client, Shared, reading
 from .history import ABORTED, COMMITTED, OK, UNKNOWN, Commit, Committed
 from .transactions import CALL_SECONDS, TransactionalClient
 
@@ -107,6 +107,11 @@ class TransactionalCommitter(TransactionalClient, Committer):
             print(f"{self.clock():7.1f}  {self.name}: librdkafka ignored its timeout; replacing the producer", flush=True)
             self.producer, outcome = None, UNKNOWN
         return OK if outcome == COMMITTED else outcome
+
+    def fetch(self) -> bool:
+        # Only the producer has committed, so the consumer may still use a deposed coordinator that
+        # is cut off and has older offsets. That one cannot acknowledge a commit.
+        return Committer.commit(self, [TopicPartition(LETTERS, 0, 0)]) == OK and super().fetch()
 
     def send_offsets(self, partitions: list[TopicPartition]) -> Future[None]:
         """Runs on its own thread, because librdkafka can block forever here during a failover."""
