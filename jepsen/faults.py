@@ -21,13 +21,18 @@ class Planned(NamedTuple):
     nodes: tuple[int, ...]
     # How many seconds a clock jumps
     ahead: float = 0
-    # How a coordinator fault or a wipe takes its node down: "kill", "restart" or "pause".
+    # How a coordinator fault, a wipe or a corruption takes its node down: see `WAYS`.
     by: str = ""
+    # The files that `corrupt` chooses from: see `TARGETS`.
+    target: str = ""
+    # The seed of the choices that `corrupt` and `power` make when they are injected.
+    seed: int = 0
 
     def __str__(self) -> str:
         ahead = f" by {self.ahead:+} s" if self.ahead else ""
         by = f" ({self.by})" if self.by else ""
-        return f"{self.kind} {'node' if len(self.nodes) == 1 else 'nodes'} {', '.join(map(str, self.nodes))}{ahead}{by}"
+        target = f" {self.target} of" if self.target else ""
+        return f"{self.kind}{target} {'node' if len(self.nodes) == 1 else 'nodes'} {', '.join(map(str, self.nodes))}{ahead}{by}"
 
 
 # These faults choose their node when they are injected.
@@ -44,7 +49,16 @@ PROCESSES = {
     "rolling": "a rolling restart",
     **COORDINATORS,
     "wipe": "restart one node of a healthy cluster on an empty disk",
+    "corrupt": "flip bits in, zero, shorten or remove files of one node",
+    "power": "cut the power of nodes, whose disks lose unflushed writes",
 }
+WAYS = {
+    **dict.fromkeys(COORDINATORS, ("kill", "restart", "pause")),
+    "wipe": ("kill", "restart"),
+    "corrupt": ("kill", "restart", "running", "kill-all"),
+}
+# What `corrupt` aims at, and how often.
+TARGETS = {"records": 4, "coordinators": 2, "metadata": 2, "checkpoints": 1}
 
 # What is done to the links between them
 NETWORK = {
@@ -81,8 +95,10 @@ def plan(seed: int, seconds: float, nodes: int, kinds: tuple[str, ...]) -> list[
             break
         chosen = _nodes(draw, kind, nodes)
         ahead = draw.choice((-1, 1)) * round(3000 ** draw.random(), 1) if kind == "clock" else 0
-        by = draw.choice(("kill", "restart", "pause")) if kind in COORDINATORS else draw.choice(("kill", "restart")) if kind == "wipe" else ""
-        faults.append(Planned(round(at, 1), round(length, 1), kind, chosen, ahead, by))
+        by = draw.choice(WAYS[kind]) if kind in WAYS else ""
+        target = draw.choices(list(TARGETS), list(TARGETS.values()))[0] if kind == "corrupt" else ""
+        choices = draw.randrange(10**6) if kind in ("corrupt", "power") else 0
+        faults.append(Planned(round(at, 1), round(length, 1), kind, chosen, ahead, by, target, choices))
         at += length
     return faults
 
@@ -104,13 +120,16 @@ def _nodes(draw: random.Random, kind: str, count: int) -> tuple[int, ...]:
     everyone = range(1, count + 1)
     if kind in COORDINATORS:
         return ()
-    if kind == "wipe":
+    # Even among five nodes, two can hold the majority of a partition's replicas.
+    if kind in ("wipe", "corrupt"):
         return (draw.choice(everyone),)
     if kind == "rolling":
         return tuple(draw.sample(everyone, count))
     if kind in NETWORK:
         return tuple(sorted(draw.sample(everyone, draw.randint(1, max(1, (count - 1) // 2 if kind == "bridge" else count // 2)))))
-    some = draw.choices((1, (count - 1) // 2, count // 2 + 1, count), weights=(6, 2, 1, 1))[0]
+    # Replication hides a missing sync unless all replicas lose power together.
+    weights = (2, 1, 2, 5) if kind == "power" else (6, 2, 1, 1)
+    some = draw.choices((1, (count - 1) // 2, count // 2 + 1, count), weights)[0]
     return tuple(sorted(draw.sample(everyone, max(1, some))))
 
 

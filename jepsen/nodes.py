@@ -74,6 +74,11 @@ class Node:
         if self.broker.process and self.running():
             self.broker.process.send_signal(what)
 
+    def freeze(self) -> None:
+        """Stops a process that is about to be killed."""
+        self.should_run = False
+        self.signal(signal.SIGSTOP)
+
     def kill(self) -> None:
         self.should_run = False
         if self.running():
@@ -114,7 +119,7 @@ class Nodes:
         replication = {
             "default.replication.factor": replicas, "min.insync.replicas": min_isr, "offsets.topic.replication.factor": replicas,
             "transaction.state.log.replication.factor": replicas, "transaction.state.log.min.isr": min_isr}
-        self.cluster = Cluster.static(directory, self.count, Ottla if binary else Apache, replication | SETTINGS | settings,
+        self.cluster = Cluster.static(directory, self.count, Ottla if binary else Apache, replication | settings,
                                       host=lambda node_id: places[node_id].host)
         for node_id, broker in self.cluster.nodes.items():
             _, broker.wrapper, broker.data, broker.environment = places[node_id]

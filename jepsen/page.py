@@ -21,7 +21,7 @@ STEPS = 300
 SHOWN = 50
 
 COLOURS = {"kill": "#c0392b", "power": "#7b241c", "pause": "#e0a030", "restart": "#7f6bb3", "full": "#8d6e4b", "clock": "#3f9d9d",
-           "wipe": "#1b1b1b", "slow-syncs": "#6b8e23", **dict.fromkeys(COORDINATORS, "#c2549d"),
+           "wipe": "#1b1b1b", "corrupt": "#d35400", "slow-syncs": "#6b8e23", **dict.fromkeys(COORDINATORS, "#c2549d"),
            **dict.fromkeys(NETWORK, "#5b6fd6")}
 
 STYLE = """

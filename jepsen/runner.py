@@ -16,6 +16,7 @@ from launcher import TRANSACTION as TRANSACTION_KEY
 from .bank import Teller
 from .clients import BANK, LETTERS, PARTITIONS, PATIENCE_SECONDS, Client, Reader, Shared, Writer, read_all
 from .committers import WIDE, WIDE_PARTITIONS, Committer, TransactionalCommitter
+from .corruption import Corruptions
 from .faults import COORDINATORS, PROCESSES, Planned
 from .history import Fault, Recorder, Surprise
 from .injection import perform
@@ -54,8 +55,9 @@ class Run:
         # What a fault could not be made for
         self.broken: Exception | None = None
         self.clients: list[Client] = []
-        # Held during each network, disk or clock fault, and during a wipe, which must not overlap them.
+        # Held during each network, disk or clock fault, and during a wipe or a corruption, which must not overlap them.
         self.environment_fault = threading.Lock()
+        self.corruptions = Corruptions({number: node.broker.data for number, node in nodes.by_id.items()})
 
     def clock(self) -> float:
         return round(time.monotonic() - self.began, 4)
@@ -145,8 +147,8 @@ class Run:
                 self.nodes.await_replicas(CATCH_UP_SECONDS)
         elif fault.kind in COORDINATORS:
             self.fail_coordinator(fault)
-        elif fault.kind == "wipe":
-            self.replace_disk(fault)
+        elif fault.kind in ("wipe", "corrupt"):
+            self.destroy_data(fault)
         elif fault.kind in PROCESSES:
             self.inject(fault)
         else:
@@ -172,20 +174,33 @@ class Run:
         self.say(f"node {found[key]} coordinates {key}")
         self.inject(fault._replace(nodes=(found[key],)))
 
-    def replace_disk(self, fault: Planned) -> None:
-        """Follows docs/controllers.md: the cluster is healthy before the wipe, and recovers before the next fault."""
+    def destroy_data(self, fault: Planned) -> None:
+        """Wipes or corrupts one node. The cluster is healthy before, and recovers before the next fault."""
         with self.environment_fault:
             if not self.nodes.await_replicas(CATCH_UP_SECONDS):
-                self.say("skipped wipe: a node is down or a partition is under-replicated")
+                self.say(f"skipped {fault.kind}: a node is down or a partition is under-replicated")
                 return
-            self.inject(fault)
-            if not self.nodes.await_replicas(PATIENCE_SECONDS):
-                self.surprise(f"node-{fault.nodes[0]}", f"has not caught up {PATIENCE_SECONDS} seconds after its disk was wiped")
+            victim = self.corruptions.victim(fault.nodes[0])
+            if victim != fault.nodes[0]:
+                self.say(f"node {victim} takes the next {fault.kind}, because it has not repaired this: {self.corruptions.pending[0]}")
+            self.inject(fault._replace(nodes=(victim,)))
+            node = self.nodes.by_id[victim]
+            # `look` reports a node that has exited.
+            if not waited(lambda: not node.running() or self.nodes.cluster.fully_replicated(), PATIENCE_SECONDS):
+                self.surprise(node.name, f"has not caught up {PATIENCE_SECONDS} seconds after the fault {fault.kind}")
+
+    def change_files(self, fault: Planned) -> None:
+        if fault.kind == "wipe":
+            self.nodes.by_id[fault.nodes[0]].wipe()
+            self.corruptions.on_wiped(fault.nodes[0])
+        elif fault.kind == "corrupt":
+            for corruption in self.corruptions.inject(fault.nodes[0], fault.target, fault.seed):
+                self.say(f"  {corruption}")
 
     def inject(self, fault: Planned) -> None:
         self.say(f"{fault} for {fault.seconds} s" if fault.seconds else str(fault))
         began = self.clock()
-        for who, text in perform(fault, self.nodes, self.around, time.sleep):
+        for who, text in perform(fault, self.nodes, self.around, time.sleep, lambda: self.change_files(fault)):
             self.surprise(who, text)
         self.recorder.note(Fault(fault.kind, list(fault.nodes), began, self.clock()))
 
@@ -197,6 +212,9 @@ class Run:
         self.say("all faults are healed; waiting for the replicas to catch up")
         if not self.nodes.await_replicas(PATIENCE_SECONDS):
             self.surprise("cluster", f"a node is down or a partition is under-replicated {PATIENCE_SECONDS} seconds after the last fault")
+        if not waited(lambda: not self.corruptions.unrepaired_records(), PATIENCE_SECONDS, pause=1):
+            for corruption in self.corruptions.unrepaired_records():
+                self.surprise(f"node-{self.corruptions.node}", f"has not repaired this within {PATIENCE_SECONDS} seconds: {corruption}")
 
 
 def line_up(kinds: tuple[str, ...], run: Shared, topics: list[str], directory: Path) -> tuple[list[Client], list[Client]]:

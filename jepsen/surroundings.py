@@ -14,15 +14,19 @@ import signal
 import struct
 import subprocess
 import sys
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .nodes import Place
+from .disks import BlockDisk, MemoryDisk, block_disks
+from .nodes import Failed, Place
 
 INSIDE = "JEPSEN_INSIDE"
 # Place 0 is that of the clients.
 CLIENTS = 0
 NOBODY = "02:00:00:00:ff:ff"
+# With its own process ids, too: when the first process ends, however it ends, the kernel ends all others.
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 def enter(arguments: list[str]) -> bool:
@@ -30,8 +34,7 @@ def enter(arguments: list[str]) -> bool:
     if os.environ.pop(INSIDE, ""):
         return True
     for user in ([], ["--user", "--map-root-user"]):
-        # With process numbers of its own, too: when the first ends, however it ends, the kernel ends all others.
-        command = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", *user, "--"]
+        command = [*UNSHARE, *user, "--"]
         try:
             able = subprocess.run([*command, "ip", "link", "add", "type", "bridge"], capture_output=True).returncode == 0
         except FileNotFoundError:
@@ -82,6 +85,13 @@ class Network:
                 f"neighbour replace {self.host(other)} lladdr {NOBODY if (one, other) in cut else mac(other)} dev {self._card(one)} nud permanent"
                 for other in range(self.count + 1) if other != one))
 
+    def unplug(self, numbers: tuple[int, ...]) -> None:
+        """Takes nodes off the switch, whichever links `set` cuts or heals meanwhile."""
+        self._ip(CLIENTS, *(f"link set port{number} nomaster" for number in numbers))
+
+    def plug(self, numbers: tuple[int, ...]) -> None:
+        self._ip(CLIENTS, *(f"link set port{number} master {self._card(CLIENTS)}" for number in numbers))
+
     def _card(self, number: int) -> str:
         return "cable" if number else "switch"
 
@@ -91,32 +101,6 @@ class Network:
 
 def mac(number: int) -> str:
     return f"02:00:00:00:00:{number or 254:02x}"
-
-
-class Disk:
-    """A small disk in memory."""
-
-    def __init__(self, place: Path, size: int) -> None:
-        self.place, self.size = place, size
-        place.mkdir()
-        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "ottla-jepsen", place], check=True)
-
-    def fill(self) -> None:
-        """Shrinks the disk to its contents. A filler file would take long, and could take the reserve that the node releases meanwhile."""
-        for _ in range(100):
-            space = os.statvfs(self.place)
-            # This fails if the node has written more in the meantime.
-            if self._resize((space.f_blocks - space.f_bfree) * space.f_frsize).returncode == 0:
-                return
-        raise OSError(f"cannot shrink the file system at {self.place}")
-
-    def free(self) -> None:
-        self._resize(self.size).check_returncode()
-
-    def _resize(self, size: int) -> subprocess.CompletedProcess[bytes]:
-        # A size of 0 would mean no limit.
-        return subprocess.run(["mount", "--options-source=disable", "-o", f"remount,size={max(size, 1)}", "ottla-jepsen", self.place],
-                              capture_output=True)
 
 
 class Clock:
@@ -138,8 +122,10 @@ class Surroundings:
     """Of all nodes, by their numbers; what could not be had is missing."""
 
     network: Network | None = None
-    disks: dict[int, Disk] = field(default_factory=dict)
+    disks: Mapping[int, MemoryDisk | BlockDisk] = field(default_factory=dict)
     clocks: dict[int, Clock] = field(default_factory=dict)
+    # Why the disks cannot lose power, or "" if they can.
+    without_power: str = "the run has no mount namespace"
 
     def place(self, number: int, directory: Path) -> Place:
         """Where a node lives."""
@@ -157,24 +143,33 @@ class Surroundings:
             clock.set(0)
 
     def end(self, directory: Path, keep: bool) -> None:
-        """What nodes stored on disks in memory is gone with the run, unless it is to be kept."""
+        """What nodes stored on these disks is gone with the run, unless it is to be kept."""
         for number, disk in self.disks.items():
-            disk.free()
             if keep and (disk.place / "data").exists():
-                shutil.copytree(disk.place / "data", directory / f"node-{number}" / "data", dirs_exist_ok=True)
-            subprocess.run(["umount", "--lazy", disk.place], check=True)
-            disk.place.rmdir()
-        self.disks.clear()
+                try:
+                    shutil.copytree(disk.place / "data", directory / f"node-{number}" / "data", dirs_exist_ok=True)
+                except shutil.Error as errors:
+                    print(f"kept only the readable files of node {number}: {errors}", file=sys.stderr)
+            disk.remove()
+        self.disks = {}
 
 
-def surround(count: int, directory: Path, kinds: tuple[str, ...], inside: bool, seconds: float) -> Surroundings:
+def surround(count: int, directory: Path, kinds: tuple[str, ...], inside: bool, seconds: float, seed: int) -> Surroundings:
     """What these kinds of faults need, as far as it can be had here; `inside` is what `enter` has said."""
     made, numbers = Surroundings(), range(1, count + 1)
     if inside:
         made.network = Network(count)
-    if inside and "full" in kinds:
-        size = 128 * 2**20 + int(seconds) * 2**20
-        made.disks = {number: Disk(directory / f"disk-{number}", size) for number in numbers}
+    size = 128 * 2**20 + int(seconds) * 2**20
+    places = {number: directory / f"disk-{number}" for number in numbers}
+    if inside and "power" in kinds:
+        file_systems = {number: ("ext4", "xfs")[(seed + number) % 2] for number in numbers}
+        try:
+            made.disks = block_disks(places, size, file_systems, seed)
+            made.without_power = ""
+        except Failed as reason:
+            made.without_power = str(reason)
+    if inside and "full" in kinds and not made.disks:
+        made.disks = {number: MemoryDisk(place, size) for number, place in places.items()}
     shim = clock_shim(directory) if "clock" in kinds else None
     if shim:
         made.clocks = {number: Clock(directory / f"clock-{number}", shim) for number in numbers}
