@@ -1,6 +1,7 @@
 """Installs the third-party clients and tools that a stage needs, mostly under .cache/."""
 
 import contextlib
+import ctypes.util
 import hashlib
 import os
 import shutil
@@ -68,6 +69,19 @@ def programs(*names: str) -> None:
     missing = [name for name in names if not shutil.which(name)]
     if missing:
         _debian_packages(*missing)
+
+
+def block_disks() -> None:
+    """Installs what jepsen/disks.py needs. Only root can use it, and jepsen/run skips `power` for others."""
+    packages = {"e2fsprogs": shutil.which("mkfs.ext4"), "xfsprogs": shutil.which("mkfs.xfs"), "libfuse3-3": ctypes.util.find_library("fuse3")}
+    missing = [package for package, found in packages.items() if not found]
+    if missing and os.geteuid() == 0:
+        _debian_packages(*missing)
+
+
+def nftables() -> None:
+    if not shutil.which("nft"):
+        _debian_packages("nftables")
 
 
 def postgresql() -> None:

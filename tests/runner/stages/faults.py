@@ -7,7 +7,7 @@ import time
 from .. import builds, options
 from ..commands import run
 from ..paths import CACHE, PYTHON, ROOT, TESTS
-from ..prerequisites import kafka_jars, node_modules, python_environment
+from ..prerequisites import block_disks, kafka_jars, nftables, node_modules, python_environment
 from ..stage import stage
 
 
@@ -24,20 +24,35 @@ def jepsen() -> None:
     """fault injection and overload on real clusters; the checkers detect planted violations"""
     builds.python_package()
     node_modules()
+    block_disks()
     run(PYTHON, "-m", "pytest", "--quiet", "--config-file", TESTS / "pytest.ini", ROOT / "jepsen" / "tests")
     inject_faults(12, 11, "--clients", "writers,readers,members,bank,committers,kafkajs,ottla")
     inject_faults(17, 28, "--faults", "group-coordinator,txn-coordinator,wipe", "--rate", 50)
+    inject_faults(14, 15, "--faults", "corrupt,power", "--rate", 50)
     inject_faults(60, 5, "--overload")
 
 
 @stage(kind="nightly")
 def jepsen_seeds() -> None:
-    """five minutes of faults with every client and a new seed, on three nodes, five and three again"""
+    """five minutes of all faults with every client and a new seed, on three nodes, five and three again; then corruption and power cuts alone"""
     builds.python_package()
     node_modules()
     kafka_jars()
+    block_disks()
     for nodes in (3, 5, 3):
         inject_faults(300, int(time.time()), "--nodes", nodes, "--clients", "writers,readers,members,bank,committers,java,kafkajs,ottla")
+    inject_faults(240, int(time.time()), "--faults", "corrupt,power")
+
+
+@stage(kind="nightly")
+def jepsen_scenarios() -> None:
+    """Ottla's half of jepsen/compare: corrupt files, a wrong clock, bad disks, half-connected and lost nodes"""
+    python_environment()
+    block_disks()
+    nftables()
+    out = CACHE / "jepsen" / "compare"
+    shutil.rmtree(out, ignore_errors=True)
+    run(PYTHON, ROOT / "jepsen" / "compare", "--against", "ottla", "--out", out, "--server", builds.server(options.profile))
 
 
 @stage(kind="nightly")

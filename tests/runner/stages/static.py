@@ -13,7 +13,7 @@ def fmt() -> None:
     run("cargo", "fmt", "--all", "--check")
 
 
-@stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "scripts/*", "tests/*",
+@stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "jepsen/compare", "scripts/*", "tests/*",
        "*.pyi", "include/*", "docs/reference/*")
 def lint() -> None:
     """ruff, mypy and biome on Python and JavaScript; the API references are current; the tests of ./test itself"""
@@ -21,11 +21,11 @@ def lint() -> None:
     node_modules()
     # Lambdas in loops are called in the same iteration here, and zip may stop at the shorter input.
     rules = ("--target-version=py311", "--select=E,F,W,B,UP", "--ignore=B023,B905,E501,UP031")
-    typed_scripts = ("test", "jepsen/run", "jepsen/check", "scripts/release", "scripts/reference")
+    typed_scripts = ("test", "jepsen/run", "jepsen/check", "jepsen/compare", "scripts/release", "scripts/reference")
     run(PYTHON, "-m", "ruff", "check", "--quiet", "--no-cache", "--isolated", *rules, ".", *typed_scripts, "bench/run", "scripts/fuzz")
     # Only source is type-checked: the package, and the tools that run the tests.
-    folders = ("python/ottla", "python/ottla/compat", "jepsen", "jepsen/overload", "bench", "scripts", "scripts/references",
-               "tests/runner", "tests/runner/stages")
+    folders = ("python/ottla", "python/ottla/compat", "jepsen", "jepsen/comparison", "jepsen/overload", "bench", "scripts",
+               "scripts/references", "tests/runner", "tests/runner/stages")
     sources = [path for folder in folders for path in sorted((ROOT / folder).glob("*.py")) if not path.name.startswith("test_")]
     run(PYTHON, "-m", "mypy", "--config-file", TESTS / "mypy.ini", "--cache-dir", CACHE / "mypy", "--scripts-are-modules",
         *typed_scripts, TESTS / "support" / "launcher.py", *sources,

@@ -1,0 +1,1 @@
+"""Single faults with a measured outcome, on Ottla and on Apache Kafka."""
