@@ -145,6 +145,12 @@ pub(crate) fn cork(stream: impl AsFd, is_on: bool) {
     let _ = sockopt::set_tcp_cork(stream, is_on);
 }
 
+/// Ends the connection when sent data stays unacknowledged for this long.
+pub(crate) fn limit_retransmissions(stream: impl AsFd, limit: std::time::Duration) {
+    // This fails only on a broken socket, which the next send reports.
+    let _ = sockopt::set_tcp_user_timeout(stream, limit.as_millis() as u32);
+}
+
 /// Does nothing, because [`send_flags`] suppresses SIGPIPE on every send.
 pub(crate) fn quiet(_stream: impl AsFd) {}
 

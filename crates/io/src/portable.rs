@@ -32,6 +32,9 @@ pub(crate) fn is_cached(_file: impl AsFd, _at: u64, _len: usize, _is_recent: boo
 /// Does nothing, so the parts of a response may leave in separate packets.
 pub(crate) fn cork(_stream: impl AsFd, _is_on: bool) {}
 
+/// Does nothing, so the timeout of a request ends a connection whose data is not acknowledged.
+pub(crate) fn limit_retransmissions(_stream: impl AsFd, _limit: std::time::Duration) {}
+
 /// Does nothing, because only Linux can do this for a single file.
 pub(crate) fn skip_access_times(_file: impl AsFd) {}
 

@@ -3,6 +3,7 @@
 
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
 
 use ottla_driver::limits::SLICES;
 use ottla_driver::{SendError, SendPart};
@@ -48,6 +49,18 @@ pub(crate) fn stop_listening(listener: &impl AsFd) {
 pub(crate) fn keep_alive(stream: &TcpStream) {
     // This fails only on a broken socket, which the next read reports.
     let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);
+}
+
+/// Makes the kernel end the connection when its packets get no acknowledgement for three seconds,
+/// as when a firewall has lost its state. The kernel of a slow or paused peer still acknowledges.
+pub(crate) fn expect_acknowledgements(stream: &TcpStream) {
+    const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+    const PROBES: u32 = 2;
+    // These fail only on a broken socket, which the next read reports.
+    let _ = rustix::net::sockopt::set_tcp_keepidle(stream, PROBE_INTERVAL);
+    let _ = rustix::net::sockopt::set_tcp_keepintvl(stream, PROBE_INTERVAL);
+    let _ = rustix::net::sockopt::set_tcp_keepcnt(stream, PROBES);
+    system::limit_retransmissions(stream, PROBE_INTERVAL * (PROBES + 1));
 }
 
 /// A connection that is not registered with a runtime, so that it can move to another thread.

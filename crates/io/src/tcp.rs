@@ -30,7 +30,8 @@ use crate::perform::of_io;
 use crate::socket::Link;
 use crate::sockets::{Accepted, OpenSockets, Sockets};
 use crate::stream::{
-    Dialer, TcpListener, TcpStream, disconnect, keep_alive, quiet, stop_listening,
+    Dialer, TcpListener, TcpStream, disconnect, expect_acknowledgements, keep_alive, quiet,
+    stop_listening,
 };
 use crate::timer::{Sleep, sleep};
 use crate::tls::{ClientOnly, Session, Tls, TlsContext};
@@ -300,6 +301,10 @@ impl TcpSockets {
         let Connecting { id, session, .. } = self.connecting.remove(&conn)?;
         let result = result.and_then(|stream| {
             let _ = stream.set_nodelay(true);
+            // Only a node has listeners. A broker may leave a client's requests unread for long.
+            if !self.listeners.is_empty() {
+                expect_acknowledgements(&stream);
+            }
             let address = stream.peer_addr()?;
             Ok((stream, address))
         });

@@ -156,6 +156,8 @@ pub(crate) fn quiet(_: &TcpStream) {}
 
 pub(crate) fn keep_alive(_: &TcpStream) {}
 
+pub(crate) fn expect_acknowledgements(_: &TcpStream) {}
+
 /// Does nothing, because there is no readiness to clear.
 pub(crate) fn clear_readiness(_: &TcpStream, _: Interest) {}
 
