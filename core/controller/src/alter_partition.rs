@@ -8,7 +8,8 @@
 //! - Unlike in Kafka, that rejection advances the partition epoch if the proposal could become valid
 //!   again. The leader now commits without the replica, so a delayed copy must fail too.
 //! - Unlike in Kafka, a leader may propose the current ISR without itself, if that is not empty.
-//!   Another member then becomes the leader. A broker does this when its disk stalls.
+//!   Another member then becomes the leader. A broker does this when its disk stalls or fills.
+//! - Unlike in Kafka, a follower may send a proposal too; see [`crate::follower_proposals`].
 
 use std::sync::Arc;
 
@@ -20,12 +21,14 @@ use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
 use crate::draft::Draft;
 use crate::election::{ElectionRules, change};
 use crate::membership::{is_online, registered, rules};
+use crate::soft::ControllerSoftState;
 use crate::view::DecisionContext;
-use crate::{ApiError, IsrChange, IsrState, internal_topics};
+use crate::{ApiError, IsrChange, IsrState, follower_proposals, internal_topics};
 
 /// Returns the result for each partition.
 pub(crate) fn decide(
     draft: &mut Draft,
+    soft: &mut ControllerSoftState,
     ctx: &DecisionContext<'_>,
     broker: NodeId,
     epoch: i64,
@@ -33,7 +36,7 @@ pub(crate) fn decide(
 ) -> Result<Vec<IsrState>, ApiError> {
     registered(draft.image(), broker, epoch)?;
     let states = partitions.into_iter().map(|requested| {
-        let state = alter(draft, ctx, broker, &requested);
+        let state = alter(draft, soft, ctx, broker, &requested);
         let partition = draft.image().partition(requested.topic_id, requested.index);
         IsrState::new(&requested, state.map(|()| partition.cloned()))
     });
@@ -42,6 +45,7 @@ pub(crate) fn decide(
 
 fn alter(
     draft: &mut Draft,
+    soft: &mut ControllerSoftState,
     ctx: &DecisionContext<'_>,
     broker: NodeId,
     requested: &IsrChange,
@@ -51,6 +55,12 @@ fn alter(
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    validate_leader_epoch(partition, requested)?;
+    if partition.leader != broker {
+        let record = follower_proposals::decide(image, soft, ctx, topic, broker, requested)?;
+        draft.push(MetadataRecord::PartitionChange(record));
+        return Ok(());
+    }
     validate(partition, broker, requested, ctx.view.switch)?;
     let members = requested.isr.iter();
     let each = members.map(|member| eligibility(image, partition, *member, ctx.view.switch));
@@ -98,12 +108,7 @@ fn alter(
     Ok(())
 }
 
-fn validate(
-    partition: &Partition,
-    broker: NodeId,
-    requested: &IsrChange,
-    switch: Switch,
-) -> Result<(), ErrorCode> {
+fn validate_leader_epoch(partition: &Partition, requested: &IsrChange) -> Result<(), ErrorCode> {
     // A higher epoch means that a newer controller exists.
     if requested.leader_epoch > partition.leader_epoch
         || requested.partition_epoch > partition.partition_epoch
@@ -113,9 +118,15 @@ fn validate(
     if requested.leader_epoch < partition.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
-    if partition.leader != broker {
-        return Err(ErrorCode::InvalidRequest);
-    }
+    Ok(())
+}
+
+fn validate(
+    partition: &Partition,
+    broker: NodeId,
+    requested: &IsrChange,
+    switch: Switch,
+) -> Result<(), ErrorCode> {
     if requested.partition_epoch < partition.partition_epoch {
         plant!(switch, "outdated-isr-accepted" => return Ok(()));
         return Err(ErrorCode::InvalidUpdateVersion);

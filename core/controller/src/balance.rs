@@ -33,12 +33,13 @@ pub(crate) fn begin(
 /// Runs one round of elections. If it reaches its limit, the next round follows immediately.
 pub(crate) fn decide(
     draft: &mut Draft,
+    soft: &ControllerSoftState,
     ctx: &DecisionContext<'_>,
     election: ElectionType,
     timers: &mut Deadlines,
 ) {
     let image = draft.image().clone();
-    let due = due(&image, ctx, election);
+    let due = due(&image, soft, ctx, election);
     let mut elected = 0;
     for (topic, index) in due.take(limits::ELECTIONS) {
         elected += usize::from(elect(draft, ctx, election, topic, index).is_ok());
@@ -64,6 +65,7 @@ fn next(ctx: &DecisionContext<'_>, election: ElectionType) -> (Timer, Option<ott
 /// The partitions whose leader the election would change.
 fn due<'a>(
     image: &'a Image,
+    soft: &'a ControllerSoftState,
     ctx: &'a DecisionContext<'_>,
     election: ElectionType,
 ) -> impl Iterator<Item = (&'a str, i32)> {
@@ -71,10 +73,17 @@ fn due<'a>(
     let is_offline = move |partition: &Partition| {
         !partition.has_leader() && partition.replicas.iter().any(|node| can(partition, node))
     };
+    let is_demoted = move |node: &NodeId| {
+        let broker = image.broker(*node);
+        broker.is_some_and(|it| soft.demotions.contains(ctx.now.mono, it))
+    };
     let displaced = move |partition: &Partition| {
         let preferred = partition.replicas.first();
         preferred.is_some_and(|node| {
-            partition.leader != *node && partition.isr.contains(node) && can(partition, node)
+            partition.leader != *node
+                && partition.isr.contains(node)
+                && can(partition, node)
+                && !is_demoted(node)
         })
     };
     image.topics().flat_map(move |topic| {

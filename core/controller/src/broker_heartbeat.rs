@@ -22,6 +22,7 @@ pub(crate) fn decide(
     let broker = registered(draft.image(), heartbeat.broker, heartbeat.epoch)?;
     soft.sessions.touch(broker.id, ctx, timers);
     soft.sessions.applied(broker.id, heartbeat.metadata_offset);
+    soft.heartbeats.insert(broker.id, ctx.now.mono);
     let caught_up = heartbeat.metadata_offset.0 >= broker.epoch;
     let mut should_shut_down = false;
     if broker.fenced {

@@ -114,7 +114,7 @@ impl Controller {
                 epoch,
                 partitions,
             } => {
-                let altered = alter_partition::decide(draft, ctx, broker, epoch, partitions);
+                let altered = alter_partition::decide(draft, soft, ctx, broker, epoch, partitions);
                 Response::AlterPartition(altered)
             }
             Request::AllocateProducerIds { broker, epoch } => {
@@ -217,6 +217,8 @@ impl Replicated for Controller {
         let mut soft = ControllerSoftState {
             rng,
             sessions,
+            heartbeats: Default::default(),
+            demotions: Default::default(),
             balances_leaders: false,
         };
         if self.image().brokers().any(|broker| broker.id != view.node) {
@@ -256,7 +258,7 @@ impl Replicated for Controller {
             }
             Cause::Expired(Timer::Elect(election)) => {
                 if self.is_ready() {
-                    balance::decide(&mut draft, &ctx, election, &mut decision.timers);
+                    balance::decide(&mut draft, soft, &ctx, election, &mut decision.timers);
                 }
             }
             Cause::Expired(Timer::TokenExpiry) if self.is_ready() => {

@@ -56,3 +56,12 @@ pub const CLAIM_MS: i64 = 100;
 /// How long a registration that was not repeated is remembered at least. Kafka's brokers retry
 /// after one heartbeat interval.
 pub const CLAIM_EXPIRY_MS: i64 = 60_000;
+
+/// How long a heartbeat shows that a leader is alive. It exceeds Kafka's heartbeat interval.
+pub const LIVE_LEADER_MS: i64 = 3_000;
+
+/// How long the automatic election first skips a broker that its followers could not reach.
+pub const DEMOTION_MS: i64 = 15 * 60_000;
+
+/// The limit up to which that time doubles.
+pub const DEMOTION_MAX_MS: i64 = 24 * 60 * 60_000;

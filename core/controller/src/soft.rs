@@ -1,7 +1,10 @@
 //! Controller state that is not in the log. It is discarded when the leader term ends.
 
-use ottla_machine::Rng;
+use std::collections::BTreeMap;
 
+use ottla_machine::{NodeId, Rng, Time};
+
+use crate::demotions::Demotions;
 use crate::sessions::BrokerSessions;
 
 /// A leader term's state that is not in the log.
@@ -9,6 +12,9 @@ use crate::sessions::BrokerSessions;
 pub struct ControllerSoftState {
     pub(crate) rng: Rng,
     pub(crate) sessions: BrokerSessions,
+    /// When each broker's last heartbeat arrived.
+    pub(crate) heartbeats: BTreeMap<NodeId, Time>,
+    pub(crate) demotions: Demotions,
     /// Whether the periodic leader elections have started.
     pub(crate) balances_leaders: bool,
 }

@@ -6,6 +6,7 @@ mod brokers;
 mod configs;
 mod elections;
 mod features;
+mod follower_proposals;
 mod golden;
 mod internal_topics;
 mod isr;
