@@ -33,8 +33,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Partitions a node from all other nodes. Clients still reach it, and their `acks=1` writes
-    /// are lost once a new leader is elected.
+    /// Partitions a node from all other nodes. Clients still reach it until it notices and closes
+    /// their connections. Their `acks=1` writes until then are lost once a new leader is elected.
     pub fn isolate(&self, node: i32) -> Result<(), Error> {
         let network = self.network()?;
         self.member(node)?;

@@ -46,6 +46,8 @@ pub(crate) enum NextFrame {
     BadLength(i32),
     /// The connection exceeds a limit, and its first request shows whether it is a node's.
     Identified,
+    /// The request is a client's, and the broker sends its clients to other brokers.
+    Unwelcome,
     /// The assigned response slot, and the frame without its length prefix.
     Frame(u64, Bytes),
 }

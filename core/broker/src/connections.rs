@@ -42,6 +42,16 @@ use muting::Mutes;
 use requests::RequestMemory;
 use responses::ResponsePool;
 
+/// How the requests of clients are treated. Those of other nodes are always served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientGate {
+    Open,
+    /// No further request starts for now.
+    Waiting,
+    /// A request closes its connection.
+    Closed,
+}
+
 /// The accepted connections and their memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
@@ -53,6 +63,9 @@ pub(crate) struct Connections {
     dirty: VecDeque<Conn>,
     requests: RequestMemory,
     responses: ResponsePool,
+    gate: ClientGate,
+    /// The connections whose next request waits for the gate to open.
+    gated: BTreeSet<Conn>,
     /// Whether the node is shutting down.
     stopping: bool,
     /// The connections whose responses the shutdown waits for.
@@ -101,6 +114,8 @@ impl Connections {
             dirty: VecDeque::new(),
             requests: RequestMemory::new(config.queued_max_request_bytes),
             responses: ResponsePool::new(config.queued_max_response_bytes),
+            gate: ClientGate::Open,
+            gated: BTreeSet::new(),
             stopping: false,
             awaited: BTreeSet::new(),
             stall_check: None,

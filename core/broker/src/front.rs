@@ -412,6 +412,7 @@ impl Front {
                     connections.watch_for_close(conn, api::late_requests::is_unsafe_late);
                     return connections.read(now, conn, fx);
                 }
+                NextFrame::Unwelcome => return self.context.connections.abort(conn, fx),
                 NextFrame::Identified => {
                     self.context.connections.decide_candidate(now, conn, fx);
                     self.authenticator.extend_timeout(&self.context, now, conn);

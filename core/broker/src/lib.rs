@@ -30,6 +30,7 @@ mod fetch_session;
 mod foreign_protocol;
 mod forwarding;
 mod front;
+mod lease;
 pub mod limits;
 mod log_throttle;
 mod loggers;

@@ -304,6 +304,16 @@ pub const END_OFFSETS_WAIT_MS: u32 = 1_000;
 /// How long a channel to another node is retained without a connection or a request.
 pub const UNUSED_CHANNEL_MS: i64 = 300_000;
 
+/// The time between two checks for roles to give up, while a disk or a link is in trouble.
+pub const HANDOVER_CHECK_MS: i64 = 250;
+
+/// How long a follower tries to connect to its leader before it turns to the controller. It covers
+/// three SYN packets, and exceeds the time for which the controller trusts a leader's heartbeat.
+pub const UNREACHABLE_LEADER_MS: i64 = 4_000;
+
+/// The timeout of the query whether another broker still lists this one.
+pub const STANDING_TIMEOUT_MS: i64 = 2_000;
+
 /// The timeout of a node's requests to the controller.
 pub const CONTROLLER_TIMEOUT_MS: i64 = 5_000;
 

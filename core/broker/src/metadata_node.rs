@@ -24,6 +24,7 @@ mod raft;
 mod snapshots;
 mod view;
 
+pub(crate) use controller_channel::Handover;
 pub use view::MetadataLogView;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -111,11 +112,12 @@ pub(crate) struct MetadataNode {
     /// Whether the metadata has changed since the last image was published.
     stale: bool,
     membership: Membership,
-    /// Whether the directory of the metadata log is stalled.
-    is_stalled: bool,
+    /// Whether the metadata log cannot be written, because its disk is stalled or full.
+    is_stuck: bool,
     wants_fencing: bool,
-    /// The generation of the controller that has a handover in flight, or does not support them.
-    handover_blocked: Option<u32>,
+    /// For each kind of [`Handover`], the generation of the controller that has one in flight or
+    /// does not support it.
+    handover_blocked: [Option<u32>; 2],
     /// The registration waits for `may_register`.
     join_deferred: bool,
     /// The controller has unfenced this node, and `report_serving` waits for that record.
@@ -187,9 +189,9 @@ impl MetadataNode {
         let incarnation = Uuid::from_random(rng.next_16());
         MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
-            is_stalled: false,
+            is_stuck: false,
             wants_fencing: false,
-            handover_blocked: None,
+            handover_blocked: [None; 2],
             join_deferred: false,
             serving_deferred: false,
             remote_controller: None,
@@ -236,6 +238,11 @@ impl MetadataNode {
         .into_iter()
         .flatten()
         .min();
+    }
+
+    /// The end of the committed metadata that this node has.
+    pub(crate) fn high_watermark(&self) -> Offset {
+        self.quorum.high_watermark()
     }
 
     /// When `settle` is due next.

@@ -34,24 +34,27 @@ use ottla_channel::ConnectionIds;
 use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
-    CloseMode, CloseReason, Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine,
-    Names, Now, Op, Output, Time, plant, sometimes,
+    CloseReason, Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op,
+    Output, Time, plant, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
+use ottla_quorum::PeerRequest;
 use ottla_replicated::AppendRejection;
 use ottla_shard::{Shard, ShardCommand, ShardReply};
 
 use crate::boot::cluster_discovery::ClusterDiscovery;
 use crate::boot::{BOOT, Boot};
+use crate::connections::ClientGate;
 use crate::failure_detector::FailureDetector;
 use crate::front::Front;
+use crate::lease::Lease;
 use crate::messages::{BrokerCommand, BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
 use crate::metrics::end_offsets::EndOffsets;
-use crate::peers::Peers;
 use crate::peers::replicas::FetchSettings;
+use crate::peers::{PeerCall, Peers};
 use crate::quorum_contact::QuorumContact;
 use crate::stall_detector::StallDetector;
 use durable_epoch::DurableEpoch;
@@ -91,6 +94,10 @@ pub struct Broker {
     detector: FailureDetector,
     stalls: StallDetector,
     wants_fencing: bool,
+    /// The next check for roles to give up, while a disk or a link is in trouble.
+    handover_check_at: Time,
+    lease: Lease,
+    client_gate: ClientGate,
     /// The queries that determine this node's cluster.
     discovery: Option<ClusterDiscovery>,
     image: Arc<Image>,
@@ -124,6 +131,9 @@ impl Default for Broker {
             detector: FailureDetector::default(),
             stalls: StallDetector::default(),
             wants_fencing: false,
+            handover_check_at: Time::ZERO,
+            lease: Lease::default(),
+            client_gate: ClientGate::Open,
             discovery: None,
             image: Arc::new(Image::new()),
             dirs: Vec::new(),
@@ -225,7 +235,12 @@ impl Broker {
             MetadataNodeEvent::Refused(why) => self.end(StopReason::Refused(why), fx),
             MetadataNodeEvent::Warning(text) => fx.note(Level::Warn, text),
             MetadataNodeEvent::Offline(why) => self.end(StopReason::Offline(why), fx),
-            MetadataNodeEvent::SendRequest(to, call) => self.peers_mut().send(now, &to, call),
+            MetadataNodeEvent::SendRequest(to, call) => {
+                if let PeerCall::Raft(number, PeerRequest::Fetch { .. }) = call {
+                    self.lease.on_fetch_sent(now.mono, number);
+                }
+                self.peers_mut().send(now, &to, call);
+            }
             MetadataNodeEvent::Leading => {
                 self.front_mut().context.controller_is_elsewhere = false;
                 self.detector.on_leading(now.mono);
@@ -296,18 +311,11 @@ impl Broker {
     }
 
     fn on_connection(&mut self, now: Now, event: Event<Broker>, fx: &mut Effects<Broker>) {
-        let rejects_clients = self.rejects_clients();
         let Some(front) = &mut self.front else {
             self.early.push_back(event);
             return;
         };
         match event {
-            Event::Opened(conn, peer)
-                if rejects_clients
-                    && !front.context.config.is_controller_listener(peer.listener) =>
-            {
-                fx.close(conn, CloseMode::Now)
-            }
             Event::Opened(conn, peer) => front.on_opened(now, conn, peer, fx),
             Event::Received(conn, bytes) => front.on_received(now, conn, bytes),
             Event::Secured(conn, user) => front.on_secured(conn, user.as_deref()),
@@ -347,7 +355,12 @@ impl Broker {
         self.stalls.on_done(op);
         match (op.owner.part, &mut self.metadata_node) {
             (BOOT, _) => self.on_boot_done(now, op, disk, fx),
-            (QUORUM | QUORUM_LOG, Some(metadata_node)) => metadata_node.on_done(now, op, disk, fx),
+            (QUORUM | QUORUM_LOG, Some(metadata_node)) => {
+                if matches!(disk, Err(Fault::Full)) {
+                    self.lease.on_disk_full(now.mono);
+                }
+                metadata_node.on_done(now, op, disk, fx);
+            }
             (QUORUM | QUORUM_LOG, None) => {}
             (BROKER_FILES, _) => self.on_durable_epoch_written(op, disk, fx),
             _ => {
@@ -482,6 +495,7 @@ impl Machine for Broker {
             front.begin(now);
         }
         let known = fx.list().len();
+        self.update_client_gate(now, fx);
         match event {
             Event::Command(command) => self.on_command(now, command, fx),
             Event::Done(op, result) => {
@@ -509,7 +523,9 @@ impl Machine for Broker {
             front.on_time(now);
         }
         let known = fx.list().len();
+        self.update_client_gate(now, fx);
         self.check_stalls(now, fx);
+        self.check_handovers(now, fx);
         self.poll_discovery(now);
         self.deliver(now, fx);
         self.shard.settle(now, &mut self.shard_fx);
@@ -525,6 +541,7 @@ impl Machine for Broker {
             }
         }
         self.deliver(now, fx);
+        self.check_lease(now, fx);
         if let Some(peers) = &mut self.peers {
             peers.settle(now, fx);
         }
@@ -556,6 +573,8 @@ impl Machine for Broker {
             self.peers.as_ref().and_then(Peers::deadline),
             self.detector.deadline(),
             self.stalls.deadline(),
+            self.handover_deadline(),
+            self.lease_deadline(),
             self.discovery.as_ref().and_then(ClusterDiscovery::deadline),
             self.quorum_contact.deadline(),
             self.stop_by,
@@ -609,6 +628,8 @@ const BROKER_FILES: u16 = 6;
 mod discovery;
 mod durable_epoch;
 mod failover;
+mod handover;
+mod isolation;
 mod monitoring;
 mod peer_routing;
 mod replication;

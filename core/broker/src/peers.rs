@@ -22,6 +22,8 @@ mod raft_request;
 mod replica_session;
 pub(crate) mod replicas;
 mod security;
+mod silence;
+pub(crate) mod standing;
 #[cfg(test)]
 mod tests;
 mod voters;
@@ -43,7 +45,7 @@ use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_sasl::BearerToken;
-use ottla_shard::{FetchRound, Fetched, FetcherId, Follower, PartitionId};
+use ottla_shard::{FetchRound, Fetched, FetcherId, Follower, PartitionId, UnreachableLeader};
 
 use self::end_offsets::EndOffsetsRequest;
 use self::lane::Lane;
@@ -52,11 +54,14 @@ use self::partition_requests::PartitionRequest;
 use self::replica_session::{ReplicaFetch, ReplicaSession};
 use self::replicas::FetchSettings;
 use self::security::PeerSecurity;
+use self::silence::SilenceLimit;
+use self::standing::StandingQuery;
 use crate::Broker;
 use crate::boot::cluster_discovery::ClusterReport;
 use crate::envelope;
 use crate::failure_detector::{PROBE_CLIENT, Probe, ProbeResult};
 use crate::forwarding::Forwarded;
+use crate::lease::Standing;
 use crate::limits;
 use crate::pending_request::RequestId;
 use crate::security_config::{Destination, SecurityConfig};
@@ -84,6 +89,8 @@ pub(crate) enum PeerCall {
     Bounds(Box<LogBounds>),
     /// The high watermarks of partitions that the other node leads, for consumer lag.
     EndOffsets(EndOffsetsRequest),
+    /// Checks whether another broker still lists this one.
+    Standing(StandingQuery),
 }
 
 /// The result of a [`PeerCall`].
@@ -108,6 +115,8 @@ pub(crate) enum PeerResult {
     /// The node's cluster, or `None` if the query failed.
     Cluster(Endpoint, Option<ClusterReport>),
     Probed(Probe, ProbeResult),
+    /// What this broker knows about the one that has asked.
+    Standing(NodeId, Standing),
 }
 
 /// A call with everything that is needed to send it.
@@ -130,7 +139,7 @@ impl PeerCall {
             PeerCall::AuthorizerCheck(_) => ApiKey::DescribeAcls,
             PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
-            PeerCall::Cluster(_) => ApiKey::DescribeCluster,
+            PeerCall::Cluster(_) | PeerCall::Standing(_) => ApiKey::DescribeCluster,
             PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => ApiKey::ListOffsets,
             PeerCall::Probe(_) => ApiKey::DescribeConfigs,
         }
@@ -148,6 +157,7 @@ impl PeerCall {
             PeerCall::Bounds(_) => log_bounds::VERSIONS,
             PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
             PeerCall::Probe(_) => probes::VERSIONS,
+            PeerCall::Standing(_) => standing::VERSIONS,
         }
     }
 
@@ -162,6 +172,7 @@ impl PeerCall {
             PeerCall::Raft(..) | PeerCall::Cluster(_) | PeerCall::Probe(_) => {
                 limits::RAFT_TIMEOUT_MS
             }
+            PeerCall::Standing(_) => limits::STANDING_TIMEOUT_MS,
             PeerCall::Controller(..) => limits::CONTROLLER_TIMEOUT_MS,
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => limits::FORWARDED_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
@@ -204,6 +215,7 @@ impl OutboundRequest for PeerEnvelope {
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
             PeerCall::EndOffsets(request) => request.encode(w, version),
             PeerCall::Probe(probe) => probes::write_request(probe, w, version),
+            PeerCall::Standing(_) => standing::write_request(w, version),
         }
     }
 
@@ -229,6 +241,10 @@ pub(crate) struct Peers {
     restarted: Vec<Endpoint>,
     channels: BTreeMap<Key, Channel<PeerEnvelope>>,
     by_conn: BTreeMap<Conn, Key>,
+    /// The limits of the channels that have been replaced for their silence.
+    silences: BTreeMap<Key, SilenceLimit>,
+    /// Whether a fetcher may be without a connection.
+    fetcher_connects: bool,
     /// The APIs of each peer whose lack of a common version has been logged.
     unsupported: BTreeSet<(Endpoint, i16)>,
     denials: denials::Denials,
@@ -261,6 +277,8 @@ impl Peers {
             restarted: Vec::new(),
             channels: BTreeMap::new(),
             by_conn: BTreeMap::new(),
+            silences: BTreeMap::new(),
+            fetcher_connects: false,
             unsupported: BTreeSet::new(),
             denials: denials::Denials::default(),
             created: 0,
@@ -330,6 +348,9 @@ impl Peers {
             timeout_ms,
         };
         channel.call(now, envelope, &mut self.ended);
+        if let Lane::Replicas(_) = lane {
+            self.fetcher_connects |= channel.down_since(now.mono).is_some();
+        }
         self.has_input = true;
     }
 
@@ -478,6 +499,10 @@ impl Peers {
                 let read = bounds.read_response(result.ok());
                 PeerResult::Bounds(read.map(Box::new).map_err(|all| (leader, number, all)))
             }
+            (PeerCall::Standing(query), result) => {
+                let standing = standing::read_result(query, &call.cluster_id, result);
+                PeerResult::Standing(query.witness, standing)
+            }
             (PeerCall::Probe(probe), result) => {
                 PeerResult::Probed(probe, probes::read_result(result))
             }
@@ -544,6 +569,7 @@ impl Peers {
                 channel.fail(now, Failure::Disconnected, fx, &mut self.ended);
             }
         }
+        self.replace_silent_connections(now, fx);
         for (key, channel) in &mut self.channels {
             let before = channel.conn();
             channel.poll(now, &mut self.names, fx, &mut self.ended);
@@ -552,6 +578,59 @@ impl Peers {
             }
         }
         self.drop_unused_channels(now);
+    }
+
+    /// When a replica fetch has waited too long for the first byte of its response.
+    fn silence_deadline(&self, key: &Key, channel: &Channel<PeerEnvelope>) -> Option<Time> {
+        let Lane::Replicas(_) = key.1 else {
+            return None;
+        };
+        let wait_ms = i64::from(self.fetches.wait_max_ms);
+        let due = channel.silent_since()?.after_ms(wait_ms);
+        let limit = self.silences.get(key).copied().unwrap_or_default();
+        Some(limit.deadline(due))
+    }
+
+    fn replace_silent_connections(&mut self, now: Now, fx: &mut Effects<Broker>) {
+        let silent = self.channels.iter().filter(|(key, channel)| {
+            let deadline = self.silence_deadline(key, channel);
+            deadline.is_some_and(|at| at <= now.mono)
+        });
+        for key in silent.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            let channel = self.channels.get_mut(&key).expect("the key was just found");
+            channel.fail(now, Failure::TimedOut, fx, &mut self.ended);
+            self.silences.entry(key).or_default().on_replaced(now.mono);
+        }
+    }
+
+    /// Whether [`Peers::unreachable_leaders`] may find any.
+    pub fn may_have_unreachable_leader(&self) -> bool {
+        self.fetcher_connects
+    }
+
+    /// The fetchers that are trying to connect to their leaders.
+    pub fn unreachable_leaders(&mut self, now: Time) -> Vec<UnreachableLeader> {
+        let mut found = Vec::new();
+        for (&leader, (_, at)) in &self.leaders {
+            let first = (at.clone(), Lane::Replicas(FetcherId::default()));
+            let channels = self.channels.range(first..(at.clone(), Lane::Bounds));
+            let down = channels.filter_map(|((_, lane), it)| Some((*lane, it.down_since(now)?)));
+            // A replica that leaves the ISR changes its fetcher, which must not restart the wait.
+            let Some(since) = down.clone().map(|(_, since)| since).min() else {
+                continue;
+            };
+            for (lane, _) in down {
+                if let Lane::Replicas(fetcher) = lane {
+                    found.push(UnreachableLeader {
+                        leader,
+                        fetcher,
+                        since,
+                    });
+                }
+            }
+        }
+        self.fetcher_connects = !found.is_empty();
+        found
     }
 
     /// Advertised addresses can change with every restart of a broker, so channels must not pile
@@ -567,6 +646,8 @@ impl Peers {
             return;
         }
         self.channels.retain(|_, channel| !is_unused(channel));
+        self.silences
+            .retain(|key, _| self.channels.contains_key(key));
         let is_used = |at: &Endpoint| self.channels.keys().any(|(it, _)| it == at);
         self.unsupported.retain(|(at, _)| is_used(at));
     }
@@ -592,6 +673,8 @@ impl Peers {
         if !self.ended.is_empty() || !self.restarted.is_empty() {
             return Some(Time::ZERO);
         }
-        self.channels.values().filter_map(Channel::deadline).min()
+        let channels = self.channels.iter();
+        let each = channels.flat_map(|(key, it)| [it.deadline(), self.silence_deadline(key, it)]);
+        each.flatten().min()
     }
 }

@@ -78,6 +78,10 @@ pub struct Channel<C> {
     input: Bytes,
     /// Whether a `Receive` is outstanding.
     is_receiving: bool,
+    /// When the last request was sent, until any byte arrives.
+    silent_since: Option<Time>,
+    /// When a call first found the channel without a connection, until any byte arrives.
+    down_since: Option<Time>,
 }
 
 impl<C: OutboundRequest> Channel<C> {
@@ -97,6 +101,8 @@ impl<C: OutboundRequest> Channel<C> {
             correlation_id: 0,
             input: Bytes::new(),
             is_receiving: false,
+            silent_since: None,
+            down_since: None,
         }
     }
 
@@ -149,6 +155,18 @@ impl<C: OutboundRequest> Channel<C> {
         }
     }
 
+    /// When the last request was sent, if no byte has arrived since.
+    pub fn silent_since(&self) -> Option<Time> {
+        self.silent_since
+    }
+
+    /// Since when the channel has been trying to connect, without a break and without any response.
+    pub fn down_since(&self, now: Time) -> Option<Time> {
+        let is_recent = |at: Time| now < at.after_ms(limits::RECONNECT_BACKOFF_MAX_MS);
+        let is_trying = !self.is_empty() || self.outcome.is_some_and(|(at, _)| is_recent(at));
+        if is_trying { self.down_since } else { None }
+    }
+
     /// The number of pending calls.
     pub fn len(&self) -> usize {
         self.waiting.len() + self.sent.len()
@@ -169,6 +187,9 @@ impl<C: OutboundRequest> Channel<C> {
             && until.after_ms(limits::RECONNECT_BACKOFF_MAX_MS) <= now.mono
         {
             self.failures = 0; // old failures must not lengthen the next backoff
+        }
+        if !matches!(self.state, ChannelState::Open(..)) {
+            self.down_since = self.down_since(now.mono).or(Some(now.mono));
         }
         let until = self.unthrottled_at(now.mono).after_ms(call.timeout_ms());
         self.waiting.push_back(Queued { call, until });
@@ -217,6 +238,8 @@ impl<C: OutboundRequest> Channel<C> {
             return;
         }
         self.is_receiving = false;
+        self.silent_since = None;
+        self.down_since = None;
         self.input = bytes;
         while let Some(frame) = self.next_frame() {
             let read = match &self.state {
@@ -434,6 +457,7 @@ impl<C: OutboundRequest> Channel<C> {
             }
             self.correlation_id = correlation_id;
             fx.send(conn, fill_holes(frame, waiting.call.payloads()));
+            self.silent_since = Some(now.mono);
             self.sent.push_back(SentRequest {
                 correlation_id,
                 version,
@@ -573,6 +597,7 @@ impl<C: OutboundRequest> Channel<C> {
         self.failures += 1;
         self.login.on_disconnected();
         self.throttled_until = None;
+        self.silent_since = None;
         self.input = Bytes::new();
         self.is_receiving = false;
         self.correlation_id = 0;

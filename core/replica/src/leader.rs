@@ -277,8 +277,12 @@ impl Leader {
         self.joining.retain(|_, (_, until)| *until > now);
     }
 
-    /// Records a follower's log start offset.
+    /// Records a follower's log start offset. A replica that reports none cannot join the ISR, so
+    /// the high watermark does not wait for it.
     pub fn on_log_start(&mut self, by: NodeId, log_start: Offset) {
+        if log_start < Offset(0) {
+            self.joining.remove(&by);
+        }
         self.followers.on_log_start(by, log_start);
     }
 

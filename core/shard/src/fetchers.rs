@@ -34,7 +34,6 @@ use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 use ottla_replica::Replica;
 
-use crate::checkpoints::Checkpoints;
 use crate::log_dir::{LogDir, LogDirs};
 use crate::operations::Operations;
 use crate::partition::truncation::TruncationTarget;
@@ -326,7 +325,7 @@ impl Fetchers {
                 .into_iter()
                 .filter(|slot| !fetcher.delayed.has(*slot))
                 .filter_map(|slot| partitions.get(slot))
-                .filter_map(|it| fetch_position(it, &dirs[it.dir].checkpoints))
+                .filter_map(|it| fetch_position(it, &dirs[it.dir]))
                 .collect();
             fetcher.in_flight = Some(number);
             fx.spend(Spend::Partitions, wanted.len());
@@ -437,7 +436,22 @@ impl Fetchers {
         self.on_timer(now, timers);
     }
 
-    fn key_of(&self, slot: u32) -> Option<FetcherKey> {
+    /// Whether a replica follows a leader, and is not backing off.
+    pub fn fetches(&self, slot: u32) -> bool {
+        let fetcher = self.key_of(slot).and_then(|key| self.by_key.get(&key));
+        fetcher.is_some_and(|it| !it.delayed.has(slot))
+    }
+
+    /// Lists all replicas of a log directory in the next rounds, after it has space again.
+    pub fn on_space(&mut self, dir: usize) {
+        for (_, fetcher) in self.by_key.iter_mut().filter(|((_, id), _)| id.dir == dir) {
+            for slot in fetcher.slots.keys() {
+                fetcher.changed.insert(*slot, ());
+            }
+        }
+    }
+
+    pub fn key_of(&self, slot: u32) -> Option<FetcherKey> {
         *self.following.get(slot as usize)?
     }
 
@@ -575,8 +589,10 @@ pub fn is_out_of_range(error: ErrorCode) -> bool {
     )
 }
 
-fn fetch_position(partition: &Partition, checkpoints: &Checkpoints) -> Option<FetchPosition> {
+fn fetch_position(partition: &Partition, dir: &LogDir) -> Option<FetchPosition> {
     let log = partition.replica().map(Replica::log)?;
+    let isr = &partition.metadata.isr;
+    let is_needed = isr.contains(&partition.node) || isr.len() < partition.min_insync_replicas();
     Some(FetchPosition {
         partition: partition.id,
         leader_epoch: partition.metadata.leader_epoch,
@@ -586,7 +602,10 @@ fn fetch_position(partition: &Partition, checkpoints: &Checkpoints) -> Option<Fe
             false => log.latest_epoch(),
         },
         log_start: match partition.durable_start {
-            Some((save, durable)) if !checkpoints.has_saved(save) => durable,
+            // A replica on a full disk fetches to learn of deletions. The leader admits no replica
+            // to the ISR whose log start offset it does not know.
+            _ if dir.full.is_some() && !is_needed => Offset(-1),
+            Some((save, durable)) if !dir.checkpoints.has_saved(save) => durable,
             _ => partition.followed_start,
         },
     })

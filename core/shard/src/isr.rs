@@ -86,6 +86,10 @@ impl IsrTracker {
         }
     }
 
+    pub fn has_partitions(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
     pub fn has_work(&self) -> bool {
         self.next.is_some()
     }

@@ -367,10 +367,14 @@ impl Shard {
                     self.take_offline(dir, why, fx);
                 }
             }
-            OpKind::DiskSpace(dir) => {
-                let (dir, tickets) = (&mut self.dirs[dir], &mut self.tickets);
+            OpKind::DiskSpace(at) => {
+                let (dir, tickets) = (&mut self.dirs[at], &mut self.tickets);
+                let was_full = dir.full.is_some();
                 self.disk_space
                     .on_result(now, op.seq, &result, dir, tickets, fx);
+                if was_full && dir.full.is_none() {
+                    self.fetchers.on_space(at);
+                }
             }
             OpKind::CoordinatorRead => {
                 if let Err(dir) = self

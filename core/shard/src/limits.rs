@@ -105,6 +105,9 @@ pub const FETCHED_BATCHES: Limit = Limit::new("fetched batches appended at once"
 /// The most fetchers per leader and log directory. Each has a connection and a response in memory.
 pub const FETCHERS: i64 = 16;
 
+/// How long a follower may take to give up a silent connection: the timeout of its fetch.
+pub const OUTAGE_DETECTION_MS: i64 = 35_000;
+
 /// The backoff after a failed replica fetch, or after an ISR proposal that was not granted.
 pub const REPLICATION_BACKOFF_MS: i64 = 100;
 

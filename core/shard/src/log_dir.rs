@@ -301,10 +301,11 @@ impl LogDirs {
         self.iter().position(|dir| dir.id == id)
     }
 
-    /// The log directory for a new replica. Stalled, cordoned and offline ones come last.
+    /// The log directory for a new replica. Full, stalled, cordoned and offline ones come last.
     pub fn least_loaded(&self) -> Option<usize> {
         let online = self.iter().enumerate().filter(|(_, dir)| !dir.offline);
-        let best = online.min_by_key(|(_, dir)| (dir.cordoned, dir.stalled, dir.replicas));
+        let best = online
+            .min_by_key(|(_, dir)| (dir.cordoned, dir.stalled, dir.full.is_some(), dir.replicas));
         best.map(|(at, _)| at).or((!self.is_empty()).then_some(0))
     }
 

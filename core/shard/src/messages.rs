@@ -556,3 +556,14 @@ pub struct Refused {
     /// The log start offset, or -1 if the request was rejected before it reached the log.
     pub log_start_offset: Offset,
 }
+
+/// A leader to which one of this node's fetchers cannot connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnreachableLeader {
+    /// The leader.
+    pub leader: NodeId,
+    /// The fetcher.
+    pub fetcher: FetcherId,
+    /// When the first attempt started.
+    pub since: Time,
+}

@@ -9,7 +9,7 @@ use ottla_machine::{CloseMode, Conn, Effects, Emit, Level, Now, Peer, Time, some
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
-use super::Connections;
+use super::{ClientGate, Connections};
 use crate::connection::Connection;
 use crate::quota::Verdict;
 use crate::{Broker, limits};
@@ -160,11 +160,17 @@ impl Connections {
         }
     }
 
-    /// Closes all connections except those of the controller listeners.
-    pub fn close_clients(&mut self, fx: &mut Effects<Broker>) {
-        let clients = self.all.iter().filter(|(_, it)| !it.ended && !it.of_node);
-        for conn in clients.map(|(conn, _)| *conn).collect::<Vec<_>>() {
-            self.abort(conn, fx);
+    /// Changes how clients are treated. Closing the gate closes their connections.
+    pub fn set_gate(&mut self, gate: ClientGate, fx: &mut Effects<Broker>) {
+        self.gate = gate;
+        if gate == ClientGate::Closed {
+            let clients = self.all.iter().filter(|(_, it)| !it.of_node && !it.is_node);
+            for conn in clients.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+                self.abort(conn, fx);
+            }
+        }
+        for conn in std::mem::take(&mut self.gated) {
+            self.run_later(conn);
         }
     }
 

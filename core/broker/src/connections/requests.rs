@@ -20,7 +20,7 @@ use ottla_machine::{Conn, Effects, Inspect, Now, plant, sometimes};
 use ottla_protocol::ApiKey;
 use ottla_shard::report_pool;
 
-use super::{Connections, max_frame};
+use super::{ClientGate, Connections, max_frame};
 use crate::admission::Admission;
 use crate::auth::Authorizer;
 use crate::connection::{Connection, FrameMemory, NextFrame};
@@ -210,6 +210,14 @@ impl Connections {
             && (is_admitted || !claims_node || !candidate.may_log_in)
         {
             return NextFrame::Identified;
+        }
+        match self.gate {
+            ClientGate::Waiting if !claims_node => {
+                self.gated.insert(conn);
+                return NextFrame::Nothing;
+            }
+            ClientGate::Closed if !claims_node => return NextFrame::Unwelcome,
+            _ => {}
         }
         let is_next = connection.may_start(overlapping);
         // A client's frame holds no memory while it waits for an earlier request. A node's is read,

@@ -14,7 +14,7 @@ use ottla_machine::{CollectBTree, Emit, LeaderEpoch, NodeId, Now, Time};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{IsrOutcome, IsrProposal, PartitionId};
 
-use super::controller_channel::{ALTER_PARTITION, HANDOVER};
+use super::controller_channel::{ALTER_PARTITION, Handover};
 use super::{MetadataNode, MetadataNodeEvent};
 
 /// The outcome of an ISR proposal.
@@ -53,17 +53,10 @@ impl IsrProposals {
         let some = self.waiting.len().min(MAX_PARTITIONS);
         let oldest = self.order.drain(..some);
         self.in_flight = oldest.filter_map(|it| self.waiting.remove(&it)).collect();
-        let changes = self.in_flight.iter().map(|proposal| IsrChange {
-            topic_id: proposal.partition.topic_id,
-            index: proposal.partition.index,
-            leader_epoch: proposal.leader_epoch,
-            partition_epoch: proposal.partition_epoch,
-            isr: proposal.isr.iter().map(|it| (it.node, it.epoch)).collect(),
-        });
         Some(Request::AlterPartition {
             broker,
             epoch,
-            partitions: changes.collect(),
+            partitions: self.in_flight.iter().map(isr_change).collect(),
         })
     }
 
@@ -103,31 +96,37 @@ impl MetadataNode {
         self.send_alter_partition(now, fx);
     }
 
-    /// Whether there is a controller that can take a handover request now.
-    pub(crate) fn may_hand_over(&self) -> bool {
+    /// Whether there is a controller that can take such a request now.
+    pub(crate) fn may_request(&self, kind: Handover) -> bool {
         (self.remote_controller.is_some() || self.leads())
-            && self.handover_blocked != Some(self.controllers)
+            && self.handover_blocked[kind as usize] != Some(self.controllers)
     }
 
     /// Apache Kafka rejects handovers as invalid, and logs an error for each partition.
-    pub(super) fn on_handed_over(&mut self, response: Option<Response>) {
+    pub(super) fn on_handed_over(&mut self, kind: Handover, response: Option<Response>) {
         let is_unsupported = matches!(response, Some(Response::AlterPartition(Ok(states)))
             if states.iter().any(|it| it.error == Some(ErrorCode::InvalidRequest)));
-        self.handover_blocked = is_unsupported.then_some(self.controllers);
+        self.handover_blocked[kind as usize] = is_unsupported.then_some(self.controllers);
     }
 
-    /// Requests other leaders for as many partitions as fit into one request. The replicas need no
-    /// outcome: they keep waiting for their complete ISRs until the image shows a change.
-    pub(crate) fn hand_over(&mut self, now: Now, changes: &[IsrChange], fx: &mut impl Emit) {
-        if let Some(some) = changes.chunks(MAX_PARTITIONS).next() {
-            self.handover_blocked = Some(self.controllers);
+    /// Sends as many proposals as fit into one request. The replicas need no outcome: they keep
+    /// their roles until the image shows a change.
+    pub(crate) fn hand_over(
+        &mut self,
+        now: Now,
+        kind: Handover,
+        proposals: &[IsrProposal],
+        fx: &mut impl Emit,
+    ) {
+        if let Some(some) = proposals.chunks(MAX_PARTITIONS).next() {
+            self.handover_blocked[kind as usize] = Some(self.controllers);
             self.due = Some(Time::ZERO);
             let request = Request::AlterPartition {
                 broker: self.settings.booted.meta.node_id,
                 epoch: self.broker_epoch(),
-                partitions: some.to_vec(),
+                partitions: some.iter().map(isr_change).collect(),
             };
-            self.call_controller_for(now, HANDOVER, request, fx);
+            self.call_controller_for(now, kind.slot(), request, fx);
         }
     }
 
@@ -150,6 +149,16 @@ impl MetadataNode {
         let altered = self.isr_proposals.on_response(response).into_iter();
         self.outbox.extend(altered.map(MetadataNodeEvent::Altered));
         self.send_alter_partition(now, fx);
+    }
+}
+
+fn isr_change(proposal: &IsrProposal) -> IsrChange {
+    IsrChange {
+        topic_id: proposal.partition.topic_id,
+        index: proposal.partition.index,
+        leader_epoch: proposal.leader_epoch,
+        partition_epoch: proposal.partition_epoch,
+        isr: proposal.isr.iter().map(|it| (it.node, it.epoch)).collect(),
     }
 }
 

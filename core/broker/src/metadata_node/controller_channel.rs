@@ -16,7 +16,24 @@ const MEMBERSHIP: u32 = 0;
 pub(super) const ALTER_PARTITION: u32 = 1;
 /// The response is ignored.
 pub(super) const IGNORED: u32 = 2;
-pub(super) const HANDOVER: u32 = 3;
+
+/// A request that takes a role from a replica. Older controllers support only the first kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Handover {
+    /// A leader resigns.
+    AsLeader,
+    /// A follower leaves the ISR, or replaces its leader.
+    AsFollower,
+}
+
+impl Handover {
+    pub(super) fn slot(self) -> u32 {
+        match self {
+            Handover::AsLeader => 3,
+            Handover::AsFollower => 4,
+        }
+    }
+}
 
 impl MetadataNode {
     /// The address of the active controller, if it is another node.
@@ -30,6 +47,11 @@ impl MetadataNode {
             generation: self.controllers,
             slot: about,
         }
+    }
+
+    fn handover_of(&self, ticket: Ticket) -> Option<Handover> {
+        let mut kinds = [Handover::AsLeader, Handover::AsFollower].into_iter();
+        kinds.find(|kind| ticket == self.own(kind.slot()))
     }
 
     pub(super) fn call_controller(&mut self, now: Now, request: Request, fx: &mut impl Emit) {
@@ -55,8 +77,10 @@ impl MetadataNode {
             }
             // There is no active controller.
             None if about == ALTER_PARTITION => self.on_altered(now, None, fx),
-            None if about == HANDOVER => self.on_handed_over(None),
-            None => self.on_no_response(now, fx),
+            None => match self.handover_of(own) {
+                Some(kind) => self.on_handed_over(kind, None),
+                None => self.on_no_response(now, fx),
+            },
         }
     }
 
@@ -77,8 +101,11 @@ impl MetadataNode {
             }
             None if ticket == self.own(ALTER_PARTITION) => self.on_altered(now, None, fx),
             None if ticket == self.own(MEMBERSHIP) => self.on_no_response(now, fx),
-            None if ticket == self.own(HANDOVER) => self.on_handed_over(None),
-            None => {}
+            None => {
+                if let Some(kind) = self.handover_of(ticket) {
+                    self.on_handed_over(kind, None);
+                }
+            }
         }
     }
 
@@ -94,8 +121,8 @@ impl MetadataNode {
                     self.on_altered(now, Some(response), fx);
                     continue;
                 }
-                if ticket == self.own(HANDOVER) {
-                    self.on_handed_over(Some(response));
+                if let Some(kind) = self.handover_of(ticket) {
+                    self.on_handed_over(kind, Some(response));
                     continue;
                 }
                 if ticket != self.own(MEMBERSHIP) {

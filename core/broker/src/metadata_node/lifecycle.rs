@@ -64,31 +64,33 @@ impl MetadataNode {
         }
         // This node's own controller could commit the fencing only after the stall.
         let want_fence =
-            (self.wants_fencing || self.is_fenced_for_stall()) && self.remote_controller.is_some();
+            (self.wants_fencing || self.is_fenced_and_stuck()) && self.remote_controller.is_some();
         let heartbeat = self
             .membership
             .heartbeat(self.quorum.high_watermark(), want_fence);
         self.call_controller(now, heartbeat, fx);
     }
 
-    /// Records whether the directory of the metadata log is stalled. A quorum leader then commits
-    /// nothing, so it resigns if there is another voter.
-    pub(crate) fn set_stalled(
-        &mut self,
-        now: Now,
-        is_stalled: bool,
-        wants_fencing: bool,
-        fx: &mut impl Emit,
-    ) {
-        (self.is_stalled, self.wants_fencing) = (is_stalled, wants_fencing);
-        if is_stalled && !self.quorum.votes_alone() {
+    /// Records whether the metadata log cannot be written, because its disk is stalled or full.
+    pub(crate) fn set_stuck(&mut self, is_stuck: bool, wants_fencing: bool) {
+        self.is_stuck = is_stuck;
+        self.wants_fencing = wants_fencing;
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.is_stuck
+    }
+
+    /// A quorum leader on a stalled disk commits nothing, so it resigns if there is another voter.
+    pub(crate) fn resign_for_stall(&mut self, now: Now, fx: &mut impl Emit) {
+        if !self.quorum.votes_alone() {
             self.resign(now, fx);
         }
     }
 
-    /// Whether that directory is stalled, and the controller has fenced this broker.
-    pub(crate) fn is_fenced_for_stall(&self) -> bool {
-        self.is_stalled && self.membership.is_fenced()
+    /// Whether the controller has fenced this broker, which cannot apply that change.
+    pub(crate) fn is_fenced_and_stuck(&self) -> bool {
+        self.is_stuck && self.membership.is_fenced()
     }
 
     /// Starts the controlled shutdown.

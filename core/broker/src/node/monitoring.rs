@@ -41,6 +41,8 @@ impl Broker {
                 "the node has lost contact with the controller quorum; check that a majority of \
                  the controllers is running and reachable",
             )
+        } else if self.rejects_clients() {
+            Some("the broker cannot update its metadata; check its disk and its network")
         } else if is_broker && self.image.broker(config.node_id).is_none_or(|it| it.fenced) {
             Some("the broker is fenced; check that its heartbeats reach the active controller")
         } else if self.shard.is_full() {

@@ -106,6 +106,7 @@ impl Broker {
             PeerResult::Raft(number, response) => {
                 if let Ok(response) = &response {
                     self.quorum_contact.on_response(now.mono, response);
+                    self.lease.on_response(number, response);
                 }
                 self.metadata_node_mut()
                     .on_raft_response(now, number, response, fx);
@@ -145,6 +146,7 @@ impl Broker {
             PeerResult::Called(id, body) => self.front_mut().on_called(now, id, body),
             PeerResult::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),
             PeerResult::Probed(probe, result) => self.on_probed(now, &probe, result, fx),
+            PeerResult::Standing(witness, standing) => self.on_standing(now, witness, standing),
             PeerResult::Replicated(leader, number, fetched) => {
                 self.on_replicated(now, (leader, number), fetched);
             }

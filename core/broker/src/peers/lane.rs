@@ -47,6 +47,8 @@ pub(super) enum Lane {
     SecuredProbes,
     /// End offset lookups for consumer lag, which can wait for a flush.
     Metrics,
+    /// Checks whether other brokers still list this one.
+    Standing,
 }
 
 impl Lane {
@@ -81,6 +83,7 @@ impl Lane {
             PeerCall::Probe(probe) if probe.is_secured => Lane::SecuredProbes,
             PeerCall::Probe(_) => Lane::Probes,
             PeerCall::EndOffsets(_) => Lane::Metrics,
+            PeerCall::Standing(_) => Lane::Standing,
         }
     }
 
@@ -101,6 +104,7 @@ impl Lane {
             | Lane::ShareState
             | Lane::DeadLetters
             | Lane::SecuredProbes
+            | Lane::Standing
             | Lane::Metrics => Some(Destination::Broker),
             Lane::Probes => None,
         }

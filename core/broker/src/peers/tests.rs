@@ -340,3 +340,32 @@ fn probe_with_a_rejected_login_is_no_evidence_of_a_dead_broker() {
     let result = probes::read_result(Err(Failure::LoginRejected));
     assert_eq!(result, crate::failure_detector::ProbeResult::Silent);
 }
+
+#[test]
+fn silent_replica_fetch_is_retried_on_a_new_connection_with_more_patience() {
+    let mut pair = Pair::new(0);
+    for limit_ms in [3_500, 6_500, 12_500] {
+        let fetch = pair.peers.fetch_for(FetchRound {
+            leader: VOTER.id,
+            fetcher: FetcherId::default(),
+            number: 1,
+            wanted: Vec::new(),
+            forgotten: BTreeSet::new(),
+        });
+        let follower = Follower {
+            node: NodeId(2),
+            epoch: 5,
+        };
+        pair.peers.note_leader(VOTER.id, 5, &address());
+        pair.ask(PeerCall::Replicate(fetch, follower));
+        // The leader accepts connections, so it is slow rather than unreachable.
+        assert_eq!(pair.peers.unreachable_leaders(pair.now.mono), []);
+        pair.now.mono = pair.now.mono.after_ms(limit_ms);
+        assert_eq!(pair.peers.deadline(), Some(pair.now.mono));
+        pair.peers.settle(pair.now, &mut Effects::new());
+        let result = pair.answered();
+        assert!(matches!(result, Some(PeerResult::Replicated(_, _, None))));
+        pair.now.mono = pair.now.mono.after_ms(1_000);
+    }
+    assert_eq!(pair.open.len(), 3);
+}

@@ -38,7 +38,7 @@ mod watches;
 use std::sync::Arc;
 
 use ottla_log::{LogPhase, RemoteState, UncommittedMarkers};
-use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset};
+use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time};
 use ottla_metadata::Partition as Metadata;
 use ottla_replica::{Leader, Promise, Replica};
 
@@ -138,6 +138,8 @@ pub(crate) struct Partition {
     /// The log start offset that is durable, or that `durable_start` waits for. As the leader, the
     /// replica may have raised the real one since, in memory only.
     pub followed_start: Offset,
+    /// When it left the ISR of the current leader, if this process has seen that.
+    pub left_isr_at: Option<Time>,
     /// Whether it replaces a lost replica, and so starts empty.
     pub is_replacement: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
@@ -195,6 +197,7 @@ impl Partition {
             before_reopening: None,
             durable_start: None,
             followed_start: Offset(0),
+            left_isr_at: None,
             is_replacement: false,
             relocating: false,
             opening: false,

@@ -143,6 +143,11 @@ impl Shard {
                 }
                 let before = std::mem::replace(&mut partition.metadata, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
+                if before.leader != metadata.leader {
+                    partition.left_isr_at = None;
+                } else if before.isr.contains(&node) && !metadata.isr.contains(&node) {
+                    partition.left_isr_at = Some(now.mono);
+                }
                 let was_tiered = partition.settings.log.tiered;
                 if partition.update_settings(settings) {
                     if partition.settings.log.tiered != was_tiered {

@@ -171,6 +171,10 @@ impl Shard {
             OpenFailure::Deleted => return self.free(slot),
             OpenFailure::DiskFailed(dir, why) => return self.take_offline(dir, why, fx),
             OpenFailure::Transient(fault) => {
+                if fault == Fault::Full && partition.is_replicated() {
+                    let dir = &mut self.dirs[partition.dir];
+                    self.disk_space.on_full(now, dir, 0, &mut self.timers, fx);
+                }
                 self.shutdown.on_log_lost(slot);
                 let (partitions, timers) = (&mut self.partitions, &mut self.timers);
                 return self

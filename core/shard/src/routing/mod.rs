@@ -10,17 +10,18 @@
 //! | `requests` | appends, transaction markers and coordinator requests |
 //! | `queries` | reads and other queries, and their waits |
 //! | `replication` | fetch responses, follower fetches and ISR changes |
+//! | `handover` | roles to give up or take over, after a fault of a disk or a link |
 //! | `tiered` | uploads, remote reads and their completions |
 //!
 //! This file lends shared state to the subsystems that need too much of it for an argument list.
 
+mod handover;
 mod image;
 mod log_dirs;
 mod log_events;
 mod queries;
 mod replication;
 mod requests;
-mod stalls;
 mod tiered;
 mod turn;
 

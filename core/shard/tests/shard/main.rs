@@ -18,6 +18,7 @@ mod extractions;
 mod failed_relocations;
 mod faults;
 mod fetch_costs;
+mod full_disks;
 mod groups;
 mod health;
 mod isr;

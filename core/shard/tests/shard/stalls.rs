@@ -67,13 +67,12 @@ fn stalled_leader_hands_over_only_to_a_live_follower_and_then_replicates_acks_1(
     world.answer_read(replicating(2, 0)).expect("a response");
     world.pass(3_000);
     world.ask(ShardCommand::Stalled(ROOT, true));
-    assert_eq!(world.shard.hand_over_stalled(world.now, fx), []);
+    assert_eq!(world.shard.resignations(world.now, fx), []);
     assert!(!world.shard.hand_over_all(world.now, fx));
     world.answer_read(replicating(2, 0)).expect("a response");
-    assert_eq!(
-        world.shard.hand_over_stalled(world.now, fx),
-        [partition(1, 0)]
-    );
+    let proposals = world.shard.resignations(world.now, fx);
+    let resigned: Vec<_> = proposals.iter().map(|it| it.partition).collect();
+    assert_eq!(resigned, [partition(1, 0)]);
 
     world.ask(ShardCommand::Stalled(ROOT, false));
     let ticket = world.produce(1, 0, 1, "record");
