@@ -85,7 +85,10 @@ impl Entry {
     fn ails(&self, now: Nanos) -> bool {
         let is_serious = match self {
             Entry::Late { what, .. } => {
-                matches!(what, Slow::Disk | Slow::Dir(_) | Slow::Links | Slow::OneWay)
+                matches!(
+                    what,
+                    Slow::Disk | Slow::Dir(_) | Slow::Links | Slow::OneWay | Slow::Inbound
+                )
             }
             entry => matches!(
                 entry,
@@ -122,6 +125,8 @@ pub enum Slow {
     Links,
     /// Its links to all other nodes, in one direction.
     OneWay,
+    /// The connections of other nodes to its broker ports.
+    Inbound,
     /// One kind of request between nodes, by less than any timeout.
     Requests,
     /// The connections of all clients.
@@ -357,6 +362,13 @@ impl Atlas {
             entry => entry.until().or(Some(at)),
         };
         self.entries().filter_map(end).max().unwrap_or(0) + self.recovery
+    }
+
+    /// Whether a shutdown was requested since the last process ended.
+    pub fn is_stopping(&self) -> bool {
+        let latest = self.entries.iter().rev().map(|(_, entry)| entry);
+        let mut of_process = latest.take_while(|it| !matches!(it, Entry::Died { .. }));
+        of_process.any(|it| matches!(it, Entry::Stops { .. }))
     }
 
     /// Whether a shutdown was requested since then.

@@ -216,7 +216,8 @@ impl Net {
                     Side::Client => (state.node, dialer),
                 };
                 let accepts = host.listening && !nodes.refuses(dialer, state, air.now);
-                (nodes.cut_until(from, to), accepts)
+                let cut = nodes.cut_until(from, to).max(nodes.blocked_until(state));
+                (cut, accepts)
             }
         };
         let told = out.len();

@@ -49,6 +49,8 @@ pub(super) struct Peers {
     /// Until when packets are dropped, by sender and receiver.
     cuts: BTreeMap<(NodeId, NodeId), Nanos>,
     refusing_until: BTreeMap<NodeId, Nanos>,
+    /// Until when a firewall drops the packets to each node's broker ports.
+    blocked_until: BTreeMap<NodeId, Nanos>,
     /// Whether the older nodes reject pre-votes yet. Kafka's voters are formatted, so they are
     /// never asked whether they are empty, as those of a new static quorum are.
     imitates: bool,
@@ -68,6 +70,16 @@ impl Peers {
 
     pub(super) fn cut_until(&self, from: NodeId, to: NodeId) -> Nanos {
         self.cuts.get(&(from, to)).copied().unwrap_or(0)
+    }
+
+    /// Until when a firewall drops the packets of this connection.
+    pub(super) fn blocked_until(&self, link: &State) -> Nanos {
+        let is_broker_port = self.topology.node(link.node).role.is_broker()
+            && usize::from(link.listener) < LISTENERS.len();
+        match self.blocked_until.get(&link.node) {
+            Some(until) if is_broker_port => *until,
+            _ => 0,
+        }
     }
 
     /// Whether the connection attempt is refused although the process may be running.
@@ -105,6 +117,7 @@ impl Peers {
         self.is_healed = true;
         self.cuts = Default::default();
         self.refusing_until = Default::default();
+        self.blocked_until = Default::default();
     }
 
     /// The node and the index of its listener at this address.
@@ -153,6 +166,12 @@ impl Net {
     pub fn cut_between(&mut self, from: NodeId, to: NodeId, until: Nanos) {
         let cut = self.between_nodes.cuts.entry((from, to)).or_default();
         *cut = until.max(*cut);
+    }
+
+    /// Drops the packets of other nodes to this one's broker ports until then.
+    pub fn block_broker_ports(&mut self, node: NodeId, until: Nanos) {
+        let blocked = self.between_nodes.blocked_until.entry(node).or_default();
+        *blocked = until.max(*blocked);
     }
 
     /// Refuses the connections of other nodes to this one until then.

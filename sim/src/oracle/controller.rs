@@ -238,6 +238,11 @@ impl Controller {
         {
             return Ok(());
         }
+        // So does one that has no space for its metadata log.
+        let mut entries = atlas.entries().map(|(_, it)| it);
+        if entries.any(|it| matches!(it, Entry::Full { until } if until + session > scene.at)) {
+            return Ok(());
+        }
         let age = (scene.at - renewed) / MS;
         fired!("running broker {broker} was fenced {age} ms after its session was renewed")
     }

@@ -3,6 +3,7 @@
 //!
 //! The exceptions are:
 //! - The node is shutting down, has crashed, or is affected by another fault in the atlas.
+//! - The broker has warned that it cannot update its metadata, after a fault of some broker.
 //! - The request may have crossed the close of an idle connection.
 //! - The connection has never been served, so it may exceed `max.connections`.
 //! - It carried a request that is rejected by closing: acks=0, a Produce version below 3, or one
@@ -15,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_machine::NodeId;
 
 use super::excuses::{has_small_memory_pool, setting, turns};
 use super::{Oracle, Scene, Verdict, require};
@@ -29,6 +31,8 @@ pub struct HangUps {
     served: BTreeMap<u64, Nanos>,
     /// The connections that the node may close because of a request.
     ended: BTreeSet<u64>,
+    /// Until when each broker has sent its clients away.
+    released_until: BTreeMap<NodeId, Nanos>,
 }
 
 const NAME: &str = "hang-ups";
@@ -67,6 +71,22 @@ impl Oracle for HangUps {
                     asked.number
                 )
             }
+            Seen::Warned(text) if text.starts_with("closing client connections") => {
+                self.released_until.insert(scene.node, Nanos::MAX);
+                require!(
+                    has_broker_fault(scene),
+                    "node {} sends its clients away, although no broker has a fault",
+                    scene.node
+                )
+            }
+            Seen::Warned(text) if text.starts_with("serving clients again") => {
+                self.released_until.insert(scene.node, scene.at);
+                Ok(())
+            }
+            Seen::Started { .. } => {
+                self.released_until.remove(&scene.node);
+                Ok(())
+            }
             Seen::HungUp { open, .. } => match open.first() {
                 Some(oldest) => self.check(scene, oldest),
                 None => Ok(()),
@@ -89,23 +109,33 @@ impl HangUps {
         let before = asked.at.saturating_sub(journey);
         let disturbed = scene.ledger.died_since(before)
             || scene.atlas.of(asked.node).connected_since(asked.client) > before;
-        // A broker that is fenced for a stalled disk sends its clients away. It notices the end of
-        // the stall within the timeout.
-        let atlas = scene.atlas.of(asked.node);
-        let timeout = setting(scene, "log.dir.stall.timeout.ms", 15_000) * MS;
-        let was_fenced = scene.script.is_cluster()
-            && atlas.stalled_for() >= timeout / 2
-            && atlas.stalled_until() + timeout > before;
+        let was_released = self.released_until.get(&asked.node) > Some(&before);
         let cramped = has_small_memory_pool(scene);
         let age = scene.at - asked.at;
         let crossed = age <= journey && scene.at - served + journey >= idle(scene);
         require!(
-            may_end || disturbed || was_fenced || cramped || stuck(scene, age) || crossed,
+            may_end || disturbed || was_released || cramped || stuck(scene, age) || crossed,
             "the connection of request #{} was closed by the node {} ms after it was sent, with no response",
             asked.number,
             age / MS
         )
     }
+}
+
+/// Whether a fault may keep a broker from confirming its metadata. One of a controller cannot.
+fn has_broker_fault(scene: &Scene<'_>) -> bool {
+    let topology = &scene.script.topology;
+    let mut brokers = topology
+        .ids()
+        .filter(|id| topology.node(*id).role.is_broker());
+    let is_recent = |id| {
+        let atlas = scene.atlas.of(id);
+        atlas.entries().next().is_some() && scene.at <= atlas.quiet_since()
+    };
+    // Per-call faults may leave no entry in the atlas.
+    let has_chances = !scene.script.chances.rates.is_empty()
+        && scene.at <= scene.script.horizon + scene.atlas.recovery;
+    has_chances || brokers.any(is_recent)
 }
 
 /// The idle timeout of a connection.

@@ -25,6 +25,7 @@ mod hang_ups;
 mod high_watermarks;
 mod idempotence;
 mod invariants;
+mod isolation;
 mod isr_changes;
 mod known_errors;
 mod log_dirs;
@@ -430,6 +431,7 @@ impl Oracles {
                 Box::<transaction_index::TransactionIndex>::default(),
                 Box::<transactions_replay::TransactionsReplay>::default(),
                 Box::<progress::Progress>::default(),
+                Box::<isolation::Isolation>::default(),
                 Box::<monitoring::Monitoring>::default(),
                 Box::<describe_producers::DescribeProducers>::default(),
                 Box::<security::Security>::default(),

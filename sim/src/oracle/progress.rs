@@ -2,7 +2,8 @@
 //!
 //! A node is *away* if it is down, paused, cut off from all others in either direction, or has
 //! asked to be fenced. It must lose its roles. A node is *half alive* if a disk is slow, stalled,
-//! full or offline, or some of its links are cut. As in Kafka, it may keep leading its partitions.
+//! full or offline, or some of its links are cut. It may keep leading its partitions, except as
+//! listed here.
 //!
 //! Once the faults have not changed for the cluster's recovery time:
 //!
@@ -11,7 +12,10 @@
 //! - if its ISR has enough healthy members, what that leader appends is committed, and its coordinator loads;
 //! - a healthy replica outside the ISR catches up;
 //! - a leader whose additional log directory is stalled hands over a partition with waiting
-//!   appends, if the rest of the ISR is healthy and has all written records.
+//!   appends, if the rest of the ISR is healthy and has all written records;
+//! - so does a leader whose only log directory is full, if the rest of the ISR is large enough;
+//! - a leader behind a firewall is replaced rather than stay below the minimum ISR, if a healthy
+//!   replica that was in sync is still eligible.
 //!
 //! A half-alive follower may delay commits for twice `replica.lag.time.max.ms`. Nothing is checked
 //! while the active controller has lost some of its links, because brokers may not reach it.
@@ -20,8 +24,9 @@
 //!
 //! After the faults, an admin request reaches the controller through any broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
@@ -46,6 +51,8 @@ const UNRECORDED: [Chance; 3] = [Chance::SegmentBreaks, Chance::AcceptRefused, C
 pub struct Progress {
     /// For each thing that should change: the state in which it is, and since when.
     waiting: BTreeMap<(NodeId, Partition, &'static str), (i64, Nanos)>,
+    /// The replicas that have been in the ISR of a leader behind a firewall.
+    cut_off: BTreeSet<(Partition, NodeId)>,
 }
 
 impl Oracle for Progress {
@@ -61,11 +68,13 @@ impl Oracle for Progress {
         }
         let Some(nodes) = healthy_majority(scene) else {
             self.waiting.clear();
+            self.cut_off.clear();
             return Ok(());
         };
         let mut stalled = Vec::new();
         find_stalled_nodes(scene, &nodes, &mut stalled);
         for (partition, _, assignment) in scene.observer.assignments() {
+            self.find_missing_takeover(scene, &nodes, partition, assignment, &mut stalled);
             match nodes.half_alive.contains(&assignment.leader) {
                 true => find_missing_handover(scene, &nodes, partition, assignment, &mut stalled),
                 false => find_stalled_replicas(
@@ -104,6 +113,37 @@ impl Oracle for Progress {
         }
         Ok(())
     }
+}
+
+impl Progress {
+    fn find_missing_takeover(
+        &mut self,
+        scene: &Scene<'_>,
+        nodes: &Nodes,
+        partition: Partition,
+        assignment: &Assignment,
+        stalled: &mut Stalled,
+    ) {
+        let leader = assignment.leader;
+        let is_firewall =
+            |it: &Entry| matches!(it, Entry::Late { what, .. } if *what == Slow::Inbound);
+        if !nodes.half_alive.contains(&leader) || !has_only(scene, leader, is_firewall) {
+            return;
+        }
+        self.cut_off
+            .extend(assignment.isr.iter().map(|id| (partition, *id)));
+        let can_take_over =
+            |id: &NodeId| nodes.healthy.contains(id) && self.cut_off.contains(&(partition, *id));
+        if assignment.isr == [leader] && assignment.elr.iter().any(can_take_over) {
+            stalled.push(((leader, partition, "keeps leading behind a firewall"), 0));
+        }
+    }
+}
+
+/// Whether all faults of a node are of this kind.
+fn has_only(scene: &Scene<'_>, node: NodeId, is_kind: impl Fn(&Entry) -> bool) -> bool {
+    let mut ailments = scene.atlas.ailments(scene.at);
+    ailments.all(|(id, entry)| id != node || is_kind(entry))
 }
 
 type Stalled = Vec<((NodeId, Partition, &'static str), i64)>;
@@ -213,13 +253,9 @@ fn find_missing_handover(
         .view(leader)
         .media
         .dir_of(&scene.observer.partitions[&partition].log.dir);
-    let mut ailments = scene
-        .atlas
-        .ailments(scene.at)
-        .filter(|(id, _)| *id == leader);
     let is_stall =
         |entry: &Entry| matches!(entry, Entry::Late { what, .. } if *what == Slow::Dir(dir));
-    let Some(log) = scene.replica(leader, partition).filter(|_| dir > 0) else {
+    let Some(log) = scene.replica(leader, partition) else {
         return;
     };
     let can_succeed = |id: &NodeId| {
@@ -229,15 +265,22 @@ fn find_missing_handover(
                 .is_some_and(|it| it.written >= log.written)
     };
     let mut followers = assignment.isr.iter().filter(|id| **id != leader);
-    if ailments.all(|(_, it)| is_stall(it))
-        && log.flushed < log.assigned
-        && assignment.isr.len() > 1
-        && followers.all(can_succeed)
+    if assignment.isr.len() < 2 || !followers.all(can_succeed) {
+        return;
+    }
+    if dir > 0 && has_only(scene, leader, is_stall) && log.flushed < log.assigned {
+        let what = "does not hand over its stalled log";
+        stalled.push(((leader, partition, what), log.flushed.0));
+    }
+    let broker = scene.view(leader).broker;
+    let topic = &scene.observer.partitions[&partition].topic;
+    if broker.and_then(Broker::unready_reason) == Some(Broker::FULL_DISK)
+        && scene.script.topology.node(leader).extra_dirs == 0
+        && has_only(scene, leader, |it| matches!(it, Entry::Full { .. }))
+        && assignment.isr.len()
+            > node_config::min_isr(scene.script, scene.observer.image(), topic, leader)
     {
-        stalled.push((
-            (leader, partition, "does not hand over its stalled log"),
-            log.flushed.0,
-        ));
+        stalled.push(((leader, partition, "keeps leading on a full disk"), 0));
     }
 }
 
@@ -276,7 +319,7 @@ fn find_stalled_replicas(
     }
     let min_isr =
         || node_config::min_isr(scene.script, scene.observer.image(), &truth.topic, leader);
-    // As in Kafka, a follower with a full disk keeps rejoining an ISR that cannot commit without it.
+    // A follower with a full disk keeps rejoining an ISR that cannot commit without it.
     let members = assignment
         .isr
         .iter()

@@ -341,6 +341,13 @@ pub enum Fault {
         #[serde(with = "crate::nanos")]
         lasts: Nanos,
     },
+    /// A firewall drops other nodes' packets to the node's broker ports. Its own connections and
+    /// those of clients work.
+    Firewall {
+        /// How long.
+        #[serde(with = "crate::nanos")]
+        lasts: Nanos,
+    },
     /// Some connections between the node and others stall, and then deliver what was sent, even if
     /// the sender has closed them or died. If a request triggered the fault, only its connection
     /// stalls.

@@ -693,11 +693,12 @@ impl Generator<'_> {
         let dir = *self.stream.pick(&[0, 1, 1, 2]);
         let of_disk = |what| Fault::LogDir { dir, what, lasts };
         let direction = *self.stream.pick(&[Direction::In, Direction::Out]);
-        match self.stream.below(5) {
+        match self.stream.below(6) {
             0 => of_disk(DirFault::Stalls),
             1 => of_disk(DirFault::Fills),
             2 => of_disk(DirFault::Slows(self.stream.size(50 * MS, SECOND))),
             3 => cut_off(1 << self.stream.below(self.nodes), lasts),
+            4 => Fault::Firewall { lasts },
             _ => Fault::Isolate {
                 peers: u8::MAX,
                 direction,

@@ -155,6 +155,11 @@ impl World {
                     (false, _) => self.late(id, Slow::Links, lasts),
                 }
             }
+            Fault::Firewall { lasts } => {
+                let until = self.end_of(lasts);
+                self.late(id, Slow::Inbound, lasts);
+                self.around.net.block_broker_ports(id, until);
+            }
             Fault::StallPeers { lasts } => {
                 self.late(id, Slow::Node, lasts);
                 for link in self.some_peer_links(id, link) {

@@ -2,6 +2,7 @@
 
 mod availability;
 mod cluster;
+mod half_alive;
 mod jepsen;
 mod log_dirs;
 mod lost_disks;
