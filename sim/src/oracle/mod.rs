@@ -487,7 +487,6 @@ impl Oracles {
             Seen::Rpc(_)
                 | Seen::User(..)
                 | Seen::Tick
-                | Seen::Warned(_)
                 | Seen::Cluster(ClusterEvent::Committed(..))
         );
         if !of_clients || is_internal {
