@@ -20,6 +20,19 @@ use crate::segments::Segment;
 use crate::{Log, LogEvent};
 
 impl Log {
+    /// The handle of the log's directory. A log without records has none until
+    /// [`Log::request_directory`].
+    pub fn directory(&self) -> Option<Dir> {
+        (self.directory.state != DirectoryState::Absent).then_some(self.directory.dir)
+    }
+
+    /// Makes the next `settle` create the log's directory, if it has none.
+    pub fn request_directory(&mut self) {
+        if self.directory().is_none() && self.queue.batches.is_empty() {
+            self.writer.roll_wanted = true;
+        }
+    }
+
     /// Creates the directory and `partition.metadata`, which must exist before the first write.
     pub(crate) fn make_directory(&mut self, fx: &mut impl Emit) {
         self.writer.step = WriteStep::CreatingDirectory;

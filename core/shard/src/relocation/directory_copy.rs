@@ -43,7 +43,6 @@ struct FileCopy {
 #[derive(Clone, Debug)]
 enum CopyStep {
     CreatingTarget,
-    OpeningSource,
     Listing,
     OpeningFrom(FileCopy),
     OpeningTo(FileCopy),
@@ -59,7 +58,6 @@ enum CopyStep {
 /// A copy of one partition directory.
 #[derive(Clone, Debug)]
 pub(crate) struct DirectoryCopy {
-    from: (Dir, Name),
     to: (Dir, Name),
     /// The handles of the two directories.
     source: Dir,
@@ -76,15 +74,14 @@ pub(crate) struct DirectoryCopy {
 
 impl DirectoryCopy {
     /// Starts a copy to a new directory, and returns its first operation.
-    pub fn begin(from: (Dir, Name), to: (Dir, Name), names: &mut Names) -> (DirectoryCopy, DiskOp) {
-        let (source, target) = (names.dir(), names.dir());
+    pub fn begin(source: Dir, to: (Dir, Name), names: &mut Names) -> (DirectoryCopy, DiskOp) {
+        let target = names.dir();
         let make = DiskOp::MakeDir {
             dir: to.0,
             name: to.1.clone(),
             made: target,
         };
         let copy = DirectoryCopy {
-            from,
             to,
             source,
             target,
@@ -157,13 +154,7 @@ impl DirectoryCopy {
             std::mem::replace(&mut self.step, CopyStep::CreatingTarget),
             output,
         ) {
-            (CopyStep::CreatingTarget, _) => {
-                self.step = CopyStep::OpeningSource;
-                let (dir, name) = self.from.clone();
-                let made = self.source;
-                DiskOp::MakeDir { dir, name, made }
-            }
-            (CopyStep::OpeningSource, _) => self.list(),
+            (CopyStep::CreatingTarget, _) => self.list(),
             (CopyStep::Listing, DiskOutput::Listed(entries)) => {
                 let is_last = entries.len() < limits::COPY_ENTRIES as usize;
                 self.entries.extend(entries);

@@ -77,16 +77,17 @@ impl Relocator<'_> {
     /// Takes the first request whose log is ready. A request for the current log directory waits
     /// too, because it overrides the move of an earlier run.
     fn start_next(&mut self, now: Now, fx: &mut ShardEffects) {
-        let is_ready = |slot: u32| {
+        let is_ready = |slot: u32, to: usize| {
             let partition = &self.partitions[slot];
-            partition.is_open()
-                && partition
-                    .replica()
-                    .is_some_and(|it| !it.log().is_compacting())
+            let Some(replica) = partition.replica().filter(|_| partition.is_open()) else {
+                return false;
+            };
+            let log = replica.log();
+            !log.is_compacting() && (log.directory().is_some() || partition.dir == to)
         };
         let requested = self.state.requested.iter();
         let mut requests = requested.map(|(id, to)| (*id, self.partitions.slot_of(*id), *to));
-        match requests.find(|(_, slot, _)| slot.is_none_or(is_ready)) {
+        match requests.find(|(_, slot, to)| slot.is_none_or(|slot| is_ready(slot, *to))) {
             Some((id, slot, to)) => {
                 self.state.requested.remove(&id);
                 match slot.filter(|slot| self.partitions[*slot].dir != to) {
@@ -96,7 +97,24 @@ impl Relocator<'_> {
                 }
             }
             None if self.state.requested.is_empty() => {}
-            None => self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS)),
+            None => {
+                self.request_directories();
+                self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS));
+            }
+        }
+    }
+
+    /// Gives the waiting replicas without records a directory to move. Their logs must create it,
+    /// because a log does not delete a directory that it does not know.
+    fn request_directories(&mut self) {
+        for id in self.state.requested.keys() {
+            if let Some(slot) = self.partitions.slot_of(*id)
+                && self.partitions[slot].is_open()
+                && let Some(replica) = self.partitions[slot].replica_mut()
+            {
+                replica.log_mut().request_directory();
+                self.partitions.mark_dirty(slot);
+            }
         }
     }
 
@@ -116,7 +134,9 @@ impl Relocator<'_> {
             Level::Info,
             format!("{name}: moving to log directory {}", self.dirs[to].name),
         );
-        let (source, target) = ((self.dirs[from].dir, name), (self.dirs[to].dir, future));
+        let source = partition.replica().and_then(|it| it.log().directory());
+        let source = source.expect("a move starts only when its log has a directory");
+        let target = (self.dirs[to].dir, future);
         let (copy, op) = DirectoryCopy::begin(source, target, &mut self.operations.names);
         let it = Relocation {
             id,

@@ -12,7 +12,7 @@ use ottla_shard::{Answer, Query, ShardCommand};
 use crate::cluster::Cluster;
 use crate::disk::ROOT;
 use crate::reopening::start_move;
-use crate::world::{SECOND, Sent, Setting, World, batch};
+use crate::world::{SECOND, SECOND_PATH, Sent, Setting, World, batch};
 
 pub fn setting(seed: u64) -> Setting {
     Setting {
@@ -407,4 +407,25 @@ fn shutdown_reports_a_move_that_has_not_started() {
     let mut notes = world.notes.iter();
     let is_reported = notes.any(|(_, text)| text.starts_with("t-0: its move to log directory"));
     assert!(is_reported, "{:?}", world.notes);
+}
+
+#[test]
+fn empty_replica_that_is_deleted_during_its_move_leaves_no_directory() {
+    for turns in 0..60 {
+        let mut world = World::over(Media::new(1 << 30), cluster(), setting(turns)).up();
+        let to = if place(&mut world).0 == ROOT {
+            SECOND
+        } else {
+            ROOT
+        };
+        start_move(&mut world, to, turns);
+        world.cluster.remove(1);
+        world.follow();
+        world.pass(2_000);
+        for dir in ["", SECOND_PATH] {
+            let names = world.disk.names(dir);
+            let left = names.iter().find(|name| name.starts_with("t-0"));
+            assert_eq!(left, None, "after {turns} turns");
+        }
+    }
 }

@@ -41,7 +41,7 @@ pub struct Setting {
 
 /// The handle and path of the second log directory.
 pub const SECOND: Dir = Dir(2);
-const SECOND_PATH: &str = "second";
+pub const SECOND_PATH: &str = "second";
 
 impl Default for Setting {
     fn default() -> Setting {
