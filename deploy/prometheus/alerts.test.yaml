@@ -107,6 +107,21 @@ tests:
         exp_samples:
           - {labels: '{severity="critical"}', value: 5}
 
+  - name: a wrong or unconfirmed clock is a warning
+    interval: 1m
+    input_series:
+      - {series: 'ottla_clock_error_ms{job="ottla", instance="a"}', values: '-90000x30'}
+      - {series: 'ottla_clock_error_ms{job="ottla", instance="b"}', values: '0x30'}
+      - {series: 'ottla_clock_error_ms{job="ottla", instance="c"}', values: '0x30'}
+      - {series: 'ottla_clock_in_doubt{job="ottla", instance="b"}', values: '1x30'}
+      - {series: 'ottla_clock_in_doubt{job="ottla", instance="c"}', values: '0x30'}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (instance) (ALERTS{alertstate="firing", alertname="OttlaClockWrong"})
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+          - {labels: '{instance="b"}', value: 1}
+
   - name: the controller of one cluster does not hide the loss in another
     interval: 1m
     input_series:

@@ -41,6 +41,13 @@ groups:
         annotations:
           summary: No scraped node is the active controller.
           description: Start a majority of the controllers, and scrape all of them.
+      - alert: OttlaClockWrong
+        expr: ottla_clock_error_ms != 0 or ottla_clock_in_doubt == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong, or no other node confirms it."
+          description: Retention may be delayed. The node's log has the difference. Check the time synchronization.
       - alert: OttlaBrokerFenced
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount and on (job, instance) ottla_quorum_connected == 1) > 0
         for: 5m

@@ -84,6 +84,10 @@ pub const HELP: &[(&str, &str)] = &[
     // Controller quorum
     ("ottla_quorum_connected",
         "1 if this node is the active controller or has recently fetched from it"),
+    ("ottla_clock_error_ms",
+        "How far the system clock is ahead of the time that this node uses instead; negative if it is behind"),
+    ("ottla_clock_in_doubt",
+        "1 while this node cannot confirm its clock, and holds back deletions by age"),
     ("kafka_controller_kafkacontroller_activecontrollercount",
         "1 if this node is the active controller"),
     // Cluster totals

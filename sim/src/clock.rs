@@ -1,11 +1,15 @@
 //! The nodes' clocks. A monotonic clock starts at any value in each incarnation. The wall clock
-//! drifts, jumps and freezes, and each node may have its own skew.
+//! drifts, jumps and freezes, and each node may have its own skew. The oracles allow for
+//! all of that. They allow for no clock that is *wrong*, because the other nodes outvote it.
 
 use ottla_machine::{Now, Time, WallMs};
 
 use crate::script::{MS, Nanos, Weather};
 use crate::topology::{MAX_NODES, index};
 use ottla_machine::NodeId;
+
+/// How far a node's time may be from the clocks that it has adopted, in milliseconds.
+const ADOPTION_ERROR_MS: i64 = ottla_broker::limits::CLOCK_TOLERANCE_MS;
 
 /// The clocks.
 #[derive(Clone, Debug)]
@@ -19,6 +23,12 @@ pub struct Clock {
     skews: [i64; MAX_NODES],
     /// The smallest and the largest skew so far, including the clients' zero.
     extremes: (i64, i64),
+    /// How far each node's wall clock is wrong, in addition to its skew.
+    errors: [i64; MAX_NODES],
+    /// The smallest error so far.
+    least_error: i64,
+    /// Whether a node may have gone by the other nodes' clocks.
+    may_adopt: bool,
 }
 
 /// The wall clock was set, stopped or started.
@@ -42,6 +52,9 @@ impl Clock {
             changes: Vec::new(),
             skews: [0; MAX_NODES],
             extremes: (0, 0),
+            errors: [0; MAX_NODES],
+            least_error: 0,
+            may_adopt: false,
         }
     }
 
@@ -49,17 +62,33 @@ impl Clock {
     pub fn aged(&self, from: Nanos, to: Nanos, now: Nanos) -> i64 {
         let least = self.walls(from, to).min();
         let most = self.walls(from, now).max();
-        most.unwrap_or(0) - least.unwrap_or(0) + self.extremes.1 - self.extremes.0
+        most.unwrap_or(0) - least.unwrap_or(0) + self.spread()
     }
 
     /// The latest reading of any wall clock so far, in milliseconds.
     pub fn latest(&self, now: Nanos) -> i64 {
-        self.walls(0, now).max().unwrap_or(self.begins) + self.extremes.1
+        self.walls(0, now).max().unwrap_or(self.begins) + self.extremes.1 + self.slack()
     }
 
     /// The earliest reading of any wall clock between two times, in milliseconds.
     pub fn earliest(&self, from: Nanos, to: Nanos) -> i64 {
-        self.walls(from, to).min().unwrap_or(self.begins) + self.extremes.0
+        let least = self.walls(from, to).min().unwrap_or(self.begins);
+        least + self.extremes.0 + self.least_error - self.slack()
+    }
+
+    /// The earliest time by which a node may delete data once the faults have ended. A single node
+    /// has no witness for a forward jump, and still doubts it.
+    pub fn confirmed(&self, node: NodeId, now: Nanos, is_cluster: bool) -> i64 {
+        let steps = self.changes.iter().map(|it| it.shown[1] - it.shown[0]);
+        let doubted = match is_cluster {
+            true => self.slack(),
+            false => steps.filter(|ms| *ms > 0).sum(),
+        };
+        self.wall(now) + self.skews[index(node)] - doubted
+    }
+
+    fn slack(&self) -> i64 {
+        if self.may_adopt { ADOPTION_ERROR_MS } else { 0 }
     }
 
     /// The readings at both times and at each change between them. These include the extremes.
@@ -94,16 +123,13 @@ impl Clock {
     }
 
     /// The wall clock of a node.
-    pub fn wall_of(&self, node: NodeId, now: Nanos) -> i64 {
-        self.wall(now) + self.skews[index(node)]
+    fn wall_of(&self, node: NodeId, now: Nanos) -> i64 {
+        self.wall(now) + self.skews[index(node)] + self.errors[index(node)]
     }
 
     /// Both clocks of a process whose monotonic clock showed `origin` when the run began.
     pub fn now(&self, node: NodeId, now: Nanos, origin: Nanos) -> Now {
-        Now {
-            mono: Time(origin + now),
-            wall: WallMs(self.wall_of(node, now)),
-        }
+        Now::new(Time(origin + now), WallMs(self.wall_of(node, now)))
     }
 
     /// Moves the wall clock of one node.
@@ -111,6 +137,14 @@ impl Clock {
         let skew = &mut self.skews[index(node)];
         *skew += ms;
         self.extremes = (self.extremes.0.min(*skew), self.extremes.1.max(*skew));
+        self.may_adopt |= self.spread() > ADOPTION_ERROR_MS / 2;
+    }
+
+    /// Sets how far the wall clock of one node is wrong.
+    pub fn set_wrong(&mut self, node: NodeId, ms: i64) {
+        self.errors[index(node)] = ms;
+        self.least_error = self.least_error.min(ms);
+        self.may_adopt = true;
     }
 
     /// Corrects every node's wall clock that is off by more than a second.
@@ -123,7 +157,7 @@ impl Clock {
 
     /// The largest difference between any two wall clocks so far, in milliseconds.
     pub fn spread(&self) -> i64 {
-        self.extremes.1 - self.extremes.0
+        self.extremes.1 - self.extremes.0 + 2 * self.slack()
     }
 
     /// Makes the wall clock jump.

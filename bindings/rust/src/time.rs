@@ -55,15 +55,16 @@ impl Broker {
         }
         let nodes = self.members.iter().map(|member| member.running());
         let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-        let set = |ms: i64| {
+        let cut_clients = |is_cut: bool| {
             for member in &self.members {
-                network.set_cut_from_clients(member.id(), ms != 0);
+                network.set_cut_from_clients(member.id(), is_cut);
             }
-            nodes.iter().for_each(|node| node.set_ahead_with_others(ms));
         };
-        set(ms);
+        cut_clients(true);
+        nodes.iter().for_each(|node| node.set_ahead_with_others(ms));
         let done = run_upkeep(&nodes, ms);
-        set(0);
+        nodes.iter().for_each(|node| node.set_ahead_with_others(0));
+        cut_clients(false);
         done.ok_or_else(stopped_error)
     }
 }
@@ -104,7 +105,7 @@ struct LogOffsets {
     id: PartitionId,
     start: Offset,
     end: Offset,
-    /// Whether the ISR has all of the log. Always true on a follower.
+    /// Whether the ISR has all of the log, and knows its start. Always true on a follower.
     replicated: bool,
 }
 
@@ -113,7 +114,9 @@ fn log_offsets(broker: &ottla_broker::Broker) -> Vec<LogOffsets> {
         id: log.id,
         start: log.log_start,
         end: log.assigned,
-        replicated: log.leader_epoch.is_none() || log.high_watermark == log.assigned,
+        replicated: log.leader_epoch.is_none()
+            || (log.high_watermark == log.assigned
+                && log.followers_start().is_none_or(|it| it >= log.log_start)),
     });
     logs.collect()
 }

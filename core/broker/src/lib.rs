@@ -60,6 +60,7 @@ mod store_checks;
 mod tests;
 mod unsent;
 mod waiter;
+mod wall_clock;
 
 pub use auth::{AUDIT_PREFIX, RegistryEvent, RegistryOutcome};
 pub use boot::{MetaProperties, clean_shutdown};

@@ -428,6 +428,26 @@ pub const QUOTA_SWEEP_MS: i64 = 1_000;
 /// Client ids that match a default quota share a bucket if they agree in this many bytes.
 pub const QUOTA_CLIENT_ID_BYTES: usize = 256;
 
+/// The largest difference between two clocks that agree, and the largest change of the system clock
+/// that is not a step. It is far above the error of a comparison, and of any synchronized clock.
+pub const CLOCK_TOLERANCE_MS: i64 = 10_000;
+
+/// The time between two comparisons with another node's clock.
+pub const CLOCK_QUERY_INTERVAL_MS: i64 = 5_000;
+
+/// The same after a query that has failed.
+pub const CLOCK_QUERY_BACKOFF_MS: i64 = 1_000;
+
+/// The longest round trip of a comparison that counts. Half of it is the largest error.
+pub const CLOCK_ROUND_TRIP_MS: i64 = 4_000;
+
+/// The brokers that a broker compares its clock with, in addition to the voters.
+pub const CLOCK_BROKERS: usize = 4;
+
+/// How long a node doubts a clock that no other node can confirm. An operator has that long to
+/// correct it. After that, a disk that fills up is the greater risk.
+pub const CLOCK_DOUBT_MS: i64 = 86_400_000;
+
 /// The longest delay for exceeding a quota, so that one burst does not lock a client out for days.
 pub const LONGEST_THROTTLE_S: f64 = 3_600.0;
 

@@ -25,6 +25,11 @@ pub enum BrokerCommand {
     },
     /// Runs retention and offset expiration now.
     Upkeep,
+    /// Runs the wall clock ahead on purpose, until this is sent with 0.
+    ShiftClock {
+        /// The shift, in milliseconds.
+        ms: i64,
+    },
     /// Expires the record locks of share groups now, if they are due within this time.
     ExpireRecordLocks {
         /// The time, in milliseconds.

@@ -57,6 +57,7 @@ use crate::peers::replicas::FetchSettings;
 use crate::peers::{PeerCall, Peers};
 use crate::quorum_contact::QuorumContact;
 use crate::stall_detector::StallDetector;
+use crate::wall_clock::WallClock;
 use durable_epoch::DurableEpoch;
 use status_log::StatusLog;
 
@@ -91,6 +92,7 @@ pub struct Broker {
     spare_fx: Effects<Shard>,
     metadata_node: Option<MetadataNode>,
     peers: Option<Peers>,
+    clock: WallClock,
     detector: FailureDetector,
     stalls: StallDetector,
     wants_fencing: bool,
@@ -128,6 +130,7 @@ impl Default for Broker {
             spare_fx: Effects::new(),
             metadata_node: None,
             peers: None,
+            clock: WallClock::default(),
             detector: FailureDetector::default(),
             stalls: StallDetector::default(),
             wants_fencing: false,
@@ -162,6 +165,7 @@ impl Broker {
             BrokerCommand::Start(start) => self.on_start(now, start, fx),
             BrokerCommand::Stop { by } => self.on_stop(now, by, fx),
             BrokerCommand::Upkeep => self.command_shard(now, ShardCommand::Upkeep),
+            BrokerCommand::ShiftClock { ms } => self.clock.shift(ms),
             BrokerCommand::ExpireRecordLocks { within_ms } => {
                 let context = &mut self.front_mut().context;
                 (context.shares).expire_locks(now.mono.after_ms(within_ms), &context.connections);
@@ -200,6 +204,7 @@ impl Broker {
 
     fn on_image(&mut self, now: Now, image: Arc<Image>) {
         self.image = Arc::clone(&image);
+        self.choose_witnesses();
         if !matches!(
             self.state,
             NodeState::New | NodeState::Booting(_) | NodeState::Opening
@@ -491,6 +496,7 @@ impl Machine for Broker {
         if matches!(self.state, NodeState::Ended) {
             return;
         }
+        let now = self.read_clock(now, fx);
         if let Some(front) = &mut self.front {
             front.begin(now);
         }
@@ -518,6 +524,7 @@ impl Machine for Broker {
         if matches!(self.state, NodeState::Ended) {
             return;
         }
+        let now = self.read_clock(now, fx);
         if let Some(front) = &mut self.front {
             front.begin(now);
             front.on_time(now);
@@ -537,11 +544,16 @@ impl Machine for Broker {
             let context = &mut self.front_mut().context;
             context.controller_is_elsewhere = elsewhere;
             if let Some(view) = moved {
+                let has_other_voters = context.quorum.nodes != view.nodes;
                 context.quorum = view;
+                if has_other_voters {
+                    self.choose_witnesses();
+                }
             }
         }
         self.deliver(now, fx);
         self.check_lease(now, fx);
+        self.query_clocks(now);
         if let Some(peers) = &mut self.peers {
             peers.settle(now, fx);
         }
@@ -575,6 +587,7 @@ impl Machine for Broker {
             self.stalls.deadline(),
             self.handover_deadline(),
             self.lease_deadline(),
+            self.clock.deadline(),
             self.discovery.as_ref().and_then(ClusterDiscovery::deadline),
             self.quorum_contact.deadline(),
             self.stop_by,
@@ -625,6 +638,7 @@ fn is_outgoing(event: &Event<Broker>) -> bool {
 /// The part that receives the completions of the broker's own files.
 const BROKER_FILES: u16 = 6;
 
+mod clock;
 mod discovery;
 mod durable_epoch;
 mod failover;

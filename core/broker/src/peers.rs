@@ -9,6 +9,7 @@
 //! - Negotiation: every request uses the newest version that both nodes support.
 
 mod authorizer_check;
+pub(crate) mod clock;
 pub(crate) mod controller;
 mod denials;
 pub(crate) mod describe_cluster;
@@ -65,6 +66,7 @@ use crate::lease::Standing;
 use crate::limits;
 use crate::pending_request::RequestId;
 use crate::security_config::{Destination, SecurityConfig};
+use crate::wall_clock::{ClockQuery, ClockReading};
 
 /// A request to another node.
 #[derive(Clone, Debug)]
@@ -91,6 +93,8 @@ pub(crate) enum PeerCall {
     EndOffsets(EndOffsetsRequest),
     /// Checks whether another broker still lists this one.
     Standing(StandingQuery),
+    /// Reads another node's system clock.
+    Clock(ClockQuery),
 }
 
 /// The result of a [`PeerCall`].
@@ -117,6 +121,7 @@ pub(crate) enum PeerResult {
     Probed(Probe, ProbeResult),
     /// What this broker knows about the one that has asked.
     Standing(NodeId, Standing),
+    Clock(ClockQuery, ClockReading),
 }
 
 /// A call with everything that is needed to send it.
@@ -140,6 +145,7 @@ impl PeerCall {
             PeerCall::Called(_, request) => request.key(),
             PeerCall::Replicate(..) => ApiKey::Fetch,
             PeerCall::Cluster(_) | PeerCall::Standing(_) => ApiKey::DescribeCluster,
+            PeerCall::Clock(_) => ApiKey::ApiVersions,
             PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => ApiKey::ListOffsets,
             PeerCall::Probe(_) => ApiKey::DescribeConfigs,
         }
@@ -153,6 +159,7 @@ impl PeerCall {
             PeerCall::AuthorizerCheck(_) => authorizer_check::VERSIONS,
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
+            PeerCall::Clock(_) => clock::VERSIONS,
             PeerCall::Cluster(_) => describe_cluster::VERSIONS,
             PeerCall::Bounds(_) => log_bounds::VERSIONS,
             PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
@@ -174,6 +181,7 @@ impl PeerCall {
             }
             PeerCall::Standing(_) => limits::STANDING_TIMEOUT_MS,
             PeerCall::Controller(..) => limits::CONTROLLER_TIMEOUT_MS,
+            PeerCall::Clock(_) => limits::CLOCK_ROUND_TRIP_MS,
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => limits::FORWARDED_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::ShareState(_)) => limits::SHARE_STATE_TIMEOUT_MS,
@@ -211,6 +219,7 @@ impl OutboundRequest for PeerEnvelope {
             PeerCall::Replicate(fetch, by) => {
                 replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
+            PeerCall::Clock(_) => clock::write_request(w, version),
             PeerCall::Cluster(_) => describe_cluster::write_request(w, version),
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
             PeerCall::EndOffsets(request) => request.encode(w, version),
@@ -326,7 +335,7 @@ impl Peers {
             ChannelSettings {
                 to: to.clone(),
                 client_id: match lane {
-                    Lane::Probes | Lane::SecuredProbes => PROBE_CLIENT.into(),
+                    Lane::Probes | Lane::SecuredProbes | Lane::Clock(_) => PROBE_CLIENT.into(),
                     _ => Arc::clone(&self.client_id),
                 },
                 software_version: env!("CARGO_PKG_VERSION").into(),
@@ -473,6 +482,7 @@ impl Peers {
             (PeerCall::AuthorizerCheck(it), result) => {
                 PeerResult::AuthorizerCheck(call.to, it, authorizer_check::read_result(result))
             }
+            (PeerCall::Clock(query), result) => PeerResult::Clock(query, clock::read(result)),
             (PeerCall::Called(id, _), result) => PeerResult::Called(id, result.ok()),
             (PeerCall::Replicate(fetch, _), result) => {
                 let session = self.session(fetch.leader, fetch.fetcher);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ottla_channel::Versions;
 use ottla_controller::{Request, Response};
-use ottla_machine::{Conn, Dir, Level, NodeId, Note, Now, Rng, Switch, Ticket, quoted};
+use ottla_machine::{Conn, Dir, Level, NodeId, Note, Now, Rng, Switch, Ticket, WallMs, quoted};
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Reader, RequestHeader, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse};
@@ -90,6 +90,8 @@ pub(crate) struct RequestContext {
     pub store_checks: StoreChecks,
     /// Whether the controller is another node or currently unknown.
     pub controller_is_elsewhere: bool,
+    /// The system clock as this step has read it, without corrections.
+    pub system_clock: WallMs,
     /// The API versions of the last other node that was the controller.
     pub controller_versions: Option<Versions>,
     /// The heartbeats that have arrived in this step, for the failure detector.
@@ -154,6 +156,7 @@ impl RequestContext {
             forwarded: Forwarding::default(),
             store_checks: StoreChecks::default(),
             controller_is_elsewhere: false,
+            system_clock: WallMs(0),
             controller_versions: None,
             heartbeats: VecDeque::new(),
             pending: PendingRequests::default(),

@@ -72,8 +72,8 @@ pub const LOAD_BYTES: u32 = 16 << 20;
 /// to explain it. Kafka preallocates indexes, and a log may have lost segments.
 pub const PLAUSIBLE_FILE_BYTES: u64 = 64 << 20;
 
-/// The most that one offset adds to such a file: an entry of a producer snapshot.
-pub const FILE_BYTES_PER_OFFSET: u64 = 46;
+/// The most that one offset adds to such a file: two entries of a producer snapshot.
+pub const FILE_BYTES_PER_OFFSET: u64 = 2 * 46;
 
 /// The number of producers checked for expiration per slice. Equals the per-step record limit.
 pub const EXPIRE_PRODUCERS: Limit = Limit::new("producers looked at", 1024, 1);

@@ -7,15 +7,20 @@
 //! right one. Without the older entries, a producer that retries after a leader restart would get
 //! `OUT_OF_ORDER_SEQUENCE_NUMBER`, which is fatal in librdkafka.
 //!
+//! A producer expires by the time of its last append, because a client may choose any timestamps
+//! for its records. A snapshot stores that time in a copy of the producer's latest entry. If the
+//! time is unknown, as after a replay or with Kafka's snapshots, the next expiration check sets it.
+//!
 //! Invariants:
 //! - Recent batches: a producer has at most five, all of its latest epoch, oldest first.
 //! - Open transactions: the index of open transactions matches the producers' entries.
 //! - Exact undo: `restore` with the result of `apply` reverts that call.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use arrayvec::ArrayVec;
-use ottla_machine::{CollectBTree, Offset, ProducerId, Switch, plant};
+use ottla_machine::{CollectBTree, Doubt, Now, Offset, ProducerId, Switch, plant};
 use ottla_record::{Header, NO_SEQUENCE, crc32c, sequence_after};
 
 use crate::limits::REMEMBERED_BATCHES;
@@ -24,6 +29,8 @@ use crate::{AppendRejection, EndTransaction, ProducerView, RejectionKind};
 const VERSION: i16 = 1;
 const HEADER: usize = 10;
 const ENTRY: usize = 46;
+/// The position of the timestamp in an entry.
+const TIMESTAMP: Range<usize> = 26..34;
 
 /// The metadata of a recent batch, which its producer may retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,11 +53,21 @@ pub(crate) struct Producer {
     epoch: i16,
     batches: ArrayVec<BatchMetadata, REMEMBERED_BATCHES>,
     last_timestamp: i64,
+    /// A time at or after the last append, in milliseconds, if one is known.
+    appended_ms: Option<i64>,
     coordinator_epoch: i32,
     transaction: Option<i64>,
 }
 
 impl Producer {
+    /// Whether the producer has been inactive for `expiration_ms`.
+    fn check_expiration(&mut self, now: Now, expiration_ms: i64) -> bool {
+        // No append is in the future, so a time from a wrong clock cannot keep a producer forever.
+        let appended_ms = self.appended_ms.unwrap_or(i64::MAX).min(now.timestamp());
+        self.appended_ms = Some(appended_ms);
+        now.age_ms(appended_ms) >= expiration_ms && self.transaction.is_none()
+    }
+
     /// Encodes one snapshot entry.
     fn put(
         &self,
@@ -75,7 +92,7 @@ impl Producer {
     fn take(entry: &[u8; ENTRY], before: Option<&Producer>) -> Producer {
         let epoch = i16::from_be_bytes(field(entry, 8));
         let last_offset = i64::from_be_bytes(field(entry, 14));
-        let last_timestamp = i64::from_be_bytes(field(entry, 26));
+        let last_timestamp = i64::from_be_bytes(field(entry, TIMESTAMP.start));
         let first = i64::from_be_bytes(field(entry, 38));
         let mut batches = ArrayVec::new();
         if let Some(before) = before.filter(|before| before.epoch == epoch) {
@@ -97,6 +114,7 @@ impl Producer {
             epoch,
             batches,
             last_timestamp,
+            appended_ms: None,
             coordinator_epoch: i32::from_be_bytes(field(entry, 34)),
             transaction: (first >= 0).then_some(first),
         }
@@ -285,6 +303,13 @@ impl Producers {
         (before, first)
     }
 
+    /// Records the time at which a producer's batch or marker was appended.
+    pub(crate) fn on_appended(&mut self, id: ProducerId, now: Now) {
+        if let Some(producer) = self.by_id.get_mut(&id) {
+            producer.appended_ms = (now.doubt != Doubt::Unverified).then(|| now.timestamp());
+        }
+    }
+
     /// The producer's state, if it has any.
     pub(crate) fn get(&self, id: ProducerId) -> Option<&Producer> {
         self.by_id.get(&id)
@@ -347,6 +372,7 @@ impl Producers {
             epoch,
             batches: ArrayVec::new(),
             last_timestamp: -1,
+            appended_ms: None,
             coordinator_epoch: -1,
             transaction: None,
         });
@@ -354,6 +380,8 @@ impl Producers {
             known.epoch = epoch;
             known.batches.clear();
         }
+        // Only `on_appended` knows the time, and a replay does not call it.
+        known.appended_ms = None;
         known
     }
 
@@ -388,22 +416,22 @@ impl Producers {
     /// producers after `after`. Returns the ID to resume after, or `None` if all were checked.
     pub(crate) fn expire(
         &mut self,
-        now_ms: i64,
+        now: Now,
         expiration_ms: i64,
         after: Option<ProducerId>,
         most: usize,
     ) -> Option<ProducerId> {
+        if now.doubt == Doubt::Unverified {
+            return None;
+        }
         let from = after.map_or(ProducerId(i64::MIN), |id| {
             ProducerId(id.0.saturating_add(1))
         });
         let seen: Vec<(ProducerId, bool)> = self
             .by_id
-            .range(from..)
+            .range_mut(from..)
             .take(most)
-            .map(|(id, p)| {
-                let inactive = now_ms.saturating_sub(p.last_timestamp) >= expiration_ms;
-                (*id, inactive && p.transaction.is_none())
-            })
+            .map(|(id, producer)| (*id, producer.check_expiration(now, expiration_ms)))
             .collect();
         for (id, expired) in &seen {
             if *expired {
@@ -482,6 +510,9 @@ impl Producers {
             }
             let timestamp = producer.last_timestamp;
             producer.put(*id, newest, timestamp, producer.transaction, &mut out);
+            if let Some(appended_ms) = producer.appended_ms {
+                producer.put(*id, newest, appended_ms, producer.transaction, &mut out);
+            }
         }
         let count = ((out.len() - HEADER) / ENTRY) as i32;
         out[6..HEADER].copy_from_slice(&count.to_be_bytes());
@@ -504,10 +535,17 @@ impl Producers {
             return None;
         }
         let mut by_id = BTreeMap::<ProducerId, Producer>::new();
+        let mut previous = None;
         for entry in entries {
             let id = ProducerId(i64::from_be_bytes(field(entry, 0)));
-            let producer = Producer::take(entry, by_id.get(&id));
-            by_id.insert(id, producer);
+            let is_copy = previous.is_some_and(|it| differs_only_in_timestamp(it, entry));
+            previous = Some(entry);
+            if is_copy && let Some(producer) = by_id.get_mut(&id) {
+                producer.appended_ms = Some(i64::from_be_bytes(field(entry, TIMESTAMP.start)));
+            } else {
+                let producer = Producer::take(entry, by_id.get(&id));
+                by_id.insert(id, producer);
+            }
         }
         let first = |(id, producer): (&ProducerId, &Producer)| Some((producer.transaction?, *id));
         let open = by_id.iter().filter_map(first).collect_btree();
@@ -557,6 +595,10 @@ impl Producers {
     }
 }
 
+fn differs_only_in_timestamp(a: &[u8; ENTRY], b: &[u8; ENTRY]) -> bool {
+    a[..TIMESTAMP.start] == b[..TIMESTAMP.start] && a[TIMESTAMP.end..] == b[TIMESTAMP.end..]
+}
+
 fn field<const N: usize>(entry: &[u8; ENTRY], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&entry[at..at + N]);
@@ -566,8 +608,13 @@ fn field<const N: usize>(entry: &[u8; ENTRY], at: usize) -> [u8; N] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_machine::{Time, WallMs};
     use ottla_record::{Batch, Builder, BuilderSettings};
     use proptest::prelude::*;
+
+    fn at(ms: i64) -> Now {
+        Now::new(Time::ZERO, WallMs(ms))
+    }
 
     fn header(id: i64, epoch: i16, sequence: i32, count: i32, base_offset: i64) -> Header {
         // Some producers write in transactions.
@@ -680,15 +727,16 @@ mod tests {
         let mut p = Producers::default();
         for id in 0..10 {
             p.apply(&header(id * 2, 0, 0, 1, id), Switch::default());
+            p.on_appended(ProducerId(id * 2), at(1_000 + id));
         }
-        let after = p.expire(1_105, 100, None, 4);
+        let after = p.expire(at(1_105), 100, None, 4);
         assert_eq!((after, p.len()), (Some(ProducerId(6)), 6));
-        assert_eq!(p.expire(1_105, 100, after, 10), None);
+        assert_eq!(p.expire(at(1_105), 100, after, 10), None);
         assert_eq!(p.len(), 4);
         // A producer with an open transaction does not expire.
         p.apply(&header(7, 0, 0, 1, 50), Switch::default());
         assert_eq!(p.first_unstable(Offset(0)), Some(Offset(50)));
-        p.expire(9_999, 100, None, 99);
+        p.expire(at(9_999), 100, None, 99);
         assert_eq!(p.len(), 1);
         let marker = Marker {
             coordinator_epoch: 3,
@@ -711,6 +759,7 @@ mod tests {
             for (i, (id, epoch, sequence, count)) in batches.iter().enumerate() {
                 let header = header(*id, *epoch, *sequence, *count, i as i64 * 10);
                 let before = p.apply(&header, Switch::default());
+                if *count > 1 { p.on_appended(ProducerId(*id), at(i as i64)) }
                 if i < keep { kept = p.clone() } else { undo.push((ProducerId(*id), before)) }
             }
             for (id, before) in undo.into_iter().rev() {

@@ -4,6 +4,8 @@
 //! Invariants:
 //! - Committed data only: a segment is deleted only if it is entirely below the high watermark. The
 //!   active segment is never deleted.
+//! - Leader decides: a follower deletes only below its leader's log start offset, or what the
+//!   object store has. It may lead later, and the other replicas would then adopt its start.
 //! - Verified age: a segment is deleted by age only if its newest timestamp was computed from its
 //!   batches or verified against the batch that has it, because the time index has no checksum.
 //! - Oldest first: a segment's file is removed only after the files of all earlier segments are
@@ -27,7 +29,8 @@
 use std::collections::VecDeque;
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, shrink, sometimes,
+    DiskOp, DiskOutput, Doubt, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, shrink,
+    sometimes,
 };
 use ottla_record::{HEADER_LEN, Header};
 
@@ -74,6 +77,8 @@ pub(crate) struct Retention {
     pub(crate) waits: bool,
     /// The producer ID at which the expiration scan resumes.
     pub(crate) producers_expired_to: Option<ProducerId>,
+    /// Whether another replica decides on the log start offset.
+    follows: bool,
 }
 
 impl Log {
@@ -85,8 +90,10 @@ impl Log {
         }
         self.retention.producers_expired_to = None;
         self.expire_producers(now);
-        for segment in self.segments.values_mut() {
-            segment.first_seen_ms.get_or_insert(now.wall.0);
+        if now.doubt != Doubt::Unverified {
+            for segment in self.segments.values_mut() {
+                segment.first_seen_ms.get_or_insert(now.timestamp());
+            }
         }
         let mut expired = self.expired_segments(now, fx);
         self.retention.waits = expired.waits;
@@ -115,6 +122,17 @@ impl Log {
         if gone {
             out.push(LogEvent::Started(self.start));
         }
+    }
+
+    /// Sets whether [`Log::retain`] leaves the log start offset to another replica.
+    pub fn set_follows(&mut self, follows: bool) {
+        self.retention.follows = follows;
+    }
+
+    /// Whether this replica deletes by age and size. Local retention of a tiered log does not move
+    /// the log start offset, so every replica applies it.
+    fn applies_limits(&self) -> bool {
+        self.config.delete && (!self.retention.follows || self.offloads())
     }
 
     /// Whether the files of deleted segments are still being removed.
@@ -146,7 +164,7 @@ impl Log {
                 || !(passed || too_big || self.is_too_old(segment, now));
             if kept {
                 let unknown = segment.certainty == Certainty::Unknown && !is_last;
-                expired.age_unknown = (self.config.delete && unknown).then_some(segment.base);
+                expired.age_unknown = (self.applies_limits() && unknown).then_some(segment.base);
                 break;
             }
             if !passed && !too_big && segment.certainty < Certainty::Proved {
@@ -187,7 +205,7 @@ impl Log {
     /// Checks one slice of the producers for expiration. `settle` continues until all are checked.
     pub(crate) fn expire_producers(&mut self, now: Now) {
         self.retention.producers_expired_to = self.producers.expire(
-            now.wall.0,
+            now,
             self.config.producer_id_expiration_ms,
             self.retention.producers_expired_to,
             EXPIRE_PRODUCERS.of(self.switch),
@@ -312,18 +330,18 @@ impl Log {
     fn surplus(&self) -> Option<u64> {
         let limit = u64::try_from(self.config.retention_bytes).ok()?;
         let surplus = self.size().checked_sub(limit)?;
-        self.config.delete.then_some(surplus)
+        self.applies_limits().then_some(surplus)
     }
 
     fn is_too_old(&self, segment: &Segment, now: Now) -> bool {
         let limit = self.config.retention_ms;
         plant!(self.switch, "segments-deleted-early" => let limit = if limit > 0 { limit / 4 } else { limit });
         let newest = segment.newest.map(|newest| newest.timestamp);
-        self.config.delete
+        self.applies_limits()
             && limit >= 0
             && newest
                 .or(segment.first_seen_ms)
-                .is_some_and(|newest| now.wall.0.saturating_sub(newest) > limit)
+                .is_some_and(|newest| now.age_ms(newest) > limit)
     }
 
     fn is_rebuilt(&self, base: i64, fx: &mut impl Emit) -> bool {

@@ -112,7 +112,7 @@ impl Log {
         };
         let kind = if end.commit { COMMIT } else { ABORT };
         let value = end_transaction_value(end.coordinator_epoch);
-        let batch = control_batch(settings, now.wall.0, &[(kind, &value)]);
+        let batch = control_batch(settings, now.timestamp(), &[(kind, &value)]);
         self.append(now, batch, epoch, Origin::Node)
     }
 

@@ -1,6 +1,9 @@
 //! Time as plain values. Deadlines use monotonic time ([`Time`]), and persisted timestamps use
 //! wall-clock time ([`WallMs`]). The driver reads both clocks once per turn and passes them to the
 //! machine as [`Now`].
+//!
+//! A wall clock can be wrong. Code that deletes by age therefore never compares with `now.wall`: it
+//! stores [`Now::timestamp`], and asks [`Now::age_ms`].
 
 use core::time::Duration;
 
@@ -45,4 +48,58 @@ pub struct Now {
     pub mono: Time,
     /// Wall-clock time, for values that are persisted or displayed.
     pub wall: WallMs,
+    /// How wrong `wall` may be. A driver has no doubt; a broker adds its own.
+    pub doubt: Doubt,
+}
+
+/// The evidence against a reading of the wall clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Doubt {
+    /// The reading is trusted.
+    #[default]
+    None,
+    /// The reading has not been compared with any other yet.
+    Unverified,
+    /// The true time may be earlier.
+    Ahead {
+        /// The difference, in milliseconds.
+        by_ms: i64,
+        /// Timestamps from here on were taken from the same clock, so their age is exact.
+        since: WallMs,
+    },
+    /// The true time may be later.
+    Behind {
+        /// The difference, in milliseconds.
+        by_ms: i64,
+    },
+}
+
+impl Now {
+    /// A reading without doubt.
+    pub const fn new(mono: Time, wall: WallMs) -> Now {
+        Now {
+            mono,
+            wall,
+            doubt: Doubt::None,
+        }
+    }
+
+    /// The timestamp for data that expires: the latest time that it may be.
+    pub fn timestamp(self) -> i64 {
+        match self.doubt {
+            Doubt::Behind { by_ms } => self.wall.0.saturating_add(by_ms),
+            _ => self.wall.0,
+        }
+    }
+
+    /// The least age that a timestamp may have, in milliseconds. It is negative if the timestamp
+    /// may be in the future.
+    pub fn age_ms(self, timestamp: i64) -> i64 {
+        let age_ms = self.wall.0.saturating_sub(timestamp);
+        match self.doubt {
+            Doubt::Unverified => i64::MIN,
+            Doubt::Ahead { by_ms, since } if timestamp < since.0 => age_ms.saturating_sub(by_ms),
+            _ => age_ms,
+        }
+    }
 }

@@ -129,10 +129,7 @@ struct World {
 }
 
 fn at(ms: i64) -> Now {
-    Now {
-        mono: Time::ZERO.after_ms(ms),
-        wall: WallMs(ms),
-    }
+    Now::new(Time::ZERO.after_ms(ms), WallMs(ms))
 }
 
 fn ticket(slot: u32) -> Ticket {

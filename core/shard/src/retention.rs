@@ -3,7 +3,7 @@
 //! immediately when a topic's configuration changes.
 //!
 //! The log decides what to delete: never data at or above the high watermark, and nothing by age or
-//! size in a compact-only topic.
+//! size in a compact-only topic. Only a leader moves the log start offset.
 
 use std::ops::Range;
 
@@ -62,6 +62,8 @@ impl RetentionCheck {
         let partition = partition.filter(|it| it.is_open() && !dirs[it.dir].offline)?;
         let replica = partition.replica_mut()?;
         let mut events = Vec::new();
+        let follows = replica.leader().is_none();
+        replica.log_mut().set_follows(follows);
         replica.log_mut().retain(now, fx, &mut events);
         self.postponed |= replica.log().retention_waits();
         // With acks=1, nothing else may ever flush these records. The next pass then finds them

@@ -94,6 +94,13 @@ impl<'a> ReplicaView<'a> {
             .is_some_and(|leader| leader.isr().any(|it| it == replica))
     }
 
+    /// The least log start offset that the in-sync followers have reported, if this node leads and
+    /// has enough of them.
+    pub fn followers_start(&self) -> Option<Offset> {
+        let start = self.leader?.low_watermark();
+        (start >= Offset(0)).then_some(start)
+    }
+
     /// The producers that its log remembers.
     pub fn producers(&self) -> impl Iterator<Item = ProducerView> + 'a {
         self.log.into_iter().flat_map(Log::producer_views)

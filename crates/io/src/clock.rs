@@ -26,11 +26,9 @@ impl Clock {
             Ok(after) => after.as_millis() as i64,
             Err(before) => -(before.duration().as_millis() as i64),
         };
-        Now {
-            // Add one nanosecond, so that no turn happens at `Time::ZERO`.
-            mono: Time::ZERO.after(since).after(Duration::from_nanos(1)),
-            wall: WallMs(wall),
-        }
+        // Add one nanosecond, so that no turn happens at `Time::ZERO`.
+        let mono = Time::ZERO.after(since).after(Duration::from_nanos(1));
+        Now::new(mono, WallMs(wall))
     }
 
     /// Advances monotonic time to `at`, unless it is already later.

@@ -207,7 +207,7 @@ impl<M: Machine> Future for Driver<M> {
             return Poll::Ready(());
         };
         let in_turn = locked(&driver.shared.turn);
-        let ahead_ms = {
+        {
             let mut inbox = locked(&driver.shared.inbox);
             if inbox.stop {
                 drop((inbox, in_turn));
@@ -222,11 +222,9 @@ impl<M: Machine> Future for Driver<M> {
             running.idle_inspections.append(&mut inbox.idle_inspections);
             running.polls_network = !inbox.network_paused;
             running.skips_wait |= std::mem::take(&mut inbox.skips_wait);
-            inbox.ahead_ms
-        };
+        }
         driver.shared.products.take(&mut running.products);
-        let mut now = driver.clock.now();
-        now.wall.0 += ahead_ms;
+        let now = driver.clock.now();
         let (shared, replies) = (&driver.shared, &driver.replies);
         let next = catch_unwind(AssertUnwindSafe(|| running.turn(now, shared, replies)));
         drop(in_turn);

@@ -68,8 +68,6 @@ pub(crate) struct Inbox<M: Machine> {
     pub(crate) stop: bool,
     /// Whether the machine is paused.
     pub(crate) paused: bool,
-    /// The milliseconds added to the wall-clock time that the machine sees.
-    pub(crate) ahead_ms: i64,
     /// Whether network events are withheld from the machine.
     pub(crate) network_paused: bool,
     /// Whether to skip the wait for the next deadline.
@@ -96,7 +94,6 @@ impl<M: Machine> Shared<M> {
                 idle_inspections: Vec::new(),
                 stop: false,
                 paused: false,
-                ahead_ms: 0,
                 network_paused: false,
                 skips_wait: false,
                 gone: false,
@@ -166,22 +163,10 @@ impl<M: Machine> CommandSender<M> {
         is_running
     }
 
-    /// Moves the machine's wall clock ahead by `ms`, until this is called again with 0.
-    ///
-    /// In the meantime, the machine receives only its owner's commands, so no peer observes the
-    /// shifted time. Deadlines are not affected.
-    pub fn set_ahead(&self, ms: i64) -> bool {
-        self.shared.leave(|inbox| {
-            inbox.ahead_ms = ms;
-            inbox.network_paused = ms != 0;
-        })
-    }
-
-    /// Like `set_ahead`, but keeps the network running, for a group of machines whose clocks are
-    /// all shifted. Use [`NetworkFaults`](crate::NetworkFaults) to isolate peers that must not
-    /// observe the shifted time.
-    pub fn set_ahead_with_others(&self, ms: i64) -> bool {
-        self.shared.leave(|inbox| inbox.ahead_ms = ms)
+    /// Withholds network events from the machine, or delivers them again. Commands and deadlines
+    /// are not affected.
+    pub fn pause_network(&self, paused: bool) -> bool {
+        self.shared.leave(|inbox| inbox.network_paused = paused)
     }
 
     /// Runs `look` on the machine's thread between two turns, and blocks until it returns. Returns

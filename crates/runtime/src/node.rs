@@ -210,13 +210,21 @@ impl NodeHandle {
     /// Runs the node's clock `ms` ahead until this is called with 0. Client requests wait
     /// meanwhile.
     pub fn set_ahead(&self, ms: i64) {
-        self.commands.set_ahead(ms);
+        if ms != 0 {
+            self.commands.pause_network(true);
+        }
+        self.set_ahead_with_others(ms);
+        if ms == 0 {
+            self.commands.pause_network(false);
+        }
     }
 
     /// Like [`NodeHandle::set_ahead`], for when all nodes of a cluster move their clocks. Traffic
     /// between the nodes continues.
     pub fn set_ahead_with_others(&self, ms: i64) {
-        self.commands.set_ahead_with_others(ms);
+        self.command(BrokerCommand::ShiftClock { ms });
+        // A turn handles network events before commands, so wait until this one has taken effect.
+        self.inspect_quiet(|_| ());
     }
 
     /// Like [`NodeHandle::inspect`], but waits until the broker has no operation in flight.

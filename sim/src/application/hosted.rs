@@ -160,10 +160,7 @@ impl Hosted {
         oracles: &mut Oracles,
     ) -> bool {
         let is_extra = self.due_at().is_none_or(|at| oracles.now < at);
-        let now = Now {
-            mono: Time(self.origin + oracles.now),
-            wall: WallMs(oracles.wall),
-        };
+        let now = Now::new(Time(self.origin + oracles.now), WallMs(oracles.wall));
         self.collect_events(oracles);
         while let Some(event) = self.events.pop_front() {
             self.client.step(now, event, &mut self.fx);

@@ -27,7 +27,7 @@ use crate::script::{Fault, Operation, Place};
 /// The width of a sequence gap. No later batch reaches that sequence.
 const GAP: i32 = 1 << 24;
 
-/// Kafka expires producers by their batches' timestamps. A gap is sent only if producers last at
+/// An expired producer may start at any sequence number. A gap is sent only if producers last at
 /// least `REMEMBERED_MS` and the last batch is younger than `YOUNG_MS`.
 const REMEMBERED_MS: i64 = 60_000;
 const YOUNG_MS: i64 = 10_000;

@@ -11,7 +11,6 @@ use crate::atlas::{Entry, Slow};
 use crate::group_log::TOPIC;
 use crate::groups::GroupResponse;
 use crate::history::{Ask, Death, Reply, Seen, SentRequest};
-use crate::ledger::Sent;
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation};
 
@@ -104,26 +103,16 @@ pub(super) fn may_have_expired_producer(scene: &Scene<'_>, timestamp: i64) -> bo
     scene.clock.latest(scene.at) - timestamp >= kept
 }
 
-/// Whether the partition may have expired this producer, by its batches' timestamps or the node's
-/// clock. As in Kafka, a retry is then appended twice.
-pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, id: i64, now: Nanos) -> bool {
+/// Whether the partition may have expired a producer. The timestamps of its batches do not matter.
+/// As in Kafka, a retry is then appended twice.
+pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, now: Nanos) -> bool {
     let kept = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
-    let latest = scene.clock.latest(now);
-    let sent = scene.ledger.sent.values();
-    let mut its_own = sent.filter(|sent| {
-        let of = sent.batch.producer;
-        sent.index == index && *sent.topic == *topic && of.is_some_and(|of| of.id == id)
-    });
-    let is_old = |sent: &Sent| {
-        let newest = sent.batch.records.iter().map(|(_, time)| *time).max();
-        newest.is_none_or(|newest| latest - newest >= kept)
-    };
     // A replica that starts again at its leader's log start offset has no earlier producer state.
     let mut partitions = scene.observer.partitions.iter();
     let restarted = scene.script.is_cluster()
         && partitions
             .any(|(id, it)| *it.topic == *topic && id.index == index && it.highest_start > 0);
-    scene.clock.aged(0, now, now) >= kept || restarted || its_own.any(is_old)
+    scene.clock.aged(0, now, now) >= kept || restarted
 }
 
 /// Tracks which requests may have to wait for an earlier one on their connection.

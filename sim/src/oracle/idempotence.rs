@@ -81,7 +81,7 @@ fn check_rejection(
     else {
         return Ok(());
     };
-    if book.struck.is_some() || forgets(scene, partition, producer.id) {
+    if book.struck.is_some() || forgets(scene, partition) {
         return Ok(());
     }
     let its_own = |batch: &Batch| {
@@ -128,10 +128,7 @@ fn check_offset(scene: &Scene<'_>, named: &Named, batch: &Batch, base: i64) -> V
             scene.name(partition)
         );
     }
-    let Some(producer) = batch.producer else {
-        return Ok(());
-    };
-    if scene.atlas.has_corrupt_producer_snapshot(partition) {
+    if batch.producer.is_none() || scene.atlas.has_corrupt_producer_snapshot(partition) {
         return Ok(());
     }
     let other = book
@@ -141,7 +138,7 @@ fn check_offset(scene: &Scene<'_>, named: &Named, batch: &Batch, base: i64) -> V
         .take(64)
         .find(|(at, acked)| **at != base && acked.batch.records == batch.records);
     match other {
-        Some((first, _)) if !forgets(scene, partition, producer.id) => fired!(
+        Some((first, _)) if !forgets(scene, partition) => fired!(
             "{}: an idempotent batch is at {first}, but its retry was acknowledged at {base}",
             scene.name(partition)
         ),
@@ -150,9 +147,9 @@ fn check_offset(scene: &Scene<'_>, named: &Named, batch: &Batch, base: i64) -> V
 }
 
 /// As [`excuses::forgets`], at the current time.
-fn forgets(scene: &Scene<'_>, partition: Partition, id: i64) -> bool {
+fn forgets(scene: &Scene<'_>, partition: Partition) -> bool {
     let topic = scene.ledger.topics.get(&partition.topic);
-    topic.is_some_and(|topic| excuses::forgets(scene, &topic.name, partition.index, id, scene.at))
+    topic.is_some_and(|topic| excuses::forgets(scene, &topic.name, partition.index, scene.at))
 }
 
 fn first_unclean_election(scene: &Scene<'_>, partition: Partition) -> Option<Nanos> {
@@ -195,8 +192,8 @@ fn check_fetched(scene: &Scene<'_>) -> Verdict {
             } else {
                 allowed
             };
-            let forgotten = |producer: Producer| forgets(scene, *partition, producer.id);
-            if *count > allowed && !shown.batch.producer.is_some_and(forgotten) {
+            let forgotten = || shown.batch.producer.is_some() && forgets(scene, *partition);
+            if *count > allowed && !forgotten() {
                 return fired!(
                     "{}: {first:?} is stored {count} times, again at {base}",
                     scene.name(*partition)
@@ -232,7 +229,7 @@ fn in_sequence(
     let book = scene.ledger.books.get(&partition);
     let struck = book.is_some_and(|book| book.struck.is_some());
     require!(
-        fits || struck || forgets(scene, partition, producer.id),
+        fits || struck || forgets(scene, partition),
         "{} at {base}: after sequence {} with {records} records of producer {} comes {}",
         scene.name(partition),
         before.sequence,

@@ -1,7 +1,8 @@
 //! Checks that periodic tasks run. After the faults, clients stay idle for several of the script's
 //! intervals. Work that was due in the first half of that time must be done by its end:
 //!
-//! - No inactive segment exceeds the retention time or size, or lies below the log start offset.
+//! - No inactive segment lies below the log start offset, or exceeds the retention time or size on
+//!   a leader.
 //! - The metadata log after the newest snapshot is below the threshold for another one.
 //! - Data that was written `flush.ms` ago is durable.
 //! - The high watermark checkpoint is current.
@@ -47,7 +48,7 @@ const MIN_PERIODS: u64 = 6;
 pub struct Rest {
     /// Its duration.
     pub lasted: Nanos,
-    /// The wall clock at its end, in milliseconds.
+    /// The earliest time that the node may go by at its end, in milliseconds.
     pub wall: i64,
     /// Whether the node is still receiving a request that its client has abandoned.
     pub is_receiving: bool,
@@ -170,7 +171,9 @@ fn check_retention(
     let (first, newest) = sizes[0];
     let all: u64 = sizes.iter().map(|(size, _)| size).sum();
     let policy = layers.text("cleanup.policy").unwrap_or_default();
-    let deletes = policy.contains("delete") && *next <= held.high_watermark.0;
+    // A follower waits for its leader's log start offset.
+    let decides = held.leader_epoch.is_some() || layers.is("remote.storage.enable");
+    let deletes = decides && policy.contains("delete") && *next <= held.high_watermark.0;
     let (most_ms, most) = (
         layers.integer("retention.ms"),
         layers.integer("retention.bytes"),

@@ -58,7 +58,7 @@ impl Oracle for Recovery {
             });
             let known = known.collect();
             let now = scene.at + rehearsal.lasted;
-            let forgets = |id| excuses::forgets(scene, held.topic, held.id.index, id, now);
+            let forgets = excuses::forgets(scene, held.topic, held.id.index, now);
             let all = found.filter(|_| goes_on).unwrap_or(left);
             // A marker that the coordinator has just appended is not in the files yet.
             if !goes_on || held.written == held.assigned {
@@ -130,7 +130,7 @@ fn producers(
     left: &LogOnDisk,
     known: &BTreeMap<i64, (i16, i32)>,
     compacted: bool,
-    forgets: impl Fn(i64) -> bool,
+    forgets: bool,
 ) -> Verdict {
     let mut last: BTreeMap<i64, (i16, i32)> = BTreeMap::new();
     for batch in &left.batches {
@@ -170,7 +170,7 @@ fn producers(
             && last.1 == NO_SEQUENCE
             && known.get(&id).is_some_and(|it| it.0 == last.0);
         let later = later || aborted || outlived;
-        if known.get(&id) != Some(&last) && !later && !forgets(id) {
+        if known.get(&id) != Some(&last) && !later && !forgets {
             return fired!(
                 "{name}: the log ends for producer {id} with epoch and sequence {last:?}, but its state is {:?}",
                 known.get(&id)
@@ -190,7 +190,7 @@ fn acknowledged(
     scene: &Scene<'_>,
     partition: Partition,
     known: &BTreeMap<i64, (i16, i32)>,
-    forgets: impl Fn(i64) -> bool,
+    forgets: bool,
 ) -> Verdict {
     let book = scene.ledger.books.get(&partition);
     let sure = scene.atlas.flush_on_ack && !scene.ledger.may_be_deleted(&partition.topic);
@@ -210,7 +210,7 @@ fn acknowledged(
         let is_known = |(epoch, known): &(i16, i32)| {
             *epoch > of.epoch || *epoch == of.epoch && is_at_or_after(*known, last)
         };
-        if !known.get(&id).is_some_and(is_known) && !forgets(id) {
+        if !known.get(&id).is_some_and(is_known) && !forgets {
             return fired!(
                 "{}: sequence {last} of producer {id} was acknowledged at {base}, but its state is {:?}",
                 scene.name(partition),
@@ -290,7 +290,7 @@ mod tests {
                 log,
                 &BTreeMap::from([(id, known)]),
                 compacted,
-                |_| false,
+                false,
             )
         };
         passes(remembered((0, 19), false));
@@ -298,7 +298,7 @@ mod tests {
         fires(remembered((0, 21), false), "its state is Some((0, 21))");
         passes(remembered((0, 21), true));
         fires(
-            producers("t0-0", log, &BTreeMap::new(), false, |_| false),
+            producers("t0-0", log, &BTreeMap::new(), false, false),
             "its state is None",
         );
     }
@@ -313,7 +313,7 @@ mod tests {
         let mut known = |last: Option<(i16, i32)>| {
             let known = last.map(|last| (7, last)).into_iter().collect();
             rig.judge(None, |_, scene| {
-                acknowledged(scene, partition, &known, |_| false)
+                acknowledged(scene, partition, &known, false)
             })
         };
         passes(known(Some((1, 6))));
@@ -328,9 +328,9 @@ mod tests {
         let mut log = on_disk::log(&media, "t0-0", false);
         let id = log.batches[0].producer.expect("an idempotent producer").id;
         let known = BTreeMap::from([(id, (0, 9)), (id + 1, (0, 0))]);
-        let unlogged = producers("t0-0", &log, &known, false, |_| false);
+        let unlogged = producers("t0-0", &log, &known, false, false);
         fires(unlogged, "has state but no batch in the log");
         log.first = 5;
-        passes(producers("t0-0", &log, &known, false, |_| false));
+        passes(producers("t0-0", &log, &known, false, false));
     }
 }

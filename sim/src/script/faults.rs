@@ -247,6 +247,12 @@ pub enum Fault {
         /// The distance in milliseconds. May be negative.
         ms: i64,
     },
+    /// The wall clock of a node is set wrong, and stays so after the other faults have ended. Only
+    /// a minority of nodes may have this fault.
+    WrongClock {
+        /// How far it is ahead from now on, in milliseconds.
+        ms: i64,
+    },
     /// The wall clock stops.
     WallFreeze {
         /// How long.

@@ -398,7 +398,7 @@ fn adapt_faults(stream: &mut Stream, script: &mut Script) {
     let (is_cluster, count) = (script.is_cluster(), script.applications.len() as u32);
     script.faults.retain_mut(|fault| match &mut fault.what {
         Fault::Visit { .. } | Fault::Damage(_) | Fault::Age => false,
-        Fault::WallJump { .. } | Fault::WallFreeze { .. } => false,
+        Fault::WallJump { .. } | Fault::WallFreeze { .. } | Fault::WrongClock { .. } => false,
         // These lose a disk twice, which can destroy a new partition that has only that replica.
         Fault::Unmount { .. } | Fault::Restore => false,
         Fault::Wipe => is_cluster,

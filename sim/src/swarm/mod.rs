@@ -23,6 +23,7 @@ mod sizes;
 mod tiered;
 mod tiny_segments;
 mod transactions;
+mod wrong_clocks;
 
 use serde::Deserialize;
 
@@ -112,6 +113,9 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         && stream(62).one_in(10)
     {
         overload::add(&mut stream(63), &mut script);
+    }
+    if kind != Profile::Calm && script.security.is_none() && stream(74).one_in(3) {
+        wrong_clocks::add(&mut stream(75), &mut script);
     }
     script.faults.sort_by_key(|fault| fault.at);
     script

@@ -35,6 +35,7 @@ impl World {
                     self.clock.skew(id, ms)
                 }
                 Fault::WallJump { ms } if index(id) == 0 => self.clock.jump(self.now, ms),
+                Fault::WrongClock { ms } => self.clock.set_wrong(id, ms),
                 ref what => {
                     self.inject_into_process(id, what);
                     self.inject_into_disk(id, what);

@@ -134,7 +134,7 @@ impl World {
         for id in self.script.topology.ids() {
             let rest = Rest {
                 lasted: self.now - self.rest.0,
-                wall: self.clock.wall_of(id, self.now),
+                wall: self.clock.confirmed(id, self.now, self.script.is_cluster()),
                 is_receiving: self.around.net.is_draining(id),
             };
             self.judge(id, |oracles, stage| oracles.rested(stage, rest));

@@ -61,10 +61,7 @@ struct TestLog {
     blocks: Blocks,
 }
 
-const NOW: Now = Now {
-    mono: Time(1_000_000_000),
-    wall: WallMs(1_000_000),
-};
+const NOW: Now = Now::new(Time(1_000_000_000), WallMs(1_000_000));
 
 impl TestLog {
     fn open(disk: Disk, start: Start) -> TestLog {

@@ -108,10 +108,7 @@ impl Node {
             in_flight: Underway::default(),
             jobs: VecDeque::new(),
             fx: Effects::new(),
-            now: Now {
-                mono: Time(1_000_000_000),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time(1_000_000_000), WallMs(1_700_000_000_000)),
             reply: None,
             client: None,
             events: VecDeque::from([Event::Command(BrokerCommand::Start(Box::new(start)))]),

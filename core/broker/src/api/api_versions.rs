@@ -4,6 +4,8 @@
 //! version 0 response with UNSUPPORTED_VERSION and only this API's versions, so that the client can
 //! retry. The response header is always version 0.
 //!
+//! Another node's [clock query](crate::peers::clock) gets only the system clock.
+//!
 //! Version notes: 3: features, and the client's software name and version, which are validated. 4:
 //! features with minimum level 0 (version 3 cannot express them and omits them). 5: the cluster and
 //! node that the client expects; a mismatch gets REBOOTSTRAP_REQUIRED (KIP-1242).
@@ -21,6 +23,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use super::{Access, Api, ApiOutcome, advertised, forwarded, never, table};
 use crate::cluster;
 use crate::connection::Reply;
+use crate::peers::clock;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 
@@ -54,6 +57,11 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     };
     if let Some(code) = refused {
         return Ok(ApiOutcome::Now(reject(context, &call, code, Vec::new())));
+    }
+    if request.client_software_name == clock::NAME {
+        let response = clock::response(context.system_clock);
+        let reply = context.encode(&call, |w, version| response.encode(w, version));
+        return Ok(ApiOutcome::Now(reply));
     }
     if call.version >= 3 {
         let software = format!(

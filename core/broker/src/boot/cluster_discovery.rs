@@ -189,10 +189,7 @@ mod tests {
     use super::*;
     use ottla_machine::WallMs;
 
-    const NOW: Now = Now {
-        mono: Time(1_000_000_000),
-        wall: WallMs(0),
-    };
+    const NOW: Now = Now::new(Time(1_000_000_000), WallMs(0));
 
     fn at(port: u16) -> Endpoint {
         Endpoint {

@@ -9,10 +9,7 @@ use ottla_testdisk::{Disk, EXPECTED, Files, ROOT, Underway, fates, recorded};
 use super::*;
 
 const ZERO: &str = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
-const NOW: Now = Now {
-    mono: Time(1_000_000_000),
-    wall: WallMs(1_700_000_000_000),
-};
+const NOW: Now = Now::new(Time(1_000_000_000), WallMs(1_700_000_000_000));
 
 #[derive(Default)]
 struct Out(Vec<(Op, DiskOp)>);

@@ -409,10 +409,7 @@ mod tests {
 
     #[test]
     fn unregistered_broker_registers_again_unless_it_is_stopping() {
-        let now = Now {
-            mono: Time(1_000_000_000),
-            wall: WallMs(0),
-        };
+        let now = Now::new(Time(1_000_000_000), WallMs(0));
         let unknown = || {
             let why = (ErrorCode::BrokerIdNotRegistered, String::new());
             Response::BrokerHeartbeat(Err(why))

@@ -251,10 +251,7 @@ mod tests {
     use super::*;
 
     fn at(seconds: u64) -> Now {
-        Now {
-            mono: Time::ZERO.after(Duration::from_secs(seconds)),
-            wall: WallMs(0),
-        }
+        Now::new(Time::ZERO.after(Duration::from_secs(seconds)), WallMs(0))
     }
 
     fn snapshots(settings: &[(&str, &str)]) -> SnapshotSchedule {

@@ -144,6 +144,7 @@ impl Broker {
                 self.front_mut().on_forwarded(now, it.call, None);
             }
             PeerResult::Called(id, body) => self.front_mut().on_called(now, id, body),
+            PeerResult::Clock(query, reading) => self.clock.on_reading(now.mono, &query, reading),
             PeerResult::Cluster(from, answer) => self.on_cluster(now, &from, answer, fx),
             PeerResult::Probed(probe, result) => self.on_probed(now, &probe, result, fx),
             PeerResult::Standing(witness, standing) => self.on_standing(now, witness, standing),

@@ -96,10 +96,7 @@ impl World {
             underway: Underway::default(),
             jobs: VecDeque::new(),
             fx: Effects::new(),
-            now: Now {
-                mono: Time(1_000_000_000),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time(1_000_000_000), WallMs(1_700_000_000_000)),
             rng: rng(seed),
             told: Vec::new(),
             notes: Vec::new(),

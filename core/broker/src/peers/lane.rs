@@ -49,6 +49,8 @@ pub(super) enum Lane {
     Metrics,
     /// Checks whether other brokers still list this one.
     Standing,
+    /// Clock queries, whose round trip must not include another request's wait.
+    Clock(Destination),
 }
 
 impl Lane {
@@ -84,6 +86,7 @@ impl Lane {
             PeerCall::Probe(_) => Lane::Probes,
             PeerCall::EndOffsets(_) => Lane::Metrics,
             PeerCall::Standing(_) => Lane::Standing,
+            PeerCall::Clock(query) => Lane::Clock(query.witness.listener),
         }
     }
 
@@ -106,6 +109,7 @@ impl Lane {
             | Lane::SecuredProbes
             | Lane::Standing
             | Lane::Metrics => Some(Destination::Broker),
+            Lane::Clock(listener) => Some(listener),
             Lane::Probes => None,
         }
     }

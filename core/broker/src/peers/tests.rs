@@ -78,10 +78,7 @@ impl Pair {
                 Rng::new([1; 32]),
                 Switch::default(),
             ),
-            now: Now {
-                mono: Time::ZERO,
-                wall: WallMs(0),
-            },
+            now: Now::new(Time::ZERO, WallMs(0)),
             highest: RELEASES.map(|(key, it)| (key, it[release])).into(),
             received: Vec::new(),
             open: Vec::new(),

@@ -134,10 +134,7 @@ impl Harness {
                 Switch::default(),
             ),
             fx: Effects::new(),
-            now: Now {
-                mono: Time(1_000_000_000),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time(1_000_000_000), WallMs(1_700_000_000_000)),
             fold: ImageBuilder::new(),
             logs: BTreeMap::new(),
             clients: BTreeMap::new(),

@@ -100,10 +100,7 @@ impl World {
             channel: Channel::new(settings, Rng::new([7; 32])),
             names: ConnectionIds::default(),
             ended: Vec::new(),
-            now: Now {
-                mono: Time::ZERO,
-                wall: WallMs(0),
-            },
+            now: Now::new(Time::ZERO, WallMs(0)),
             conn: None,
             want: None,
             coming: BytesMut::new(),

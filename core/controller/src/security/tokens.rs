@@ -112,7 +112,7 @@ pub(crate) fn remove_expired(draft: &mut Draft, ctx: &DecisionContext<'_>, timer
     let image = draft.image().clone();
     let mut expired = image
         .delegation_tokens()
-        .filter(|it| it.is_expired(ctx.now.wall));
+        .filter(|it| ctx.now.age_ms(it.expires.min(it.max_expires).0) > 0);
     for token in expired.by_ref().take(limits::TOKEN_REMOVALS) {
         remove(draft, token);
     }

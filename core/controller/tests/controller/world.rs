@@ -270,10 +270,7 @@ impl World {
 }
 
 pub fn at(ms: i64) -> Now {
-    Now {
-        mono: Time::ZERO.after_ms(ms),
-        wall: WallMs(ms),
-    }
+    Now::new(Time::ZERO.after_ms(ms), WallMs(ms))
 }
 
 pub fn registration(id: NodeId, incarnation: u8, previous_epoch: i64) -> Registration {

@@ -138,8 +138,8 @@ impl<'a, E> Turn<'a, E> {
         self.respond(ticket, Response::Synced(synced));
     }
 
-    /// The wall time, milliseconds.
+    /// The wall time to store in a record, in milliseconds.
     pub fn wall(&self) -> i64 {
-        self.now.wall.0
+        self.now.timestamp()
     }
 }

@@ -196,11 +196,9 @@ pub(super) fn fence<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>, transaction:
 
 /// The milliseconds until the transaction times out.
 pub(super) fn time_left(transaction: &Transaction, now: Now) -> i64 {
-    let end = transaction
-        .started_ms
-        .saturating_add(transaction.timeout_ms.into());
-    end.saturating_sub(now.wall.0)
-        .clamp(0, transaction.timeout_ms.into())
+    let timeout_ms = i64::from(transaction.timeout_ms);
+    let age_ms = now.age_ms(transaction.started_ms);
+    timeout_ms.saturating_sub(age_ms).clamp(0, timeout_ms)
 }
 
 /// Aborts a transaction whose timer has expired. The wall clock is not checked again, because it

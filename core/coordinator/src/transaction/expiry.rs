@@ -19,9 +19,7 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
         .take()
         .map_or(Bound::Unbounded, Bound::Excluded);
     let max = limits::EXPIRY.of(turn.view.switch);
-    let oldest = turn
-        .wall()
-        .saturating_sub(turn.view.settings.id_expiration_ms);
+    let expiration_ms = turn.view.settings.id_expiration_ms;
     let hard = turn.hard;
     let mut seen = 0;
     for (id, transaction) in hard
@@ -40,7 +38,7 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
         let is_ongoing = transaction.status == TransactionStatus::Ongoing;
         plant!(turn.fx, "open-transaction-forgotten" => let is_ongoing = false);
         let is_used = is_ongoing || transaction.status.is_prepared();
-        if !is_used && transaction.updated_ms <= oldest {
+        if !is_used && turn.now.age_ms(transaction.updated_ms) >= expiration_ms {
             sometimes!(turn.fx, "a transactional id expired");
             soft.last_producers.remove(id);
             turn.delete(id);

@@ -34,9 +34,9 @@ pub(super) struct Turn<'a, E> {
 }
 
 impl<E> Turn<'_, E> {
-    /// The wall time, milliseconds.
+    /// The wall time to store in a record, in milliseconds.
     pub fn wall(&self) -> i64 {
-        self.now.wall.0
+        self.now.timestamp()
     }
 
     /// Appends the new state of a transactional id.

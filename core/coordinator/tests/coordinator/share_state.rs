@@ -133,10 +133,7 @@ impl Coordinator {
                 },
                 switch: Switch::default(),
             },
-            now: Now {
-                mono: Time(1),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time(1), WallMs(1_700_000_000_000)),
         };
         coordinator.restart();
         coordinator

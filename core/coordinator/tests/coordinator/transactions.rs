@@ -57,10 +57,7 @@ impl World {
     }
 
     fn over(log: Log) -> World {
-        let now = Now {
-            mono: Time::ZERO.after_ms(1_000),
-            wall: WallMs(1_700_000_000_000),
-        };
+        let now = Now::new(Time::ZERO.after_ms(1_000), WallMs(1_700_000_000_000));
         World::at(log, now)
     }
 

@@ -144,10 +144,7 @@ impl World {
                 rng,
                 switch: Switch::default(),
             },
-            now: Now {
-                mono: Time::ZERO.after_ms(1_000),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time::ZERO.after_ms(1_000), WallMs(1_700_000_000_000)),
             calls: Vec::new(),
             checks_replay: true,
             tickets: 0,

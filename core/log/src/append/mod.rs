@@ -11,7 +11,7 @@ pub(crate) mod writer;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant, shrink};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, WallMs, plant, shrink};
 use ottla_record::{Batch, Header, NO_TIMESTAMP, crc32c, stamp};
 
 use crate::append::validation::{needs_job, validate};
@@ -181,15 +181,24 @@ impl Log {
                 origin,
             }));
         }
-        if needs_job(&self.config, now.wall, &records, origin) {
+        let wall = self.validation_time(now);
+        if needs_job(&self.config, wall, &records, origin) {
             return Ok(Prepared::Job(LogJob::Validate {
                 config: self.config.clone(),
-                now: now.wall,
+                now: wall,
                 records,
                 origin,
             }));
         }
-        validate(&self.config, now.wall, records, origin).map(Prepared::Ready)
+        validate(&self.config, wall, records, origin).map(Prepared::Ready)
+    }
+
+    /// The time that replaces a batch's timestamps, or that they are compared with.
+    fn validation_time(&self, now: Now) -> WallMs {
+        match self.config.append_time {
+            true => WallMs(now.timestamp()),
+            false => now.wall,
+        }
     }
 
     /// Returns the header of a batch that is already in the log. A retry must be recognized as a
@@ -218,7 +227,7 @@ impl Log {
         epoch: LeaderEpoch,
         origin: Origin,
     ) -> Result<Appended, AppendRejection> {
-        let ready = validate(&self.config, now.wall, records, origin)?;
+        let ready = validate(&self.config, self.validation_time(now), records, origin)?;
         self.append_ready(now, ready, epoch)
     }
 
@@ -322,7 +331,9 @@ impl Log {
         self.epochs.assign(epoch, base);
         let before = header.has_producer_id().then(|| {
             let id = ProducerId(header.producer_id);
-            (id, self.remember_producer(&header, &ready.records))
+            let before = self.remember_producer(&header, &ready.records);
+            self.producers.on_appended(id, now);
+            (id, before)
         });
         self.queue.batches.push_back(Pending {
             header,

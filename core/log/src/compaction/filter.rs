@@ -27,7 +27,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{CollectBTree, ProducerId, Switch, plant};
+use ottla_machine::{CollectBTree, Now, ProducerId, Switch, plant};
 use ottla_record::{
     ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, Header, Malformed, NO_TIMESTAMP,
     Record, RecordHeader, Stream, TimestampType, control_kind,
@@ -71,7 +71,7 @@ pub enum Deletions {
 /// The parameters that apply to all chunks of one compaction.
 #[derive(Clone, Debug)]
 pub(crate) struct CleaningRules {
-    pub(crate) now_ms: i64,
+    pub(crate) now: Now,
     pub(crate) delete_retention_ms: i64,
     pub(crate) max_message_bytes: usize,
     pub(crate) deletions: Deletions,
@@ -100,7 +100,7 @@ impl CleaningRules {
 
     /// Whether the tombstones or the marker of a batch with this delete horizon may be removed.
     fn has_expired(&self, horizon: Option<i64>) -> bool {
-        self.deletions == Deletions::Expire && horizon.is_some_and(|it| it <= self.now_ms)
+        self.deletions == Deletions::Expire && horizon.is_some_and(|it| self.now.age_ms(it) >= 0)
     }
 
     fn is_aborted(&self, header: &Header) -> bool {
@@ -401,7 +401,10 @@ impl Filtering {
         if kept == stay.len() && !sets {
             return Ok(BatchRetention::Unchanged);
         }
-        let new = rules.now_ms.saturating_add(rules.delete_retention_ms);
+        let new = rules
+            .now
+            .timestamp()
+            .saturating_add(rules.delete_retention_ms);
         let horizon = horizon.or(sets.then_some(new)).filter(|_| kept > 0);
         let build = |codec| rebuild(header, codec, &records, &stay, horizon, rules.switch);
         build_readable(header, build)

@@ -44,7 +44,7 @@ impl Log {
         }
         let ratio = dirty.saturating_mul(1_000_000).checked_div(clean + dirty)?;
         let ratio = u32::try_from(ratio).unwrap_or(1_000_000);
-        if now.wall.0.saturating_sub(oldest) > self.config.max_compaction_lag_ms {
+        if now.age_ms(oldest) > self.config.max_compaction_lag_ms {
             sometimes!(fx, "a log was compacted for its age", if ratio <= self.config.min_cleanable_dirty_ratio);
             return Some(1_000_000);
         }
@@ -69,7 +69,7 @@ impl Log {
         let (mut upto, mut unknown) = (i64::MIN, None);
         for (base, segment) in self.segments.range(..active) {
             let newest = segment.newest.map_or(i64::MIN, |newest| newest.timestamp);
-            let young = lag > 0 && newest > now.wall.0.saturating_sub(lag);
+            let young = lag > 0 && now.age_ms(newest) < lag;
             if segment.end > bound || young {
                 break;
             }
@@ -97,7 +97,7 @@ impl Log {
         let epochs = self.epochs.known().entries().iter();
         let later_epochs = epochs.filter(|(epoch, _)| epoch.0 > 0);
         let rules = CleaningRules {
-            now_ms: now.wall.0,
+            now,
             delete_retention_ms: self.config.delete_retention_ms,
             max_message_bytes: self.config.max_message_bytes,
             deletions,

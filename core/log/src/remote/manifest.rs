@@ -7,7 +7,7 @@
 //! - Increasing epochs: leader epochs and their start offsets are strictly increasing.
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Offset};
+use ottla_machine::{LeaderEpoch, Now, Offset};
 
 use super::codec::{BadObject, Decoder, Encoder, require};
 
@@ -55,12 +55,12 @@ impl RemoteSegment {
     }
 
     /// Whether `retention.ms` has passed. A negative value means no limit.
-    pub fn is_expired(&self, now_ms: i64, retention_ms: i64) -> bool {
+    pub fn is_expired(&self, now: Now, retention_ms: i64) -> bool {
         let newest = match self.max_timestamp {
             ..0 => self.uploaded_ms,
             timestamp => timestamp,
         };
-        0 <= retention_ms && retention_ms < now_ms.saturating_sub(newest)
+        0 <= retention_ms && retention_ms < now.age_ms(newest)
     }
 
     fn encode(&self, out: &mut Encoder) {

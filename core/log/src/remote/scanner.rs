@@ -5,7 +5,7 @@
 //! rolled its own segments. A corrupt batch is never uploaded.
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Offset, Switch, plant};
+use ottla_machine::{LeaderEpoch, Now, Offset, Switch, plant};
 use ottla_record::{Batch, Batches, Malformed, crc32c};
 
 use super::index::{ChunkEntry, SegmentIndex};
@@ -39,6 +39,8 @@ pub struct Scanner {
     index: SegmentIndex,
     producers: Producers,
     producer_id_expiration_ms: i64,
+    /// When the upload started.
+    started: Now,
     /// The batches of the next chunk, and their largest timestamp.
     pending: (Vec<Bytes>, i64),
     switch: Switch,
@@ -48,6 +50,7 @@ impl Scanner {
     /// Starts a segment. `producers` is the state at its base offset, or empty if that is unknown.
     /// `aborted` has the aborted transactions from there to the last stable offset.
     pub fn new(
+        now: Now,
         segment: RemoteSegment,
         (stable, aborted): (Offset, Vec<(i64, Offset, Offset)>),
         producers: Bytes,
@@ -67,6 +70,7 @@ impl Scanner {
             },
             producers: Producers::default(),
             producer_id_expiration_ms,
+            started: now,
             pending: (Vec::new(), -1),
             switch,
         }
@@ -159,9 +163,9 @@ impl Scanner {
         self.index
             .aborted
             .retain(|(_, first, _)| *first < self.next);
-        let (now_ms, expiration_ms) = (self.segment.uploaded_ms, self.producer_id_expiration_ms);
+        let expiration_ms = self.producer_id_expiration_ms;
         self.producers
-            .expire(now_ms, expiration_ms, None, usize::MAX);
+            .expire(self.started, expiration_ms, None, usize::MAX);
         plant!(self.switch, "tiered-producer-state-not-uploaded" => self.producers = Producers::default());
         self.index.producers = std::mem::take(&mut self.producers).to_bytes().into();
         let object = std::mem::take(&mut self.index).to_bytes();

@@ -77,10 +77,7 @@ pub struct World {
 }
 
 pub fn now_at(ms: i64) -> Now {
-    Now {
-        mono: Time(ms as u64 * 1_000_000),
-        wall: WallMs(ms),
-    }
+    Now::new(Time(ms as u64 * 1_000_000), WallMs(ms))
 }
 
 /// A disk with unlimited space.

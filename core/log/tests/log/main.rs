@@ -3,6 +3,7 @@
 mod harness;
 
 mod batch_ranges;
+mod clocks;
 mod compaction;
 mod crash;
 mod cursor;

@@ -447,10 +447,10 @@ fn inactive_producers_expire() {
         world.append(idempotent(id, 0, 0, 1), 0).expect("appended");
     }
     world.run();
-    world.now = now_at(1_008_999);
+    world.now = now_at(1_009_999);
     retained(&mut world);
     assert_eq!(world.log.producers(), 3_000);
-    world.now = now_at(1_009_000);
+    world.now = now_at(1_010_000);
     retained(&mut world);
     assert_eq!(world.log.producers(), 0);
 }

@@ -151,10 +151,7 @@ impl Voter {
             quorum: quorum.with_peers(settings, Rng::new([5; 32])),
             disk,
             in_flight: Underway::default(),
-            now: Now {
-                mono: Time(1_000_000),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time(1_000_000), WallMs(1_700_000_000_000)),
             events: Vec::new(),
             tickets: 0,
         };

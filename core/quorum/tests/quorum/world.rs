@@ -150,10 +150,7 @@ impl World {
         let mut world = World {
             quorum: Quorum::new(identity, place, settings),
             disk: Disk::over(media),
-            now: Now {
-                mono: Time(1_000_000_000),
-                wall: WallMs(1_700_000_000_000),
-            },
+            now: Now::new(Time(1_000_000_000), WallMs(1_700_000_000_000)),
             rng: rng(seed),
             drawn: seed > 0,
             underway: Underway::default(),

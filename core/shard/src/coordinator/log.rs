@@ -90,7 +90,7 @@ impl<R: LogRecord> Tail<R> for CoordinatorLog<'_> {
             if batch.size() + len > self.max_bytes {
                 return Err(AppendRejection::TooLarge);
             }
-            batch.append(self.now.wall.0, Some(key), value.as_deref(), &[]);
+            batch.append(self.now.timestamp(), Some(key), value.as_deref(), &[]);
         }
         batches.push(batch);
         for (nth, batch) in batches.into_iter().enumerate() {

@@ -3,7 +3,7 @@
 
 use ottla_log::Log;
 use ottla_log::remote::{Manifest, TopicDescription};
-use ottla_machine::{LeaderEpoch, Offset, plant};
+use ottla_machine::{LeaderEpoch, Now, Offset, plant};
 use ottla_metadata::config::TieringConfig;
 use ottla_metadata::{Image, Resource, Topic, resource_type};
 
@@ -64,7 +64,7 @@ pub(super) fn retained_from(
     manifest: &Manifest,
     log: &Log,
     config: &TieringConfig,
-    now_ms: i64,
+    now: Now,
 ) -> Offset {
     let mut start = manifest.start.max(log.start_offset());
     let segments = manifest.segments_from(start);
@@ -74,7 +74,7 @@ pub(super) fn retained_from(
         (segments.iter().map(|it| it.size).sum::<u64>() + local).saturating_sub(limit)
     });
     for segment in segments {
-        if surplus < segment.size && !segment.is_expired(now_ms, config.retention_ms) {
+        if surplus < segment.size && !segment.is_expired(now, config.retention_ms) {
             break;
         }
         surplus = surplus.saturating_sub(segment.size);

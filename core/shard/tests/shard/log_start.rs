@@ -5,23 +5,40 @@ use std::collections::BTreeSet;
 use ottla_machine::Offset;
 use ottla_shard::ShardCommand;
 
-use crate::replication::{following_in_small_segments, give, led};
+use crate::replication::{answer, following_in_small_segments, give, led};
 use crate::world::{Setting, World};
 
 #[test]
-fn follower_reports_the_start_from_its_own_retention_once_it_is_durable() {
+fn follower_leaves_retention_to_its_leader() {
+    for (name, value) in [("retention.ms", "1"), ("retention.bytes", "0")] {
+        let mut world = following_in_small_segments(1);
+        give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
+        give(&mut world, 1, |it| it.records = led(1, 1, &["b"]));
+        give(&mut world, 2, |it| it.high_watermark = Offset(2));
+        world.cluster.config("t", name, value);
+        world.follow();
+        world.pass(1_000);
+        let starts: Vec<_> = world.shard.logs().map(|it| it.log_start).collect();
+        assert_eq!(starts, [Offset(0)], "{name}");
+    }
+}
+
+#[test]
+fn follower_reports_its_leaders_start_once_it_is_durable() {
     let mut has_reported = BTreeSet::new();
     for turns in 0..60 {
         let mut world = following_in_small_segments(turns);
         give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
         give(&mut world, 1, |it| it.records = led(1, 1, &["b"]));
         give(&mut world, 2, |it| it.high_watermark = Offset(2));
-        world.cluster.config("t", "retention.ms", "1");
-        world.follow();
+        answer(&mut world, 2, |it| {
+            it.high_watermark = Offset(2);
+            it.log_start = Offset(2);
+        });
+        world.settle();
         for _ in 0..turns {
             world.turn();
         }
-        // Retention deletes the active segment in a later pass.
         if turns == 59 {
             world.pass(1_000);
         }
@@ -34,8 +51,7 @@ fn follower_reports_the_start_from_its_own_retention_once_it_is_durable() {
             continue;
         };
         has_reported.insert(reported);
-        let (media, mut cluster) = world.power_loss();
-        cluster.config("t", "retention.ms", "-1");
+        let (media, cluster) = world.power_loss();
         let mut world = World::over(media, cluster, Setting::seed(5)).up();
         world.run();
         let recovered = world.rounds[0].wanted[0].log_start;

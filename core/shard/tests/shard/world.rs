@@ -616,10 +616,7 @@ impl World {
 }
 
 pub fn at(ms: i64) -> Now {
-    Now {
-        mono: Time(ms as u64 * 1_000_000),
-        wall: WallMs(ms),
-    }
+    Now::new(Time(ms as u64 * 1_000_000), WallMs(ms))
 }
 
 pub fn partition(id: u8, index: i32) -> PartitionId {

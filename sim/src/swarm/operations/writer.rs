@@ -150,8 +150,8 @@ impl Writer<'_> {
         let skew = stream.size(1, 600_000) as i64;
         match stream.below(8) {
             0 => skew,
-            // A day ago, which would expire a producer id; or further ahead than the broker allows.
-            1 if !self.client.idempotent => -86_400_000,
+            // A day ago, which must not expire a producer; or further ahead than the broker allows.
+            1 => -86_400_000,
             2 if stream.one_in(4) => 3_700_000,
             _ => -skew,
         }

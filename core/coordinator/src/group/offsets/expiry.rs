@@ -258,13 +258,12 @@ fn has_expired<E: Emit>(
         }
         (Some(_), _) => return false,
     };
-    let now = turn.wall();
     match commit.expire_timestamp {
         -1 => {
             let retention_ms = turn.view.settings.offsets_retention_ms;
             plant!(turn.fx, "offsets-expire-early" => let retention_ms = retention_ms / 4);
-            now.saturating_sub(since) >= retention_ms
+            turn.now.age_ms(since) >= retention_ms
         }
-        at => now >= at,
+        at => turn.now.age_ms(at) >= 0,
     }
 }

@@ -207,7 +207,7 @@ impl Tier {
     fn expire(&mut self, v: &mut Visit<'_>) {
         let manifest = self.manifest.as_ref().expect("the manifest is claimed");
         let before = v.log().start_offset();
-        let start = revision::retained_from(manifest, v.log(), v.config, v.now.wall.0);
+        let start = revision::retained_from(manifest, v.log(), v.config, v.now);
         plant!(v.fx, "tiered-objects-deleted-before-start-advances" => {
             let expired = manifest.segments.iter().take_while(|it| it.end <= start);
             self.sweep.garbage.extend(expired.map(RemoteSegment::name));
@@ -230,7 +230,7 @@ impl Tier {
         let current = self.manifest.as_ref()?;
         let (start, topic) = (v.log().start_offset(), v.image.topic(self.id.topic_id)?);
         let uploaded = self.upload.as_ref().and_then(Upload::finished);
-        let is_expired = |it: &RemoteSegment| it.is_expired(v.now.wall.0, v.config.retention_ms);
+        let is_expired = |it: &RemoteSegment| it.is_expired(v.now, v.config.retention_ms);
         let is_current = start <= current.start
             && uploaded.is_none()
             && !current.detached.iter().any(is_expired)
@@ -298,12 +298,13 @@ impl Tier {
             size: 0,
             index_size: 0,
             max_timestamp: -1,
-            uploaded_ms: v.now.wall.0,
+            uploaded_ms: v.now.timestamp(),
         };
         let aborted = v.log().aborted_ranges(base..stable);
         plant!(v.fx, "tiered-index-lacks-later-aborts" => let aborted = aborted.into_iter().filter(|it| it.2 < target).collect());
         let expiration_ms = v.partition.settings.log.producer_id_expiration_ms;
         let scanner = Scanner::new(
+            v.now,
             segment,
             (stable, aborted),
             producers,
