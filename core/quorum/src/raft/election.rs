@@ -4,6 +4,8 @@
 //! leader that the others still reach.
 //!
 //! - One vote: a node votes once per epoch, and only for a log at least as up to date as its own.
+//! - Tie-break: the followers of a lost leader time out together. Of two that request each other's
+//!   pre-vote, one waits, because a split vote would cost another election timeout.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +15,9 @@ use ottla_protocol::ErrorCode;
 use crate::raft::role::{Ballot, RaftRole};
 use crate::raft::state::{RequestPurpose, is_replica};
 use crate::{Peer, PeerRequest, Quorum, QuorumEvent, ReplicaKey, ResponseBody, Voter};
+
+/// How long a voter waits for a better candidate to win its pre-vote, in milliseconds.
+const YIELD_MS: i64 = 250;
 
 /// A request for a vote.
 #[derive(Clone, Copy, Debug)]
@@ -164,6 +169,9 @@ impl Quorum {
             .mono
             .after_ms(self.raft.settings.retry_backoff_ms.max(1));
         if let RaftRole::Prospective(ballot) | RaftRole::Candidate(ballot) = &mut self.raft.role {
+            if ballot.retry_at.contains_key(&from) {
+                return; // this node has yielded to that voter, and requests its pre-vote again
+            }
             match granted {
                 Some(granted) => ballot.votes.insert(from, granted),
                 None => {
@@ -196,7 +204,9 @@ impl Quorum {
             return self.respond(ticket, error, body, fx, out);
         }
         let granted = self.grants(&vote, fx);
-        if granted && !vote.pre_vote {
+        if vote.pre_vote {
+            self.break_tie(now, &vote, granted);
+        } else if granted {
             let candidate = (vote.candidate.id, vote.candidate.directory_id);
             if self.state.voted != Some(candidate) {
                 self.state.voted = Some(candidate);
@@ -208,6 +218,25 @@ impl Quorum {
             *says = granted;
         }
         self.respond(ticket, ErrorCode::None, body, fx, out);
+    }
+
+    /// Handles a rival of this node's own pre-vote. The longer log goes first, then the lower id.
+    fn break_tie(&mut self, now: Now, rival: &VoteParams, granted: bool) {
+        let id = rival.candidate.id;
+        let is_ahead = (rival.last_epoch, rival.end_offset) > self.tail();
+        let goes_first = granted && (is_ahead || id < self.identity.node);
+        let RaftRole::Prospective(ballot) = &mut self.raft.role else {
+            return;
+        };
+        if goes_first && !ballot.votes.contains_key(&id) {
+            ballot
+                .retry_at
+                .entry(id)
+                .or_insert(now.mono.after_ms(YIELD_MS));
+        } else if !granted && ballot.votes.get(&id) == Some(&false) {
+            // It rejected this node while it still followed the leader, and cannot win itself.
+            ballot.votes.remove(&id);
+        }
     }
 
     /// Whether a request is addressed to this node, or names no recipient.

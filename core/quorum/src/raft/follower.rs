@@ -20,6 +20,8 @@ use crate::{
 
 /// The maximum delay before a follower whose leader is down starts an election, in milliseconds.
 const LEADER_GONE_MS: u64 = 100;
+/// The time between the fetch timeouts of two voters, in milliseconds.
+const STAGGER_MS: i64 = 30;
 
 impl Quorum {
     /// Becomes a follower of `leader`.
@@ -51,8 +53,19 @@ impl Quorum {
         }
     }
 
+    /// The leader responds to all followers together. In a quorum of more than three, several of
+    /// them could then win a pre-vote, so they time out in the order of their ids.
     pub(crate) fn fetch_timeout(&self, now: Now) -> Time {
-        now.mono.after_ms(self.raft.settings.fetch_timeout_ms)
+        let voters = self.current_voters();
+        let mut timeout_ms = self.raft.settings.fetch_timeout_ms;
+        if voters.len() > 3 && self.is_voter() {
+            let rank = voters
+                .iter()
+                .filter(|it| it.id < self.identity.node)
+                .count();
+            timeout_ms += STAGGER_MS * rank as i64;
+        }
+        now.mono.after_ms(timeout_ms)
     }
 
     /// Sends the next fetch, or abandons the leader after the fetch timeout.

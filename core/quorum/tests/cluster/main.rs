@@ -3,5 +3,6 @@
 
 mod empty_disks;
 mod listeners;
+mod lost_leader;
 mod requests;
 mod voter;
