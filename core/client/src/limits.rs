@@ -14,7 +14,14 @@ pub const MAX_TOPIC_NAME: usize = 249;
 
 /// If a broker has not responded for this long, the client checks whether the cluster still lists
 /// it. This detects a dead host much sooner than `request.timeout.ms`.
-pub const SILENCE_MS: i64 = 2_000;
+pub const SILENCE_MS: i64 = 1_000;
+
+/// The shortest time between two such checks. It grows to an eighth of the silence, because a
+/// cluster that has not replaced the broker in the first seconds is waiting for its session.
+pub const MIN_SILENCE_CHECK_MS: i64 = 250;
+
+/// The longest time between two such checks, which also applies during the wait of a fetch.
+pub const MAX_SILENCE_CHECK_MS: i64 = 2_000;
 
 /// The first timeout of a request that any broker can serve. It doubles if failures persist.
 pub const LOOKUP_TIMEOUT_MS: i64 = 3_000;

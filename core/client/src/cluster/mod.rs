@@ -6,12 +6,14 @@
 //! |---|---|---|
 //! | idle | a refresh is requested, a broker is silent, or the metadata is old | backing off |
 //! | backing off | the backoff has elapsed | requesting |
-//! | requesting | a response | idle |
+//! | requesting | a broker is silent | requesting, from one more broker |
+//! | requesting | a response | idle: the responses to earlier requests no longer count |
 //! | requesting | a failure | backing off, with the next broker |
 
 mod access;
 mod call;
 mod network;
+mod silence;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -32,7 +34,7 @@ pub(crate) use topics::{Leader, Topics};
 use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::error::{Error, ErrorKind, Outcome};
-use crate::limits::{AUTHENTICATION_ATTEMPTS, LOOKUP_TIMEOUT_MS, SILENCE_MS};
+use crate::limits::{AUTHENTICATION_ATTEMPTS, LOOKUP_TIMEOUT_MS, MAX_SILENCE_CHECK_MS};
 use crate::offsets::TopicPartition;
 use network::Network;
 
@@ -51,6 +53,13 @@ struct Coordinator {
     backoff: Backoff,
 }
 
+/// A Metadata request in flight.
+#[derive(Debug)]
+struct Refresh {
+    call: u64,
+    number: u64,
+}
+
 pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) topics: Topics,
@@ -63,8 +72,12 @@ pub(crate) struct Cluster {
     id: Option<String>,
     /// The node for requests that any broker can serve.
     any: i32,
+    /// When `any` was last chosen for a Metadata request.
+    chosen_at: Time,
     requested: u64,
-    is_requesting: bool,
+    requested_at: Time,
+    /// The Metadata requests in flight, by node.
+    refreshes: BTreeMap<i32, Refresh>,
     is_wanted: bool,
     /// Whether the next refresh skips the backoff, as it does for a new topic.
     is_urgent: bool,
@@ -86,8 +99,10 @@ impl Cluster {
             fatal: None,
             denials: 0,
             id: None,
+            chosen_at: Time::ZERO,
             requested: 0,
-            is_requesting: false,
+            requested_at: Time::ZERO,
+            refreshes: BTreeMap::new(),
             is_wanted: false,
             is_urgent: false,
             refreshed_at: Time::ZERO,
@@ -131,7 +146,12 @@ impl Cluster {
 
     /// Like `refresh`, for a caller that repeats the call in every turn while it waits.
     pub(crate) fn keep_refreshing(&mut self) {
-        self.is_wanted |= !self.is_requesting;
+        self.is_wanted |= !self.is_requesting();
+    }
+
+    /// Whether a Metadata request is in flight that is newer than the last response.
+    fn is_requesting(&self) -> bool {
+        self.refreshes.values().any(|it| self.version < it.number)
     }
 
     /// The leader of a partition. If it is unknown, the metadata is refreshed.
@@ -258,15 +278,25 @@ impl Cluster {
         metadata.into_iter().chain(coordinators).min()
     }
 
-    /// When the next Metadata request is due, unless one is in flight.
+    /// When the next Metadata request is due, unless every broker has one in flight.
     pub(crate) fn metadata_due(&self, config: &Config) -> Option<Time> {
-        if self.is_requesting || self.version == 0 && !self.is_wanted {
+        let mut nodes = self.network.candidates();
+        if nodes.all(|node| self.refreshes.contains_key(&node)) {
             return None;
         }
-        let mut due = self.refreshed_at.after_ms(config.metadata_max_age_ms);
-        if let Some(since) = self.network.silent_since() {
-            due = due.min(since.max(self.refreshed_at).after_ms(SILENCE_MS));
+        let checked_at = self.requested_at.max(self.refreshed_at);
+        let silences = self.network.silences();
+        let check = silences
+            .map(|(lane, since)| silence::next_check(config, lane, since, checked_at))
+            .min();
+        if self.is_requesting() {
+            return check.map(|at| at.max(self.backoff.until));
         }
+        if self.version == 0 && !self.is_wanted {
+            return None;
+        }
+        let expiry = self.refreshed_at.after_ms(config.metadata_max_age_ms);
+        let mut due = expiry.min(check.unwrap_or(Time::NEVER));
         if self.is_wanted {
             let is_first = self.is_urgent || self.streak == 0;
             let delay_ms = if is_first {
@@ -279,6 +309,21 @@ impl Cluster {
         Some(due.max(self.backoff.until))
     }
 
+    /// Replaces the broker for lookups if it owes a response, or if its metadata has not helped so
+    /// far. It may then be cut off from the controller.
+    fn choose_source(&mut self, now: Time) {
+        let has_not_helped = match self.is_wanted {
+            true => 2 < self.streak,
+            false => self.chosen_at.after_ms(MAX_SILENCE_CHECK_MS) <= now,
+        };
+        if self.refreshes.contains_key(&self.any) || self.backoff.failures == 0 && has_not_helped {
+            let is_busy = |node| self.refreshes.contains_key(&node);
+            let other = self.network.random_node_except(is_busy);
+            self.any = other.expect("a request is due only while a broker has none");
+            self.chosen_at = now;
+        }
+    }
+
     fn poll_metadata(&mut self, now: Time, config: &Config) -> Option<Time> {
         let due = self.metadata_due(config)?;
         if now < due {
@@ -288,15 +333,12 @@ impl Cluster {
             < self
                 .refreshed_at
                 .after_ms(config.retry_backoff_max_ms * 3 / 2);
-        self.streak = if is_close && !self.is_urgent {
+        self.streak = if is_close && self.is_wanted && !self.is_urgent {
             self.streak.saturating_add(1)
         } else {
             1
         };
-        if self.backoff.failures == 0 && (2 < self.streak || !self.is_wanted) {
-            // This broker's metadata has not helped so far. It may be cut off from the controller.
-            self.any = self.network.random_node();
-        }
+        self.choose_source(now);
         let topic = |name: &Arc<str>| MetadataRequestTopic {
             name: Some(owned(name)),
             ..MetadataRequestTopic::default()
@@ -307,9 +349,13 @@ impl Cluster {
             ..MetadataRequest::default()
         };
         let call = Call::new(request, lookup_timeout_ms(config, &self.backoff));
-        self.network.call(self.any, Lane::Lookup, call);
-        (self.is_requesting, self.is_wanted, self.is_urgent) = (true, false, false);
+        let call = self.network.call(self.any, Lane::Lookup, call);
+        self.is_wanted = false;
+        self.is_urgent = false;
         self.requested += 1;
+        self.requested_at = now;
+        let number = self.requested;
+        self.refreshes.insert(self.any, Refresh { call, number });
         None
     }
 
@@ -346,7 +392,12 @@ impl Cluster {
         response: &Response,
         fx: &mut dyn Emit,
     ) {
-        self.is_requesting = false;
+        let refresh = self.refreshes.remove(&response.node);
+        let Refresh { call, number } = refresh.expect("a response has a request");
+        assert_eq!(call, response.id, "a node has one Metadata request");
+        if number < self.version {
+            return;
+        }
         let decoded = response
             .decode(MetadataResponse::decode)
             .and_then(|metadata| {
@@ -382,14 +433,18 @@ impl Cluster {
         }
         self.network
             .retain_brokers(|id| metadata.brokers.iter().any(|it| it.node_id == id));
+        if self.refreshes.contains_key(&self.any) {
+            self.any = response.node;
+        }
         if self.any < 0 {
+            self.chosen_at = now;
             self.any = self.network.random_node();
             self.network.drop_bootstrap();
         }
         for topic in &metadata.topics {
             self.topics.on_response(now, config, topic, fx);
         }
-        (self.version, self.refreshed_at) = (self.requested, now);
+        (self.version, self.refreshed_at) = (number, now);
         self.reset_backoff();
     }
 

@@ -89,13 +89,22 @@ impl Network {
             .expect("there is a bootstrap address")
     }
 
+    /// The brokers, or the bootstrap addresses if no broker is known.
+    pub(super) fn candidates(&self) -> impl Iterator<Item = i32> {
+        let first = self.brokers().next().unwrap_or(i32::MIN);
+        self.nodes.range(first..).map(|(id, _)| *id)
+    }
+
     /// A random broker, or a random bootstrap address if no broker is known.
     pub(crate) fn random_node(&mut self) -> i32 {
-        let mut nodes: Vec<i32> = self.brokers().collect();
-        if nodes.is_empty() {
-            nodes.extend(self.nodes.keys());
-        }
-        nodes[self.rng.below(nodes.len() as u64) as usize]
+        self.random_node_except(|_| false)
+            .expect("there is a bootstrap address")
+    }
+
+    /// Like `random_node`, among the nodes that are not excluded.
+    pub(super) fn random_node_except(&mut self, is_excluded: impl Fn(i32) -> bool) -> Option<i32> {
+        let nodes: Vec<i32> = self.candidates().filter(|it| !is_excluded(*it)).collect();
+        (!nodes.is_empty()).then(|| nodes[self.rng.below(nodes.len() as u64) as usize])
     }
 
     /// Adds a broker or changes its address.
@@ -143,13 +152,11 @@ impl Network {
         self.last_call
     }
 
-    /// Since when a broker with pending calls has been silent, for the longest such silence.
-    pub(crate) fn silent_since(&self) -> Option<Time> {
-        let busy = self
-            .connections
-            .values()
-            .filter(|it| !it.channel.is_empty());
-        busy.map(|connection| connection.active_at).min()
+    /// The lane of each connection with pending calls, and since when it has been silent.
+    pub(super) fn silences(&self) -> impl Iterator<Item = (Lane, Time)> {
+        let all = self.connections.iter();
+        let busy = all.filter(|(_, it)| !it.channel.is_empty());
+        busy.map(|((_, lane), it)| (*lane, it.active_at))
     }
 
     pub(crate) fn next_response(&mut self) -> Option<Response> {

@@ -1,0 +1,215 @@
+//! A producer and three scripted brokers, of which the leader falls silent.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_client_core::admin::ListTopics;
+use ottla_client_core::{Client, Config, Outgoing, Reply, Role};
+use ottla_machine::{Conn, Effect, Effects, Event, Machine, Now, Peer, Rng, Time, WallMs};
+use ottla_protocol::messages::*;
+use ottla_protocol::{ApiKey, EncodeError, Reader, Writer, response};
+
+/// How long the cluster takes to replace a lost broker that was also its controller.
+const FAILOVER_MS: i64 = 2_200;
+
+/// Each broker listens on the port of its id, and responds in the next millisecond.
+struct Scene {
+    client: Client,
+    ms: i64,
+    events: VecDeque<Event<Client>>,
+    brokers: BTreeMap<Conn, i32>,
+    /// The broker that responds to nothing.
+    silent: Option<i32>,
+    /// The broker that the others no longer list. Broker 1 leads until it is fenced.
+    fenced: Option<i32>,
+    requests: Vec<ApiKey>,
+    /// When each record or call has succeeded.
+    done: Vec<i64>,
+}
+
+impl Scene {
+    fn new(seed: u8) -> Scene {
+        let settings = [("bootstrap.servers", "host:1,host:2,host:3")];
+        let config = Config::parse(settings).unwrap();
+        let mut scene = Scene {
+            client: Client::new(Role::Producer, config, Rng::new([seed; 32])),
+            ms: 0,
+            events: VecDeque::new(),
+            brokers: BTreeMap::new(),
+            silent: None,
+            fenced: None,
+            requests: Vec::new(),
+            done: Vec::new(),
+        };
+        while !scene.send() {
+            scene.run(1);
+        }
+        scene.run(5_000);
+        assert_eq!(std::mem::take(&mut scene.done).len(), 1);
+        scene.requests.clear();
+        scene
+    }
+
+    fn send(&mut self) -> bool {
+        let record = Outgoing {
+            key: None,
+            value: None,
+            headers: &[],
+            timestamp: 0,
+            partition: None,
+        };
+        self.client.producer().send("t", &record).unwrap().is_some()
+    }
+
+    fn run(&mut self, ms: i64) {
+        for _ in 0..ms {
+            self.ms += 1;
+            let now = Now::new(Time::ZERO.after_ms(self.ms), WallMs(self.ms));
+            let mut fx = Effects::new();
+            for event in std::mem::take(&mut self.events) {
+                self.client.step(now, event, &mut fx);
+            }
+            self.client.settle(now, &mut fx);
+            fx.drain().for_each(|effect| self.perform(effect));
+        }
+    }
+
+    fn perform(&mut self, effect: Effect<Client>) {
+        match effect {
+            Effect::Connect(conn, to, _) => {
+                self.brokers.insert(conn, to.port.into());
+                let peer = Peer {
+                    listener: 0,
+                    address: "host".into(),
+                };
+                self.events.push_back(Event::Opened(conn, peer));
+            }
+            Effect::Send(conn, parts) => {
+                let request = parts.leading_bytes();
+                let header = RequestHeader::read(&mut Reader::new(&request[4..])).unwrap();
+                let key = ApiKey::from_i16(header.request_api_key).unwrap();
+                let version = header.request_api_version;
+                self.requests.push(key);
+                if self.silent != Some(self.brokers[&conn]) {
+                    let encode = |w: &mut Writer| self.encode(w, key, version);
+                    let frame = response(key, version, header.correlation_id, encode).unwrap();
+                    self.events.push_back(Event::Received(conn, frame.bytes));
+                }
+            }
+            Effect::Reply(Reply::Delivered(it)) if it.result.is_ok() => self.done.push(self.ms),
+            Effect::Reply(Reply::Done(_, Ok(_))) => self.done.push(self.ms),
+            _ => {}
+        }
+    }
+
+    fn encode(&self, w: &mut Writer, key: ApiKey, version: i16) -> Result<(), EncodeError> {
+        match key {
+            ApiKey::ApiVersions => {
+                let range = |api_key| api_versions_response::ApiVersion {
+                    api_key,
+                    min_version: 0,
+                    max_version: 20,
+                };
+                let response = ApiVersionsResponse {
+                    api_keys: (0..40).map(range).collect(),
+                    ..Default::default()
+                };
+                response.encode(w, version)
+            }
+            ApiKey::Metadata => self.metadata().encode(w, version),
+            ApiKey::InitProducerId => {
+                let response = InitProducerIdResponse {
+                    producer_id: 7,
+                    ..Default::default()
+                };
+                response.encode(w, version)
+            }
+            ApiKey::Produce => {
+                let topic = produce_response::TopicProduceResponse {
+                    name: "t".into(),
+                    partition_responses: vec![Default::default()],
+                    ..Default::default()
+                };
+                let response = ProduceResponse {
+                    responses: vec![topic],
+                    ..Default::default()
+                };
+                response.encode(w, version)
+            }
+            _ => panic!("unexpected {key} request"),
+        }
+    }
+
+    fn metadata(&self) -> MetadataResponse<'static> {
+        use metadata_response::*;
+        let broker = |node_id| MetadataResponseBroker {
+            node_id,
+            host: "host".into(),
+            port: node_id,
+            ..Default::default()
+        };
+        let leader_epoch = i32::from(self.fenced == Some(1));
+        let partition = MetadataResponsePartition {
+            leader_id: 1 + leader_epoch,
+            leader_epoch,
+            ..Default::default()
+        };
+        let topic = MetadataResponseTopic {
+            name: Some("t".into()),
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let listed = (1..=3).filter(|id| self.fenced != Some(*id));
+        MetadataResponse {
+            brokers: listed.map(broker).collect(),
+            topics: vec![topic],
+            ..Default::default()
+        }
+    }
+
+    /// Loses a broker, and returns how long the next record or call takes.
+    fn pause_ms(&mut self, lost: i32) -> i64 {
+        let since = self.ms;
+        self.silent = Some(lost);
+        self.run(FAILOVER_MS);
+        self.fenced = Some(lost);
+        self.run(10_000);
+        assert_eq!(self.done.len(), 1);
+        self.done[0] - since
+    }
+
+    fn count(&self, key: ApiKey) -> usize {
+        self.requests.iter().filter(|it| **it == key).count()
+    }
+}
+
+#[test]
+fn producer_resumes_soon_after_its_lost_leader_is_replaced() {
+    // The seed decides whether the lost broker also gets the Metadata requests.
+    for seed in 0..12 {
+        let mut scene = Scene::new(seed);
+        scene.send();
+        let pause_ms = scene.pause_ms(1);
+        assert!(pause_ms < FAILOVER_MS + 400, "seed {seed}: {pause_ms} ms");
+    }
+}
+
+#[test]
+fn admin_call_leaves_a_lost_broker() {
+    for lost in 1..=3 {
+        let mut scene = Scene::new(0);
+        scene.client.run(ListTopics::default()).unwrap();
+        let pause_ms = scene.pause_ms(lost);
+        assert!(pause_ms < FAILOVER_MS + 400, "broker {lost}: {pause_ms} ms");
+    }
+}
+
+#[test]
+fn producer_waits_for_a_slow_leader_that_is_still_listed() {
+    let mut scene = Scene::new(0);
+    scene.send();
+    scene.silent = Some(1);
+    scene.run(25_000);
+    assert_eq!(scene.count(ApiKey::Produce), 1);
+    let checks = scene.count(ApiKey::Metadata);
+    assert!(checks < 35, "{checks} Metadata requests");
+}
