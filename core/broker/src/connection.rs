@@ -121,6 +121,8 @@ pub(crate) struct Connection {
     pub admission: Admission,
     /// The software name and version that the peer has sent before its login.
     pub software: Option<Box<str>>,
+    /// Whether the peer is Ottla's client or node.
+    pub is_ottla: bool,
     /// The peer's address, for log messages.
     pub peer: Box<str>,
     /// The name under which its responses are counted, once the client has identified itself.
@@ -191,6 +193,7 @@ impl Connection {
             caller: Caller::anonymous(&peer),
             admission: Admission::Granted,
             software: None,
+            is_ottla: false,
             peer,
             client: None,
             client_id: Box::default(),

@@ -187,6 +187,13 @@ impl Connections {
         }
     }
 
+    /// Records that the peer is Ottla's client or node.
+    pub fn mark_ottla(&mut self, conn: Conn) {
+        if let Some(connection) = self.all.get_mut(&conn) {
+            connection.is_ottla = true;
+        }
+    }
+
     /// Takes the name that [`Connections::defer_name`] has held back.
     pub fn take_deferred_name(&mut self, conn: Conn) -> Option<Box<str>> {
         self.all.get_mut(&conn)?.software.take()

@@ -5,7 +5,8 @@
 //!
 //! A fenced broker also stays in the broker list briefly, as in Kafka while a dead broker's session
 //! lasts. If it vanishes in the response that names the new leader, librdkafka may forget both and
-//! lose another second.
+//! lose another second. Ottla's client abandons its requests to a broker that is no longer listed,
+//! so it sees only a fenced broker that is shutting down and will still respond.
 //!
 //! No separate limit is needed: a connection has at most one such request in progress.
 

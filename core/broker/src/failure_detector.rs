@@ -3,7 +3,8 @@
 //! Every controller, standbys included, regularly probes each listener of each live broker. The
 //! active controller suspects a broker when the connection that carries its heartbeats closes, and
 //! suspects all brokers when it takes over. It then probes again, and fences the broker only if
-//! every trusted address refuses the connection. In every other case the session decides.
+//! every trusted address refuses the connection. A lost machine refuses nothing: see [`silence`].
+//! In every other case the session decides.
 //!
 //! - Trusted addresses: an address is trusted only if that very broker responded there recently, in
 //!   its current epoch. A firewall or a loopback address that always refuses therefore proves
@@ -14,6 +15,8 @@
 //!   credentials for no other. A rejected login or TLS handshake proves nothing.
 //! - Heartbeats win: a heartbeat ends the suspicion, and no probe for a suspicion is sent right
 //!   after one.
+
+pub(crate) mod silence;
 
 use std::collections::BTreeMap;
 
@@ -63,7 +66,9 @@ pub(crate) enum ProbeResult {
     Refused,
     /// The connection broke. A process that is ending can still accept connections.
     Dropped,
-    /// There was no response in time, or the TLS handshake, the login or the request was rejected.
+    /// The TLS handshake, the login or the request was rejected.
+    Rejected,
+    /// There was no response in time.
     Silent,
 }
 
@@ -152,6 +157,22 @@ impl FailureDetector {
                 self.due = Some(now);
             }
         }
+    }
+
+    /// Probes the trusted addresses of a broker immediately, and returns whether it has any.
+    pub fn probe_now(&mut self, now: Time, broker: NodeId) -> bool {
+        let Some(monitored) = self.brokers.get_mut(&broker) else {
+            return false;
+        };
+        let mut is_probed = false;
+        for address in monitored.addresses.values_mut() {
+            if address.trusted_until > now {
+                address.probe_at = now;
+                self.due = Some(now);
+                is_probed = true;
+            }
+        }
+        is_probed
     }
 
     /// The probes to send now.

@@ -23,13 +23,17 @@ use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerResponse, ResponseBody};
 
 use crate::connections::ClientGate;
+use crate::failure_detector::silence;
 
 /// An idle quorum holds a fetch for 500 ms, so a healthy lease is up to a second old.
 const INQUIRY_AFTER_MS: i64 = 1_250;
-const LEASE_MS: i64 = 2_000;
+/// It ends before the controller can fence this broker for silence.
+const LEASE_MS: i64 = silence::DETECTION_MS;
 /// How long the other brokers have to respond. It exceeds the timeout of one query.
 const INQUIRY_MS: i64 = 2_250;
 const QUERY_INTERVAL_MS: i64 = 250;
+/// How long the metadata log may lack space.
+const FULL_DISK_MS: i64 = 2_000;
 
 /// What another broker knows about this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +117,7 @@ impl Lease {
     /// Whether that has lasted. A single failure may be that of an optional preallocation.
     pub fn is_blocked_by_full_disk(&self, now: Time) -> bool {
         let since = self.full_since;
-        since.is_some_and(|it| it.after_ms(LEASE_MS) <= now)
+        since.is_some_and(|it| it.after_ms(FULL_DISK_MS) <= now)
     }
 
     /// Forgets the other brokers' responses.

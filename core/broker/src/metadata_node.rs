@@ -262,8 +262,11 @@ impl MetadataNode {
             // A broker in controlled shutdown waits until all brokers report that they know the new
             // leaders.
             let leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
-            if image.brokers().any(|broker| leaving(broker)) && self.membership.expedite_heartbeat()
-            {
+            let is_awaited = image.brokers().any(|broker| leaving(broker));
+            // A heartbeat ends a false alarm.
+            let own = image.broker(self.settings.booted.meta.node_id);
+            let is_accused = own.is_some_and(|it| it.fenced) && !self.membership.is_fenced();
+            if (is_awaited || is_accused) && self.membership.expedite_heartbeat() {
                 self.due = Some(Time::ZERO);
             }
             self.outbox.push_front(MetadataNodeEvent::Image(image));

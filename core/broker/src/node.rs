@@ -34,8 +34,8 @@ use ottla_channel::ConnectionIds;
 use ottla_controller::{Response, refusal};
 use ottla_log::{LogJob, Rewrite};
 use ottla_machine::{
-    CloseReason, Dir, Effect, Effects, Emit, Event, Fault, Inspect, Level, Machine, Names, Now, Op,
-    Output, Time, plant, sometimes,
+    CloseReason, Dir, Effect, Effects, Emit, Endpoint, Event, Fault, Inspect, Level, Machine,
+    Names, Now, Op, Output, Time, plant, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
@@ -48,6 +48,7 @@ use crate::boot::cluster_discovery::ClusterDiscovery;
 use crate::boot::{BOOT, Boot};
 use crate::connections::ClientGate;
 use crate::failure_detector::FailureDetector;
+use crate::failure_detector::silence::Silences;
 use crate::front::Front;
 use crate::lease::Lease;
 use crate::messages::{BrokerCommand, BrokerReply, StartBroker, StopReason};
@@ -94,6 +95,9 @@ pub struct Broker {
     peers: Option<Peers>,
     clock: WallClock,
     detector: FailureDetector,
+    silences: Silences,
+    /// The address of the latest active controller, if that is another node.
+    last_controller: Option<Endpoint>,
     stalls: StallDetector,
     wants_fencing: bool,
     /// The next check for roles to give up, while a disk or a link is in trouble.
@@ -132,6 +136,8 @@ impl Default for Broker {
             peers: None,
             clock: WallClock::default(),
             detector: FailureDetector::default(),
+            silences: Silences::default(),
+            last_controller: None,
             stalls: StallDetector::default(),
             wants_fencing: false,
             handover_check_at: Time::ZERO,
@@ -220,6 +226,7 @@ impl Broker {
         match event {
             MetadataNodeEvent::Image(image) => {
                 self.log_broker_changes(&image, fx);
+                self.abandon_fenced_brokers(now, &image, fx);
                 self.on_image(now, image);
             }
             MetadataNodeEvent::Response(ticket, response) => {
@@ -535,6 +542,8 @@ impl Machine for Broker {
         self.check_handovers(now, fx);
         self.poll_discovery(now);
         self.deliver(now, fx);
+        self.check_silences(now, fx);
+        self.abandon_former_controller(now, fx);
         self.shard.settle(now, &mut self.shard_fx);
         if let Some(metadata_node) = &mut self.metadata_node {
             metadata_node.settle(now, fx);
@@ -584,6 +593,7 @@ impl Machine for Broker {
             self.metadata_node.as_ref().and_then(MetadataNode::deadline),
             self.peers.as_ref().and_then(Peers::deadline),
             self.detector.deadline(),
+            self.silences.deadline(),
             self.stalls.deadline(),
             self.handover_deadline(),
             self.lease_deadline(),

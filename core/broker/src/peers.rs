@@ -8,6 +8,7 @@
 //! - Security: every connection uses the transport and login of the listener that it targets.
 //! - Negotiation: every request uses the newest version that both nodes support.
 
+mod abandoned;
 mod authorizer_check;
 pub(crate) mod clock;
 pub(crate) mod controller;

@@ -74,6 +74,7 @@ pub use check::{check, check_step};
 pub use controller::Controller;
 pub use features::{FRESH_FEATURES, READABLE_FEATURES};
 pub use internal_topics::internal_topic;
+pub use membership::can_spare;
 pub use messages::{
     ApiError, ConfigAlteration, ConfigChange, CreatedTopic, DeletedAcls, DeletedTopic,
     ElectionResult, ElectionType, FeatureChange, FeatureUpdate, Heartbeat, HeartbeatReply,

@@ -14,7 +14,7 @@ use crate::features::ELR_VERSION;
 use crate::placement::UNASSIGNED;
 use crate::reassignment::without;
 use crate::soft::ControllerSoftState;
-use crate::view::DecisionContext;
+use crate::view::{ControllerView, DecisionContext};
 
 /// The broker's registration, if `epoch` is its current broker epoch.
 pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Broker, ApiError> {
@@ -32,6 +32,22 @@ pub(crate) fn registered(image: &Image, node: NodeId, epoch: i64) -> Result<Brok
             format!("Broker {node} is not registered."),
         )),
     }
+}
+
+/// Whether the cluster can do without a broker that may still be alive. It cannot if a partition
+/// that already lacks replicas would fall below its minimum ISR, or if it would lose its last
+/// in-sync replica to an unclean election.
+pub fn can_spare(image: &Image, view: &ControllerView, node: NodeId) -> bool {
+    let is_needed = |topic: &Topic, partition: &Partition| {
+        if partition.replicas.len() <= partition.isr.len() || !partition.isr.contains(&node) {
+            return false;
+        }
+        let layers = image.layers(Some(&topic.name), view.node, &view.statics);
+        partition.isr.len() as i64 <= layers.integer("min.insync.replicas")
+    };
+    let has_others = image.brokers().any(|it| it.id != node && it.is_active());
+    let needs = |topic: &Topic| topic.partitions.iter().any(|it| is_needed(topic, it));
+    has_others && !image.topics().any(|topic| needs(topic))
 }
 
 /// Writes the record that fences a broker.

@@ -69,6 +69,9 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
             request.client_software_name, request.client_software_version
         );
         context.name(call.reply_to, &software);
+        if let ("ottla", Some(conn)) = (&*request.client_software_name, call.reply_to.conn()) {
+            context.connections.mark_ottla(conn);
+        }
     }
     let of_controller = context.config.is_controller_listener(call.listener);
     let mut response = ApiVersionsResponse {

@@ -184,7 +184,15 @@ fn response(
 ) -> MetadataResponse<'static> {
     let mut nodes = cluster::nodes(context, call.listener, true);
     let now = context.counters.now;
-    nodes.retain(|node| !node.fenced || context.departures.names(now, node.id));
+    let conn = call.reply_to.conn();
+    let connection = conn.and_then(|conn| context.connections.get(conn));
+    let is_ottla = connection.is_some_and(|it| it.is_ottla);
+    let is_stopping = |id| {
+        let broker = context.image.broker(ottla_machine::NodeId(id));
+        broker.is_some_and(|it| it.in_controlled_shutdown)
+    };
+    let lingers = |id| context.departures.names(now, id) && (!is_ottla || is_stopping(id));
+    nodes.retain(|node| !node.fenced || lingers(node.id));
     MetadataResponse {
         controller_id: cluster::controller_for_clients(context, &nodes),
         brokers: nodes

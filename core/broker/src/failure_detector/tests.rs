@@ -6,7 +6,7 @@ use ottla_protocol::Uuid;
 use ottla_protocol::messages::register_broker_record::BrokerEndpoint;
 use ottla_protocol::messages::{FeatureLevelRecord, MetadataRecord, RegisterBrokerRecord};
 
-use super::ProbeResult::{Dropped, Reached, Refused, Silent, Stranger};
+use super::ProbeResult::{Dropped, Reached, Refused, Rejected, Silent, Stranger};
 use super::*;
 
 const BROKER: NodeId = NodeId(2);
@@ -116,7 +116,7 @@ fn standby_finds_a_dead_broker_when_it_takes_over() {
 
 #[test]
 fn address_that_never_led_to_the_broker_is_not_trusted() {
-    for first in [Refused, Stranger, Silent, Dropped] {
+    for first in [Refused, Stranger, Rejected, Silent, Dropped] {
         let mut controller = Controller::new();
         assert!(!controller.run(1_000, |_| first));
         controller.detector.on_leading(controller.now);
@@ -151,7 +151,7 @@ fn trust_ends_when_an_address_keeps_refusing() {
 
 #[test]
 fn one_listener_that_does_not_refuse_saves_the_broker() {
-    for other in [Reached, Stranger, Silent, Dropped] {
+    for other in [Reached, Stranger, Rejected, Silent, Dropped] {
         for refusing in [INTERNAL, EXTERNAL] {
             let mut controller = Controller::after_contact();
             controller.lose_heartbeats();

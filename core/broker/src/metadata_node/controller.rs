@@ -3,7 +3,7 @@
 //! committed.
 
 use bytes::Bytes;
-use ottla_controller::{Controller, Heartbeat, Request, Response, refusal};
+use ottla_controller::{Controller, Heartbeat, Request, Response, can_spare, refusal};
 use ottla_machine::{Cause, Emit, Level, NodeId, Now, Offset, ProducerId, Ticket, Time};
 use ottla_quorum::{AppendError, Quorum};
 use ottla_replicated::{AppendRejection, Runtime, StepOutcome, Tail};
@@ -86,12 +86,17 @@ impl MetadataNode {
         self.runtime.leads()
     }
 
-    /// Fences a broker whose process has ended, as if it had requested that.
-    pub(crate) fn fence_dead_broker(
+    /// Whether a broker may be fenced on a guess.
+    pub(crate) fn can_spare(&self, node: NodeId) -> bool {
+        can_spare(self.runtime.state().image(), &self.view, node)
+    }
+
+    /// Fences a broker in this epoch before its session ends, as if it had requested that.
+    pub(crate) fn fence_early(
         &mut self,
         now: Now,
-        node: NodeId,
-        epoch: i64,
+        (node, epoch): (NodeId, i64),
+        why: &str,
         fx: &mut impl Emit,
     ) {
         let broker = self.runtime.state().image().broker(node);
@@ -100,8 +105,7 @@ impl MetadataNode {
         }
         self.due = Some(Time::ZERO);
         let text = format!(
-            "fencing broker {node} before its session ends: it refuses connections \
-             (broker.fast.failover.enable)"
+            "fencing broker {node} before its session ends: {why} (broker.fast.failover.enable)"
         );
         fx.note(Level::Info, text);
         let heartbeat = Request::BrokerHeartbeat(Heartbeat {

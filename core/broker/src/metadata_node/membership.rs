@@ -23,6 +23,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::MetadataNodeSettings;
 use crate::config::ListenerAddress;
+use crate::failure_detector::silence;
 
 /// The delay before a heartbeat that reports nothing new, in milliseconds.
 const HEARTBEAT_DELAY_MS: i64 = 100;
@@ -127,7 +128,7 @@ impl Membership {
     }
 
     /// Schedules an immediate heartbeat, because the controller waits for this broker's metadata
-    /// offset. Returns whether it did.
+    /// offset or has fenced it. Returns whether it did.
     pub(super) fn expedite_heartbeat(&mut self) -> bool {
         let is_expedited = self.state == MemberState::Serving
             && self.heartbeat_interval_ms.is_some()
@@ -363,11 +364,18 @@ impl Membership {
     fn registration(&self, settings: &MetadataNodeSettings) -> Registration {
         let booted = &settings.booted;
         let tiers = settings.statics.is("remote.log.storage.system.enable");
-        let tiering = tiers.then(|| FeatureRange {
-            name: TIERED_STORAGE.to_owned(),
+        let supported = |name: &str| FeatureRange {
+            name: name.to_owned(),
             min: 0,
             max: 1,
-        });
+        };
+        let mut features = features();
+        if tiers {
+            features.push(supported(TIERED_STORAGE));
+        }
+        if settings.quorum.is_multi_node() && silence::is_enabled(&settings.statics) {
+            features.push(supported(silence::FAST_FAILOVER));
+        }
         let endpoint = |(listener, at): (u16, &ListenerAddress)| Endpoint {
             name: at.name.clone(),
             host: at.host.clone(),
@@ -378,7 +386,7 @@ impl Membership {
             id: self.node,
             incarnation: self.incarnation,
             endpoints: (0..).zip(&settings.listeners).map(endpoint).collect(),
-            features: features().into_iter().chain(tiering).collect(),
+            features,
             rack: settings
                 .statics
                 .configured("broker.rack")

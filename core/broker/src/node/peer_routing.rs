@@ -31,6 +31,7 @@ impl Broker {
     pub(super) fn deliver_peer_messages(&mut self, now: Now, fx: &mut Effects<Broker>) -> bool {
         let mut moved = false;
         while let Some((ticket, request)) = self.front_mut().context.raft.pop_front() {
+            self.hear_request(now, &request);
             match &mut self.metadata_node {
                 Some(node) => node.on_raft_request(now, ticket, request, fx),
                 None => {
@@ -107,6 +108,7 @@ impl Broker {
                 if let Ok(response) = &response {
                     self.quorum_contact.on_response(now.mono, response);
                     self.lease.on_response(number, response);
+                    self.hear_response(now, response);
                 }
                 self.metadata_node_mut()
                     .on_raft_response(now, number, response, fx);

@@ -42,7 +42,7 @@ pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult 
             match error {
                 Some(ErrorCode::None) => ProbeResult::Reached,
                 // Any broker would deny this node. Probing continues, because an ACL can be added.
-                Some(ErrorCode::ClusterAuthorizationFailed) => ProbeResult::Silent,
+                Some(ErrorCode::ClusterAuthorizationFailed) => ProbeResult::Rejected,
                 _ => ProbeResult::Stranger,
             }
         }
@@ -53,7 +53,7 @@ pub(super) fn read_result(result: Result<(i16, Bytes), Failure>) -> ProbeResult 
         Err(Failure::Tls(failure)) if failure.is_transient() => ProbeResult::Dropped,
         // Some process is alive there. Probing continues, because the credentials can be repaired.
         Err(Failure::Tls(_) | Failure::LoginRejected | Failure::UnsupportedMechanism) => {
-            ProbeResult::Silent
+            ProbeResult::Rejected
         }
     }
 }
@@ -69,7 +69,7 @@ mod tests {
     fn denied_probe_does_not_count_as_another_broker() {
         for (error, expected) in [
             (ErrorCode::None, ProbeResult::Reached),
-            (ErrorCode::ClusterAuthorizationFailed, ProbeResult::Silent),
+            (ErrorCode::ClusterAuthorizationFailed, ProbeResult::Rejected),
             (ErrorCode::InvalidRequest, ProbeResult::Stranger),
         ] {
             let response = DescribeConfigsResponse {

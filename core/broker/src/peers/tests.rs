@@ -335,7 +335,7 @@ fn channels_to_an_address_that_is_no_longer_used_are_dropped() {
 #[test]
 fn probe_with_a_rejected_login_is_no_evidence_of_a_dead_broker() {
     let result = probes::read_result(Err(Failure::LoginRejected));
-    assert_eq!(result, crate::failure_detector::ProbeResult::Silent);
+    assert_eq!(result, crate::failure_detector::ProbeResult::Rejected);
 }
 
 #[test]

@@ -4,8 +4,9 @@ use ottla_machine::{Conn, NodeId};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::register_broker_record::BrokerEndpoint;
 use ottla_protocol::messages::{
-    BrokerRegistrationChangeRecord, FindCoordinatorRequest, FindCoordinatorResponse,
-    MetadataRecord, MetadataRequest, MetadataResponse, PartitionChangeRecord, RegisterBrokerRecord,
+    ApiVersionsRequest, BrokerRegistrationChangeRecord, FindCoordinatorRequest,
+    FindCoordinatorResponse, MetadataRecord, MetadataRequest, MetadataResponse,
+    PartitionChangeRecord, RegisterBrokerRecord,
 };
 use ottla_protocol::{ApiKey, Uuid};
 
@@ -95,6 +96,22 @@ fn metadata_request_waits_for_the_next_leader() {
         ask(&mut harness, conn, topic);
         assert_eq!(told(&mut harness, conn), Some((1, vec![1])));
     }
+}
+
+#[test]
+fn fenced_broker_is_not_listed_for_ottlas_client() {
+    let (mut harness, conn, led) = lost();
+    let hello = ApiVersionsRequest {
+        client_software_name: "ottla".into(),
+        client_software_version: "1".into(),
+        ..ApiVersionsRequest::default()
+    };
+    let key = ApiKey::ApiVersions;
+    harness.send(conn, &request(key, 3, 1, |w, v| hello.encode(w, v)));
+    assert_eq!(harness.frames(conn).len(), 1);
+    elect(&mut harness, led);
+    ask(&mut harness, conn, Some("t"));
+    assert_eq!(told(&mut harness, conn), Some((1, vec![1])));
 }
 
 #[test]

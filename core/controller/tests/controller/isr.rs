@@ -227,3 +227,17 @@ fn stopping_leader_does_not_wait_for_dead_followers() {
         assert!(last.should_shut_down);
     }
 }
+
+#[test]
+fn broker_cannot_be_spared_if_a_degraded_partition_needs_it() {
+    let mut world = World::one_broker(&[]);
+    let can_spare =
+        |world: &World, node| ottla_controller::can_spare(world.image(), &world.view, node);
+    assert!(!can_spare(&world, ONE), "no other broker can take over");
+    world.join(TWO, 1, -1);
+    world.topic("single", &[&[1]]);
+    let id = world.topic("t", &[&[1, 2]]);
+    assert!(can_spare(&world, ONE));
+    alter(&mut world, id, &[(ONE, -1)], &|_| {});
+    assert!(!can_spare(&world, ONE) && can_spare(&world, TWO));
+}

@@ -23,7 +23,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "Periodically moves leadership back to each partition's preferred replica.";
     "background.threads" Int "10" [1..] High cluster;
     "broker.fast.failover.enable" Boolean "true" any Medium readonly
-        => "Fences a broker as soon as its listener refuses connections, without waiting for \
+        => "Fences a broker that refuses connections or stops responding, without waiting for \
             `broker.session.timeout.ms`. Kafka does not have this setting.";
     "broker.heartbeat.interval.ms" Int "2000" any Medium readonly
         => "How often a broker sends a heartbeat to the controller.";
@@ -33,7 +33,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "This broker's rack or availability zone. The controller spreads the replicas of each \
             new partition across racks.";
     "broker.session.timeout.ms" Int "9000" any Medium readonly
-        => "The controller fences a broker that has sent no heartbeat for this long.";
+        => "The controller fences a broker that has sent no heartbeat for this long. If this is \
+            not set, fast failover can fence a silent broker sooner.";
     "client.quota.callback.class" Class null any Low readonly;
     "cluster.id" String null any High readonly
         => "The id of a new cluster. If unset, the id is random. Kafka takes it from \

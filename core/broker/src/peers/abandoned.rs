@@ -1,0 +1,39 @@
+//! Fails the requests to a node that the cluster has replaced, so that their callers retry with its
+//! successor. A lost machine closes no connection, and they would wait for up to 30 seconds.
+
+use ottla_channel::Failure;
+use ottla_machine::{Effects, Endpoint, Now};
+
+use super::Peers;
+use super::lane::Lane;
+use crate::Broker;
+
+impl Peers {
+    /// Fails the requests to the partitions of a broker that has been fenced. Replica fetches need
+    /// no help, because each leader has its own fetchers.
+    pub fn abandon_broker(&mut self, now: Now, at: &Endpoint, fx: &mut Effects<Broker>) {
+        let lanes = [
+            Lane::Markers,
+            Lane::Verifications,
+            Lane::ShareState,
+            Lane::DeadLetters,
+            Lane::Metrics,
+        ];
+        self.abandon(now, at, &lanes, fx);
+    }
+
+    /// Fails the requests that clients wait for at a former controller.
+    pub fn abandon_controller(&mut self, now: Now, at: &Endpoint, fx: &mut Effects<Broker>) {
+        self.abandon(now, at, &[Lane::Controller, Lane::Forwarded], fx);
+    }
+
+    fn abandon(&mut self, now: Now, at: &Endpoint, lanes: &[Lane], fx: &mut Effects<Broker>) {
+        for lane in lanes {
+            if let Some(channel) = self.channels.get_mut(&(at.clone(), *lane))
+                && !channel.is_empty()
+            {
+                channel.fail(now, Failure::Disconnected, fx, &mut self.ended);
+            }
+        }
+    }
+}
