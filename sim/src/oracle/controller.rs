@@ -8,7 +8,7 @@
 //!   the ELR, or else the last known leader.
 //! - A new partition spans as many racks as it can.
 //! - A running broker is not fenced or replaced before its session expires, unless its ports were
-//!   refused.
+//!   refused or it [fell silent](super::failover).
 //! - A feature changes only to a level that every registered voter supports.
 //! - Producer id blocks never overlap, and a client gets an id only once its block is committed.
 //! - Config values are stored without surrounding spaces.
@@ -23,6 +23,7 @@ use ottla_metadata::{Delta, Image};
 use ottla_protocol::Uuid;
 
 use super::excuses::setting;
+use super::failover::FalseAlarms;
 use super::metadata_replay::differs;
 use super::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::atlas::Entry;
@@ -49,6 +50,7 @@ pub struct Controller {
     is_loading: [bool; MAX_NODES],
     /// The image after the batch that is being checked.
     image: Image,
+    false_alarms: FalseAlarms,
 }
 
 impl Oracle for Controller {
@@ -193,17 +195,20 @@ impl Controller {
             return fired!("{name} is stored as {value:?}, which Kafka cannot load");
         }
         for id in delta.brokers {
-            if let (Some(old), Some(new)) = (before.broker(id), after.broker(id))
-                && old.is_active()
-                && new.fenced
-            {
-                self.on_fenced(scene, id, commit.epoch)?;
+            let (Some(old), Some(new)) = (before.broker(id), after.broker(id)) else {
+                continue;
+            };
+            if old.is_active() && new.fenced {
+                self.on_fenced(scene, id, (old.epoch, commit.epoch))?;
+            } else if old.fenced && !new.fenced {
+                self.false_alarms.on_unfenced(scene.at, id);
             }
         }
         Ok(())
     }
 
-    fn on_fenced(&self, scene: &Scene<'_>, broker: NodeId, epoch: i32) -> Verdict {
+    fn on_fenced(&mut self, scene: &Scene<'_>, broker: NodeId, epochs: (i64, i32)) -> Verdict {
+        let (_, epoch) = epochs;
         let Some((controller, _, elected)) = scene.observer.controller.filter(|it| it.1 == epoch)
         else {
             return Ok(());
@@ -241,6 +246,9 @@ impl Controller {
         // So does one that has no space for its metadata log.
         let mut entries = atlas.entries().map(|(_, it)| it);
         if entries.any(|it| matches!(it, Entry::Full { until } if until + session > scene.at)) {
+            return Ok(());
+        }
+        if self.false_alarms.excuses(scene, broker, epochs) {
             return Ok(());
         }
         let age = (scene.at - renewed) / MS;

@@ -16,6 +16,7 @@ mod deletions;
 mod describe_producers;
 mod epochs;
 mod excuses;
+mod failover;
 mod fencing;
 mod fetch_sessions;
 mod forgotten;
@@ -420,6 +421,7 @@ impl Oracles {
             of_nodes: vec![
                 Box::<quorum::Quorum>::default(),
                 Box::<controller::Controller>::default(),
+                Box::<failover::Failover>::default(),
                 Box::<replication::Replication>::default(),
                 Box::<tiered::Tiered>::default(),
                 Box::<responses::Responses>::default(),
@@ -484,10 +486,7 @@ impl Oracles {
         }
         let is_internal = matches!(
             seen,
-            Seen::Rpc(_)
-                | Seen::User(..)
-                | Seen::Tick
-                | Seen::Cluster(ClusterEvent::Committed(..))
+            Seen::Rpc(_) | Seen::User(..) | Seen::Tick | Seen::Cluster(ClusterEvent::Committed(..))
         );
         if !of_clients || is_internal {
             return Ok(());

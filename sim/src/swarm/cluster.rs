@@ -219,6 +219,11 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
             .iter()
             .map(|(name, value)| ((*name).to_owned(), value.to_string())),
     );
+    if session == 9_000 || script.seed.is_multiple_of(4) {
+        // Silent brokers are fenced early only with the default session.
+        script.settings.remove("broker.session.timeout.ms");
+        script.settings.remove("broker.heartbeat.interval.ms");
+    }
     for (name, values) in UNUSUAL {
         if stream.coin() {
             script

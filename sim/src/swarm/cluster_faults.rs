@@ -443,7 +443,7 @@ impl Generator<'_> {
             Aim::Controller => (Trigger::Election, "controller.quorum.fetch.timeout.ms"),
             _ => (Trigger::LeaderChange, "broker.session.timeout.ms"),
         };
-        let failover = script.setting(timeout).map_or(SECOND, |ms| ms * MS);
+        let failover = script.setting(timeout).map_or(2 * SECOND, |ms| ms * MS);
         let mut at = self.stream.within(STARTUP, script.horizon / 2);
         for round in 0..self.stream.within(3, 12) {
             // An outage may extend the horizon, and needs that time without other faults.
@@ -496,7 +496,7 @@ impl Generator<'_> {
                 SECOND,
             ),
         };
-        let failover = script.setting(timeout).map_or(SECOND, |ms| ms * MS);
+        let failover = script.setting(timeout).map_or(2 * SECOND, |ms| ms * MS);
         let lasts = self.stream.within(failover, 2 * failover);
         let what = match (profile, self.stream.below(4)) {
             (Profile::Crashes, _) | (Profile::Mixed, 0) => Fault::Kill { effects: None },

@@ -2,6 +2,7 @@
 
 mod availability;
 mod cluster;
+mod failover;
 mod half_alive;
 mod jepsen;
 mod log_dirs;
