@@ -57,9 +57,10 @@ def jepsen_scenarios() -> None:
 
 @stage(kind="nightly")
 def soak() -> None:
-    """twenty minutes of overload"""
+    """twenty minutes of overload, and ten on busy cores without an election"""
     python_environment()
     inject_faults(1200, int(time.time()), "--overload")
+    run(PYTHON, ROOT / "bench" / "failover.py", "--binary", builds.server(options.profile), "--busy", 600)
 
 
 @stage(kind="nightly")
