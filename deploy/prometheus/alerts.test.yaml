@@ -122,6 +122,26 @@ tests:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
 
+  - name: corruption is reported for an hour, and for as long as it needs an operator
+    interval: 1m
+    input_series:
+      - {series: 'ottla_replica_corruptions_total{job="ottla", instance="a"}', values: '1x200'}
+      - {series: 'ottla_replica_corruptions_total{job="ottla", instance="b"}', values: '0x90 1x110'}
+      - {series: 'ottla_replicas_unrepairable{job="ottla", instance="b"}', values: '0x90 1x110'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (instance) (ALERTS{alertname="OttlaCorruptionFound", alertstate="firing"})
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+      - eval_time: 100m
+        expr: count by (instance) (ALERTS{alertname="OttlaCorruptionFound", alertstate="firing"})
+        exp_samples:
+          - {labels: '{instance="b"}', value: 1}
+      - eval_time: 190m
+        expr: count by (alertname) (ALERTS{instance="b", alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaReplicaUnrepairable"}', value: 1}
+
   - name: the controller of one cluster does not hide the loss in another
     interval: 1m
     input_series:

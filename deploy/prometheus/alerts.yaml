@@ -86,6 +86,23 @@ groups:
         annotations:
           summary: "A log directory of {{ $labels.instance }} is offline."
           description: The node's log names the directory. Replace the disk and restart the node.
+      - alert: OttlaReplicaUnrepairable
+        expr: ottla_replicas_unrepairable > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has corrupt replicas that it cannot repair."
+          description: "`ottla doctor` names them. Start the other replicas' brokers, restore the files from a backup, or give up the records."
+      - alert: OttlaCorruptionFound
+        # A finding at startup precedes the first scrape, so it is no increase.
+        expr: >-
+          increase(ottla_replica_corruptions_total[1h]) > 0
+          or ottla_replica_corruptions_total > 0 unless ottla_replica_corruptions_total offset 1h
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt or lost replicas."
+          description: "`ottla doctor` shows whether they are repaired. Check the disk and the kernel log."
       - alert: OttlaCertificateExpiring
         expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m

@@ -271,9 +271,10 @@ impl Atlas {
         &self.entries[before.map_or(0, |before| before + 1)..]
     }
 
-    /// Whether a disk operation was made to fail in the process that ended last.
+    /// Whether a disk operation was made to fail in the process that ended last. A read of a
+    /// partition's file does not count, because it may neither stop a node nor lose a write.
     pub fn failed_in_last_life(&self) -> bool {
-        let failed = |(_, entry): &(Nanos, Entry)| matches!(entry, Entry::Failed { .. });
+        let failed = |(_, entry): &(Nanos, Entry)| matches!(entry, Entry::Failed { what } if !is_partition_read(what));
         self.last_life().iter().any(failed)
     }
 
@@ -423,6 +424,15 @@ impl Atlas {
         let of = self.damaged_partitions().filter(|(of, _)| *of == partition);
         of.map(|(_, from)| from).min()
     }
+}
+
+/// Whether an [`Entry::Failed`] describes a read of a file in a partition's directory.
+fn is_partition_read(what: &str) -> bool {
+    let path = what.strip_prefix("read-fails ");
+    let dir = path.and_then(|it| it.rsplit('/').nth(1));
+    let partition = dir.filter(|it| *it != crate::on_disk::METADATA_DIR);
+    let index = partition.and_then(|it| it.rsplit_once('-'));
+    index.is_some_and(|(_, index)| index.parse::<u32>().is_ok())
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ pub(crate) mod partition_requests;
 mod probes;
 pub(crate) mod raft;
 mod raft_request;
+pub(crate) mod repair_fetch;
 mod replica_session;
 pub(crate) mod replicas;
 mod security;
@@ -44,10 +45,12 @@ use ottla_machine::{
     Time, age, plant,
 };
 use ottla_metadata::Image;
-use ottla_protocol::{ApiKey, EncodeError, Writer};
+use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_sasl::BearerToken;
-use ottla_shard::{FetchRound, Fetched, FetcherId, Follower, PartitionId, UnreachableLeader};
+use ottla_shard::{
+    FetchRound, Fetched, FetcherId, Follower, PartitionId, RepairFetch, UnreachableLeader,
+};
 
 use self::end_offsets::EndOffsetsRequest;
 use self::lane::Lane;
@@ -88,6 +91,8 @@ pub(crate) enum PeerCall {
     Probe(Probe),
     /// A replica fetch.
     Replicate(ReplicaFetch, Follower),
+    /// Fetches batches that are corrupt on this node.
+    Repair(RepairFetch),
     /// Queries the leader's log start and end offsets.
     Bounds(Box<LogBounds>),
     /// The high watermarks of partitions that the other node leads, for consumer lag.
@@ -111,6 +116,7 @@ pub(crate) enum PeerResult {
     /// Whether the controller at this address has an authorizer, or `None` if the check failed.
     AuthorizerCheck(Endpoint, Forwarded, Option<bool>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
+    Repair(Result<Bytes, ErrorCode>),
     /// The next query after an out-of-range fetch, or the completed fetch.
     Bounds(Result<Box<LogBounds>, (NodeId, u64, Vec<Fetched>)>),
     /// The high watermarks that a leader has reported; none if the request failed.
@@ -144,7 +150,7 @@ impl PeerCall {
             PeerCall::Forwarded(_) => ApiKey::Envelope,
             PeerCall::AuthorizerCheck(_) => ApiKey::DescribeAcls,
             PeerCall::Called(_, request) => request.key(),
-            PeerCall::Replicate(..) => ApiKey::Fetch,
+            PeerCall::Replicate(..) | PeerCall::Repair(_) => ApiKey::Fetch,
             PeerCall::Cluster(_) | PeerCall::Standing(_) => ApiKey::DescribeCluster,
             PeerCall::Clock(_) => ApiKey::ApiVersions,
             PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => ApiKey::ListOffsets,
@@ -161,6 +167,7 @@ impl PeerCall {
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
             PeerCall::Clock(_) => clock::VERSIONS,
+            PeerCall::Repair(_) => repair_fetch::VERSIONS,
             PeerCall::Cluster(_) => describe_cluster::VERSIONS,
             PeerCall::Bounds(_) => log_bounds::VERSIONS,
             PeerCall::EndOffsets(_) => end_offsets::VERSIONS,
@@ -187,9 +194,10 @@ impl PeerCall {
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => limits::MARKERS_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::ShareState(_)) => limits::SHARE_STATE_TIMEOUT_MS,
             PeerCall::Called(_, PartitionRequest::Produce(..)) => limits::DEAD_LETTER_TIMEOUT_MS,
-            PeerCall::Called(..) | PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => {
-                limits::CONTROLLER_TIMEOUT_MS
-            }
+            PeerCall::Called(..)
+            | PeerCall::Repair(_)
+            | PeerCall::Bounds(_)
+            | PeerCall::EndOffsets(_) => limits::CONTROLLER_TIMEOUT_MS,
             PeerCall::Replicate(..) => {
                 limits::FORWARDED_TIMEOUT_MS + i64::from(fetches.wait_max_ms)
             }
@@ -221,6 +229,9 @@ impl OutboundRequest for PeerEnvelope {
                 replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
             PeerCall::Clock(_) => clock::write_request(w, version),
+            PeerCall::Repair(fetch) => {
+                repair_fetch::write_request(fetch, &self.fetches, w, version)
+            }
             PeerCall::Cluster(_) => describe_cluster::write_request(w, version),
             PeerCall::Bounds(bounds) => bounds.write_request(w, version),
             PeerCall::EndOffsets(request) => request.encode(w, version),
@@ -492,6 +503,9 @@ impl Peers {
                     replicas::read_response(&fetch, session, version, &body)
                 });
                 PeerResult::Replicated(fetch.leader, fetch.number, read)
+            }
+            (PeerCall::Repair(_), result) => {
+                PeerResult::Repair(repair_fetch::read_result(result.ok()))
             }
             (PeerCall::Cluster(at), result) => {
                 let read = result.ok();

@@ -84,6 +84,8 @@ pub(crate) struct RequestContext {
     pub raft: VecDeque<(Ticket, PeerRequest)>,
     /// Queries to other partition leaders for pending requests, sent in this step.
     pub end_offset_requests: VecDeque<EndOffsetsRequest>,
+    /// The shard's latest report of its corrupt and lost replicas.
+    pub corruption: String,
     /// Client requests for a remote controller, forwarded in this step.
     pub forwarded: Forwarding,
     /// Changes of this node's stores, which wait for the owner.
@@ -153,6 +155,7 @@ impl RequestContext {
             requests: VecDeque::new(),
             raft: VecDeque::new(),
             end_offset_requests: VecDeque::new(),
+            corruption: String::new(),
             forwarded: Forwarding::default(),
             store_checks: StoreChecks::default(),
             controller_is_elsewhere: false,

@@ -104,6 +104,8 @@ pub enum FileCall {
         len: usize,
         /// The buffer to append to.
         buf: Vec<u8>,
+        /// Whether to bypass the page cache, if that is possible.
+        uncached: bool,
     },
     /// Makes the file's data and length durable.
     Fdatasync {

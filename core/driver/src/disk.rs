@@ -84,6 +84,7 @@ impl Disk {
             DiskOp::Allocate { file, .. }
             | DiskOp::Write { file, .. }
             | DiskOp::Read { file, .. }
+            | DiskOp::ReadUncached { file, .. }
             | DiskOp::Sync(file)
             | DiskOp::SyncAside(file)
             | DiskOp::Truncate { file, .. }
@@ -111,8 +112,9 @@ impl Disk {
             }
             DiskOp::SyncAside(_) => open.sync(op, Lane::Bulk),
             DiskOp::Truncate { len, .. } => open.truncate(op, len),
-            DiskOp::Read { at, len, .. } => {
-                let (waiting, call) = open.read(op, at, len);
+            DiskOp::Read { at, len, .. } | DiskOp::ReadUncached { at, len, .. } => {
+                let uncached = matches!(what, DiskOp::ReadUncached { .. });
+                let (waiting, call) = open.read(op, at, len, uncached);
                 let root = open.root();
                 self.ready.push_back((waiting, Lane::Bulk, root, call));
                 return;
@@ -314,7 +316,13 @@ impl Disk {
             Waiting::Name { op, dir, what } => self.named(op, dir, what, done, out),
             Waiting::Rename { op, what, moved } => self.renamed(op, what, moved, done, out),
             Waiting::Removal { task } => self.removal(task, done, out),
-            Waiting::Read { slot, op, at, left } => self.read(slot, op, (at, left), done, out),
+            Waiting::Read {
+                slot,
+                op,
+                at,
+                left,
+                uncached,
+            } => self.read(slot, op, (at, left, uncached), done, out),
             Waiting::Warm { slot, .. } => {
                 self.table.open(slot).reading(false);
                 self.runnable.push_back(slot);
@@ -509,7 +517,7 @@ impl Disk {
         &mut self,
         slot: u32,
         op: Op,
-        (at, left): (u64, usize),
+        (at, left, uncached): (u64, usize, bool),
         done: CallDone,
         out: &mut VecDeque<Outcome>,
     ) {
@@ -538,13 +546,25 @@ impl Disk {
         };
         let (at, left) = (at + got as u64, left - got);
         let (file, root) = (file.fd(), file.root());
-        let waiting = Waiting::Read { slot, op, at, left };
+        let waiting = Waiting::Read {
+            slot,
+            op,
+            at,
+            left,
+            uncached,
+        };
         let len = left;
         self.again(
             waiting,
             Lane::Bulk,
             root,
-            FileCall::Pread { file, at, len, buf },
+            FileCall::Pread {
+                file,
+                at,
+                len,
+                buf,
+                uncached,
+            },
         );
     }
 

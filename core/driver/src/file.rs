@@ -293,7 +293,13 @@ impl OpenFile {
         is_bulk
     }
 
-    pub(crate) fn read(&mut self, op: Op, at: u64, len: u32) -> (Waiting, FileCall) {
+    pub(crate) fn read(
+        &mut self,
+        op: Op,
+        at: u64,
+        len: u32,
+        uncached: bool,
+    ) -> (Waiting, FileCall) {
         // Allocate only for the file's known length. The buffer grows if there is more data.
         let known = self.len.saturating_sub(at).min(u64::from(len)) as usize;
         self.reads += 1;
@@ -303,12 +309,14 @@ impl OpenFile {
             op,
             at,
             left,
+            uncached,
         };
         let call = FileCall::Pread {
             file: self.fd(),
             at,
             len: left,
             buf: Vec::with_capacity(known),
+            uncached,
         };
         (waiting, call)
     }

@@ -113,6 +113,7 @@ enum Waiting {
         op: Op,
         at: u64,
         left: usize,
+        uncached: bool,
     },
     Change {
         slot: u32,

@@ -34,9 +34,11 @@ impl Journal {
     /// slice of a much larger one.
     pub fn take(&mut self, now: Time, op: Op, what: DiskOp, fx: &mut impl Emit) -> Option<DiskOp> {
         let passes = match &what {
-            DiskOp::Read { .. } | DiskOp::SyncDir(_) | DiskOp::List { .. } | DiskOp::Space(_) => {
-                true
-            }
+            DiskOp::Read { .. }
+            | DiskOp::ReadUncached { .. }
+            | DiskOp::SyncDir(_)
+            | DiskOp::List { .. }
+            | DiskOp::Space(_) => true,
             DiskOp::Write { file, .. }
             | DiskOp::Allocate { file, .. }
             | DiskOp::Truncate { file, .. }

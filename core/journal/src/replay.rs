@@ -163,6 +163,11 @@ impl Replay {
                 warn_of(Mismatch::Missing, &target.path, fx);
                 self.start_segments(fx);
             }
+            // The comparison only detects a restored backup. The records may exist nowhere else.
+            (ReplayStep::Segment(target, SegmentStep::Comparing(file, it)), Err(Fault::Broken)) => {
+                let (step, close) = self.end_comparison(&target, file, it, fx);
+                (self.operations).issue(ReplayStep::Segment(target, step), close, fx);
+            }
             (ReplayStep::Segment(Target { path, .. }, _), Err(fault)) => {
                 return ReplayProgress::Failed(format!(
                     "cannot restore {path} from the journal: {fault}"
@@ -320,6 +325,16 @@ impl Replay {
             let read = DiskOp::Read { file, at, len };
             return (SegmentStep::Comparing(file, comparison), read);
         }
+        self.end_comparison(target, file, comparison, fx)
+    }
+
+    fn end_comparison(
+        &mut self,
+        target: &Target,
+        file: File,
+        comparison: Comparison,
+        fx: &mut impl Emit,
+    ) -> (SegmentStep, DiskOp) {
         let (runs, mismatch) = comparison.finish();
         if let Some(mismatch) = mismatch {
             warn_of(mismatch, &target.path, fx);

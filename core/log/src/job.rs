@@ -11,7 +11,7 @@ use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
 use crate::read::extract::{Extracted, Selection, extract};
 use crate::read::time_lookup::times;
 use crate::remote::{RemoteJob, RemoteProduct};
-use crate::{AppendRejection, LogConfig, Origin, Ready};
+use crate::{AppendRejection, LogConfig, Origin, Ready, Verifier};
 
 /// Decompressing a byte takes about as long as copying this many.
 const DECOMPRESSION_COST: usize = 16;
@@ -40,6 +40,8 @@ pub enum LogJob {
     /// Removes from a chunk the records that compaction discards. Produces
     /// [`LogProduct::Filtered`].
     Filter(Box<Filtering>),
+    /// Verifies the result of [`Verifier::next_read`]. Produces [`LogProduct::Verified`].
+    Verify(Box<Verifier>, Bytes),
     /// Builds or verifies objects of tiered storage. Produces [`LogProduct::Remote`].
     Remote(RemoteJob),
 }
@@ -57,6 +59,8 @@ pub enum LogProduct {
     Mapped(Result<Mapped, String>),
     /// The result of `Filter`. Pass it to [`crate::Log::on_product`].
     Filtered(Result<Filtered, String>),
+    /// The result of `Verify`.
+    Verified(Box<Verifier>),
     /// The result of `Remote`.
     Remote(Result<RemoteProduct, String>),
 }
@@ -88,6 +92,10 @@ impl Job for LogJob {
                 LogProduct::Extracted(extract(&batches, &selection))
             }
             LogJob::Times(batch) => LogProduct::Times(Batch::parse(&batch).and_then(times)),
+            LogJob::Verify(mut verifier, bytes) => {
+                verifier.on_read(&bytes);
+                LogProduct::Verified(verifier)
+            }
             LogJob::Remote(job) => LogProduct::Remote(job.run()),
             LogJob::Map(mapping) => LogProduct::Mapped(mapping.run()),
             LogJob::Filter(filtering) => LogProduct::Filtered(filtering.run()),

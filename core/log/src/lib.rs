@@ -11,6 +11,7 @@
 //! | `segments`, `indexes` | Segment files and their metadata |
 //! | `producer_state`, `leader_epochs` | Duplicate detection, transactions, and leader epochs |
 //! | `retention`, `compaction` | Deleting and compacting old segments |
+//! | `scrub` | Verifying the segments of an open log, and replacing corrupt ones |
 //! | `tiered`, `remote` | Records in an object store, and the formats of its objects |
 //! | `shutdown` | Clean shutdown, and deleting a log |
 //! | `disk`, `rewrites`, `checkpoint`, `files` | File names, and small files and their formats |
@@ -53,6 +54,7 @@ mod read;
 pub mod remote;
 mod retention;
 mod rewrites;
+mod scrub;
 mod segments;
 mod shutdown;
 mod tiered;
@@ -75,5 +77,7 @@ pub use read::allowance::{CacheAllowance, FileRanges};
 pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use read::extract::{Extracted, ExtractedRecord, Selection};
+pub use scrub::{RemoteBatches, SegmentFile, Unusable, Verifier};
+pub use segments::CorruptRange;
 pub use segments::scan::{Scan, Scanned};
 pub use transactions::{BeginTransaction, EndTransaction, UncommittedMarkers};

@@ -14,6 +14,18 @@ pub const CLEAN_BYTES: Limit = Limit::new("bytes of a compaction's chunk", 1 << 
 /// all other syncs.
 pub const CLEANER_SYNC_BYTES: Limit = Limit::new("bytes of a compaction's sync", 1 << 20, 128);
 
+/// The size of a read that is verified: large enough to amortize a disk seek and a job.
+pub const VERIFY_BYTES: Limit = Limit::new("bytes of a verified chunk", 1 << 20, 512);
+
+/// The unit in which a disk fails reads.
+pub const PAGE_BYTES: u64 = 4 << 10;
+
+/// The longest step over unreadable pages. It bounds the intact bytes that count as corrupt.
+pub const UNREADABLE_SKIP_BYTES: u64 = 16 << 20;
+
+/// The corrupt ranges of a segment after which all the rest counts as one more.
+pub const CORRUPT_RANGES: usize = 256;
+
 /// How far repair searches past a corrupt batch: several times the default maximum batch size.
 pub const REPAIR_BYTES: u64 = 4 << 20;
 

@@ -19,6 +19,7 @@ use crate::producer_state::Producers;
 use crate::read::tail_cache::TailCache;
 use crate::retention::Retention;
 use crate::rewrites::Rewrites;
+use crate::scrub::ScrubState;
 use crate::segments::Segment;
 use crate::segments::warming::{SealedSegments, Warming};
 use crate::shutdown::Shutdown;
@@ -64,6 +65,7 @@ pub struct Log {
     pub(crate) sealed: SealedSegments,
     pub(crate) retention: Retention,
     pub(crate) compaction: CompactionState,
+    pub(crate) scrub: ScrubState,
     /// Files that the log no longer reads, but that in-flight responses may still refer to.
     pub(crate) files_to_close: Vec<File>,
     /// Whether a clean shutdown has anything to write.
@@ -73,6 +75,8 @@ pub struct Log {
     pub(crate) shutdown: Option<Shutdown>,
     /// Whether the log is stopping only to be truncated.
     pub(crate) will_truncate: bool,
+    /// Whether opening has failed because of a read.
+    pub(crate) is_unreadable: bool,
 }
 
 impl Log {
@@ -124,11 +128,13 @@ impl Log {
             sealed: SealedSegments::default(),
             retention: Retention::default(),
             compaction: CompactionState::default(),
+            scrub: ScrubState::default(),
             files_to_close: Vec::new(),
             modified: false,
             opening: None,
             shutdown: None,
             will_truncate: false,
+            is_unreadable: false,
         };
         match start {
             Start::Absent => log.phase = LogPhase::Open,
@@ -178,6 +184,19 @@ impl Log {
         self.phase
     }
 
+    /// Whether the log is offline only because a read failed while it was being opened. The rest of
+    /// the disk may be healthy, and the owner may try again.
+    pub fn is_unreadable(&self) -> bool {
+        self.is_unreadable
+    }
+
+    /// Makes opening treat an unreadable index, snapshot or epoch checkpoint like a corrupt one.
+    pub fn ignore_unreadable_files(&mut self) {
+        if let Some(opening) = &mut self.opening {
+            opening.ignores_unreadable_files = true;
+        }
+    }
+
     /// Handles the completion of a disk operation. Ignores unknown sequence numbers.
     pub fn on_done(
         &mut self,
@@ -222,6 +241,7 @@ impl Log {
                 self.on_cleaner_opened(now, file, result, fx, out)
             }
             Some(PendingOp::Cleaning) => self.on_compaction(now, result, fx, out),
+            Some(PendingOp::Replacing) => self.on_replacement_step(result, fx, out),
             Some(PendingOp::Late(file)) => {
                 sometimes!(fx, "a file was opened after it had been abandoned", if result.is_ok());
                 result.into_iter().for_each(|_| self.close(file, fx));

@@ -226,6 +226,9 @@ pub struct Slice {
     pub next: Offset,
     /// The same data as file ranges, if it comes from the cache.
     pub ranges: crate::FileRanges,
+    /// Whether the first batch starts after the requested offset although the log is not compacted.
+    /// It once was, or the base offset is corrupt.
+    pub follows_gap: bool,
     /// If the data continues after `next`: its segment's base offset, and its end position there.
     pub(crate) unparsed_end: Option<(i64, u64)>,
 }

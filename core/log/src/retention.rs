@@ -248,6 +248,14 @@ impl Log {
 
     /// Starts verifying a segment's newest timestamp by finding the batch that has it.
     pub(crate) fn check_age(&mut self, base: i64, fx: &mut impl Emit) {
+        // The batch may be unreadable for good, and the log must not grow without limit.
+        if let Some(segment) = self.segments.get_mut(&base)
+            && !segment.corrupt.is_empty()
+            && segment.newest.is_some()
+        {
+            segment.certainty = Certainty::Proved;
+            return;
+        }
         let Some(segment) = self
             .segments
             .get(&base)
@@ -297,7 +305,7 @@ impl Log {
         let header = match result {
             Ok(DiskOutput::Read(bytes)) => Header::parse(&bytes).ok(),
             Ok(_) => None,
-            Err(fault) => return self.offline(fault, "reading a segment", out),
+            Err(fault) => return self.on_unreadable(proof.base, fault, out),
         };
         let Some(segment) = self.segments.get_mut(&proof.base) else {
             return;
@@ -361,10 +369,11 @@ impl Log {
         compacted
     }
 
-    /// Drops a segment and returns `true`, unless its indexes are being rebuilt or a compaction is
-    /// replacing or opening it.
+    /// Drops a segment and returns `true`, unless its indexes are being rebuilt, or a compaction or
+    /// a repair is replacing or opening it.
     fn drop_segment(&mut self, base: i64, fx: &mut impl Emit) -> bool {
-        if self.is_rebuilt(base, fx) || self.is_compacted(base, fx) {
+        let is_busy = self.is_rebuilt(base, fx) || self.is_compacted(base, fx);
+        if is_busy || self.is_replacing_segment(base) {
             return false;
         }
         let Some(segment) = self.segments.remove(&base) else {

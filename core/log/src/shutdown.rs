@@ -89,13 +89,27 @@ impl Log {
             return;
         }
         let absent = self.directory.state == DirectoryState::Absent && self.opening.is_none();
+        self.cancel_work(fx);
+        self.deleted = true;
+        self.phase = LogPhase::Closing;
+        self.announced = true;
+        if absent && self.writer.step == WriteStep::Idle {
+            self.shutdown = Some(Shutdown::Over);
+            return;
+        }
+        sometimes!(fx, "a topic was deleted during a write", if self.writer.step != WriteStep::Idle);
+        self.writer.step = WriteStep::Idle;
+        self.issue_removal_step(Shutdown::Renaming, fx);
+    }
+
+    /// Drops all work in progress and releases every file.
+    pub(crate) fn cancel_work(&mut self, fx: &mut impl Emit) {
         let mut open = Vec::new();
         if let Some(opening) = self.opening.take() {
             let (log, file) = opening.abandon(fx);
             *self = log;
             open.extend(file);
         }
-        self.deleted = true;
         self.ops.abandon();
         for warming in self.sealed.loading.drain(..) {
             open.extend(warming.abandon(&mut self.ops, fx));
@@ -108,20 +122,11 @@ impl Log {
         self.retry_at = None;
         self.rewrites.give_up();
         self.queue.tail = self.queue.written;
-        self.phase = LogPhase::Closing;
-        self.announced = true;
         open.extend(self.abandon_compaction());
         let files = self.take_files();
         // An open segment whose indexes were being rebuilt is in both lists.
         open.retain(|file| !files.contains(file));
         self.files_to_close.extend(files.into_iter().chain(open));
-        if absent && self.writer.step == WriteStep::Idle {
-            self.shutdown = Some(Shutdown::Over);
-            return;
-        }
-        sometimes!(fx, "a topic was deleted during a write", if self.writer.step != WriteStep::Idle);
-        self.writer.step = WriteStep::Idle;
-        self.issue_removal_step(Shutdown::Renaming, fx);
     }
 
     /// Issues one step of a removal.

@@ -90,6 +90,9 @@ pub enum DiskOp {
     },
     /// Returns `Read(bytes)`, which is shorter than `len` only at the end of the file.
     Read { file: File, at: u64, len: u32 },
+    /// Like `Read`, but from the disk itself if the file system allows that. It does not fill the
+    /// page cache.
+    ReadUncached { file: File, at: u64, len: u32 },
     /// Makes every change issued to the file before this operation durable.
     Sync(File),
     /// Like `Sync`, but runs in the background and does not delay other syncs.
@@ -152,7 +155,7 @@ pub enum DiskOutput {
     /// The result of `Allocate`, `Write`, `Sync`, `SyncAside`, `Truncate`, `Close`, `Rename`,
     /// `Remove`, `MakeDir` and `SyncDir`.
     Done,
-    /// The result of `Read`.
+    /// The result of `Read` and `ReadUncached`.
     Read(Bytes),
     /// The result of `List`.
     Listed(Vec<DirEntry>),
@@ -191,7 +194,7 @@ pub enum Fault {
     /// The file or directory does not exist.
     Gone,
     /// The file or directory can no longer be trusted: data may be lost even if the next call
-    /// succeeds. The owner must take the log directory offline.
+    /// succeeds. Unless only a read has failed, the owner must take the log directory offline.
     Broken,
 }
 

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_log::{BlockKey, Blocks, LogJob};
-use ottla_machine::{DiskOp, DiskOutput, Fault, Switch};
+use ottla_machine::{DiskOp, DiskOutput, Fault, File, Switch};
 
 use crate::limits;
 use crate::query::PendingQuery;
@@ -42,8 +42,8 @@ pub(crate) enum BlockStep {
     Inspect(u64, LogJob),
     /// Execute these queries again.
     Retry(Vec<BlockWaiter>),
-    /// Fail these queries.
-    Fail(Vec<BlockWaiter>, BlockFailure),
+    /// Fail these queries, which need a block of this file.
+    Fail(File, Vec<BlockWaiter>, BlockFailure),
 }
 
 /// The reason why a block is unavailable.
@@ -140,6 +140,6 @@ impl BlockReads {
     }
 
     fn fail(&mut self, key: BlockKey, why: BlockFailure) -> BlockStep {
-        BlockStep::Fail(self.waiters.remove(&key).unwrap_or_default(), why)
+        BlockStep::Fail(key.file, self.waiters.remove(&key).unwrap_or_default(), why)
     }
 }

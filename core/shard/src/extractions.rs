@@ -26,8 +26,8 @@ use crate::{Answer, Isolation, Read, ShardEffects, ShardReply, Source, limits};
 /// The extractions in progress, by the requester's number, which their operations carry too.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extractions {
-    /// The selection and the log directory of those whose job has not started.
-    waiting: BTreeMap<u64, (Selection, usize)>,
+    /// The selections of those whose job has not started.
+    waiting: BTreeMap<u64, Selection>,
 }
 
 impl Extractions {
@@ -50,7 +50,7 @@ impl Extractions {
             fx.reply(ShardReply::Extracted(number, Ok(deleted)));
             return None;
         }
-        self.waiting.insert(number, (selection, partition.dir));
+        self.waiting.insert(number, selection);
         let read = Read {
             partition: partition.id,
             current_leader_epoch: LeaderEpoch::NONE,
@@ -90,28 +90,21 @@ impl Extractions {
         }
     }
 
-    /// Handles the result of reading a file range. Fails with the log directory if its disk is
-    /// broken.
+    /// Handles the result of reading a file range.
     pub fn on_file_read(
         &mut self,
         number: u64,
         result: Result<DiskOutput, Fault>,
         fx: &mut ShardEffects,
-    ) -> Result<(), usize> {
-        if let Ok(DiskOutput::Read(bytes)) = result {
-            self.decode(number, bytes, fx);
-            return Ok(());
-        }
-        let dir = self.waiting.get(&number).map(|(_, dir)| *dir);
-        self.fail(number, ErrorCode::KafkaStorageError, fx);
-        match (result, dir) {
-            (Err(Fault::Broken), Some(dir)) => Err(dir),
-            _ => Ok(()),
+    ) {
+        match result {
+            Ok(DiskOutput::Read(bytes)) => self.decode(number, bytes, fx),
+            _ => self.fail(number, ErrorCode::KafkaStorageError, fx),
         }
     }
 
     fn decode(&mut self, number: u64, batches: Bytes, fx: &mut ShardEffects) {
-        if let Some((selection, _)) = self.waiting.remove(&number) {
+        if let Some(selection) = self.waiting.remove(&number) {
             let op = OpKind::Extraction.owner().op(number);
             fx.work(op, LogJob::Extract(batches, selection));
         }

@@ -6,7 +6,7 @@
 //! | level | modules | access |
 //! |---|---|---|
 //! | routing | this file, `routing` | [`Shard`] passes each event to the subsystems that it concerns, in order |
-//! | subsystems | `coordinators`, `fetchers`, `isr`, `journals`, `checkpointer`, `relocation`, `cleaner`, `retention`, `tiered`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
+//! | subsystems | `coordinators`, `fetchers`, `isr`, `journals`, `checkpointer`, `relocation`, `cleaner`, `retention`, `scrubber`, `repair`, `tiered`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
 //! | shared state | `partition`, `log_dir`, `metadata_cache`, `tickets`, `operations`, `timers` | their own state |
 //!
 //! A subsystem never calls the shard. If another subsystem has to act, it returns a value that the
@@ -29,7 +29,8 @@
 //! - acks=all is acknowledged after the Sync that covers its bytes completes (with
 //!   `log.flush.on.ack`), and acks=1 after the write.
 //! - A checkpoint never claims data that is not durable (`checkpoints`).
-//! - A failed Sync is never retried: the log directory goes offline.
+//! - A failed Sync is never retried: the log directory goes offline. A failed read of a partition's
+//!   file affects only that partition.
 //! - A settle visits only dirty partitions, and a bounded number of them.
 //! - A directory is never removed unless it certainly belongs to a deleted topic.
 //! - A file is closed only when no pending response uses a read that started before the log
@@ -62,8 +63,10 @@ mod query;
 mod rejected_batches;
 mod relocation;
 mod remote;
+mod repair;
 mod retention;
 mod routing;
+mod scrubber;
 mod settings;
 mod shutdown;
 mod startup_report;
@@ -74,6 +77,7 @@ mod tiered;
 mod timers;
 mod traffic;
 mod truncations;
+mod verified_reads;
 mod view;
 mod write_backlogs;
 
@@ -108,7 +112,9 @@ use partition::append::VerificationCalls;
 use query::QueryKind;
 pub use rejected_batches::SequencedBatch;
 use relocation::Relocations;
+use repair::{Repairs, Strays};
 use retention::RetentionCheck;
+use scrubber::ScrubberState;
 use shutdown::ShardShutdown;
 use startup_report::StartupReport;
 use tail_budget::TailBudget;
@@ -116,6 +122,7 @@ use tickets::Tickets;
 use tiered::Tiering;
 use timers::ShardTimers;
 use truncations::Truncations;
+use verified_reads::VerifiedReads;
 pub use view::ReplicaView;
 use write_backlogs::WriteBacklogs;
 
@@ -164,15 +171,19 @@ pub struct Shard {
     journals: Journals,
     opener: Opener,
     relocations: Relocations,
+    repairs: Repairs,
     retention: RetentionCheck,
+    scrubber: ScrubberState,
     shutdown: ShardShutdown,
     startup_report: StartupReport,
+    strays: Strays,
     tail_budget: TailBudget,
     /// Present only if the broker has an object store.
     tiering: Option<Box<Tiering>>,
     write_backlogs: WriteBacklogs,
     truncations: Truncations,
     verification_calls: VerificationCalls,
+    verified_reads: VerifiedReads,
 }
 
 impl Default for Shard {
@@ -200,14 +211,18 @@ impl Default for Shard {
             journals: Journals::default(),
             opener: Opener::default(),
             relocations: Relocations::default(),
+            repairs: Repairs::default(),
             retention: RetentionCheck::default(),
+            scrubber: ScrubberState::default(),
             shutdown: ShardShutdown::default(),
             startup_report: StartupReport::default(),
+            strays: Strays::default(),
             tail_budget: TailBudget::default(),
             tiering: None,
             write_backlogs: WriteBacklogs::default(),
             truncations: Truncations::default(),
             verification_calls: VerificationCalls::default(),
+            verified_reads: VerifiedReads::default(),
         }
     }
 }
@@ -225,6 +240,10 @@ impl Shard {
 
     fn is_running(&self) -> bool {
         self.stage == ShardStage::Running
+    }
+
+    fn is_stopping(&self) -> bool {
+        matches!(self.stage, ShardStage::Stopping | ShardStage::Stopped)
     }
 
     fn on_command(&mut self, now: Now, command: ShardCommand, fx: &mut ShardEffects) {
@@ -287,14 +306,18 @@ impl Shard {
             ShardCommand::Fetched(leader, number, fetched) => {
                 self.on_fetched(now, leader, number, fetched, fx);
             }
-            ShardCommand::Delivered(delivered) => {
-                if let Some(slot) = self.partitions.slot_of(delivered.partition) {
-                    self.partitions[slot].traffic.delivered(delivered);
-                }
-            }
+            ShardCommand::RepairFetched(records) => self.on_repair_fetched(now, records, fx),
+            ShardCommand::Unreadable(file) => self.on_unreadable(file),
+            ShardCommand::Delivered(delivered) => self.on_delivered(delivered),
             ShardCommand::Forget(ticket) => self.tickets.forget(ticket),
             ShardCommand::ReadsSince(oldest) => self.close_files(oldest, fx),
             ShardCommand::Stop => self.stop(fx),
+        }
+    }
+
+    fn on_delivered(&mut self, delivered: Delivered) {
+        if let Some(slot) = self.partitions.slot_of(delivered.partition) {
+            self.partitions[slot].traffic.delivered(delivered);
         }
     }
 
@@ -349,7 +372,7 @@ impl Shard {
             return self.on_log_done(now, op, result, fx);
         }
         match OpKind::of(op.owner) {
-            OpKind::DirectoryRead(dir) => self.on_dir_read(dir, op.seq, result, fx),
+            OpKind::DirectoryRead(dir) => self.on_dir_read(now, dir, op.seq, result, fx),
             OpKind::Sync => {
                 let sync = self.operations.complete(op.seq);
                 if let Err(why) = self.partitions.on_synced(sync, result, &self.dirs, fx) {
@@ -376,18 +399,19 @@ impl Shard {
                     self.fetchers.on_space(at);
                 }
             }
-            OpKind::CoordinatorRead => {
-                if let Err(dir) = self
-                    .coordinator_host()
-                    .on_file_read(now, op.seq, result, fx)
-                {
-                    self.take_offline(dir, "cannot read a segment".to_owned(), fx);
-                }
+            OpKind::CoordinatorRead => self
+                .coordinator_host()
+                .on_file_read(now, op.seq, result, fx),
+            OpKind::Extraction => self.extractions.on_file_read(op.seq, result, fx),
+            OpKind::VerifiedRead(dir) => self.on_verified_read_done(now, (dir, op.seq), result, fx),
+            OpKind::Scrub(_) | OpKind::Repair(_) if !self.is_running() => {}
+            OpKind::Scrub(_) => {
+                let result = self.scrubber().on_done(now, op.seq, result, fx);
+                self.on_scrubbed(now, result, fx);
             }
-            OpKind::Extraction => {
-                if let Err(dir) = self.extractions.on_file_read(op.seq, result, fx) {
-                    self.take_offline(dir, "cannot read a segment".to_owned(), fx);
-                }
+            OpKind::Repair(_) => {
+                let action = self.repairer().on_done(now, result, fx);
+                self.on_repair_action(now, action, fx);
             }
             OpKind::Tiering => self.on_upload_read(op.seq, result, fx),
             OpKind::Close => {}
@@ -411,6 +435,7 @@ impl Shard {
             }
             LogProduct::Extracted(records) => fx.reply(ShardReply::Extracted(op.seq, Ok(records))),
             LogProduct::Remote(product) => self.on_remote_product(now, op, product, fx),
+            LogProduct::Verified(verifier) => self.on_verified(now, op, verifier, fx),
             LogProduct::Times(times) => {
                 let times = times.map_err(|why| why.to_string());
                 let step = self.block_reads.on_times(op.seq, times);
@@ -508,6 +533,8 @@ impl Machine for Shard {
         metrics::inspect_replication(&self.partitions, out);
         self.inspect_memory(out);
         self.isr.inspect(out);
+        self.scrubber.inspect(out);
+        self.repairs.inspect(out);
         metrics::inspect_topics(&self.partitions, out);
         if let Some(tiering) = &self.tiering {
             tiering.inspect(&self.partitions, out);

@@ -1,5 +1,7 @@
 //! A shard's bounds and backoffs, each with the reason for its value.
 
+use std::time::Duration;
+
 use ottla_machine::Limit;
 use ottla_machine::limits::{STEP_BYTES, STEP_PARTITIONS, STEP_RECORDS};
 
@@ -132,6 +134,54 @@ pub const RELOCATION_BACKOFF_MS: i64 = 500;
 
 /// The interval at which directory assignments are resent until the metadata reflects them.
 pub const ASSIGNMENT_RESEND_MS: i64 = 1000;
+
+/// The time from the start to the scrubber's first pass, in which logs open and catch up.
+pub const SCRUB_DELAY_MS: Limit = Limit::new("ms before the first scrub", 10_000, 100);
+
+/// The shortest time between the starts of two passes. A small node is idle for most of it.
+pub const SCRUB_INTERVAL_MS: Limit = Limit::new("ms between scrubs", 60_000, 2_000);
+
+/// The least that one read counts towards the scrubber's rate, because small files cost seeks.
+pub const SCRUB_OPERATION_BYTES: u64 = 64 << 10;
+
+/// The scrubber pauses this many times as long as a read took, which leaves 95% of a disk's time.
+pub const SCRUB_PAUSE_FACTOR: u32 = 19;
+
+/// The longest such pause, and the shortest one before a suspect segment is verified again.
+pub const SCRUB_PAUSE: Duration = Duration::from_secs(1);
+
+/// A fruitless verification or audit is followed by a pause this many times as long.
+pub const RETRY_PAUSE_FACTOR: u32 = 10;
+
+/// The file ranges of a log directory that are verified concurrently. Each holds a chunk.
+pub const VERIFIED_READS: usize = 8;
+
+/// The backoff after the first attempt of a repair, and the interval at which incidents are checked.
+pub const REPAIR_BACKOFF_MS: i64 = 1000;
+
+/// How often that backoff doubles. A replica that returns is tried within half a minute.
+pub const REPAIR_DOUBLINGS: u32 = 5;
+
+/// The interval at which a repair checks whether the log has swapped in its copy.
+pub const REPAIR_POLL_MS: i64 = 50;
+
+/// The attempts after which a replica is replaced completely, or else needs an operator.
+pub const REPAIR_ATTEMPTS: u32 = 3;
+
+/// The attempts to open a log whose reads fail, before its files count as corrupt.
+pub const OPEN_ATTEMPTS: u8 = 3;
+
+/// The replicas in a report of corruption, and the length of each reason. The report must fit in a
+/// string of DescribeConfigs, which has 32 KiB.
+pub const REPORTED_INCIDENTS: usize = 60;
+/// See [`REPORTED_INCIDENTS`].
+pub const REPORTED_REASON_BYTES: usize = 240;
+
+/// How long a replaced replica's directory stays after its replacement is in sync: one hour.
+pub const STRAY_RETENTION_MS: Limit = Limit::new("ms that a stray stays", 3_600_000, 1);
+
+/// The interval at which that is checked. It is below the default `replica.lag.time.max.ms`.
+pub const STRAY_CHECK_MS: i64 = 10_000;
 
 /// The most topics that a scrape reports traffic and sizes for. The largest ones are chosen.
 pub const SHOWN_TOPICS: usize = 500;

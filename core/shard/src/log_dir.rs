@@ -9,8 +9,8 @@
 //! | Loading | read, or absent | Loading the next, or done |
 //! | any | a fault | (the directory goes offline) |
 //!
-//! As in Kafka, `-delete` directories are removed (the topic's deletion is committed) and `-stray`
-//! directories are left alone.
+//! As in Kafka, `-delete` directories are removed (the topic's deletion is committed). `-stray`
+//! directories are left alone, except those of replaced replicas (`repair::strays`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
@@ -40,6 +40,8 @@ pub(crate) enum FoundDirectory {
     Partition(Name),
     /// The target of an unfinished move.
     Future(Name),
+    /// A directory that was set aside.
+    Stray(Name),
 }
 
 #[derive(Clone, Debug)]
@@ -135,6 +137,7 @@ enum EntryKind {
     Partition,
     Deleted,
     Future,
+    Stray,
     Ignored,
     Unknown,
 }
@@ -142,9 +145,8 @@ enum EntryKind {
 fn entry_kind(entry: &DirEntry) -> EntryKind {
     match DirectoryName::of(entry.name.as_str()) {
         _ if entry.kind != Kind::Dir => EntryKind::Ignored,
-        DirectoryName::Stray | DirectoryName::Metadata | DirectoryName::Journal => {
-            EntryKind::Ignored
-        }
+        DirectoryName::Metadata | DirectoryName::Journal => EntryKind::Ignored,
+        DirectoryName::Stray => EntryKind::Stray,
         DirectoryName::Deleted => EntryKind::Deleted,
         DirectoryName::Future => EntryKind::Future,
         DirectoryName::Partition(..) => EntryKind::Partition,
@@ -408,6 +410,7 @@ impl LogDirs {
             match entry_kind(entry) {
                 EntryKind::Partition => found.push(FoundDirectory::Partition(name)),
                 EntryKind::Future => found.push(FoundDirectory::Future(name)),
+                EntryKind::Stray => found.push(FoundDirectory::Stray(name)),
                 EntryKind::Deleted => self[at].deleted.push_back(name),
                 EntryKind::Ignored => {}
                 EntryKind::Unknown => {
@@ -560,7 +563,7 @@ mod tests {
         assert_eq!(dir("a.b-12"), EntryKind::Partition);
         assert_eq!(dir("__cluster_metadata-0"), EntryKind::Ignored);
         assert_eq!(dir("foo-1.0123abc-delete"), EntryKind::Deleted);
-        assert_eq!(dir("foo-1.0123abc-stray"), EntryKind::Ignored);
+        assert_eq!(dir("foo-1.0123abc-stray"), EntryKind::Stray);
         for unknown in [
             "foo-delete",
             "foo.x-delete",

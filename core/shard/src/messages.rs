@@ -6,6 +6,7 @@
 //!   it was forgotten first.
 //! - Every [`ShardReply::Call`] gets exactly one [`ShardCommand::Called`], or for share state
 //!   one [`ShardCommand::StateReturned`].
+//! - Every [`ShardReply::RepairFetch`] gets exactly one [`ShardCommand::RepairFetched`].
 //! - A watch fires at most once. The next `Read` with the same key rearms it.
 
 use std::collections::BTreeSet;
@@ -18,7 +19,7 @@ pub use ottla_log::{
     BatchRange, CacheAllowance, EndTransaction, Extracted, ExtractedRecord, FileRanges,
     ProducerEntry, RangeRead, Selection,
 };
-use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
+use ottla_machine::{Dir, File, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
 pub use ottla_replica::{Follower, IsrOutcome};
@@ -67,6 +68,10 @@ pub enum ShardCommand {
     StateReturned(CallId, share::StateCall),
     /// The leader's response to the fetch with this number, or `None` if it is unreachable.
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
+    /// The records or the error for the last [`ShardReply::RepairFetch`].
+    RepairFetched(Result<Bytes, ErrorCode>),
+    /// A range of this file could not be sent, because reading it failed.
+    Unreadable(File),
     /// The outcome of the ISR proposal made in this leader epoch.
     Altered(PartitionId, LeaderEpoch, IsrOutcome),
     /// A fetch response has carried records to a consumer. Only metrics depend on this.
@@ -244,6 +249,17 @@ pub struct FetchRound {
     pub forgotten: BTreeSet<PartitionId>,
 }
 
+/// A fetch of committed batches from any other replica, to repair this node's replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RepairFetch {
+    /// The node of the other replica.
+    pub node: NodeId,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The fetch offset.
+    pub from: Offset,
+}
+
 /// A follower's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
@@ -397,6 +413,11 @@ pub enum ShardReply {
     Ready(WatchKey),
     /// Requests a fetch from the leader of partitions that this node follows.
     Fetch(FetchRound),
+    /// Requests a fetch for a repair. At most one is in flight.
+    RepairFetch(RepairFetch),
+    /// The corrupt and lost replicas have changed. Each line has the state (`unrepairable`,
+    /// `repairing` or `repaired`), the partition and the reason, separated by spaces.
+    Corruption(String),
     /// This node has become leader of a replicated partition, so its followers will fetch soon.
     Elected,
     /// An ISR proposal for the controller.

@@ -22,7 +22,7 @@ pub(crate) enum OpKind {
     Validation,
     /// Removing a `-delete` or `-future` directory.
     Removal(usize),
-    /// Closing a file that its log does not read any more.
+    /// Closing or removing a file that is no longer used. The result does not matter.
     Close,
     /// A job of a compaction.
     Compaction,
@@ -42,6 +42,12 @@ pub(crate) enum OpKind {
     Tiering,
     /// Downloading or verifying an object for readers.
     RemoteRead,
+    /// Reading or verifying a segment for the scrubber.
+    Scrub(usize),
+    /// Reading or verifying a file range before a query returns it.
+    VerifiedRead(usize),
+    /// Writing the repaired copy of a segment.
+    Repair(usize),
 }
 
 impl OpKind {
@@ -64,6 +70,9 @@ impl OpKind {
             OpKind::Extraction => (13, 0),
             OpKind::Tiering => (14, 0),
             OpKind::RemoteRead => (15, 0),
+            OpKind::Scrub(dir) => (20, dir),
+            OpKind::VerifiedRead(dir) => (21, dir),
+            OpKind::Repair(dir) => (22, dir),
         };
         Owner {
             part: OWN,
@@ -92,6 +101,9 @@ impl OpKind {
             13 => OpKind::Extraction,
             14 => OpKind::Tiering,
             15 => OpKind::RemoteRead,
+            20 => OpKind::Scrub(dir),
+            21 => OpKind::VerifiedRead(dir),
+            22 => OpKind::Repair(dir),
             other => panic!("no operation of the shard has the owner {other}"),
         }
     }
@@ -201,6 +213,9 @@ mod tests {
             OpKind::SetAside,
             OpKind::Journal(1),
             OpKind::Extraction,
+            OpKind::Scrub(1),
+            OpKind::VerifiedRead(2),
+            OpKind::Repair(3),
         ] {
             assert_eq!(OpKind::of(kind.owner()), kind);
         }

@@ -1,7 +1,7 @@
 //! A query in its original form. Only this is retained while it waits, never a partial response.
 
-use ottla_log::Absent;
-use ottla_machine::{Offset, Ticket};
+use ottla_log::{Absent, Verifier};
+use ottla_machine::{File, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 
 use crate::remote::Miss;
@@ -38,6 +38,14 @@ impl QueryKind {
     }
 }
 
+/// Complete batches in a file that were verified for a query.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VerifiedRange {
+    pub file: File,
+    pub position: u64,
+    pub length: u64,
+}
+
 /// A query, and the waits that it has already been through.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingQuery {
@@ -54,6 +62,7 @@ pub(crate) struct PendingQuery {
     pub start: Option<Offset>,
     /// Whether a fetch returns no remote records, because they are being downloaded.
     pub skips_remote: bool,
+    pub verified: Option<VerifiedRange>,
 }
 
 impl PendingQuery {
@@ -66,6 +75,7 @@ impl PendingQuery {
             end: None,
             start: None,
             skips_remote: false,
+            verified: None,
         }
     }
 
@@ -74,6 +84,12 @@ impl PendingQuery {
         if let Requester::Immediate(ticket) = self.requester {
             self.requester = Requester::Parked(tickets.park(ticket));
         }
+    }
+
+    /// Lowers a size limit to the verified range, because the log may have grown meanwhile.
+    pub fn limit(&self, max_bytes: usize) -> usize {
+        self.verified
+            .map_or(max_bytes, |it| max_bytes.min(it.length as usize))
     }
 
     /// Whether the query may not wait for uncached data again.
@@ -98,7 +114,11 @@ impl PendingQuery {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QueryBlocker {
     /// The query has failed.
-    Error(ErrorCode, Option<String>),
+    Error(ErrorCode),
+    /// The query has met corruption in the segment with this base offset.
+    Corrupt(Offset, String),
+    /// A range of this file must be verified first.
+    Unverified(File, Box<Verifier>),
     /// The log is not open yet.
     Open,
     /// The records below this offset must be flushed first.
@@ -121,7 +141,7 @@ impl From<Miss> for QueryBlocker {
 
 impl From<ErrorCode> for QueryBlocker {
     fn from(error: ErrorCode) -> QueryBlocker {
-        QueryBlocker::Error(error, None)
+        QueryBlocker::Error(error)
     }
 }
 
@@ -130,7 +150,7 @@ impl From<Absent> for QueryBlocker {
         match absent {
             Absent::OutOfRange => ErrorCode::OffsetOutOfRange.into(),
             Absent::Closed => ErrorCode::KafkaStorageError.into(),
-            Absent::Corrupt(why) => QueryBlocker::Error(ErrorCode::KafkaStorageError, Some(why)),
+            Absent::Corrupt(base, why) => QueryBlocker::Corrupt(base, why),
             uncached => QueryBlocker::Uncached(uncached),
         }
     }

@@ -34,4 +34,10 @@ pub(crate) enum ShardTimer {
     Relocation,
     /// Directory assignments are reported again.
     Assignments,
+    /// A pause of the scrubber ends.
+    Scrub,
+    /// The next check of the corrupt and lost replicas.
+    Repair,
+    /// The next check of the replaced replicas' directories.
+    Strays,
 }

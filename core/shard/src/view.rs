@@ -171,6 +171,9 @@ impl Shard {
                 OpKind::DirectoryRead(at)
                 | OpKind::Checkpoint(at)
                 | OpKind::DiskSpace(at)
+                | OpKind::Scrub(at)
+                | OpKind::VerifiedRead(at)
+                | OpKind::Repair(at)
                 | OpKind::Journal(at),
             ) => at,
             Some(OpKind::BlockRead) => {

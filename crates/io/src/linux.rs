@@ -22,6 +22,29 @@ pub(crate) fn read_cached(file: impl AsFd, at: u64, into: &mut [u8]) -> Result<u
     rustix::io::preadv2(file, &mut slice, at, ReadWriteFlags::NOWAIT)
 }
 
+/// Appends at most `len` bytes to `buf` with direct I/O. It neither trusts nor fills the page cache.
+pub(crate) fn read_direct(
+    file: &OwnedFd,
+    at: u64,
+    len: usize,
+    buf: &mut Vec<u8>,
+) -> Result<usize, Os> {
+    const PAGE: usize = SMALLEST_PAGE as usize;
+    const MOST: usize = 4 << 20;
+    // Other threads may read through `file`, so it cannot be switched to direct I/O.
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let direct = fs::open(link_to(file), flags, Mode::empty())?;
+    let skipped = (at % SMALLEST_PAGE) as usize;
+    let end = skipped + len.min(MOST);
+    let mut buffer = vec![0_u8; end.next_multiple_of(PAGE) + PAGE];
+    let padding = PAGE - buffer.as_ptr().addr() % PAGE;
+    let pages = &mut buffer[padding..][..end.next_multiple_of(PAGE)];
+    let got = rustix::io::pread(direct, &mut *pages, at - skipped as u64)?;
+    let bytes = pages.get(skipped..got.min(end)).unwrap_or_default();
+    buf.extend_from_slice(bytes);
+    Ok(bytes.len())
+}
+
 /// Whether all of a range can be read without waiting for the disk. If it `is_recent`, its pages
 /// have entered the cache together, so the first one stands for all.
 pub(crate) fn is_cached(file: impl AsFd, at: u64, len: usize, is_recent: bool) -> bool {

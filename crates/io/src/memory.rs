@@ -167,6 +167,7 @@ impl MemoryDisk<'_> {
                 at,
                 len,
                 mut buf,
+                ..
             } => {
                 let result = self.media.read(self.node(file), at, len);
                 let result = result.map_err(errno).map(|bytes| {

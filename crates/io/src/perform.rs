@@ -118,9 +118,18 @@ fn perform_on(call: FileCall, file: &OwnedFd, root: &LogDir) -> CallDone {
             CallDone::Written { bufs, result }
         }
         FileCall::Pread {
-            at, len, mut buf, ..
+            at,
+            len,
+            mut buf,
+            uncached,
+            ..
         } => {
-            let result = read(file, at, len, &mut buf).map_err(errno);
+            let result = match uncached.then(|| system::read_direct(file, at, len, &mut buf)) {
+                Some(result @ (Ok(_) | Err(Os::IO))) => result,
+                // Any other error may mean that the file system has no direct I/O.
+                _ => read(file, at, len, &mut buf),
+            };
+            let result = result.map_err(errno);
             CallDone::Read { buf, result }
         }
         FileCall::Fdatasync { .. } => plain(system::sync_file(file)),

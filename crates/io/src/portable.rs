@@ -24,6 +24,16 @@ pub(crate) fn read_cached(_file: impl AsFd, _at: u64, _into: &mut [u8]) -> Resul
     Err(Os::OPNOTSUPP)
 }
 
+/// Always fails, so the caller reads through the page cache.
+pub(crate) fn read_direct(
+    _file: &OwnedFd,
+    _at: u64,
+    _len: usize,
+    _buf: &mut Vec<u8>,
+) -> Result<usize, Os> {
+    Err(Os::OPNOTSUPP)
+}
+
 /// Always `true`, so a send from a file may wait for the disk.
 pub(crate) fn is_cached(_file: impl AsFd, _at: u64, _len: usize, _is_recent: bool) -> bool {
     true

@@ -212,7 +212,16 @@ impl Files for RealFiles {
             return self.submit_short(id, root, call, file);
         }
         let mut call = call;
-        if let (FileCall::Pread { at, len, buf, .. }, Some(file)) = (&mut call, &file)
+        if let (
+            FileCall::Pread {
+                at,
+                len,
+                buf,
+                uncached: false,
+                ..
+            },
+            Some(file),
+        ) = (&mut call, &file)
             && *len <= SHORT_READ
             && let Some(done) = read_now(file, *at, *len, buf)
         {

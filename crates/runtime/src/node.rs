@@ -34,7 +34,9 @@ use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
 use crate::settings::Asker;
 use crate::tiering::{self, MemoryStore};
 
-const JOURNAL_BYTES: &str = "log.flush.journal.max.bytes";
+/// The settings that are 0 by default if the data is in memory. Syncs cost nothing there, so a
+/// journal would only add copies, and no disk can corrupt a segment.
+const DISK_SETTINGS: [&str; 2] = ["log.flush.journal.max.bytes", "log.scrub.bytes.per.second"];
 
 /// The result of a requested shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -525,11 +527,10 @@ fn start_command(
         configuration.keep("listeners", &list(|told| &told.bound));
         configuration.keep("advertised.listeners", &list(|told| &told.address));
     }
-    // Syncs in memory cost nothing, so a journal would only add copies.
-    if matches!(storage, Storage::Memory(_))
-        && configuration.statics.explicit(JOURNAL_BYTES).is_none()
-    {
-        configuration.keep(JOURNAL_BYTES, "0");
+    for name in DISK_SETTINGS {
+        if matches!(storage, Storage::Memory(_)) && configuration.statics.explicit(name).is_none() {
+            configuration.keep(name, "0");
+        }
     }
     let address = |name: &str, at: &Address| ListenerAddress {
         name: name.to_owned(),

@@ -6,7 +6,7 @@
 //! | Letter | Outcome |
 //! |---|---|
 //! | `s` | everything is served |
-//! | `x` | everything is served, but the corrupt batch fails the consumer's CRC check |
+//! | `x` | everything is served except the corrupt batch |
 //! | `X` | everything is served except the rest of the corrupt file |
 //! | `b` | the log start offset moves, to the next segment or back to deleted records |
 //! | `c` | the log is truncated before the corruption, which a crash could have caused |

@@ -36,6 +36,8 @@ pub struct Disk {
     pub sync_fails: Option<(u64, Fault)>,
     /// Every change below this path fails permanently.
     pub broken: Option<String>,
+    /// Every read of one of these positions fails.
+    pub unreadable: Vec<(Node, u64)>,
     /// The name under which each file was last opened.
     pub opened: BTreeMap<File, String>,
     /// The number of syncs performed.
@@ -71,6 +73,7 @@ impl Disk {
             files: BTreeMap::new(),
             paths: BTreeMap::new(),
             broken: None,
+            unreadable: Vec::new(),
             lies: false,
             full: false,
             fails: None,
@@ -184,7 +187,13 @@ impl Disk {
                 }
                 done(result)
             }
-            DiskOp::Read { file, at, len } => {
+            DiskOp::Read { file, at, len } | DiskOp::ReadUncached { file, at, len } => {
+                let is_hit = |(node, position): &(Node, u64)| {
+                    *node == self.node(file) && (at..at + u64::from(len)).contains(position)
+                };
+                if self.unreadable.iter().any(is_hit) {
+                    return Err(Fault::Broken);
+                }
                 let read = self.media.read(self.node(file), at, len as usize);
                 Ok(DiskOutput::Read(read.map_err(fault)?))
             }
@@ -404,7 +413,11 @@ fn done(result: Result<(), MediaError>) -> Result<DiskOutput, Fault> {
 fn changes(op: &DiskOp) -> bool {
     match op {
         DiskOp::Open { mode, .. } => matches!(mode, Mode::Create | Mode::Fresh),
-        DiskOp::Read { .. } | DiskOp::Close(_) | DiskOp::List { .. } | DiskOp::Space(_) => false,
+        DiskOp::Read { .. }
+        | DiskOp::ReadUncached { .. }
+        | DiskOp::Close(_)
+        | DiskOp::List { .. }
+        | DiskOp::Space(_) => false,
         _ => true,
     }
 }
@@ -415,6 +428,7 @@ pub fn file_of(op: &DiskOp) -> Option<File> {
         DiskOp::Allocate { file, .. }
         | DiskOp::Write { file, .. }
         | DiskOp::Read { file, .. }
+        | DiskOp::ReadUncached { file, .. }
         | DiskOp::Sync(file)
         | DiskOp::SyncAside(file)
         | DiskOp::Truncate { file, .. }

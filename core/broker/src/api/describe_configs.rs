@@ -4,6 +4,9 @@
 //! cluster-wide broker defaults (4, without a name), this node's loggers (8), client metrics (16)
 //! and groups (32). Other types are rejected.
 //!
+//! A request that names [`CORRUPTION_REPORT`] for this broker also gets that entry, which is not a
+//! setting. No API of Kafka reports corrupt replicas, and Kafka ignores the name.
+//!
 //! Needs DescribeConfigs on the topic or group, and otherwise on the cluster.
 //!
 //! Version notes: 3: the type of each value, and its documentation on request.
@@ -13,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_machine::Now;
 use ottla_metadata::Resource;
 use ottla_metadata::config::{
-    ConfigEntry, Layers, describe_broker, describe_client_metrics, describe_cluster,
+    ConfigEntry, ConfigSource, Layers, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
 use ottla_metadata::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
@@ -40,6 +43,9 @@ pub(super) const API: Api = Api {
     start,
     finish: never,
 };
+
+/// The entry whose value is [`ottla_shard::ShardReply::Corruption`].
+const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
 
 fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
@@ -76,6 +82,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
                     .into_iter()
                     .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
                     .collect();
+                entry.configs.extend(corruption_report(context, &resource));
             }
             Err((code, why)) => {
                 context.counters.error(ApiKey::DescribeConfigs, code);
@@ -88,6 +95,23 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
+}
+
+fn corruption_report(
+    context: &RequestContext,
+    resource: &DescribeConfigsResource<'_>,
+) -> Option<DescribeConfigsResourceResult<'static>> {
+    let is_this_broker = resource.resource_type == BROKER && !resource.resource_name.is_empty();
+    let mut keys = resource.configuration_keys.iter().flatten();
+    (is_this_broker && keys.any(|it| it == CORRUPTION_REPORT)).then(|| {
+        DescribeConfigsResourceResult {
+            name: CORRUPTION_REPORT.into(),
+            value: Some(context.corruption.clone().into()),
+            read_only: true,
+            config_source: ConfigSource::Default.code(),
+            ..DescribeConfigsResourceResult::default()
+        }
+    })
 }
 
 fn entries(

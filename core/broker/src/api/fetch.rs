@@ -5,7 +5,8 @@
 //! consists of header bytes and the batches from the shard, as memory buffers or file ranges.
 //!
 //! A consumer needs Read on each topic, and a follower needs ClusterAction. Every read is
-//! authorized when it is issued, so a session does not outlive a revocation.
+//! authorized when it is issued, so a session does not outlive a revocation. A broker that repairs
+//! its replica reads like a consumer with the replica id -2, for which ClusterAction suffices too.
 //!
 //! A consumer over its quota gets an empty response with the delay. Followers have no quota.
 //!
@@ -38,6 +39,7 @@ use crate::connection::Reply;
 use crate::fetch_session::{
     Fetch, FetchStatus, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey,
 };
+use crate::peers::repair_fetch::DEBUGGING_REPLICA_ID;
 use crate::pending_request::ApiCall;
 use crate::request_context::RequestContext;
 use crate::waiter::Waiter;
@@ -165,6 +167,7 @@ fn read(
             Some(follower) => Isolation::Replica(follower),
             None => isolation(request.isolation_level),
         },
+        is_repair: request.replica_state.replica_id == DEBUGGING_REPLICA_ID,
         acl_generation: context.authorizer.generation(),
         forgotten: forgotten.collect(),
         wanted,
@@ -244,7 +247,8 @@ pub(crate) fn advance(
     };
     let guard = context.guard(&fetch.call);
     let is_follower = matches!(fetch.isolation, Isolation::Replica(_));
-    let is_checked = guard.is_restricted();
+    let is_broker = fetch.is_repair && guard.allows(Operation::ClusterAction, Resource::Cluster);
+    let is_checked = guard.is_restricted() && !is_broker;
     plant!(context.switch, "replica-id-trusted" => let is_checked = is_checked && !is_follower);
     plant!(context.switch, "fetch-session-not-rechecked" => let is_checked = is_checked && fetch.session_epoch <= 0);
     let image = &*context.image;

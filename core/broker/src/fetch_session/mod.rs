@@ -69,6 +69,8 @@ pub(crate) struct Fetch {
     pub max_bytes: usize,
     /// The isolation level.
     pub isolation: Isolation,
+    /// Whether it has the replica id of a broker that repairs its replica.
+    pub is_repair: bool,
     /// The generation of the ACLs. After a change, the session rereads all its partitions.
     pub acl_generation: u64,
     /// Partitions new to the session or changed.

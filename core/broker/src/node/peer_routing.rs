@@ -160,6 +160,9 @@ impl Broker {
                 self.end_offsets
                     .on_response(now.mono, request.leader, offsets);
             }
+            PeerResult::Repair(records) => {
+                self.command_shard(now, ShardCommand::RepairFetched(records))
+            }
             PeerResult::Bounds(Ok(next)) => self.query_bounds(now, next),
             PeerResult::Bounds(Err((leader, number, fetched))) => {
                 self.command_shard(now, ShardCommand::Fetched(leader, number, Some(fetched)));

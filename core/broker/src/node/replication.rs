@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use ottla_machine::{NodeId, Now};
-use ottla_shard::{FetchRound, Fetched, Follower, ShardCommand};
+use ottla_protocol::ErrorCode;
+use ottla_shard::{FetchRound, Fetched, Follower, RepairFetch, ShardCommand};
 
 use super::Broker;
 use crate::cluster;
@@ -35,6 +36,19 @@ impl Broker {
             None => {
                 self.warn_of_missing_listener(now, fetch.leader);
                 self.command_shard(now, ShardCommand::Fetched(fetch.leader, fetch.number, None))
+            }
+        }
+    }
+
+    /// Sends the fetch of a repair to the other replica, or fails it if that has no address.
+    pub(super) fn fetch_for_repair(&mut self, now: Now, fetch: RepairFetch) {
+        let image = Arc::clone(&self.image);
+        let config = &self.front_mut().context.config;
+        match cluster::inter_broker_endpoint(config, &image, fetch.node) {
+            Some(at) => self.peers_mut().send(now, &at, PeerCall::Repair(fetch)),
+            None => {
+                let failed = ShardCommand::RepairFetched(Err(ErrorCode::BrokerNotAvailable));
+                self.command_shard(now, failed);
             }
         }
     }

@@ -152,7 +152,10 @@ impl World {
     fn judge(&mut self, op: &Op, what: &DiskOp) {
         let reads = match what {
             DiskOp::Open { mode, .. } => *mode == Mode::Read,
-            DiskOp::Read { .. } | DiskOp::Close(_) | DiskOp::List { .. } => true,
+            DiskOp::Read { .. }
+            | DiskOp::ReadUncached { .. }
+            | DiskOp::Close(_)
+            | DiskOp::List { .. } => true,
             _ => false,
         };
         let stopped = matches!(self.broker.state, NodeState::Marking(..) | NodeState::Ended);

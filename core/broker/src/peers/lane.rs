@@ -33,6 +33,8 @@ pub(super) enum Lane {
     Replicas(FetcherId),
     /// The offset lookups after an out-of-range replica fetch.
     Bounds,
+    /// The fetches that repair a corrupt replica.
+    Repairs,
     /// WriteTxnMarkers, which waits for the followers of every partition it names.
     Markers,
     /// AddPartitionsToTxn.
@@ -78,6 +80,7 @@ impl Lane {
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => Lane::Forwarded,
             PeerCall::Replicate(fetch, _) => Lane::Replicas(fetch.fetcher),
             PeerCall::Bounds(_) => Lane::Bounds,
+            PeerCall::Repair(_) => Lane::Repairs,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => Lane::Markers,
             PeerCall::Called(_, PartitionRequest::AddPartition(_)) => Lane::Verifications,
             PeerCall::Called(_, PartitionRequest::ShareState(_)) => Lane::ShareState,
@@ -102,6 +105,7 @@ impl Lane {
             | Lane::Forwarded => Some(Destination::Controller),
             Lane::Replicas(_)
             | Lane::Bounds
+            | Lane::Repairs
             | Lane::Markers
             | Lane::Verifications
             | Lane::ShareState

@@ -528,6 +528,8 @@ impl Harness {
             | ShardCommand::Upkeep
             | ShardCommand::Stalled(..)
             | ShardCommand::Fetched(..)
+            | ShardCommand::RepairFetched(_)
+            | ShardCommand::Unreadable(_)
             | ShardCommand::FollowerFetched(_)
             | ShardCommand::Altered(..) => Vec::new(),
             ShardCommand::Coordinate(ticket, ..) => {

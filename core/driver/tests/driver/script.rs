@@ -420,7 +420,9 @@ fn file_call_text(call: &FileCall) -> String {
         FileCall::Pwritev { file, at, bufs } => {
             format!("pwritev p{} @{at} {}", file.0, texts(bufs))
         }
-        FileCall::Pread { file, at, len, buf } => {
+        FileCall::Pread {
+            file, at, len, buf, ..
+        } => {
             format!("pread p{} @{at} {len} after {}", file.0, buf.len())
         }
         FileCall::Fdatasync { file } => format!("fdatasync p{}", file.0),

@@ -152,7 +152,7 @@ pub(crate) struct CompactionState {
     pub(crate) abandoned: Option<i64>,
     /// Whether a compaction has ended and the owner has yet to be notified.
     pub(crate) ended: bool,
-    /// Whether a compaction found corruption, which disables further compactions.
+    /// Whether a compaction found corruption, which disables compaction until a repair.
     pub(crate) uncleanable: bool,
 }
 
@@ -240,6 +240,10 @@ impl Compaction {
                 self.resume_at = Some(now.mono.after(RETRY));
             }
             (_, Err(fault @ (Fault::Full | Fault::Busy))) => self.try_later(log, fault, fx),
+            (CleanerStep::Opening | CleanerStep::Reading, Err(fault)) => {
+                log.suspect(Offset(self.source.map_or(0, |source| source.base)));
+                self.try_later(log, fault, fx);
+            }
             (_, Err(fault)) => log.offline(fault, "compacting the log", out),
             (CleanerStep::Creating, Ok(_)) => match self.first_of_group() {
                 Some(base) => self.read_source(log, base, fx),

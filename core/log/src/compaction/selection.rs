@@ -61,6 +61,9 @@ impl Log {
         if !self.config.compact || !able {
             return None;
         }
+        if self.is_replacing() || self.corrupt_ranges().next().is_some() {
+            return None;
+        }
         let open = self.first_unstable_offset();
         let bound = open.unwrap_or(self.high_watermark);
         let bound = bound.min(self.high_watermark).min(self.recovery_point());

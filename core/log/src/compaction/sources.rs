@@ -28,6 +28,7 @@ impl Compaction {
             LogProduct::Validated(_)
             | LogProduct::Remote(_)
             | LogProduct::Times(_)
+            | LogProduct::Verified(_)
             | LogProduct::Extracted(_) => {}
         }
     }
@@ -213,7 +214,7 @@ impl Compaction {
         });
     }
 
-    /// Aborts the compaction and marks the log as uncleanable until it is reopened.
+    /// Aborts the compaction and marks the log as uncleanable until it is repaired or reopened.
     pub(super) fn abort_on_corruption(&mut self, log: &mut Log, why: &str, fx: &mut impl Emit) {
         sometimes!(fx, "a compaction found corruption");
         let base = self.source.map_or(0, |source| source.base);
@@ -222,6 +223,7 @@ impl Compaction {
         );
         log.note(Level::Error, &text, fx);
         log.compaction.uncleanable = true;
+        log.suspect(Offset(base));
         self.abort(log, fx);
     }
 

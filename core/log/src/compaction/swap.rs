@@ -148,6 +148,7 @@ impl Compaction {
             }
         }
         log.segments.insert(base, made);
+        log.scrub.replacements += 1;
         log.sealed.open.push_back(base);
         let mut to_remove = VecDeque::new();
         for old in bases {

@@ -47,6 +47,8 @@ pub(crate) enum PendingOp {
     CleanerOpened(File),
     /// Any other step of a compaction.
     Cleaning,
+    /// A step of replacing a segment with its repaired copy.
+    Replacing,
     /// A step of stopping or removing the log.
     Shutdown,
     /// A background operation that only shutdown waits for, and its description for error messages.
@@ -70,6 +72,7 @@ struct Outstanding {
     purpose: PendingOp,
     /// The file that it opens, if any.
     opens: Option<File>,
+    is_read: bool,
 }
 
 impl Ops {
@@ -96,6 +99,7 @@ impl Ops {
             seq,
             purpose,
             opens,
+            is_read: matches!(op, DiskOp::Read { .. }),
         });
         fx.disk(self.owner.op(seq), op);
     }
@@ -124,6 +128,11 @@ impl Ops {
         let removed = self.waiting.swap_remove(at);
         shrink!(self.waiting);
         Some(removed)
+    }
+
+    /// Whether an outstanding operation is a read.
+    pub(crate) fn is_read(&self, seq: u64) -> bool {
+        self.waiting.iter().any(|it| it.seq == seq && it.is_read)
     }
 
     /// Whether the purpose of any outstanding operation matches `like`.
@@ -167,6 +176,7 @@ impl Ops {
                 seq,
                 purpose: PendingOp::Late(file),
                 opens: Some(file),
+                is_read: false,
             });
         }
     }

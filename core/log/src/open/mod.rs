@@ -24,6 +24,7 @@ pub(crate) mod remote_state;
 pub(crate) mod repair;
 mod segment_scan;
 mod small_files;
+mod unreadable;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -100,9 +101,11 @@ pub(crate) struct Opening {
     pub(crate) end: Offset,
     /// See [`Log::continue_after`].
     pub(crate) remote: Option<RemoteState>,
-    /// Set if the system ran out of a resource. Opening can be retried once all outstanding
-    /// operations have completed.
+    /// Set if the system ran out of a resource, or a read failed. Opening can be retried once all
+    /// outstanding operations have completed.
     pub(crate) failed: Option<Fault>,
+    /// See [`Log::ignore_unreadable_files`].
+    pub(crate) ignores_unreadable_files: bool,
     /// Set if durable data is missing, in which case the log is marked as corrupt.
     pub(crate) corruption: Option<String>,
 }
@@ -128,6 +131,7 @@ impl Opening {
             end: Offset(i64::MAX),
             remote: None,
             failed: None,
+            ignores_unreadable_files: false,
             corruption: None,
         };
         let directory = &opening.log.directory;
@@ -151,6 +155,9 @@ impl Opening {
     ) {
         if self.failed.is_some() {
             return self.on_done_after_failure(seq, result, out);
+        }
+        if self.is_failed_read(seq, &result) {
+            return self.on_failed_read(seq, fx, out);
         }
         if self.owns(seq) {
             return self.on_step(seq, result, fx, out);
@@ -218,6 +225,7 @@ impl Opening {
         let open = self.log.take_files();
         let files = self.log.files_to_close.drain(..).chain(open);
         out.extend(files.map(LogEvent::FileToClose));
+        self.log.is_unreadable = fault == Fault::Broken;
         self.log.offline(fault, OPENING, out);
     }
 

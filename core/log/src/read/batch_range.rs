@@ -192,7 +192,7 @@ impl Log {
             Ok(()) => {}
             Err(Absent::Block(_)) if is_last_try => {}
             // The next read starts at the corrupt batch and reports it.
-            Err(Absent::Corrupt(_)) => {}
+            Err(Absent::Corrupt(..)) => {}
             Err(absent) => return Err(absent),
         }
         if let Some((_, position)) = selection.first {
@@ -247,7 +247,8 @@ fn jump_target(
 ) -> Result<u64, Absent> {
     let opened = opened(segment)?;
     let capacity = selection.read.max_bytes.saturating_sub(selection.bytes) as u64;
-    let by_size = opened.index.last_until(position.saturating_add(capacity));
+    let intact_until = segment.intact_until(position);
+    let by_size = (opened.index).last_until(intact_until.min(position.saturating_add(capacity)));
     let by_size = by_size.and_then(|at| opened.index.at(at as u32));
     let by_offset = (selection.unchecked_end().0 - 1 - segment.base).clamp(0, u32::MAX.into());
     let relative = by_size.unwrap_or(0).min(by_offset as u32);

@@ -41,8 +41,8 @@ pub enum Absent {
     OutOfRange,
     /// The log is not open.
     Closed,
-    /// The data on disk is corrupt; holds a human-readable description.
-    Corrupt(String),
+    /// The segment with this base offset is corrupt; also holds a description.
+    Corrupt(Offset, String),
 }
 
 /// A cache of blocks with first-in, first-out eviction.

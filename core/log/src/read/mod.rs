@@ -10,7 +10,7 @@
 //! - Verified index: an index entry is trusted only if it points to the expected batch. Otherwise
 //!   the segment is reported as cold, and warming it rebuilds the index.
 //! - Visible corruption: a batch whose offsets are out of order or outside its segment is reported
-//!   as corruption. A read neither skips it nor waits for it.
+//!   as corruption, and so is a known corrupt range. A read neither skips it nor waits for it.
 
 pub(crate) mod allowance;
 pub(crate) mod batch_range;
@@ -76,6 +76,7 @@ impl Log {
         }
         let opened = opened(segment)?;
         let end = self.end_position(blocks, segment, opened, upto)?;
+        let end = end.min(segment.intact_until(found.position));
         let capacity = end.saturating_sub(found.position).max(size as u64);
         let most = max_bytes.max(size) as u64;
         let length = if capacity <= most {
@@ -96,6 +97,7 @@ impl Log {
         Ok(Slice {
             parts,
             next: Offset(found.header.next_offset()),
+            follows_gap: from.0 < found.header.base_offset && !self.config.compact,
             unparsed_end: (length > size as u64).then_some((segment.base, found.position + length)),
             ..nothing
         })
@@ -252,9 +254,17 @@ pub(crate) fn locate_in(
     if segment.size == 0 || segment.end.0 <= offset {
         return Ok(None);
     }
+    let mut earliest = 0;
+    for range in &segment.corrupt {
+        if range.offsets.end.0 <= offset {
+            earliest = range.bytes.end;
+        } else if range.offsets.start.0 <= offset {
+            return Err(corrupt(segment, range.bytes.start, range.why));
+        }
+    }
     let opened = opened(segment)?;
     let relative = u32::try_from(offset - segment.base).unwrap_or(0);
-    let from = floor(blocks, segment, opened, relative)?;
+    let from = floor(blocks, segment, opened, relative)?.max(earliest);
     walk(blocks, opened.file, segment, from, |header| {
         header.next_offset() > offset
     })
@@ -272,9 +282,12 @@ pub(crate) fn floor(
         return Ok(0);
     };
     let position = u64::from(position);
+    if let Some(range) = segment.corruption_at(position) {
+        return Ok(range.bytes.start);
+    }
     match header_at(blocks, opened.file, segment, position) {
         Ok(header) if header.last_offset() == segment.base + i64::from(last) => Ok(position),
-        Ok(_) | Err(Absent::Corrupt(_)) => Err(Absent::Cold(Offset(segment.base))),
+        Ok(_) | Err(Absent::Corrupt(..)) => Err(Absent::Cold(Offset(segment.base))),
         Err(absent) => Err(absent),
     }
 }
@@ -317,9 +330,8 @@ pub(crate) fn walk(
 
 fn corrupt(segment: &Segment, position: u64, why: &str) -> Absent {
     let base = segment.base;
-    Absent::Corrupt(format!(
-        "{base:020}.log is corrupt at position {position}: {why}"
-    ))
+    let text = format!("{base:020}.log is corrupt at position {position}: {why}");
+    Absent::Corrupt(Offset(base), text)
 }
 
 /// The header of the batch at `position`.
@@ -340,7 +352,10 @@ fn header_at(
                 "the segment ends inside a header",
             ));
         }
-        let (key, skip) = block_of(file, segment.size, at);
+        if let Some(range) = segment.corruption_at(at) {
+            return Err(corrupt(segment, position, range.why));
+        }
+        let (key, skip) = block_of(file, segment, at);
         let block = blocks.get(key).ok_or(Absent::Block(key))?;
         let from = block.get(skip..).unwrap_or_default();
         let take = from.len().min(HEADER_LEN - filled);
@@ -355,9 +370,16 @@ fn header_at(
 
 /// The key of the block that contains position `at`, and the position within that block. The key
 /// includes the length, so a file's last block gets a new key when the file grows.
-fn block_of(file: File, size: u64, at: u64) -> (BlockKey, usize) {
-    let start = at - at % u64::from(BLOCK_BYTES);
-    let len = u64::from(BLOCK_BYTES).min(size - start) as u32;
+///
+/// A block excludes corrupt ranges, because they may be unreadable.
+fn block_of(file: File, segment: &Segment, at: u64) -> (BlockKey, usize) {
+    let aligned = at - at % u64::from(BLOCK_BYTES);
+    let ends = segment.corrupt.iter().map(|it| it.bytes.end);
+    let start = ends.filter(|end| *end <= at).fold(aligned, u64::max);
+    let end = segment
+        .intact_until(at)
+        .min(aligned + u64::from(BLOCK_BYTES));
+    let len = (end - start) as u32;
     let key = BlockKey {
         file,
         at: start,

@@ -205,6 +205,7 @@ impl TailCache {
         }
         run.end(&mut parts);
         Some(Slice {
+            follows_gap: false,
             parts,
             next,
             ranges,

@@ -156,12 +156,7 @@ impl Log {
             return Ok(see((Offset(first), header.max_timestamp, epoch)).break_value());
         }
         let file = opened(segment)?.file;
-        let corrupt = |why: Malformed| {
-            Absent::Corrupt(format!(
-                "corrupt batch at position {}: {why}",
-                located.position
-            ))
-        };
+        let corrupt = |why: Malformed| super::corrupt(segment, located.position, &why.to_string());
         let mut kept = |offset: i64, timestamp: i64| match offset >= self.start.0 {
             true => see((Offset(offset), timestamp, epoch)),
             false => ControlFlow::Continue(()),

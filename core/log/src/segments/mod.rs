@@ -10,6 +10,8 @@
 pub(crate) mod scan;
 pub(crate) mod warming;
 
+use std::ops::Range;
+
 use ottla_machine::{File, Offset};
 use ottla_record::{Header, TimestampType};
 
@@ -56,6 +58,17 @@ pub(crate) fn newest_timestamp(header: &Header) -> i64 {
     }
 }
 
+/// Consecutive batches of a segment that are corrupt or unreadable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CorruptRange {
+    /// Their positions in the file.
+    pub bytes: Range<u64>,
+    /// The offsets between the intact batches before and after them.
+    pub offsets: Range<Offset>,
+    /// The reason why the first of them is invalid.
+    pub why: &'static str,
+}
+
 /// The metadata of one segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
@@ -77,6 +90,10 @@ pub(crate) struct Segment {
     /// The file position up to which disk space is preallocated.
     pub(crate) allocated: u64,
     pub(crate) opened: Option<Opened>,
+    /// The size of the prefix that this process has neither written nor verified.
+    pub(crate) unverified: u64,
+    /// The corrupt ranges that the last verification found, in order.
+    pub(crate) corrupt: Vec<CorruptRange>,
 }
 
 impl Segment {
@@ -93,6 +110,8 @@ impl Segment {
             since: 0,
             allocated: size,
             opened: None,
+            unverified: size,
+            corrupt: Vec::new(),
         }
     }
 
@@ -107,6 +126,7 @@ impl Segment {
     pub(crate) fn begin(&mut self, file: File) {
         self.end = Offset(self.base);
         self.size = 0;
+        self.unverified = 0;
         self.newest = None;
         self.certainty = Certainty::Proved;
         self.first_timestamp = None;
@@ -120,6 +140,17 @@ impl Segment {
 
     pub(crate) fn file(&self) -> Option<File> {
         self.opened.as_ref().map(|opened| opened.file)
+    }
+
+    /// The corrupt range that contains this position.
+    pub(crate) fn corruption_at(&self, position: u64) -> Option<&CorruptRange> {
+        self.corrupt.iter().find(|it| it.bytes.contains(&position))
+    }
+
+    /// The position up to which no corruption is known after `position`.
+    pub(crate) fn intact_until(&self, position: u64) -> u64 {
+        let next = self.corrupt.iter().find(|it| position < it.bytes.end);
+        next.map_or(self.size, |it| it.bytes.start.max(position))
     }
 
     /// Accounts for a batch at the end of the segment, and indexes it if necessary.

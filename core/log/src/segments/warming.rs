@@ -1,5 +1,5 @@
 //! Warms sealed segments for readers of old data by opening the file and loading its indexes. If
-//! either index is missing or invalid, both are rebuilt from the segment.
+//! either index is missing, unreadable or invalid, both are rebuilt from the segment.
 //!
 //! ```text
 //! Opening -> Index -> Times -> Last -> (open)
@@ -101,7 +101,7 @@ impl Log {
             .loading
             .iter()
             .any(|warming| warming.base == base);
-        if self.phase != LogPhase::Open || in_flight {
+        if self.phase != LogPhase::Open || in_flight || self.is_replacing_segment(base) {
             return;
         }
         if self.defer_warming(base) {
@@ -164,11 +164,13 @@ impl Log {
                 // Let the readers retry.
                 return out.push(LogEvent::Warm(Offset(base)));
             }
-            (
-                WarmingStage::Opening | WarmingStage::Last | WarmingStage::Scanning(_),
-                Err(fault),
-            ) => {
-                return self.offline(fault, "reading a segment", out);
+            (WarmingStage::Last, Err(fault)) => {
+                // Readers check each index entry that they use, and may not need this batch.
+                self.on_unreadable(base, fault, out);
+                return self.on_warm(warming, fx, out);
+            }
+            (WarmingStage::Opening | WarmingStage::Scanning(_), Err(fault)) => {
+                return self.on_warming_failed(warming, fault, out);
             }
             (WarmingStage::Opening, Ok(_)) => {
                 warming.stage = WarmingStage::Index(self.load_index(base, "index", size, fx));
@@ -193,6 +195,16 @@ impl Log {
             }
         }
         self.sealed.loading.push(warming);
+    }
+
+    /// Stops warming a segment that cannot be read. Its readers retry a few times, and then fail.
+    fn on_warming_failed(&mut self, warming: Warming, fault: Fault, out: &mut Vec<LogEvent>) {
+        let file = warming.opened.file;
+        if !matches!(warming.stage, WarmingStage::Opening) && self.segment_of(file).is_none() {
+            self.files_to_close.push(file);
+        }
+        self.on_unreadable(warming.base, fault, out);
+        out.push(LogEvent::Warm(Offset(warming.base)));
     }
 
     /// Stops warming a segment that has been deleted, and closes its files.
@@ -230,9 +242,6 @@ impl Log {
         let bytes = match load.on_done(result, fx) {
             Loading::Pending => return self.sealed.loading.push(warming),
             Loading::Done(bytes) => Some(bytes),
-            Loading::Failed(fault @ Fault::Broken) => {
-                return self.offline(fault, "reading an index", out);
-            }
             Loading::TooLong(_) | Loading::Failed(_) => None,
         };
         let base = warming.base;
@@ -347,6 +356,10 @@ impl Log {
         }
         let (scan, mut segment) = *scanning;
         segment.push_time();
+        if segment.size < scan.end() {
+            self.suspect(Offset(warming.base));
+            keep_later_entries(&warming.opened.index, &mut segment, scan.end());
+        }
         warming.stage = WarmingStage::Last;
         self.on_rebuilt(warming, segment, scan.end(), fx, out);
     }
@@ -458,5 +471,19 @@ impl Log {
         let op = DiskOp::Close(file);
         self.ops
             .issue(PendingOp::Background("closing a segment"), op, fx);
+    }
+}
+
+/// Extends an index that was rebuilt up to an invalid batch with the `old` entries before `end`, so
+/// that the batches after the invalid one can still be found.
+fn keep_later_entries(old: &OffsetIndex, rebuilt: &mut Segment, end: u64) {
+    let next = rebuilt.end.0 - rebuilt.base;
+    let Some(opened) = &mut rebuilt.opened else {
+        return;
+    };
+    for &(relative, position) in old.from(rebuilt.size + 1) {
+        if next <= i64::from(relative) && u64::from(position) < end {
+            opened.index.push(relative, position);
+        }
     }
 }

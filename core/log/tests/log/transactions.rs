@@ -1,8 +1,8 @@
 //! Transactions in one log: the last stable offset, and markers under a full disk or a crash.
 
 use bytes::Bytes;
-use ottla_log::{EndTransaction, LogConfig, LogPhase, RejectionKind, Start};
-use ottla_machine::{Fault, LeaderEpoch, Offset, ProducerId};
+use ottla_log::{EndTransaction, LogConfig, LogJob, LogPhase, LogProduct, RejectionKind, Start};
+use ottla_machine::{Fault, Job, LeaderEpoch, Offset, ProducerId};
 use ottla_record::{Builder, BuilderSettings};
 
 use crate::harness::{World, drop_file, plain, put};
@@ -178,4 +178,41 @@ fn close_for_truncation_writes_a_snapshot_if_the_active_segment_has_none() {
     let world = world.restarted();
     assert_eq!(world.unstable(), Some(0));
     assert_eq!(world.log.aborted(Offset(0), Offset(9)), [(8, 1)]);
+}
+
+#[test]
+fn verification_restores_a_missing_transaction_index() {
+    let mut world = World::new(LogConfig {
+        segment_bytes: 200,
+        ..LogConfig::default()
+    });
+    world.transact(7, 0, 0);
+    world.append(plain(1, 100, 999_000), 0).expect("appended");
+    let marker = world.end(end(7, 1, false)).expect("a marker");
+    world.append(plain(1, 100, 999_000), 0).expect("appended");
+    world.commit();
+    let base = world.log.segment_base(marker).expect("a segment").0;
+    assert!(0 < base, "the transaction spans segments");
+    world.stop();
+    let index = format!("t-0/{base:020}.txnindex");
+    let intact = world.disk.bytes(&index).expect("an index");
+    drop_file(&mut world.disk, &index);
+    let start = Start::Clean {
+        log_start: Offset(0),
+        end: Offset(4),
+    };
+    let mut world = World::opened(world.disk.killed(), LogConfig::default(), start, 1);
+    let mut from = Offset(0);
+    while let Some((file, verifier)) = world.log.verify_from(from) {
+        let bytes = world.disk.bytes(&format!("t-0/{}", file.name()));
+        let job = LogJob::Verify(Box::new(verifier), bytes.expect("a segment"));
+        let LogProduct::Verified(verifier) = job.run() else {
+            panic!("the job has another product");
+        };
+        assert_eq!(world.log.on_verified(&file, *verifier, &mut world.fx), []);
+        from = file.base.plus(1);
+    }
+    world.run();
+    assert_eq!(world.log.aborted(Offset(0), Offset(4)), [(7, 0)]);
+    assert_eq!(world.disk.bytes(&index), Some(intact));
 }

@@ -22,6 +22,8 @@ pub(crate) use runtime::{CoordinatorOutput, CoordinatorRequest, CoordinatorRunti
 pub(crate) struct Coordinator {
     pub runtime: CoordinatorRuntime,
     pub stage: CoordinatorStage,
+    /// Whether corruption has kept it from loading all records.
+    pub is_incomplete: bool,
 }
 
 /// See the table in [`crate::coordinators`].
@@ -46,6 +48,7 @@ impl Coordinator {
         Coordinator {
             runtime,
             stage: CoordinatorStage::Loading(LoadState::default()),
+            is_incomplete: false,
         }
     }
 
@@ -80,6 +83,8 @@ pub(crate) enum LoadState {
     Reading(u64),
     /// There are no more records below the high watermark.
     AwaitingHighWatermark,
+    /// The last read has met corruption or has failed.
+    Unreadable,
     /// These bytes are read and not replayed yet.
     Replaying(Bytes),
 }

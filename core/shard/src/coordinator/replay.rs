@@ -138,7 +138,17 @@ impl CoordinatorRuntime {
         why: &str,
         fx: &mut ShardEffects,
     ) -> Result<(), String> {
-        let (from, to) = (header.base_offset, header.last_offset());
+        self.skip_offsets(name, (header.base_offset, header.last_offset()), why, fx)
+    }
+
+    /// Like `skip_corrupt`, for the first and the last offset of the corruption.
+    pub fn skip_offsets(
+        &self,
+        name: &str,
+        (from, to): (i64, i64),
+        why: &str,
+        fx: &mut ShardEffects,
+    ) -> Result<(), String> {
         if !self.tolerates_corruption() {
             return Err(format!("offsets {from} to {to}: {why}"));
         }

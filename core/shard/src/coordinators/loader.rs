@@ -8,15 +8,20 @@
 //! | Reading | bytes from memory or from disk | Replaying |
 //! | Reading | no records below the high watermark | AwaitingHighWatermark, or done at the log end |
 //! | AwaitingHighWatermark | the high watermark advances | Ready |
+//! | Reading | an unreadable or corrupt batch | Unreadable |
+//! | Unreadable | no replica can repair it | Ready after the batch, or failed if it cannot be skipped |
+//! | Unreadable | otherwise | Ready, after a backoff or a repair |
 //! | Replaying | its turns, until the bytes are replayed | Ready |
 //!
-//! No batch is skipped: the bytes of a read start at the first batch that was not replayed yet, and
+//! No intact batch is skipped: the bytes of a read start at the first batch that was not replayed yet, and
 //! a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known to be
 //! the work of compaction.
 
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, plant, sometimes,
 };
+
+use ottla_protocol::ErrorCode;
 
 use super::CoordinatorHost;
 use crate::coordinator::{CoordinatorStage, LoadState};
@@ -46,6 +51,7 @@ impl CoordinatorHost<'_> {
                     Err(why) => self.fail(slot, &why, fx),
                 }
             }
+            LoadState::Unreadable => self.pass_corruption(now, slot, from, fx),
             LoadState::Ready if from >= log_end => self.activate(now, slot, fx),
             LoadState::Ready => {
                 let number = self.operations.next_number();
@@ -80,6 +86,9 @@ impl CoordinatorHost<'_> {
         }
         let read = match answer {
             Answer::Read(read) => read,
+            Answer::Refused(it) if it.error == ErrorCode::KafkaStorageError => {
+                return self.resume(slot, LoadState::Unreadable);
+            }
             Answer::Refused(refused) => {
                 let why = refused
                     .message
@@ -122,32 +131,79 @@ impl CoordinatorHost<'_> {
         }
     }
 
-    /// Handles the result of reading a file range. Fails with the log directory if its disk is
-    /// broken.
+    /// Handles the result of reading a file range.
     pub fn on_file_read(
         &mut self,
         now: Now,
         number: u64,
         result: Result<DiskOutput, Fault>,
         fx: &mut ShardEffects,
-    ) -> Result<(), usize> {
+    ) {
         let slot = self.state.reads.remove(&number);
         let Some(slot) = slot.filter(|slot| self.expects_read(*slot, number, fx)) else {
-            return Ok(());
+            return;
         };
         match result {
             Ok(DiskOutput::Read(bytes)) => self.resume(slot, LoadState::Replaying(bytes)),
             // Compaction replaced the file.
             Ok(_) | Err(Fault::Gone) => self.resume(slot, LoadState::Ready),
-            Err(Fault::Busy | Fault::Full) => {
+            // The next read is verified first, which finds a lasting failure.
+            Err(Fault::Busy | Fault::Full | Fault::Broken) => {
                 sometimes!(fx, "a coordinator's loader backed off");
-                let at = now.mono.after_ms(limits::BUSY_BACKOFF_MS);
-                self.timers.set(ShardTimer::Coordinator(slot), Some(at));
-                self.set_state(slot, LoadState::Ready);
+                self.back_off(now, slot);
             }
-            Err(Fault::Broken) => return Err(self.partitions[slot].dir),
         }
-        Ok(())
+    }
+
+    fn back_off(&mut self, now: Now, slot: u32) {
+        let at = now.mono.after_ms(limits::BUSY_BACKOFF_MS);
+        self.timers.set(ShardTimer::Coordinator(slot), Some(at));
+        self.set_state(slot, LoadState::Ready);
+    }
+
+    /// Resumes a loader that waits for a repair, or reloads a coordinator that has not waited.
+    pub fn on_corruption_changed(&mut self, slot: u32, fx: &mut ShardEffects) {
+        let partition = &self.partitions[slot];
+        let Some((coordinator, log)) = partition.coordinator.as_ref().zip(partition.open_log())
+        else {
+            return;
+        };
+        if coordinator.is_incomplete && log.corrupt_ranges().next().is_none() {
+            self.reload(slot, fx);
+        } else if coordinator.can_read() {
+            self.state.loading.push_back(slot);
+        }
+    }
+
+    /// Reads at `from` again later, unless it is known to be corrupt and no repair can be expected.
+    fn pass_corruption(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        let is_final = partition.is_unrepairable || !partition.is_replicated();
+        let mut ranges = partition
+            .open_log()
+            .into_iter()
+            .flat_map(|it| it.corrupt_ranges());
+        let range = ranges
+            .find(|(_, it)| it.offsets.contains(&from))
+            .map(|(_, it)| it.clone());
+        drop(ranges);
+        let (Some(range), Some(coordinator), true) = (range, &mut partition.coordinator, is_final)
+        else {
+            return self.back_off(now, slot);
+        };
+        coordinator.is_incomplete = true;
+        let offsets = (from.0, range.offsets.end.0 - 1);
+        let name = partition.dir_name.as_str();
+        match coordinator
+            .runtime
+            .skip_offsets(name, offsets, range.why, fx)
+        {
+            Ok(()) => {
+                coordinator.runtime.skip(range.offsets.end);
+                self.resume(slot, LoadState::Ready);
+            }
+            Err(why) => self.fail(slot, &why, fx),
+        }
     }
 
     /// Whether the coordinator in `slot` still waits for this read. It does not if it was unloaded

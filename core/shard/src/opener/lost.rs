@@ -59,6 +59,8 @@ impl Opener {
         // Offsets that were flushed are assigned again.
         partition.unflushed = Unflushed::default();
         partition.last_report.clear();
+        partition.failed_openings = 0;
+        partition.is_unrepairable = false;
         let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
         dir.checkpoints.forget(&partition.key());
         if matches!(partition.stage, PartitionStage::Corrupt(_)) || self.found.contains_key(&name) {

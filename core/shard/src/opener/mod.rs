@@ -88,7 +88,7 @@ pub(crate) enum OpenFailure {
     Deleted,
     /// This log directory has failed.
     DiskFailed(usize, String),
-    /// A resource is short: see [`Opener::retry_later`].
+    /// A resource is short, or a read has failed: see [`Opener::retry_later`].
     Transient(Fault),
 }
 
@@ -215,7 +215,8 @@ impl Opener {
     }
 
     /// Opens a replica again after a backoff. A full disk delays only this replica. File
-    /// descriptors and memory are shared, so a lack of them pauses all opening.
+    /// descriptors and memory are shared, so a lack of them pauses all opening. A failed read is
+    /// tried again without a backoff.
     pub fn retry_later(
         &mut self,
         now: Now,
@@ -239,6 +240,8 @@ impl Opener {
                 );
                 fx.note(Level::Warn, text);
             }
+        } else if fault == Fault::Broken {
+            self.queued.push_back(slot);
         } else {
             self.wait_for_descriptors(now, slot, fx);
         }

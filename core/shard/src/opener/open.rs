@@ -7,11 +7,11 @@ use ottla_machine::{Emit, Fault, Level, Now, Spend, plant, sometimes};
 use ottla_replica::Replica;
 
 use super::{OpenFailure, Opener};
-use crate::ShardEffects;
 use crate::checkpoints::CheckpointedOffsets;
 use crate::log_dir::LogDirs;
 use crate::partition::directory::{CheckOutcome, DirectoryCheck};
 use crate::partition::{PartitionStage, Partitions};
+use crate::{ShardEffects, limits};
 
 impl Opener {
     /// Starts opening the next queued replica. Fails with its slot.
@@ -129,6 +129,13 @@ impl Opener {
                      directory away"
                 )));
             }
+            CheckOutcome::Unreadable if partition.count_failed_opening() => {
+                return Err(OpenFailure::Transient(Fault::Broken));
+            }
+            CheckOutcome::Unreadable => {
+                let why = format!("cannot read {name}/partition.metadata: {}", Fault::Broken);
+                return Err(OpenFailure::Unusable(why));
+            }
             CheckOutcome::Failed(Fault::Broken) => {
                 return Err(OpenFailure::DiskFailed(dir, format!("cannot read {name}")));
             }
@@ -170,6 +177,9 @@ impl Opener {
             None => Log::open(place, config, start, now, fx),
         };
         log.set_cleaned(offsets.cleaned);
+        if limits::OPEN_ATTEMPTS <= partition.failed_openings + 1 {
+            log.ignore_unreadable_files();
+        }
         if let Some(state) = &partition.remote_state {
             log.continue_after((**state).clone());
         }

@@ -35,6 +35,8 @@ pub(crate) enum CheckOutcome {
     SetAside(Name),
     /// The directory cannot be trusted, for this reason.
     Untrusted(String),
+    /// Reading `partition.metadata` failed.
+    Unreadable,
     /// The disk failed.
     Failed(Fault),
 }
@@ -127,6 +129,11 @@ impl DirectoryCheck {
                 let loading = load.on_done(result, fx);
                 self.on_loaded(loading, fx)
             }
+            // A lost replica's directory may have been removed.
+            (CheckStage::Renaming(away), Ok(_) | Err(Fault::Gone)) => {
+                self.stage = CheckStage::Syncing(away.clone());
+                self.emit(DiskOp::SyncDir(self.parent), fx)
+            }
             (_, Err(fault)) => CheckOutcome::Failed(fault),
             (CheckStage::Opening, Ok(_)) => {
                 let name =
@@ -151,10 +158,6 @@ impl DirectoryCheck {
                     _ => CheckOutcome::Ours,
                 }
             }
-            (CheckStage::Renaming(away), Ok(_)) => {
-                self.stage = CheckStage::Syncing(away.clone());
-                self.emit(DiskOp::SyncDir(self.parent), fx)
-            }
             (CheckStage::Syncing(away), Ok(_)) => CheckOutcome::SetAside(away.clone()),
             (CheckStage::Listing, Ok(_)) => CheckOutcome::Failed(Fault::Broken),
         }
@@ -177,6 +180,7 @@ impl DirectoryCheck {
             },
             Loading::Failed(Fault::Gone) => self.on_missing_topic_id(fx),
             Loading::TooLong(len) => CheckOutcome::Untrusted(format!("it has {len} bytes")),
+            Loading::Failed(Fault::Broken) => CheckOutcome::Unreadable,
             Loading::Failed(fault) => CheckOutcome::Failed(fault),
         }
     }

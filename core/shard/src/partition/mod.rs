@@ -10,6 +10,7 @@
 //! | Queued | its turn, there is none, and it had records | Unusable |
 //! | Checking | the directory cannot be trusted | Unusable |
 //! | HasLog, opening | durable log data is corrupt | Corrupt |
+//! | HasLog, open | its corruption cannot be repaired in place, or its directory is missing | Corrupt |
 //! | Corrupt, Unusable | other nodes have the partition, and this replica is in no ISR or ELR | Checking, then AwaitingName (`opener::lost`) |
 //! | HasLog, Corrupt | the topic is deleted | HasLog, leaving (its log removes itself), then (free slot) |
 //! | AwaitingName, Queued, Unusable | the topic is deleted, no directory of its own | (free slot) |
@@ -37,7 +38,7 @@ mod watches;
 
 use std::sync::Arc;
 
-use ottla_log::{LogPhase, RemoteState, UncommittedMarkers};
+use ottla_log::{Log, LogPhase, RemoteState, UncommittedMarkers};
 use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time};
 use ottla_metadata::Partition as Metadata;
 use ottla_replica::{Leader, Promise, Replica};
@@ -48,7 +49,7 @@ use crate::log_dir::LogDirs;
 use crate::query::PendingQuery;
 use crate::settings::TopicSettings;
 use crate::traffic::Traffic;
-use crate::{PartitionId, ShardEffects};
+use crate::{PartitionId, ShardEffects, limits};
 use append_queue::AppendQueue;
 use directory::DirectoryCheck;
 use sync::Unflushed;
@@ -142,6 +143,10 @@ pub(crate) struct Partition {
     pub left_isr_at: Option<Time>,
     /// Whether it replaces a lost replica, and so starts empty.
     pub is_replacement: bool,
+    /// The consecutive attempts to open it in which a read has failed.
+    pub failed_openings: u8,
+    /// Whether its log has corruption that no replica with all committed records can repair.
+    pub is_unrepairable: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
     pub relocating: bool,
     /// Whether it counts toward [`crate::limits::OPENING`].
@@ -199,6 +204,8 @@ impl Partition {
             followed_start: Offset(0),
             left_isr_at: None,
             is_replacement: false,
+            failed_openings: 0,
+            is_unrepairable: false,
             relocating: false,
             opening: false,
             cached: 0,
@@ -242,6 +249,24 @@ impl Partition {
         !self.opening && !self.leaving && self.phase() == Some(LogPhase::Open)
     }
 
+    /// The log, if it accepts appends and queries.
+    pub fn open_log(&self) -> Option<&Log> {
+        self.is_open().then(|| self.replica().map(Replica::log))?
+    }
+
+    pub fn open_log_mut(&mut self) -> Option<&mut Log> {
+        match self.is_open() {
+            true => self.replica_mut().map(Replica::log_mut),
+            false => None,
+        }
+    }
+
+    /// Counts an attempt to open it in which a read has failed. Returns whether to try again.
+    pub fn count_failed_opening(&mut self) -> bool {
+        self.failed_openings = self.failed_openings.saturating_add(1);
+        self.failed_openings < limits::OPEN_ATTEMPTS
+    }
+
     /// Whether the replica is unavailable until it is replaced or an operator repairs its files.
     pub fn is_damaged(&self) -> bool {
         matches!(
@@ -267,7 +292,7 @@ impl Partition {
             return false;
         };
         let epoch = self.metadata.leader_epoch;
-        let may_continue = |log: &ottla_log::Log| match tiering.source {
+        let may_continue = |log: &Log| match tiering.source {
             Some(_) => log.assigned() == log.start_offset(),
             None => log.assigned() == Offset(0) && LeaderEpoch(0) < epoch,
         };
@@ -371,12 +396,18 @@ impl Partition {
 
     /// Logs corruption that a reader has met, once however often the reader retries.
     pub fn report_unreadable(&mut self, why: &str, fx: &mut ShardEffects) {
+        let (level, remedy) = match self.is_replicated() {
+            true => (Level::Warn, " until it is repaired"),
+            false => (
+                Level::Error,
+                "; restore the file from a backup, or delete the records up to the next segment",
+            ),
+        };
         let text = format!(
-            "{}/{why}: consumers cannot read past this point; restore the file from a backup, or \
-             delete the records up to the next segment",
+            "{}/{why}: consumers cannot read past this point{remedy}",
             self.dir_name
         );
-        self.report_once(Level::Error, text, fx);
+        self.report_once(level, text, fx);
     }
 
     /// Logs why the replica is out of service.

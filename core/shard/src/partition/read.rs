@@ -6,9 +6,13 @@
 //!
 //! Returned data is below the high watermark at the time of the response (the last stable offset
 //! for `read_committed`, the log end offset for followers).
+//!
+//! A file range is verified first if this process has neither written nor scrubbed it. It is always
+//! verified for the broker's own readers and for followers that catch up, which would spread
+//! corruption.
 
 use ottla_log::{Absent, BatchRange, Blocks, FileRanges, Found, LogPhase, RangeRead};
-use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts, plant};
+use ottla_machine::{LeaderEpoch, NodeId, Offset, Part, Parts, plant};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, TieredQuery};
 use ottla_record::HEADER_LEN;
@@ -16,7 +20,7 @@ use ottla_replica::{Leader, Promise, Replica};
 
 use super::{Partition, PartitionStage};
 use crate::log_dir::LogDir;
-use crate::query::{PendingQuery, QueryBlocker, QueryKind};
+use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
 use crate::remote::RemoteLog;
 use crate::{Answer, Isolation, Query, Read, ReadAnswer, ReplicaLocation, Source};
 
@@ -121,7 +125,10 @@ impl QueryEvaluator<'_> {
             return Ok(Answer::Read(answer));
         }
         let blocks = self.blocks;
-        let slice = log.read(blocks, read.from, end, read.max_bytes, read.at_least_one)?;
+        let max_bytes = pending.limit(read.max_bytes);
+        let slice = log.read(blocks, read.from, end, max_bytes, read.at_least_one)?;
+        let always = slice.follows_gap || self.spreads_corruption(read, pending);
+        require_verified(replica, &slice.parts, (read.from, always), pending)?;
         if slice.next >= end {
             reach_end(end)?;
         }
@@ -131,6 +138,16 @@ impl QueryEvaluator<'_> {
         answer.next = slice.next;
         (answer.records, answer.ranges) = (slice.parts, slice.ranges);
         Ok(Answer::Read(answer))
+    }
+
+    fn spreads_corruption(&self, read: &Read, pending: &PendingQuery) -> bool {
+        match read.isolation {
+            Isolation::Replica(follower) => !self.partition.metadata.isr.contains(&follower.node),
+            _ => !matches!(
+                pending.requester,
+                Requester::Immediate(_) | Requester::Parked(_)
+            ),
+        }
     }
 
     /// Completes the result of a read whose offset is not in the local log.
@@ -276,14 +293,19 @@ impl QueryEvaluator<'_> {
                     });
                 }
                 // The read returns the batches before a corrupt one, or reports it.
-                Ok(_) | Err(Absent::Corrupt(_)) => {}
+                Ok(_) | Err(Absent::Corrupt(..)) => {}
                 Err(absent) => return Err(absent.into()),
             }
         }
         let range = match self.offloaded().filter(|_| read.from < log.local_start()) {
             Some(remote) => remote.read_range(read, end)?,
-            None => log.read_range(self.blocks, read, end, pending.is_last_try())?,
+            None => {
+                let max_bytes = pending.limit(read.max_bytes);
+                let read = RangeRead { max_bytes, ..read };
+                log.read_range(self.blocks, read, end, pending.is_last_try())?
+            }
         };
+        require_verified(replica, &range.records, (read.from, false), pending)?;
         if end <= range.offsets.end {
             require_flush(replica, end, pending.end)?;
         }
@@ -372,6 +394,37 @@ fn validate_reader(
         Err(ErrorCode::FencedLeaderEpoch)
     } else {
         Err(ErrorCode::UnknownLeaderEpoch)
+    }
+}
+
+/// Makes a query wait for the verification of the file range that it has read at an offset; see
+/// [`ottla_log::Log::verify_read`].
+fn require_verified(
+    replica: &Replica,
+    records: &Parts,
+    (from, always): (Offset, bool),
+    pending: &PendingQuery,
+) -> Result<(), QueryBlocker> {
+    let [
+        Part::File {
+            file,
+            position,
+            length,
+        },
+    ] = records.0[..]
+    else {
+        return Ok(());
+    };
+    let bytes = position..position + u64::from(length);
+    let is_verified = pending.verified.is_some_and(|it| {
+        (it.file, it.position) == (file, position) && bytes.end <= position + it.length
+    });
+    if is_verified {
+        return Ok(());
+    }
+    match replica.log().verify_read(file, bytes, from, always) {
+        Some(verifier) => Err(QueryBlocker::Unverified(file, Box::new(verifier))),
+        None => Ok(()),
     }
 }
 

@@ -28,6 +28,7 @@ impl Shard {
             self.isr.reconfigure(now, config);
             (self.fetchers).reconfigure(now, config, &mut self.partitions, &mut self.timers, fx);
             self.cleaner.reconfigure(now, config, &mut self.timers);
+            self.scrubber.reconfigure(config, &mut self.timers);
             if let Some(tiering) = &mut self.tiering {
                 tiering.reconfigure(now.mono, config);
             }

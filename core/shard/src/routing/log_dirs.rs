@@ -29,6 +29,8 @@ impl Shard {
         self.checkpointer.start(now, start, timers);
         self.retention.start(now, start, timers);
         self.cleaner.start(now, start, timers);
+        self.scrubber.start(now, start, fx);
+        self.scrubber.reconfigure(statics, timers);
         self.opener.start(now, start, timers, fx.switch());
         self.shutdown.configure(fx.switch());
         self.journals.start(start, &mut self.operations.names);
@@ -39,6 +41,7 @@ impl Shard {
 
     pub(crate) fn on_dir_read(
         &mut self,
+        now: Now,
         dir: usize,
         seq: u64,
         result: Result<DiskOutput, Fault>,
@@ -51,6 +54,7 @@ impl Shard {
             Ok(found) => found.into_iter().for_each(|found| match found {
                 FoundDirectory::Partition(name) => self.opener.on_found(name, dir),
                 FoundDirectory::Future(name) => self.relocations.on_found(name, dir),
+                FoundDirectory::Stray(name) => self.strays.add(now, dir, name, &mut self.timers),
             }),
             Err(why) => self.take_offline(dir, why, fx),
         }
@@ -181,7 +185,7 @@ impl Shard {
     }
 
     pub(crate) fn stop(&mut self, fx: &mut ShardEffects) {
-        if !matches!(self.stage, ShardStage::Stopping | ShardStage::Stopped) {
+        if !self.is_stopping() {
             self.stage = ShardStage::Stopping;
             self.dirs.stop_removals();
             self.journals.stop();

@@ -4,6 +4,7 @@ use ottla_log::{LogEvent, LogPhase};
 use ottla_machine::{DiskOutput, Fault, Now, Offset, Op, sometimes};
 
 use crate::opener::OpenFailure;
+use crate::partition::directory::CheckOutcome;
 use crate::partition::{Partition, PartitionStage, Wait};
 use crate::{Shard, ShardEffects, limits};
 
@@ -36,6 +37,9 @@ impl Shard {
                 // After a stop, the files stay as they are.
                 if !running && checked.is_ours() {
                     return;
+                }
+                if let CheckOutcome::SetAside(name) = &checked {
+                    (self.strays).add(now, partition.dir, name.clone(), &mut self.timers);
                 }
                 let (partitions, dirs) = (&mut self.partitions, &mut self.dirs);
                 if let Err(failure) = self
@@ -139,6 +143,7 @@ impl Shard {
         }
         (partition.truncation, partition.before_reopening) = (None, None);
         partition.remote_state = None;
+        partition.failed_openings = 0;
         let start = partition.replica().map(|it| it.log().start_offset());
         partition.followed_start = start.unwrap_or_default();
         if self.shutdown.waits_for(slot) {
@@ -165,13 +170,13 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
-        match failure {
-            OpenFailure::Unusable(why) => partition.report_unusable(&why, fx),
+        match &failure {
+            OpenFailure::Unusable(why) => partition.report_unusable(why, fx),
             OpenFailure::Elsewhere => self.startup_report.on_elsewhere(partition, &self.dirs),
             OpenFailure::Deleted => return self.free(slot),
-            OpenFailure::DiskFailed(dir, why) => return self.take_offline(dir, why, fx),
+            OpenFailure::DiskFailed(dir, why) => return self.take_offline(*dir, why.clone(), fx),
             OpenFailure::Transient(fault) => {
-                if fault == Fault::Full && partition.is_replicated() {
+                if *fault == Fault::Full && partition.is_replicated() {
                     let dir = &mut self.dirs[partition.dir];
                     self.disk_space.on_full(now, dir, 0, &mut self.timers, fx);
                 }
@@ -179,10 +184,20 @@ impl Shard {
                 let (partitions, timers) = (&mut self.partitions, &mut self.timers);
                 return self
                     .opener
-                    .retry_later(now, slot, fault, partitions, timers, fx);
+                    .retry_later(now, slot, *fault, partitions, timers, fx);
             }
         }
         partition.stage = PartitionStage::Unusable;
+        match &failure {
+            OpenFailure::Unusable(why) => {
+                self.repairs.on_found(now, partition, why, &mut self.timers)
+            }
+            _ if partition.is_lost(&self.dirs) => {
+                let why = "its log directory is no longer on this node";
+                self.repairs.on_found(now, partition, why, &mut self.timers);
+            }
+            _ => {}
+        }
         self.opener.finish_opening(partition);
         self.partitions.mark_dirty(slot);
         self.replace_if_lost(now, slot, fx);
@@ -234,19 +249,27 @@ impl Shard {
             sometimes!(fx, "a corrupt log was taken out of service");
             partition.mark_corrupt();
             partition.report_unusable(why, fx);
+            self.repairs.on_found(now, partition, why, &mut self.timers);
             self.shutdown.on_log_lost(slot);
             self.replace_if_lost(now, slot, fx);
         }
         self.partitions.mark_dirty(slot);
     }
 
-    /// Handles a disk failure, or a lack of file descriptors or disk space while opening.
+    /// Handles a disk failure, or a failed read or a lack of resources while opening.
     fn on_log_offline(&mut self, now: Now, slot: u32, why: String, fx: &mut ShardEffects) {
         let Some(partition) = self.partitions.get_mut(slot) else {
             return;
         };
         let (dir, leaving) = (partition.dir, partition.leaving);
+        let is_unreadable = partition
+            .replica()
+            .is_some_and(|it| it.log().is_unreadable());
+        if is_unreadable && !partition.count_failed_opening() {
+            return self.on_log_corrupt(now, slot, &why, fx);
+        }
         let fault = match partition.phase() {
+            _ if is_unreadable => Fault::Broken,
             Some(LogPhase::Offline(it @ (Fault::Full | Fault::Busy))) if partition.opening => it,
             _ => return self.take_offline(dir, why, fx),
         };

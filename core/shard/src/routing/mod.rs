@@ -11,10 +11,12 @@
 //! | `queries` | reads and other queries, and their waits |
 //! | `replication` | fetch responses, follower fetches and ISR changes |
 //! | `handover` | roles to give up or take over, after a fault of a disk or a link |
+//! | `corruption` | failed reads, the scrubber's findings and repairs |
 //! | `tiered` | uploads, remote reads and their completions |
 //!
 //! This file lends shared state to the subsystems that need too much of it for an argument list.
 
+mod corruption;
 mod handover;
 mod image;
 mod log_dirs;
@@ -30,6 +32,8 @@ use crate::cleaner::LogCleaner;
 use crate::coordinators::CoordinatorHost;
 use crate::partition::append::Appender;
 use crate::relocation::Relocator;
+use crate::repair::Repairer;
+use crate::scrubber::Scrubber;
 
 impl Shard {
     pub(crate) fn appender(&mut self) -> Appender<'_> {
@@ -59,6 +63,28 @@ impl Shard {
             timers: &mut self.timers,
             dirs: &self.dirs,
             metadata: &self.metadata,
+            moving: self.relocations.moving_slot(),
+        }
+    }
+
+    pub(crate) fn scrubber(&mut self) -> Scrubber<'_> {
+        Scrubber {
+            state: &mut self.scrubber,
+            partitions: &mut self.partitions,
+            dirs: &self.dirs,
+            operations: &mut self.operations,
+            timers: &mut self.timers,
+        }
+    }
+
+    pub(crate) fn repairer(&mut self) -> Repairer<'_> {
+        Repairer {
+            state: &mut self.repairs,
+            partitions: &mut self.partitions,
+            dirs: &self.dirs,
+            operations: &mut self.operations,
+            timers: &mut self.timers,
+            image: self.metadata.image(),
             moving: self.relocations.moving_slot(),
         }
     }

@@ -114,7 +114,7 @@ impl Shard {
         self.respond(query.requester, answer, fx);
     }
 
-    fn on_blocked(
+    pub(super) fn on_blocked(
         &mut self,
         now: Now,
         slot: u32,
@@ -124,11 +124,17 @@ impl Shard {
     ) {
         let partition = &mut self.partitions[slot];
         match blocker {
-            QueryBlocker::Error(error, message) => {
-                if let Some(why) = &message {
-                    partition.report_unreadable(why, fx);
-                }
-                self.respond(query.requester, Answer::error(error, message), fx);
+            QueryBlocker::Error(error) => {
+                self.respond(query.requester, Answer::error(error, None), fx)
+            }
+            QueryBlocker::Corrupt(base, why) => {
+                partition.report_unreadable(&why, fx);
+                self.suspect(slot, base);
+                let answer = Answer::error(ErrorCode::KafkaStorageError, Some(why));
+                self.respond(query.requester, answer, fx);
+            }
+            QueryBlocker::Unverified(file, it) => {
+                self.verify_read(now, slot, query, (file, it), fx)
             }
             QueryBlocker::Open => {
                 self.opener.prioritize(slot, partition);
@@ -213,7 +219,7 @@ impl Shard {
                 self.park(slot, Wait::Warm(base), query, fx);
             }
             // `QueryBlocker::from` has turned these into errors.
-            Absent::OutOfRange | Absent::Closed | Absent::Corrupt(_) => {}
+            Absent::OutOfRange | Absent::Closed | Absent::Corrupt(..) => {}
         }
     }
 
@@ -228,7 +234,10 @@ impl Shard {
                     self.execute(now, waiter.query, fx);
                 }
             }
-            BlockStep::Fail(waiters, failure) => {
+            BlockStep::Fail(file, waiters, failure) => {
+                if !matches!(failure, BlockFailure::Fault(Fault::Gone | Fault::Busy)) {
+                    self.on_unreadable(file);
+                }
                 for waiter in waiters {
                     self.on_block_failed(now, waiter, &failure, fx);
                 }
@@ -249,13 +258,7 @@ impl Shard {
                 sometimes!(fx, "a block was deleted before it was read");
                 return self.execute(now, waiter.query, fx);
             }
-            BlockFailure::Fault(Fault::Broken) => {
-                if self.partitions.is_current(waiter.slot, waiter.generation) {
-                    let dir = self.partitions[waiter.slot].dir;
-                    self.take_offline(dir, "cannot read a segment".to_owned(), fx);
-                }
-                None
-            }
+            BlockFailure::Fault(Fault::Broken) => None,
             BlockFailure::Corrupt(why) => Some(why.clone()),
         };
         let answer = Answer::error(ErrorCode::KafkaStorageError, message);

@@ -151,14 +151,6 @@ impl Shard {
         result: Result<DiskOutput, Fault>,
         fx: &mut ShardEffects,
     ) {
-        let id = self.tiering_mut().partition_of(number);
-        if let (Err(Fault::Broken), Some(slot)) = (&result, self.partitions.slot_of(id)) {
-            self.take_offline(
-                self.partitions[slot].dir,
-                "cannot read a segment".to_owned(),
-                fx,
-            );
-        }
         let result = match result {
             Ok(DiskOutput::Read(batches)) => Ok(batches),
             Ok(other) => unreachable!("a read returns bytes, not {other:?}"),

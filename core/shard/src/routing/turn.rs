@@ -4,6 +4,7 @@
 //! A settle visits at most [`limits::VISITS`] partitions. The next settle follows immediately and
 //! handles the rest.
 
+use ottla_log::Log;
 use ottla_machine::{Emit, Now, Spend};
 use ottla_protocol::ErrorCode;
 
@@ -106,6 +107,17 @@ impl Shard {
             ShardTimer::Fetch => self.fetchers.on_timer(now, &mut self.timers),
             ShardTimer::Relocation => self.relocations.on_timer(),
             ShardTimer::Assignments => self.assignments.on_timer(),
+            ShardTimer::Scrub | ShardTimer::Repair | ShardTimer::Strays if self.is_stopping() => {}
+            ShardTimer::Scrub => self.scrubber().on_timer(now, fx),
+            ShardTimer::Repair => {
+                let action = self.repairer().on_timer(now, fx);
+                self.on_repair_action(now, action, fx);
+            }
+            ShardTimer::Strays => {
+                let replicas = (&self.partitions, &self.opener);
+                let (dirs, timers) = (&mut self.dirs, &mut self.timers);
+                (self.strays).on_timer(now, replicas, dirs, &mut self.operations, timers, fx);
+            }
         }
     }
 
@@ -182,6 +194,9 @@ impl Shard {
         };
         if let Some(dirty) = replica.log_mut().settle(now, fx, &mut self.log_events) {
             partition.unflushed.dirty(dirty);
+        }
+        if partition.open_log().is_some_and(Log::has_suspects) {
+            (self.scrubber).on_suspect(slot, partition.dir, &mut self.timers);
         }
         if !self.log_events.is_empty() {
             let events = std::mem::take(&mut self.log_events);

@@ -302,13 +302,6 @@ impl Tiering {
         self.on_done(number, Completion::Read(result), fx);
     }
 
-    /// The partition that an operation belongs to.
-    pub fn partition_of(&self, number: u64) -> PartitionId {
-        let (Caller::Tier(id) | Caller::Upload(id) | Caller::Purge(id)) =
-            self.requests.caller(number);
-        id
-    }
-
     /// The remote records of a tiered replica.
     pub fn remote_log<'a>(
         &'a self,

@@ -335,3 +335,40 @@ fn log_that_ends_in_a_compaction_gap_is_loaded() {
     assert!(world.is_committed(ticket));
     assert_eq!(world.committed("g"), Ok(vec![7, 8, -1, -1]));
 }
+
+#[test]
+fn coordinator_waits_for_the_repair_of_a_corrupt_commit() {
+    let mut cluster = Cluster::new();
+    cluster.broker(2, "a");
+    cluster.topic("t", 1, 4);
+    cluster.topic_on("__consumer_offsets", OFFSETS, 1, &[1, 2], &[1]);
+    let mut world = World::over(Media::new(1 << 30), cluster, Setting::default()).up();
+    for offset in [5, 6] {
+        // A large batch is not cached in memory.
+        world.commit_with("g", &[0, 1, 2, 3], offset, &"m".repeat(3_000));
+        world.run();
+    }
+    let intact = world.batches("__consumer_offsets-0");
+    let segment = world
+        .disk
+        .media
+        .status("__consumer_offsets-0/00000000000000000000.log");
+    let segment = segment.expect("a segment");
+    let last = segment.len - 1;
+    (world.disk.media.rot(segment.node, last, last + 1, |_| 1)).expect("a file");
+    world.cluster.elect(OFFSETS, 0, 1);
+    world.follow();
+    world.serve_repairs(2, &[]);
+    assert_eq!(
+        world.committed("g"),
+        Err(ErrorCode::CoordinatorLoadInProgress)
+    );
+    world.serve_repairs(10, &[]);
+    assert_eq!(
+        world.committed("g"),
+        Ok(vec![5; 4]),
+        "no in-sync replica has the commit"
+    );
+    world.serve_repairs(20, &[(2, &intact)]);
+    assert_eq!(world.committed("g"), Ok(vec![6; 4]));
+}

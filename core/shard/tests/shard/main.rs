@@ -11,6 +11,7 @@ mod write_costs;
 
 mod acknowledged;
 mod compaction;
+mod corruption;
 mod crash;
 mod deletion;
 mod dynamic_configs;

@@ -111,6 +111,9 @@ pub struct World {
     pub calls: Vec<(CallId, PartitionCall)>,
     pub wishes: Vec<ottla_shard::IsrProposal>,
     pub rounds: Vec<ottla_shard::FetchRound>,
+    pub repair_fetches: Vec<ottla_shard::RepairFetch>,
+    /// The latest report of corrupt replicas.
+    pub corruption: String,
     pub notes: Vec<(Level, String)>,
     pub offline: Vec<String>,
     pub started: bool,
@@ -155,6 +158,8 @@ impl World {
             extracted: Vec::new(),
             wishes: Vec::new(),
             rounds: Vec::new(),
+            repair_fetches: Vec::new(),
+            corruption: String::new(),
             notes: Vec::new(),
             offline: Vec::new(),
             started: false,
@@ -299,6 +304,8 @@ impl World {
             ShardReply::Alter(wish) => self.wishes.push(wish),
             ShardReply::Fetch(round) => self.rounds.push(round),
             ShardReply::Extracted(_, result) => self.extracted.push(result),
+            ShardReply::RepairFetch(fetch) => self.repair_fetches.push(fetch),
+            ShardReply::Corruption(report) => self.corruption = report,
             ShardReply::Elected => {}
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.placed.extend(placed),

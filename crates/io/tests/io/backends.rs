@@ -238,9 +238,21 @@ impl Late {
                 buf,
                 result: Err(Errno::Interrupted),
             },
-            FileCall::Pread { file, at, len, buf } if draw == 1 && 0 < len => {
+            FileCall::Pread {
+                file,
+                at,
+                len,
+                buf,
+                uncached,
+            } if draw == 1 && 0 < len => {
                 let len = self.rng.below(len as u64) as usize + 1;
-                let call = FileCall::Pread { file, at, len, buf };
+                let call = FileCall::Pread {
+                    file,
+                    at,
+                    len,
+                    buf,
+                    uncached,
+                };
                 self.inner.submit(id, lane, root, call).expect("at once")
             }
             FileCall::Fdatasync { .. } | FileCall::Ftruncate { .. } if draw == 0 => {

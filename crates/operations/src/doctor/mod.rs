@@ -4,6 +4,7 @@
 //! findings from the data that it has, unless missing data could make them wrong.
 
 mod brokers;
+mod corruption;
 mod finding;
 mod groups;
 mod replicas;
@@ -41,6 +42,7 @@ const CHECKS: &[(&str, &[Part])] = &[
 pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     let mut findings = Vec::new();
     brokers::check(later, &mut findings);
+    corruption::check(later, &mut findings);
     replicas::check(later, &mut findings);
     findings.extend(uploads::stalled(later));
     transactions::check(earlier, later, &mut findings);

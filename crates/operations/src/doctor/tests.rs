@@ -282,3 +282,20 @@ fn uploads_are_stalled_after_five_minutes_even_if_their_size_is_unknown() {
     assert!(known.contains("uploads-stalled") && known.contains("5 B stay"));
     assert!(diagnosed(300_001, None).contains("New records stay"));
 }
+
+#[test]
+fn corrupt_replicas_are_reported_by_their_state() {
+    let mut now = healthy();
+    let report = ottla_client::admin::ConfigEntry {
+        value: Some("repaired a-0 CRC mismatch\nunrepairable b-1 the file is missing".into()),
+        ..Default::default()
+    };
+    let configs = now.broker_configs.entry(2).or_default();
+    configs.insert(crate::snapshot::CORRUPTION_REPORT.into(), report);
+    assert_eq!(
+        names(&now, &now),
+        ["unrepairable-replicas", "repaired-replicas"]
+    );
+    let evidence = &diagnose(&now, &now).findings[0].evidence;
+    assert_eq!(evidence, &["b-1 on broker 2: the file is missing"]);
+}

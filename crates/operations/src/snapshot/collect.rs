@@ -14,7 +14,9 @@ use ottla_client::admin::*;
 use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
 use ottla_machine::CollectBTree;
 
-use super::state::{Broker, BrokerState, Group, Offsets, Part, STALL_MS, Snapshot};
+use super::state::{
+    Broker, BrokerState, CORRUPTION_REPORT, Group, Offsets, Part, STALL_MS, Snapshot,
+};
 use crate::connection::Probe;
 use crate::{tiered, units};
 
@@ -30,6 +32,7 @@ const TOPIC_CONFIGS: &[&str] = &[
 ];
 
 const BROKER_CONFIGS: &[&str] = &[
+    CORRUPTION_REPORT,
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "log.flush.on.ack",

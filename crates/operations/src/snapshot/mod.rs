@@ -3,4 +3,6 @@
 mod collect;
 mod state;
 
-pub use state::{Broker, BrokerState, Configs, Group, Offsets, Part, STALL_MS, Snapshot};
+pub use state::{
+    Broker, BrokerState, CORRUPTION_REPORT, Configs, Group, Offsets, Part, STALL_MS, Snapshot,
+};

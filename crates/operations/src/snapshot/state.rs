@@ -14,6 +14,10 @@ use crate::tiered::RemoteState;
 /// Connect, the longest among common consumers.
 pub const STALL_MS: i64 = 120_000;
 
+/// The entry of [`Snapshot::broker_configs`] in which an Ottla broker lists its corrupt and lost
+/// replicas. Each line has a state, a partition and a reason, separated by spaces.
+pub const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
+
 /// Something that a snapshot contains on request. Brokers and topics are always included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {

@@ -44,6 +44,7 @@ fn file_of(what: &DiskOp) -> Option<File> {
         DiskOp::Allocate { file, .. }
         | DiskOp::Write { file, .. }
         | DiskOp::Read { file, .. }
+        | DiskOp::ReadUncached { file, .. }
         | DiskOp::Sync(file)
         | DiskOp::SyncAside(file)
         | DiskOp::Truncate { file, .. }
@@ -285,7 +286,7 @@ impl Files {
                     done()
                 }
             }
-            DiskOp::Read { at, len, .. } => {
+            DiskOp::Read { at, len, .. } | DiskOp::ReadUncached { at, len, .. } => {
                 if place.fails(Chance::ReadFails, &open.path, outside) {
                     return ends_with(Err(Fault::Broken));
                 }

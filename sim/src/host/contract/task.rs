@@ -81,7 +81,7 @@ impl Task {
         };
         lasts +=
             place.stall(place.bits(48, 16), outside) + outside.disk_delay(dir, place.bits(56, 8));
-        if matches!(what, DiskOp::Read { .. }) {
+        if matches!(what, DiskOp::Read { .. } | DiskOp::ReadUncached { .. }) {
             lasts += outside.read_delay(place.bits(48, 6));
         }
         Task {

@@ -122,11 +122,11 @@ impl Files {
                 at,
                 len,
                 mut buf,
+                ..
             } => {
-                let result = self.read(file, at, len, place, outside).map(|bytes| {
-                    buf.extend_from_slice(&bytes);
-                    bytes.len()
-                });
+                let read = self.read(file, at, len, place, outside);
+                let read = read.inspect(|bytes| buf.extend_from_slice(bytes));
+                let result = read.map(|bytes| bytes.len());
                 CallDone::Read { buf, result }
             }
             FileCall::Openat {

@@ -1,0 +1,45 @@
+//! Handles a read that fails while a log is being opened. It ends the attempt, but says nothing
+//! about the other logs on the disk.
+
+use bytes::Bytes;
+use ottla_machine::{DiskOutput, Emit, Fault, sometimes};
+
+use super::{Opening, OpeningStage};
+use crate::LogEvent;
+
+impl Opening {
+    pub(super) fn is_failed_read(&self, seq: u64, result: &Result<DiskOutput, Fault>) -> bool {
+        let is_loading = self.owns(seq) && !matches!(self.stage, OpeningStage::Remote(_));
+        matches!(result, Err(Fault::Broken)) && (is_loading || self.log.ops.is_read(seq))
+    }
+
+    pub(super) fn on_failed_read(&mut self, seq: u64, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
+        sometimes!(fx, "a read failed while a log was being opened");
+        let is_loading = self.owns(seq);
+        self.log.ops.take(seq);
+        if self.ignores_unreadable_files && is_loading {
+            return self.on_step(seq, Err(Fault::Gone), fx, out);
+        }
+        let file = match std::mem::replace(&mut self.stage, OpeningStage::Directory) {
+            stage @ OpeningStage::TimesReading(..) if self.ignores_unreadable_files => {
+                self.stage = stage;
+                return self.on_step(seq, Ok(DiskOutput::Read(Bytes::new())), fx, out);
+            }
+            OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),
+            OpeningStage::Scanning(scanning) => Some(scanning.file),
+            OpeningStage::Epochs(mut load)
+            | OpeningStage::Aborted(mut load, _)
+            | OpeningStage::Snapshot(mut load, _)
+            | OpeningStage::TailIndex(mut load)
+            | OpeningStage::TailTimes(mut load) => {
+                // The load closes its file.
+                load.on_done(Err(Fault::Broken), fx);
+                None
+            }
+            _ => None,
+        };
+        let untracked = file.filter(|it| self.log.segment_of(*it).is_none());
+        self.log.files_to_close.extend(untracked);
+        self.failed = Some(Fault::Broken);
+    }
+}

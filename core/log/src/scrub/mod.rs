@@ -1,0 +1,203 @@
+//! Tracks the corruption in an open log. The owner verifies segments with a [`Verifier`] and reports
+//! the results. It repairs a segment by writing a copy in which another replica's batches replace the
+//! corrupt ones (`remote_batches`), and the log swaps that copy in (`replacement`).
+//!
+//! ```text
+//! any segment --a read or the cleaner fails--> suspect --verified--> intact, or with corrupt ranges
+//! corrupt ranges --replaced, verified as intact, or deleted--> none
+//! ```
+//!
+//! Invariants:
+//! - Confirmed corruption: only the verification of an entire segment records a corrupt range.
+//! - Visible corruption: a read ends before a corrupt range, and one that starts in it fails.
+//! - Sealed corruption: the log rolls if its active segment has a corrupt range.
+
+mod aborts;
+mod remote_batches;
+mod replacement;
+mod verifier;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use ottla_machine::{Dir, Emit, Fault, File, Name, Offset};
+
+pub use remote_batches::{RemoteBatches, Unusable};
+pub use verifier::Verifier;
+
+use self::aborts::SeenTransactions;
+use crate::disk::file_names::name;
+use crate::segments::{CorruptRange, Segment};
+use crate::{Log, LogEvent, LogPhase};
+
+/// A segment's file as it was at one time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentFile {
+    /// The partition's directory.
+    pub dir: Dir,
+    /// The base offset.
+    pub base: Offset,
+    /// The size of its batches in bytes.
+    pub size: u64,
+    /// [`ScrubState::replacements`] at that time.
+    replacements: u64,
+}
+
+impl SegmentFile {
+    /// The file's name.
+    pub fn name(&self) -> Name {
+        name(self.base.0, "log")
+    }
+
+    /// The name of its repaired copy. Opening a log removes such a file.
+    pub fn copy_name(&self) -> Name {
+        name(self.base.0, "log.tmp")
+    }
+}
+
+/// A log's pending verifications and repairs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ScrubState {
+    /// The base offsets of the segments in which a read has failed.
+    suspects: BTreeSet<i64>,
+    /// How often compaction or repair has replaced a segment's file.
+    pub(crate) replacements: u64,
+    replacing: Option<Box<replacement::Replacement>>,
+    /// The last sealed segment that was verified in order, and the transactions open at its end.
+    in_order: Option<Box<(SegmentFile, SeenTransactions)>>,
+}
+
+impl Log {
+    /// Requests the verification of the segment that contains `offset`.
+    pub fn suspect(&mut self, offset: Offset) {
+        let base = self.segment_base(offset);
+        self.scrub.suspects.extend(base.map(|it| it.0));
+    }
+
+    /// Whether a segment waits for verification because a read has failed in it.
+    pub fn has_suspects(&self) -> bool {
+        !self.scrub.suspects.is_empty()
+    }
+
+    /// Takes the base offset of such a segment.
+    pub fn take_suspect(&mut self) -> Option<Offset> {
+        self.scrub.suspects.pop_first().map(Offset)
+    }
+
+    /// The base offset of the open segment with this file.
+    pub fn segment_of(&self, file: File) -> Option<Offset> {
+        self.open_segment(file).map(|it| Offset(it.base))
+    }
+
+    fn open_segment(&self, file: File) -> Option<&Segment> {
+        let mut newest_first = self.segments.values().rev();
+        newest_first.find(|it| it.file() == Some(file))
+    }
+
+    /// Handles a failed read of a segment. The metadata log has no scrubber, and goes offline.
+    pub(crate) fn on_unreadable(&mut self, base: i64, fault: Fault, out: &mut Vec<LogEvent>) {
+        match self.config.owner_checks_end {
+            true => self.offline(fault, "reading a segment", out),
+            false => self.suspect(Offset(base)),
+        }
+    }
+
+    /// Starts verifying the first segment with data whose base offset is at least `from`. Compaction
+    /// verifies the segments that it replaces, so those are left out.
+    pub fn verify_from(&self, from: Offset) -> Option<(SegmentFile, Verifier)> {
+        let segments = self.segments.range(from.0..).map(|(_, it)| it);
+        let mut served = segments.filter(|it| 0 < it.size && self.start < it.end);
+        let segment = served.find(|it| self.is_current(&self.file_of(it)))?;
+        let mut verifier = Verifier::new(segment, self.epochs.known(), self.switch);
+        verifier.transactions = self.transactions_before(segment.base);
+        Some((self.file_of(segment), verifier))
+    }
+
+    /// The transactions that are open at the start of a segment, if they are known.
+    fn transactions_before(&self, base: i64) -> Option<SeenTransactions> {
+        let mut earlier = self.segments.range(..base).rev().map(|(_, it)| it);
+        let Some(previous) = earlier.find(|it| 0 < it.size && self.start < it.end) else {
+            return Some(SeenTransactions::starting_at(self.start));
+        };
+        let (file, transactions) = self.scrub.in_order.as_deref()?;
+        (*file == self.file_of(previous)).then(|| transactions.clone())
+    }
+
+    /// Starts verifying the bytes that a read at the offset `from` has returned. Unless `always`
+    /// is set, returns `None` if this process has written or verified them before.
+    pub fn verify_read(
+        &self,
+        file: File,
+        bytes: Range<u64>,
+        from: Offset,
+        always: bool,
+    ) -> Option<Verifier> {
+        let segment = self.open_segment(file)?;
+        let verifier = || Verifier::new(segment, self.epochs.known(), self.switch);
+        (always || bytes.start < segment.unverified).then(|| verifier().within(bytes, from))
+    }
+
+    fn file_of(&self, segment: &Segment) -> SegmentFile {
+        SegmentFile {
+            dir: self.directory.dir,
+            base: Offset(segment.base),
+            size: segment.size,
+            replacements: self.scrub.replacements,
+        }
+    }
+
+    /// Whether the log has not deleted or replaced the file since, and is not about to.
+    pub fn is_current(&self, file: &SegmentFile) -> bool {
+        let base = file.base.0;
+        let compaction = self.compaction.running.as_ref();
+        self.phase == LogPhase::Open
+            && self.scrub.replacements == file.replacements
+            && self.segments.contains_key(&base)
+            && !self.is_replacing_segment(base)
+            && !compaction.is_some_and(|it| it.holds(base))
+    }
+
+    /// Records the result of [`Log::verify_from`]. Returns the ranges that were not known before.
+    pub fn on_verified(
+        &mut self,
+        file: &SegmentFile,
+        mut verifier: Verifier,
+        fx: &mut impl Emit,
+    ) -> Vec<CorruptRange> {
+        if !self.is_current(file) {
+            return Vec::new();
+        }
+        let is_active = self.written_position().0 == file.base;
+        if let Some(mut transactions) = verifier.transactions.take() {
+            self.correct_aborts(file.base.0, &mut transactions, fx);
+            self.scrub.in_order = (!is_active).then(|| Box::new((*file, transactions)));
+        }
+        let segment = self.segments.get_mut(&file.base.0);
+        let segment = segment.expect("a current segment exists");
+        let known = std::mem::replace(&mut segment.corrupt, verifier.into_ranges());
+        segment.unverified = 0;
+        // The file may be missing, and only a sealed one can be replaced.
+        self.writer.roll_wanted |= is_active && !segment.corrupt.is_empty();
+        let is_new = |it: &&CorruptRange| self.start < it.offsets.end && !known.contains(it);
+        segment.corrupt.iter().filter(is_new).cloned().collect()
+    }
+
+    /// The known corrupt ranges that hold undeleted records, in order, each with its segment.
+    pub fn corrupt_ranges(&self) -> impl Iterator<Item = (SegmentFile, &CorruptRange)> {
+        let ranges = (self.segments.values())
+            .flat_map(|segment| segment.corrupt.iter().map(|it| (self.file_of(segment), it)));
+        ranges.filter(|(_, it)| self.start < it.offsets.end)
+    }
+
+    /// Takes an open log out of service, and leaves its files as they are. It emits
+    /// [`LogEvent::Corrupt`] with this reason.
+    pub fn abandon(&mut self, why: &str, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
+        assert!(
+            self.phase == LogPhase::Open,
+            "only an open log is abandoned"
+        );
+        self.cancel_work(fx);
+        out.extend(self.files_to_close.drain(..).map(LogEvent::FileToClose));
+        self.mark_corrupt(why, out);
+    }
+}

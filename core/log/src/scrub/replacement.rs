@@ -1,0 +1,150 @@
+//! Replaces a sealed segment's file with its repaired copy, which the owner has made durable.
+//!
+//! ```text
+//! RemovingIndex -> Renaming -> SyncingName -> (done; the segment is warmed again)
+//! ```
+//!
+//! An index that was rebuilt from the corrupt file may be incomplete, so it is removed first. Every
+//! batch keeps its position, which leaves all other files valid.
+//!
+//! Invariants:
+//! - Atomic replacement: a crash leaves the old file or the complete copy.
+//! - Exclusive access: retention, compaction and warming leave the segment alone meanwhile.
+
+use std::ops::Range;
+
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Offset, sometimes};
+
+use super::SegmentFile;
+use crate::disk::file_names::name;
+use crate::disk::ops::PendingOp;
+use crate::segments::Certainty;
+use crate::{Log, LogEvent};
+
+#[derive(Clone, Copy, Debug)]
+enum ReplacementStep {
+    RemovingIndex,
+    Renaming,
+    SyncingName,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Replacement {
+    file: SegmentFile,
+    /// The ranges in which the copy has another replica's batches.
+    repaired: Vec<Range<u64>>,
+    step: ReplacementStep,
+}
+
+impl Log {
+    /// Whether the segment is sealed and durable, so that a copy of it stays complete.
+    pub fn is_settled(&self, file: &SegmentFile) -> bool {
+        let segment = self.segments.get(&file.base.0);
+        let is_durable = segment.is_some_and(|it| it.end <= self.flushed && it.size == file.size);
+        is_durable && self.is_current(file) && file.base < self.written_position().0
+    }
+
+    /// Starts replacing a segment with its copy. Returns `false` if other work uses the segment.
+    pub fn replace_segment(
+        &mut self,
+        file: SegmentFile,
+        repaired: &[Range<u64>],
+        fx: &mut impl Emit,
+    ) -> bool {
+        let base = file.base.0;
+        let is_busy = self.is_compacting()
+            || self.is_replacing()
+            || self.rewrites.has_index(base)
+            || self.sealed.loading.iter().any(|it| it.base() == base);
+        if is_busy || !self.is_settled(&file) {
+            return false;
+        }
+        // While corruption remains, a rebuilt index would end there.
+        let mut corrupt = self.segments[&base].corrupt.iter();
+        let step = match corrupt.all(|it| repaired.contains(&it.bytes)) {
+            true => ReplacementStep::RemovingIndex,
+            false => ReplacementStep::Renaming,
+        };
+        let repaired = repaired.to_vec();
+        let replacement = Replacement {
+            file,
+            repaired,
+            step,
+        };
+        self.issue_replacement_step(Box::new(replacement), fx);
+        true
+    }
+
+    /// Whether a segment is being replaced with its repaired copy.
+    pub fn is_replacing(&self) -> bool {
+        self.scrub.replacing.is_some()
+    }
+
+    pub(crate) fn is_replacing_segment(&self, base: i64) -> bool {
+        let replacement = self.scrub.replacing.as_ref();
+        replacement.is_some_and(|it| it.file.base.0 == base)
+    }
+
+    fn issue_replacement_step(&mut self, replacement: Box<Replacement>, fx: &mut impl Emit) {
+        let file = replacement.file;
+        let op = match replacement.step {
+            ReplacementStep::RemovingIndex => DiskOp::Remove {
+                dir: file.dir,
+                name: name(file.base.0, "index"),
+            },
+            ReplacementStep::Renaming => DiskOp::Rename {
+                from: (file.dir, file.copy_name()),
+                to: (file.dir, file.name()),
+            },
+            ReplacementStep::SyncingName => DiskOp::SyncDir(file.dir),
+        };
+        self.ops.issue(PendingOp::Replacing, op, fx);
+        self.scrub.replacing = Some(replacement);
+    }
+
+    pub(crate) fn on_replacement_step(
+        &mut self,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut impl Emit,
+        out: &mut Vec<LogEvent>,
+    ) {
+        let replacement = self.scrub.replacing.take();
+        let mut replacement = replacement.expect("the operation belongs to a replacement");
+        replacement.step = match (replacement.step, result) {
+            (_, Err(fault @ Fault::Broken)) => {
+                return self.offline(fault, "replacing a corrupt segment", out);
+            }
+            (ReplacementStep::RemovingIndex, Ok(_)) => ReplacementStep::Renaming,
+            (ReplacementStep::Renaming, Ok(_)) => {
+                sometimes!(fx, "a corrupt segment was replaced with its repaired copy");
+                self.adopt_copy(&replacement);
+                ReplacementStep::SyncingName
+            }
+            // After a fault, the owner repairs any corruption that remains or returns.
+            (ReplacementStep::SyncingName, _) | (_, Err(_)) => {
+                let base = replacement.file.base;
+                self.sealed.retry_readers.push(base.0);
+                return self.warm(base, fx);
+            }
+        };
+        self.issue_replacement_step(replacement, fx);
+    }
+
+    fn adopt_copy(&mut self, replacement: &Replacement) {
+        let Offset(base) = replacement.file.base;
+        let segment = self.segments.get_mut(&base);
+        let segment = segment.expect("exclusive access: retention spares the segment");
+        (segment.corrupt).retain(|it| !replacement.repaired.contains(&it.bytes));
+        segment.unverified = segment.size;
+        segment.certainty = segment.certainty.min(Certainty::Indexed);
+        if let Some(opened) = segment.opened.take() {
+            self.writer.unsynced.retain(|it| it.file != opened.file);
+            self.files_to_close.push(opened.file);
+        }
+        self.cache.forget(segment.end);
+        self.sealed.open.retain(|open| *open != base);
+        self.retention.age_check.take_if(|it| it.base == base);
+        self.compaction.uncleanable = false;
+        self.scrub.replacements += 1;
+    }
+}

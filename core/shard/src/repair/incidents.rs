@@ -1,0 +1,116 @@
+//! The record of the corrupt and lost replicas on this node, for metrics and `ottla doctor`. Every
+//! kind of detection reports here, at startup or later.
+//!
+//! | an incident | event | next |
+//! |---|---|---|
+//! | (none) | a replica is found corrupt or lost | open |
+//! | open | its corrupt batches are replaced, or its replacement is in the ISR | repaired |
+//! | open | the corrupt records are deleted or readable again, or the replica is removed | (none) |
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_machine::{Emit, Inspect, Level, Name, Time, sometimes};
+
+use crate::partition::Partition;
+use crate::{PartitionId, ShardEffects, ShardReply, limits};
+
+/// A replica that is corrupt or lost now.
+#[derive(Clone, Debug)]
+pub(super) struct Incident {
+    name: Name,
+    why: String,
+    /// Whether the node has no means to repair it now.
+    pub needs_operator: bool,
+    /// Whether it was taken out of service, so that all its records are fetched again.
+    pub is_lost: bool,
+    pub has_replaced_segment: bool,
+    /// The consecutive attempts that have left corruption.
+    pub failures: u32,
+    pub retry_at: Time,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Incidents {
+    pub open: BTreeMap<PartitionId, Incident>,
+    /// The latest repaired ones.
+    repaired: VecDeque<Incident>,
+    found: u64,
+    patched: u64,
+    replaced: u64,
+    /// The report that the owner has.
+    published: String,
+}
+
+impl Incidents {
+    /// Records a finding. Further ones for the same replica belong to the same incident.
+    pub fn on_found(&mut self, partition: &Partition, why: &str) {
+        // A message continues with advice after its first sentence.
+        let why = why.split(". ").next().unwrap_or(why);
+        let why = why
+            .strip_prefix(&format!("{}: ", partition.dir_name))
+            .unwrap_or(why);
+        let incident = self.open.entry(partition.id).or_insert_with(|| {
+            self.found += 1;
+            Incident {
+                name: partition.dir_name.clone(),
+                why: why[..why.floor_char_boundary(limits::REPORTED_REASON_BYTES)].to_owned(),
+                needs_operator: !partition.is_replicated(),
+                is_lost: false,
+                has_replaced_segment: false,
+                failures: 0,
+                retry_at: Time::ZERO,
+            }
+        });
+        incident.is_lost |= partition.is_damaged();
+        incident.retry_at = Time::ZERO;
+    }
+
+    /// Ends the incident of a replica that is intact again.
+    pub fn on_intact(&mut self, id: PartitionId, fx: &mut ShardEffects) {
+        let incident = self.open.remove(&id).expect("the incident is open");
+        let name = &incident.name;
+        let how = if incident.is_lost {
+            self.replaced += 1;
+            "the replica was fetched again and is in sync"
+        } else if incident.has_replaced_segment {
+            sometimes!(fx, "a replica was repaired with another replica's batches");
+            self.patched += 1;
+            "the corrupt batches were fetched from another replica"
+        } else {
+            let text = format!("{name}: the corrupt records are deleted or readable again");
+            return fx.note(Level::Info, text);
+        };
+        fx.note(Level::Info, format!("{name}: repaired: {how}"));
+        self.repaired.push_front(incident);
+        self.repaired.truncate(limits::REPORTED_INCIDENTS);
+    }
+
+    /// Sends the owner the report, if it has changed; see [`ShardReply::Corruption`].
+    pub fn publish(&mut self, fx: &mut ShardEffects) {
+        let open = |wanted| {
+            self.open
+                .values()
+                .filter(move |it| it.needs_operator == wanted)
+        };
+        let all = (open(true).map(|it| ("unrepairable", it)))
+            .chain(open(false).map(|it| ("repairing", it)))
+            .chain(self.repaired.iter().map(|it| ("repaired", it)));
+        let lines = all.map(|(state, it)| format!("{state} {} {}", it.name, it.why));
+        let report = Vec::from_iter(lines.take(limits::REPORTED_INCIDENTS)).join("\n");
+        if self.published != report {
+            self.published.clone_from(&report);
+            fx.reply(ShardReply::Corruption(report));
+        }
+    }
+
+    pub fn inspect(&self, out: &mut dyn Inspect) {
+        let unrepairable = self.open.values().filter(|it| it.needs_operator).count();
+        let repairing = self.open.len() - unrepairable;
+        out.gauge("ottla_replicas_repairing", &[], repairing as i64);
+        out.gauge("ottla_replicas_unrepairable", &[], unrepairable as i64);
+        out.counter("ottla_replica_corruptions_total", &[], self.found);
+        for (method, count) in [("batches", self.patched), ("replica", self.replaced)] {
+            out.counter("ottla_replica_repairs_total", &[("method", method)], count);
+        }
+    }
+}

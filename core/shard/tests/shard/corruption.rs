@@ -1,0 +1,389 @@
+//! Corrupt and unreadable segments of an open log are found, never served, and repaired.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_machine::{Machine, Part};
+use ottla_media::Media;
+use ottla_protocol::ErrorCode;
+use ottla_record::Batches;
+use ottla_shard::ShardCommand;
+
+use crate::cluster::Cluster;
+use crate::health::Shown;
+use crate::world::{Setting, World, read_at};
+
+/// Three segments start at the offsets 0, 10 and 20. Each batch has one record.
+const RECORDS: i64 = 25;
+const VALUE_BYTES: usize = 100_000;
+
+/// The batches of a replica, by offset.
+type Replica = BTreeMap<i64, Bytes>;
+
+fn path(offset: i64) -> String {
+    format!("t-0/{:020}.log", offset / 10 * 10)
+}
+
+/// A leader that is alone in the ISR. The topic `other` has only this replica.
+fn world(replicas: &[i32], seed: u64) -> World {
+    let mut cluster = Cluster::new();
+    cluster.broker(2, "a");
+    cluster.broker(3, "a");
+    cluster.topic_on("t", 1, 1, replicas, &[1]);
+    cluster.topic("other", 2, 1);
+    cluster.config("t", "segment.bytes", "1048576");
+    let mut world = World::over(Media::new(1 << 30), cluster, Setting::seed(seed)).up();
+    // Skips the checks of each acknowledgement, which copy the disk.
+    world.every = 2;
+    for offset in 0..RECORDS {
+        world.produce(1, 0, -1, &format!("{offset:02}").repeat(VALUE_BYTES / 2));
+        world.run();
+    }
+    world
+}
+
+fn restart(mut world: World) -> World {
+    assert!(world.stop());
+    let unreadable = world.disk.unreadable.clone();
+    let (media, cluster) = world.killed();
+    let mut world = World::over(media, cluster, Setting::clean(1));
+    world.disk.unreadable = unreadable;
+    world.up()
+}
+
+impl World {
+    /// The batches in the segments of the partition directory `dir`.
+    pub fn batches(&self, dir: &str) -> Replica {
+        let mut batches = Replica::new();
+        for name in self
+            .disk
+            .names(dir)
+            .iter()
+            .filter(|it| it.ends_with(".log"))
+        {
+            let bytes = self.disk.bytes(&format!("{dir}/{name}")).expect("a file");
+            for batch in Batches::new(&bytes).map_while(Result::ok) {
+                batches.insert(batch.header().base_offset, bytes.slice_ref(batch.bytes()));
+            }
+        }
+        batches
+    }
+
+    /// Lets time pass, while the other nodes serve these replicas. An offset without a batch is
+    /// corrupt there, and a node without a replica is unreachable.
+    pub fn serve_repairs(&mut self, seconds: i64, replicas: &[(i32, &Replica)]) {
+        for _ in 0..seconds * 10 {
+            self.pass(100);
+            while let Some(fetch) = self.repair_fetches.pop() {
+                let replica = replicas.iter().find(|(node, _)| *node == fetch.node.0);
+                let records = replica
+                    .ok_or(ErrorCode::NetworkException)
+                    .and_then(|(_, it)| {
+                        let batch = it.get(&fetch.from.0);
+                        batch.cloned().ok_or(ErrorCode::KafkaStorageError)
+                    });
+                self.ask(ShardCommand::RepairFetched(records));
+                self.run();
+            }
+        }
+    }
+
+    fn position_of(&self, offset: i64, byte: u64) -> (ottla_media::Node, u64) {
+        let file = self.disk.media.status(&path(offset)).expect("a segment");
+        let first = self
+            .disk
+            .bytes("t-0/00000000000000000020.log")
+            .expect("a segment");
+        (
+            file.node,
+            (offset % 10) as u64 * first.len() as u64 / 5 + byte,
+        )
+    }
+
+    /// Flips the lowest bit of a byte in the batch at `offset`.
+    fn flip(&mut self, offset: i64, byte: u64) {
+        let (file, at) = self.position_of(offset, byte);
+        self.disk
+            .media
+            .rot(file, at, at + 1, |_| 1)
+            .expect("a file");
+    }
+
+    fn make_unreadable(&mut self, offset: i64, byte: u64) {
+        self.disk.unreadable.push(self.position_of(offset, byte));
+    }
+
+    /// The offset at which a consumer that starts at `from` gets an error, or the end offset.
+    fn consume(&mut self, mut from: i64) -> i64 {
+        while let (true, Ok(answer)) = (from < RECORDS, self.answer_read(read_at(1, 0, from))) {
+            for batch in Batches::new(&self.bytes(&answer.records)) {
+                let batch = batch.expect("a complete batch");
+                assert!(batch.crc_is_right(), "a corrupt batch was served at {from}");
+                assert_eq!(batch.header().base_offset, from, "offsets were skipped");
+                assert_eq!(batch.header().partition_leader_epoch, 0);
+                from += 1;
+            }
+        }
+        from
+    }
+
+    fn metric(&self, name: &str) -> i64 {
+        let mut shown = Shown::default();
+        self.shard.inspect(&mut shown);
+        shown.0[name]
+    }
+
+    fn assert_other_topic_works(&mut self) {
+        let ticket = self.produce(2, 0, -1, "unaffected");
+        self.run();
+        assert!(matches!(self.produce_result(ticket), Some(Ok(_))));
+        assert_eq!(self.offline, [""; 0]);
+    }
+}
+
+type Corruption = fn(&mut World, i64);
+
+/// The faults that affect only one batch.
+const IN_ONE_BATCH: [(&str, Corruption); 8] = [
+    ("value", |world, at| world.flip(at, 5_000)),
+    ("base offset, far", |world, at| world.flip(at, 3)),
+    ("base offset, by one", |world, at| world.flip(at, 7)),
+    ("length, far", |world, at| world.flip(at, 8)),
+    ("length, by one", |world, at| world.flip(at, 11)),
+    ("epoch", |world, at| world.flip(at, 15)),
+    ("magic", |world, at| world.flip(at, 16)),
+    ("sector", |world, at| world.make_unreadable(at, 50_000)),
+];
+
+const IN_ONE_FILE: [(&str, Corruption); 2] = [
+    ("missing", |world, at| {
+        world.disk.media.unlink(&path(at)).expect("a file")
+    }),
+    ("shortened", |world, at| {
+        let (file, len) = world.position_of(at, 0);
+        world.disk.media.truncate(file, len).expect("a file");
+    }),
+];
+
+#[test]
+fn scrubber_finds_corruption_and_another_replica_repairs_it() {
+    for (seed, (kind, corrupt)) in (1..).zip(IN_ONE_BATCH.iter().chain(&IN_ONE_FILE)) {
+        // In a sealed segment, and in the active one.
+        for offset in [14, 23] {
+            let mut world = world(&[1, 2], seed);
+            let intact = world.batches("t-0");
+            corrupt(&mut world, offset);
+            // A step of the clock allows one read, and unreadable data is probed page by page.
+            world.serve_repairs(45, &[(2, &intact)]);
+            assert!(
+                world.batches("t-0") == intact,
+                "{kind} at {offset}: {:?}",
+                world.notes
+            );
+            assert!(
+                world.corruption.starts_with("repaired t-0 "),
+                "{kind}: {}",
+                world.corruption
+            );
+            assert_eq!(world.metric("ottla_replica_corruptions_total"), 1);
+            assert_eq!(world.placed, [], "the replica keeps its role");
+            assert_eq!(world.consume(0), RECORDS, "{kind} at {offset}");
+            world.assert_other_topic_works();
+            assert_eq!(restart(world).consume(0), RECORDS, "{kind} at {offset}");
+        }
+    }
+}
+
+#[test]
+fn single_node_serves_everything_but_the_corrupt_batch() {
+    for (kind, corrupt) in IN_ONE_BATCH {
+        for offset in [10, 14, 15, 19] {
+            let mut world = world(&[1], 1);
+            corrupt(&mut world, offset);
+            let before = world.disk.bytes(&path(offset));
+            // The consumer arrives before the scrubber.
+            let mut world = restart(world);
+            assert_eq!(world.consume(0), offset, "{kind}");
+            world.pass(1);
+            assert_eq!(world.consume(offset), offset, "{kind}");
+            assert_eq!(world.consume(offset + 1), RECORDS, "{kind} at {offset}");
+            assert!(
+                world.corruption.starts_with("unrepairable t-0 "),
+                "{kind} at {offset}"
+            );
+            assert_eq!(world.metric("ottla_replicas_unrepairable"), 1);
+            assert!(world.disk.bytes(&path(offset)) == before);
+            world.assert_other_topic_works();
+        }
+    }
+}
+
+#[test]
+fn each_corrupt_batch_comes_from_any_replica_that_has_it() {
+    let mut world = world(&[1, 2, 3], 2);
+    let intact = world.batches("t-0");
+    let without = |offsets: [i64; 2]| {
+        let mut replica = intact.clone();
+        replica.retain(|offset, _| !offsets.contains(offset));
+        replica
+    };
+    for offset in [2, 4, 6] {
+        world.flip(offset, 100);
+    }
+    world.cluster.isr(1, 0, &[1, 2, 3]);
+    world.follow();
+    world.serve_repairs(25, &[(2, &without([2, 6])), (3, &without([4, 6]))]);
+    assert_eq!(world.consume(0), 6);
+    assert_eq!(world.consume(7), RECORDS);
+    assert!(world.corruption.starts_with("unrepairable t-0 "));
+    assert_eq!(world.placed, [], "no replica is intact, so this one stays");
+    world.serve_repairs(35, &[(3, &intact)]);
+    assert!(world.batches("t-0") == intact);
+    assert_eq!(world.metric("ottla_replicas_unrepairable"), 0);
+}
+
+#[test]
+fn replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
+    let mut world = world(&[1, 2], 1);
+    // The other replica's batch has another size, as after a compaction.
+    let mut other = world.batches("t-0");
+    let settings = ottla_record::BuilderSettings {
+        base_offset: 14,
+        leader_epoch: 0,
+        ..Default::default()
+    };
+    other.insert(14, crate::compaction::record(settings, "key", None));
+    let mut corrupt_elsewhere = other.clone();
+    corrupt_elsewhere.remove(&3);
+    world.flip(14, 100);
+    world.serve_repairs(20, &[(2, &other)]);
+    assert_eq!(world.placed, [], "the other replica is not in sync");
+    world.cluster.isr(1, 0, &[1, 2]);
+    world.follow();
+    world.serve_repairs(20, &[(2, &corrupt_elsewhere)]);
+    assert_eq!(world.placed, [], "offset 3 exists only here");
+    world.serve_repairs(35, &[(2, &other)]);
+    assert_eq!(world.placed[0].1, ottla_metadata::Partition::LOST);
+
+    world.cluster.lose(1, 0);
+    world.cluster.isr(1, 0, &[2]);
+    world.cluster.elect(1, 0, 2);
+    world.follow();
+    world.run();
+    let foreign = format!("t-0.{}-stray", "01".repeat(16));
+    world
+        .disk
+        .put(&foreign, "partition.metadata", b"of an earlier topic");
+    let strays = |world: &World| {
+        Vec::from_iter(
+            world
+                .disk
+                .names("")
+                .into_iter()
+                .filter(|it| it.ends_with("-stray")),
+        )
+    };
+    world.pass(7_200_000);
+    assert!(world.corruption.starts_with("repairing t-0 "));
+    let mut world = restart(world);
+    world.pass(10_000);
+    world.pass(7_200_000);
+    assert_eq!(strays(&world).len(), 2, "the replacement is not in sync");
+    world.cluster.isr(1, 0, &[1, 2]);
+    world.follow();
+    world.run();
+    world.pass(10_000);
+    world.pass(3_500_000);
+    assert_eq!(strays(&world).len(), 2);
+    world.pass(100_000);
+    assert_eq!(strays(&world), [foreign]);
+}
+
+#[test]
+fn failed_send_has_its_segment_verified() {
+    let mut world = world(&[1], 1);
+    world.make_unreadable(14, 50_000);
+    let answer = world.answer_read(read_at(1, 0, 10)).expect("a file range");
+    let [Part::File { file, .. }] = answer.records.0[..] else {
+        panic!("{answer:?}");
+    };
+    world.ask(ShardCommand::Unreadable(file));
+    world.run();
+    world.pass(1);
+    assert!(
+        world
+            .corruption
+            .contains("offsets 14 to 14: the disk cannot read it")
+    );
+    assert_eq!(world.consume(10), 14);
+}
+
+#[test]
+fn failed_read_while_opening_affects_only_its_partition() {
+    let mut world = world(&[1], 1);
+    assert!(world.stop());
+    let (media, cluster) = world.killed();
+    for (path, file) in media
+        .paths()
+        .iter()
+        .filter(|(it, _)| it.starts_with("t-0/"))
+    {
+        let mut world = World::over(media.clone(), cluster.clone(), Setting::clean(1));
+        world.disk.unreadable = vec![(file.node, 0), (file.node, file.len.saturating_sub(1))];
+        let mut world = world.up();
+        world.pass(1_000);
+        let is_needed = path.ends_with("20.log") || path.ends_with(".metadata");
+        assert_eq!(world.consume(20) == RECORDS, !is_needed, "{path}");
+        assert_eq!(
+            world.metric("ottla_replicas_unrepairable"),
+            i64::from(is_needed),
+            "{path}"
+        );
+        assert!(
+            world.consume(0) == RECORDS || is_needed || path.ends_with(".log"),
+            "{path}"
+        );
+        world.assert_other_topic_works();
+    }
+}
+
+#[test]
+fn removed_directory_makes_its_replica_lost() {
+    let mut world = world(&[1, 2], 1);
+    for name in world.disk.names("t-0") {
+        world
+            .disk
+            .media
+            .unlink(&format!("t-0/{name}"))
+            .expect("a file");
+    }
+    world.disk.media.remove_dir("t-0").expect("a directory");
+    world.serve_repairs(15, &[]);
+    assert_eq!(world.placed[0].1, ottla_metadata::Partition::LOST);
+    world.cluster.lose(1, 0);
+    world.cluster.isr(1, 0, &[2]);
+    world.cluster.elect(1, 0, 2);
+    world.follow();
+    world.run();
+    assert_eq!(world.rounds.last().expect("a fetch").wanted[0].from.0, 0);
+    world.assert_other_topic_works();
+}
+
+#[test]
+fn scrubber_keeps_its_rate_and_rests_between_passes() {
+    let mut world = world(&[1], 1);
+    let size = world.batches("t-0").values().map(Bytes::len).sum::<usize>() as i64;
+    let mut scrub = |rate: &str, seconds| {
+        world
+            .cluster
+            .broker_config("log.scrub.bytes.per.second", rate);
+        world.follow();
+        let before = world.metric("ottla_scrubbed_bytes_total");
+        world.serve_repairs(seconds, &[]);
+        world.metric("ottla_scrubbed_bytes_total") - before
+    };
+    assert_eq!(scrub("0", 70), 0);
+    assert!((1..=2 * 1_048_576).contains(&scrub("100000", 10)));
+    scrub("8388608", 20);
+    assert_eq!(scrub("8388608", 120), 2 * size);
+}

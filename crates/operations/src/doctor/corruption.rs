@@ -1,0 +1,63 @@
+//! Reports the corrupt and lost replicas that the brokers have found, and their repair.
+
+use super::finding::Severity::{Critical, Info, Warning};
+use super::finding::{Finding, subject};
+use crate::snapshot::{CORRUPTION_REPORT, Snapshot};
+
+pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
+    let kinds = [
+        (
+            "unrepairable",
+            (Critical, "unrepairable-replicas"),
+            [
+                "is corrupt and cannot be repaired",
+                "are corrupt and cannot be repaired",
+            ],
+            "Start the other replicas' brokers if they are down. Otherwise restore the files from a \
+             backup, or give up the records with `ottla topic trim`. The brokers' logs have details.",
+        ),
+        (
+            "repairing",
+            (Warning, "repairing-replicas"),
+            [
+                "is corrupt and being repaired",
+                "are corrupt and being repaired",
+            ],
+            "The brokers fetch the records from other replicas. Check their disks and kernel logs.",
+        ),
+        (
+            "repaired",
+            (Info, "repaired-replicas"),
+            [
+                "was corrupt and has been repaired",
+                "were corrupt and have been repaired",
+            ],
+            "No record was lost. Replace a disk on which this happens repeatedly.",
+        ),
+    ];
+    for (state, (severity, name), [singular, plural], advice) in kinds {
+        let replicas = replicas_in(now, state);
+        if !replicas.is_empty() {
+            let title = subject(replicas.len(), "replica", singular, plural);
+            let finding = Finding::new(severity, name, title).because_of(replicas);
+            findings.push(finding.advise(advice));
+        }
+    }
+}
+
+/// Describes the replicas in one state.
+fn replicas_in(now: &Snapshot, state: &str) -> Vec<String> {
+    let mut replicas = Vec::new();
+    for (broker, configs) in &now.broker_configs {
+        let report = configs
+            .get(CORRUPTION_REPORT)
+            .and_then(|it| it.value.as_deref());
+        for line in report.unwrap_or_default().lines() {
+            let rest = line.strip_prefix(state).and_then(|it| it.strip_prefix(' '));
+            if let Some((partition, why)) = rest.and_then(|it| it.split_once(' ')) {
+                replicas.push(format!("{partition} on broker {broker}: {why}"));
+            }
+        }
+    }
+    replicas
+}
