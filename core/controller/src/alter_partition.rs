@@ -10,6 +10,8 @@
 //! - Unlike in Kafka, a leader may propose the current ISR without itself, if that is not empty.
 //!   Another member then becomes the leader. A broker does this when its disk stalls or fills.
 //! - Unlike in Kafka, a follower may send a proposal too; see [`crate::follower_proposals`].
+//! - Unlike in Kafka, the last known leader of a leaderless partition may nominate a successor if its
+//!   own replica is lost. It has checked that the successor has all of its committed records.
 
 use std::sync::Arc;
 
@@ -56,7 +58,7 @@ fn alter(
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     validate_leader_epoch(partition, requested)?;
-    if partition.leader != broker {
+    if partition.leader != broker && !is_nomination(partition, broker, requested) {
         let record = follower_proposals::decide(image, soft, ctx, topic, broker, requested)?;
         draft.push(MetadataRecord::PartitionChange(record));
         return Ok(());
@@ -137,12 +139,22 @@ fn validate(
     let replicas = assigned.filter(|replica| members().any(|node| node == *replica));
     let others = partition.isr.iter().filter(|node| **node != broker);
     let resigns = !requested.isr.is_empty() && members().eq(others);
+    let resigns = resigns || !partition.has_leader();
     if !(resigns || members().any(|node| *node == broker))
         || replicas.count() != requested.isr.len()
     {
         return Err(ErrorCode::InvalidRequest);
     }
     Ok(())
+}
+
+/// Whether the request names a successor for a partition whose last known leader is lost.
+fn is_nomination(partition: &Partition, broker: NodeId, requested: &IsrChange) -> bool {
+    let mut placements = partition.replicas.iter().zip(&partition.directories);
+    !partition.has_leader()
+        && partition.last_known_elr == [broker]
+        && placements.any(|it| it == (&broker, &Partition::LOST))
+        && requested.isr.len() == 1
 }
 
 /// Whether a proposed member may be in the ISR. The greatest value decides a proposal.

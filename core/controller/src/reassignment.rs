@@ -121,6 +121,7 @@ mod tests {
             leader_epoch: ottla_machine::LeaderEpoch(0),
             partition_epoch: 0,
             recovery_state: Default::default(),
+            unclean_epoch: ottla_machine::LeaderEpoch::NONE,
         }
     }
 

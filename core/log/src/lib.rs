@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `log`, `offsets` | The state of a log, event dispatch, and its offsets |
 //! | `open` | Opening a directory, crash recovery, and repair of corruption |
+//! | `inventory` | A description of the durable data, with which opening detects losses |
 //! | `append` | Validating produced batches, writing them, and rolling segments |
 //! | `read` | Lookups by offset and by time, and the cache of recent batches |
 //! | `segments`, `indexes` | Segment files and their metadata |
@@ -42,6 +43,7 @@ mod config;
 mod disk;
 pub mod files;
 mod indexes;
+pub mod inventory;
 mod job;
 mod leader_epochs;
 pub mod limits;

@@ -13,6 +13,7 @@ use crate::compaction::CompactionState;
 use crate::disk::ops::{Ops, PendingOp};
 use crate::disk::{Directory, DirectoryState};
 use crate::indexes::AbortedTransactions;
+use crate::inventory::Pins;
 use crate::leader_epochs::SavedEpochs;
 use crate::open::Opening;
 use crate::producer_state::Producers;
@@ -77,6 +78,10 @@ pub struct Log {
     pub(crate) will_truncate: bool,
     /// Whether opening has failed because of a read.
     pub(crate) is_unreadable: bool,
+    /// The segments that the owner's stored inventories may list.
+    pub(crate) pins: Pins,
+    /// Whether recovery has removed bytes at the end that it took for a torn write.
+    pub(crate) discarded_tail: bool,
 }
 
 impl Log {
@@ -135,6 +140,8 @@ impl Log {
             shutdown: None,
             will_truncate: false,
             is_unreadable: false,
+            pins: Pins::NONE,
+            discarded_tail: false,
         };
         match start {
             Start::Absent => log.phase = LogPhase::Open,
@@ -195,6 +202,12 @@ impl Log {
         if let Some(opening) = &mut self.opening {
             opening.ignores_unreadable_files = true;
         }
+    }
+
+    /// Whether recovery has removed an invalid end of the log. That is a torn write, unless the
+    /// disk has corrupted records that were synced just before the crash.
+    pub fn discarded_tail(&self) -> bool {
+        self.discarded_tail
     }
 
     /// Handles the completion of a disk operation. Ignores unknown sequence numbers.

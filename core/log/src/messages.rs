@@ -67,6 +67,8 @@ pub enum LogPhase {
 pub enum LogEvent {
     /// The log is open: its start and end offsets, leader epochs and producer state are known.
     Opened,
+    /// A truncation has saved this many bytes in the directory with this name.
+    SetAside(Name, u64),
     /// A batch read while opening with `Start::Recover` and `show`. Batches arrive in offset order.
     Batch(Bytes),
     /// All offsets below this one are written.

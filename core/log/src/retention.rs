@@ -408,8 +408,8 @@ impl Log {
         true
     }
 
-    /// Removes the files of the oldest dropped segment, unless a removal is in progress or a newer
-    /// segment's directory entry is not yet durable.
+    /// Removes the files of the oldest dropped segment, unless a removal is in progress, a newer
+    /// segment's directory entry is not yet durable, or a stored inventory still lists it.
     pub(crate) fn remove_dropped(&mut self, fx: &mut impl Emit) {
         let named = self.writer.unsynced.iter().all(|unsynced| unsynced.named);
         sometimes!(fx, "a segment's removal waited for a directory sync", if !named && !self.retention.dropped.is_empty());
@@ -417,7 +417,10 @@ impl Log {
             return;
         }
         plant!(fx, "retention-removes-newest-first" => self.retention.dropped.make_contiguous().sort_by_key(|base| -base));
-        let Some(base) = self.retention.dropped.pop_front() else {
+        let pins = self.pins;
+        plant!(fx, "segment-removed-before-inventory" => let pins = crate::inventory::Pins::NONE);
+        let is_unlisted = |base: &mut i64| pins.allow_deletion(*base);
+        let Some(base) = self.retention.dropped.pop_front_if(is_unlisted) else {
             return;
         };
         shrink!(self.retention.dropped);

@@ -10,7 +10,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{NodeId, Switch, plant};
+use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
@@ -21,7 +21,7 @@ use crate::levels::{self, METADATA_VERSION};
 use crate::retained::{
     ACCESS_CONTROL_ENTRY, CLIENT_QUOTA, DELEGATION_TOKEN, SCRAM_CREDENTIAL, ZK_MIGRATION_STATE,
 };
-use crate::{Image, Partition, Resource, RetainedKey};
+use crate::{Image, Partition, RecoveryState, Resource, RetainedKey};
 
 /// The sections of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,11 +123,11 @@ impl SnapshotRecords {
                 .expect("the topic is in the immutable image");
             if let Some((index, partition)) = topic.nth(*written) {
                 let record = partition.record(topic.id, index);
-                push(
-                    records,
-                    self.image.level(),
-                    MetadataRecord::Partition(record),
-                );
+                let unclean = partition.unclean_election(&record);
+                for record in unclean.into_iter().chain([record]) {
+                    let record = MetadataRecord::Partition(record);
+                    push(records, self.image.level(), record);
+                }
                 *written += 1;
                 return true;
             }
@@ -268,6 +268,16 @@ fn push_config(
 }
 
 impl Partition {
+    /// A record that precedes the `current` one, so that replay restores `unclean_epoch`.
+    fn unclean_election(&self, current: &PartitionRecord) -> Option<PartitionRecord> {
+        let has_recovered = self.recovery_state == RecoveryState::Recovered;
+        (has_recovered && self.unclean_epoch != LeaderEpoch::NONE).then(|| PartitionRecord {
+            leader_recovery_state: RecoveryState::Recovering.code(),
+            leader_epoch: self.unclean_epoch.0,
+            ..current.clone()
+        })
+    }
+
     /// The partition as a record.
     pub fn record(&self, topic_id: Uuid, index: i32) -> PartitionRecord {
         let some = |list: &[NodeId]| (!list.is_empty()).then(|| ids(list));

@@ -74,6 +74,9 @@ pub struct Partition {
     pub partition_epoch: i32,
     /// Whether the leader was elected cleanly.
     pub recovery_state: RecoveryState,
+    /// The last leader epoch in which the partition was recovering from an unclean election, or
+    /// `NONE`. A snapshot of Kafka or of an earlier release forgets it.
+    pub unclean_epoch: LeaderEpoch,
 }
 
 impl Partition {
@@ -111,7 +114,7 @@ impl Partition {
             // Version 0 has no directories, so they are unassigned.
             directories = vec![Uuid::ZERO; record.replicas.len()];
         }
-        let partition = Partition {
+        let mut partition = Partition {
             directories,
             replicas: nodes(&record.replicas),
             isr: nodes(&record.isr),
@@ -128,7 +131,9 @@ impl Partition {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
             recovery_state: recovery(record.leader_recovery_state)?,
+            unclean_epoch: LeaderEpoch::NONE,
         };
+        partition.note_unclean_epoch();
         check_directories(&partition.replicas, &partition.directories)?;
         Ok(partition)
     }
@@ -173,7 +178,14 @@ impl Partition {
             self.leader_epoch = LeaderEpoch(self.leader_epoch.0.saturating_add(1));
         }
         self.partition_epoch = self.partition_epoch.saturating_add(1);
+        self.note_unclean_epoch();
         Ok(())
+    }
+
+    fn note_unclean_epoch(&mut self) {
+        if self.recovery_state == RecoveryState::Recovering {
+            self.unclean_epoch = self.leader_epoch;
+        }
     }
 
     fn directories_of(&self, replicas: &[NodeId]) -> Vec<Uuid> {
@@ -214,8 +226,13 @@ impl Topic {
         }
     }
 
-    pub(crate) fn put(&mut self, index: i32, partition: Arc<Partition>) -> Result<(), String> {
+    pub(crate) fn put(&mut self, index: i32, mut partition: Arc<Partition>) -> Result<(), String> {
         let at = usize::try_from(index).map_err(|_| format!("invalid partition index {index}"))?;
+        // A snapshot has an earlier record of the partition for its last unclean election.
+        let earlier = self.partition_mut(index).map(|it| it.unclean_epoch);
+        if let Some(epoch) = earlier.filter(|it| partition.unclean_epoch < *it) {
+            Arc::make_mut(&mut partition).unclean_epoch = epoch;
+        }
         match self.partitions.get_mut(at) {
             Some(existing) => *existing = partition,
             None => {

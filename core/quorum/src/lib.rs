@@ -418,6 +418,7 @@ impl Quorum {
                 LogEvent::Written(_)
                 | LogEvent::Started(_)
                 | LogEvent::Cleaned
+                | LogEvent::SetAside(..)
                 | LogEvent::Renamed(_) => {}
                 // No response refers to file ranges of the metadata log.
                 LogEvent::FileToClose(file) => {

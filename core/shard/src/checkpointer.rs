@@ -1,16 +1,17 @@
 //! Schedules checkpoints: every `log.flush.offset.checkpoint.interval.ms`, on request
-//! ([`LogDirs::request_checkpoint`]) and at shutdown. Changed offsets are collected one slice per
-//! settle. Then each log directory rewrites the files that changed.
+//! ([`LogDirs::request_checkpoint`]) and at shutdown. The inventory alone is saved shortly after any
+//! change, and before a segment is deleted or compacted. Changed offsets are collected one slice
+//! per settle. Then each log directory rewrites the files that changed.
 
 use std::collections::BTreeSet;
 
-use ottla_log::Rewrite;
 use ottla_machine::{DiskOutput, Emit, Fault, Level, Now, Spend, sometimes};
 
+use crate::checkpoints::SaveScope;
 use crate::log_dir::{LogDir, LogDirs};
 use crate::metadata_cache::MetadataCache;
 use crate::operations::Operations;
-use crate::partition::Partitions;
+use crate::partition::{Partition, Partitions};
 use crate::timers::{ShardTimer, ShardTimers};
 use crate::{ShardEffects, Start, limits};
 
@@ -21,6 +22,8 @@ pub(crate) struct Checkpointer {
     interval_ms: Option<i64>,
     /// Slots with a DeleteRecords request that waits for a save.
     deletions: BTreeSet<u32>,
+    /// Slots whose logs wait for an inventory without the segments that they delete or compact.
+    pinned: BTreeSet<u32>,
 }
 
 /// The state of a log directory's save after one of its operations.
@@ -40,7 +43,68 @@ impl Checkpointer {
     }
 
     pub fn has_work(&self, partitions: &Partitions, dirs: &LogDirs) -> bool {
-        dirs.is_checkpoint_due() && (partitions.has_changed_offsets() || dirs.can_save())
+        dirs.due_save().is_some() && (partitions.has_changed_offsets() || dirs.can_save())
+    }
+
+    /// Schedules a save of the inventories if one is outdated. A large one is saved less often.
+    pub fn schedule_inventory(
+        &self,
+        now: Now,
+        partitions: &Partitions,
+        dirs: &LogDirs,
+        timers: &mut ShardTimers,
+    ) {
+        if timers.has(ShardTimer::Inventory) {
+            return;
+        }
+        let online = || dirs.iter().filter(|dir| !dir.offline);
+        let has_changed = online().any(|dir| dir.checkpoints.has_changed_inventory());
+        if has_changed || partitions.has_changed_offsets() {
+            let bytes = online().map(|dir| dir.checkpoints.inventory_bytes()).max();
+            let paced_ms = bytes.unwrap_or(0) / limits::INVENTORY_BYTES_PER_MS;
+            let delay_ms = limits::INVENTORY_DELAY_MS.max(paced_ms as i64);
+            timers.set(ShardTimer::Inventory, Some(now.mono.after_ms(delay_ms)));
+        }
+    }
+
+    /// Lets a log delete or compact segments as soon as no stored inventory lists them.
+    pub fn unpin(
+        &mut self,
+        slot: u32,
+        partitions: &mut Partitions,
+        dirs: &mut LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        let waits = |it: &&mut Partition| it.awaits_inventory() && !self.pinned.contains(&slot);
+        let Some(partition) = partitions.get_mut(slot).filter(waits) else {
+            return;
+        };
+        partition.record_offsets(dirs, fx);
+        partition.unpin(dirs, fx);
+        if partition.awaits_inventory() {
+            self.pinned.insert(slot);
+            dirs.request_save(SaveScope::Inventory);
+        }
+    }
+
+    /// Resumes the logs that wait for an inventory, as far as the stored ones allow.
+    fn resume_pinned(
+        &mut self,
+        partitions: &mut Partitions,
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        self.pinned.retain(|slot| {
+            let Some(partition) = partitions.get_mut(*slot) else {
+                return false;
+            };
+            partition.unpin(dirs, fx);
+            let waits = partition.awaits_inventory() && !dirs[partition.dir].offline;
+            // A log may have dropped further segments since it was recorded.
+            partitions.mark_offsets_changed(*slot);
+            partitions.mark_dirty(*slot);
+            waits
+        });
     }
 
     /// Collects one slice of changed offsets for a due checkpoint. Returns whether all are
@@ -52,7 +116,7 @@ impl Checkpointer {
         metadata: &MetadataCache,
         fx: &mut ShardEffects,
     ) -> bool {
-        if !dirs.is_checkpoint_due() {
+        if dirs.due_save().is_none() {
             return false;
         }
         for _ in 0..limits::SLICE.of(fx.switch()) {
@@ -68,7 +132,9 @@ impl Checkpointer {
             return false;
         }
         // The records in an image are committed, and therefore durable.
-        if let (Some(image), Some(dir)) = (metadata.image(), dirs.iter_mut().next()) {
+        if dirs.due_save() == Some(SaveScope::All)
+            && let (Some(image), Some(dir)) = (metadata.image(), dirs.iter_mut().next())
+        {
             dir.checkpoints.put_metadata(image.offset.plus(1));
         }
         true
@@ -84,24 +150,26 @@ impl Checkpointer {
         timers: &mut ShardTimers,
         fx: &mut ShardEffects,
     ) {
-        for (at, dir) in dirs
-            .iter_mut()
-            .enumerate()
-            .filter(|(_, dir)| dir.can_save())
-        {
-            dir.is_final_save = stopping;
-            save_from(0, at, dir, operations, fx);
+        let scope = dirs.take_due_save().expect("a save is due");
+        for (at, dir) in dirs.iter_mut().enumerate() {
+            if dir.can_save() && dir.checkpoints.save(scope, (at, dir.dir), operations, fx) {
+                dir.is_final_save = stopping;
+                dir.saving = scope;
+            } else if dir.checkpoints.is_saving() {
+                dir.next_save = dir.next_save.max(Some(scope));
+            }
         }
-        dirs.on_checkpoint_started();
-        self.schedule_within(now, i64::MAX, timers);
+        if scope == SaveScope::All {
+            self.schedule_within(now, i64::MAX, timers);
+        }
     }
 
     /// Handles a completed operation of the save in log directory `at`.
     pub fn on_done(
-        &self,
+        &mut self,
         at: usize,
-        seq: u64,
-        result: Result<DiskOutput, Fault>,
+        done: (u64, Result<DiskOutput, Fault>),
+        partitions: &mut Partitions,
         dirs: &mut LogDirs,
         operations: &mut Operations,
         fx: &mut ShardEffects,
@@ -110,28 +178,33 @@ impl Checkpointer {
         if dir.offline {
             return SaveOutcome::Pending;
         }
-        match dir.checkpoints.on_done(seq, result, fx) {
-            None => SaveOutcome::Pending,
-            Some(Ok(file)) => {
-                if save_from(file + 1, at, dir, operations, fx) {
-                    return SaveOutcome::Pending;
-                }
-                finish_save(at, dirs, fx);
-                SaveOutcome::Durable
-            }
-            Some(Err(Fault::Broken)) => SaveOutcome::DiskFailed,
+        let is_here = |slot: &u32| partitions.get(*slot).is_some_and(|it| it.dir == at);
+        let frees_space = self.pinned.iter().any(is_here);
+        let outcome = match dir.checkpoints.on_done(done, frees_space, operations, fx) {
+            None => return SaveOutcome::Pending,
+            Some(Ok(())) => SaveOutcome::Durable,
+            Some(Err(Fault::Broken)) => return SaveOutcome::DiskFailed,
             Some(Err(fault)) => {
-                sometimes!(fx, "the checkpoints could not be written");
-                dir.final_save_failed = dir.is_final_save;
-                let text = format!(
-                    "cannot write the offset checkpoints in log directory {}: {fault}. The write \
-                     will be retried; until then, recovery after a crash takes longer",
-                    dir.name
-                );
-                fx.note(Level::Warn, text);
+                on_save_failed(dir, fault, fx);
                 SaveOutcome::Deferred
             }
+        };
+        let mut next = dir.next_save.take();
+        let is_durable = matches!(outcome, SaveOutcome::Durable);
+        // An entry that became stale during the save blocks its name until another one.
+        if is_durable && dir.checkpoints.has_stale() {
+            sometimes!(fx, "a directory name waited for a second checkpoint save");
+            next = Some(SaveScope::All);
         }
+        self.resume_pinned(partitions, dirs, fx);
+        let is_here = |slot: &u32| partitions.get(*slot).is_some_and(|it| it.dir == at);
+        if is_durable && self.pinned.iter().any(is_here) {
+            next = next.max(Some(SaveScope::Inventory));
+        }
+        if let Some(scope) = next {
+            dirs.request_save(scope);
+        }
+        outcome
     }
 
     /// Repeats a failed save early, because other work waits for it.
@@ -161,24 +234,18 @@ impl Checkpointer {
     }
 }
 
-fn finish_save(at: usize, dirs: &mut LogDirs, fx: &mut ShardEffects) {
-    dirs[at].checkpoints.on_saved();
-    // An entry that became stale during the save blocks its name until another one.
-    if dirs[at].checkpoints.has_stale() {
-        sometimes!(fx, "a directory name waited for a second checkpoint save");
-        dirs.request_checkpoint();
-    }
-}
-
-/// Starts replacing the first changed file at or after `file`. Returns whether there is one.
-fn save_from(
-    file: usize,
-    at: usize,
-    dir: &mut LogDir,
-    operations: &mut Operations,
-    fx: &mut ShardEffects,
-) -> bool {
-    let number = operations.reserve(Rewrite::SEQS);
-    dir.checkpoints
-        .save(file, (at, dir.dir), number, &mut operations.names, fx)
+fn on_save_failed(dir: &mut LogDir, fault: Fault, fx: &mut ShardEffects) {
+    sometimes!(fx, "the checkpoints could not be written");
+    dir.final_save_failed = dir.is_final_save;
+    let text = format!(
+        "cannot write the offset checkpoints in log directory {}: {fault}. The write will be \
+         retried; until then, recovery after a crash takes longer",
+        dir.name
+    );
+    // The inventory is retried far more often than the log should repeat this.
+    let level = match dir.saving {
+        SaveScope::Inventory => Level::Debug,
+        SaveScope::All => Level::Warn,
+    };
+    fx.note(level, text);
 }

@@ -25,17 +25,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_log::{AppendRejection, Log, RejectionKind};
+use ottla_log::{AppendRejection, RejectionKind};
 use ottla_machine::{
     Emit, IdSet, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
 };
 use ottla_metadata::config::StaticConfig;
-use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 use ottla_replica::Replica;
 
 use crate::log_dir::{LogDir, LogDirs};
 use crate::operations::Operations;
+use crate::partition::divergence::truncation_target;
 use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
 use crate::throttle::Throttle;
@@ -182,6 +182,7 @@ impl Fetchers {
             dir,
             catches_up,
             index: fetcher_index(partition.id, self.count),
+            compares: false,
         };
         let key = (leader, id);
         if self.is_with_sibling(slot, key)
@@ -397,12 +398,14 @@ impl Fetchers {
         if part.error.is_some() || part.diverging.is_some() {
             let replica = partition.replica().expect("a follower has a log");
             let target = truncation_target(replica, &part, fx)?;
-            if is_rolled_back(replica, &part, target) {
-                self.back_off(now, slot, on_rollback(partition, fx), timers);
+            if partition.refuses_truncation(&part, target, fx) {
+                self.back_off(now, slot, limits::REPLICATION_BACKOFF_MS, timers);
                 return None;
             }
+            partition.refused_truncation_in = None;
             return Some((slot, FetchAction::Truncate(target)));
         }
+        partition.refused_truncation_in = None;
         let fetcher = self.by_key.get_mut(&key)?;
         let records = fetcher.admit(&mut part.records, limits::FETCHED_BATCHES.of(fx.switch()));
         if is_throttled(partition) {
@@ -513,80 +516,6 @@ fn on_bad_batch(
     );
     partition.report_once(Level::Warn, text, fx);
     limits::REPLICATION_BACKOFF_MS
-}
-
-/// Whether the leader lacks committed records that it has sent in its current epoch. Even an
-/// unclean election starts a new epoch, so the controllers must have reused this one.
-fn is_rolled_back(replica: &Replica, part: &Fetched, target: TruncationTarget) -> bool {
-    let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
-    replica.log().latest_epoch() == part.leader_epoch && end < replica.high_watermark()
-}
-
-/// Logs that this replica keeps its records, and returns the backoff in milliseconds.
-fn on_rollback(partition: &mut Partition, fx: &mut ShardEffects) -> i64 {
-    let (name, leader) = (&partition.dir_name, partition.metadata.leader);
-    let text = format!(
-        "{name}: the leader, node {leader}, has lost committed records of its current epoch, so \
-         this replica keeps them and stops replicating. Check whether that node and the \
-         controllers were restored from a backup"
-    );
-    partition.report_once(Level::Error, text, fx);
-    limits::REPLICATION_BACKOFF_MS
-}
-
-/// Decides how a follower truncates after an error or a diverging epoch, if at all.
-fn truncation_target(
-    replica: &Replica,
-    part: &Fetched,
-    fx: &mut ShardEffects,
-) -> Option<TruncationTarget> {
-    let log = replica.log();
-    let end = match part.error {
-        None => {
-            plant!(fx, "diverged-log-not-truncated" => return None);
-            let end = divergence_offset(log, part.diverging?);
-            plant!(fx, "truncated-to-own-high-watermark" => let end = end.min(replica.high_watermark()));
-            end
-        }
-        Some(error) if !is_out_of_range(error) => return None,
-        // No leader has had such an epoch. It is corrupt: no checksum covers it on disk.
-        Some(_) if log.latest_epoch() > part.leader_epoch => {
-            log.epoch_end(part.leader_epoch).1.max(log.start_offset())
-        }
-        Some(_) if part.log_start > log.assigned() => {
-            return Some(TruncationTarget::RestartAt(part.log_start));
-        }
-        // The leader was elected without all records (`unclean.leader.election.enable`).
-        Some(_) if (Offset(0)..log.assigned()).contains(&part.log_end) => part.log_end,
-        Some(_) => return None,
-    };
-    sometimes!(fx, "a follower's log diverged from its leader's");
-    // After an unclean election, the leader's log may end below this log's start offset.
-    Some(match end < log.local_start() {
-        true => TruncationTarget::RestartAt(end.min(log.start_offset())),
-        false => TruncationTarget::EndAt(end),
-    })
-}
-
-/// The end of the prefix that a follower shares with a leader whose `epoch` ends at `end`. The
-/// follower may have later epochs that the leader has never seen (KIP-279).
-fn divergence_offset(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
-    match log.epoch_end(epoch) {
-        (LeaderEpoch::NONE, _) => log.start_offset(),
-        (known, own) if known == epoch => own.min(end),
-        (_, own) => {
-            plant!(log.switch(), "truncated-to-leaders-epoch-end" => return end);
-            own
-        }
-    }
-}
-
-/// Whether the leader has no data at the fetch offset, possibly because it was tiered (KIP-405).
-pub fn is_out_of_range(error: ErrorCode) -> bool {
-    matches!(
-        error,
-        ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage
-    )
 }
 
 fn fetch_position(partition: &Partition, dir: &LogDir) -> Option<FetchPosition> {

@@ -41,6 +41,7 @@ mod block_reads;
 mod checkpointer;
 mod checkpoints;
 mod cleaner;
+mod comparison;
 mod coordinator;
 mod coordinators;
 mod directory_assignments;
@@ -70,6 +71,7 @@ mod scrubber;
 mod settings;
 mod shutdown;
 mod startup_report;
+mod stored_inventory;
 mod tail_budget;
 mod throttle;
 mod tickets;
@@ -89,13 +91,13 @@ use ottla_machine::{
 use block_reads::BlockReads;
 use checkpointer::Checkpointer;
 use cleaner::CleanerState;
+use comparison::Comparisons;
 use coordinator::CoordinatorRequest;
 use coordinators::Coordinators;
 use directory_assignments::DirectoryAssignments;
 use disk_space::DiskSpace;
 use extractions::Extractions;
 use fetchers::Fetchers;
-pub use fetchers::is_out_of_range;
 use files_to_close::FilesToClose;
 use isr::IsrTracker;
 use journals::Journals;
@@ -109,6 +111,7 @@ use opener::Opener;
 use operations::{OpKind, Operations};
 use partition::Partitions;
 use partition::append::VerificationCalls;
+pub use partition::divergence::is_out_of_range;
 use query::QueryKind;
 pub use rejected_batches::SequencedBatch;
 use relocation::Relocations;
@@ -162,6 +165,7 @@ pub struct Shard {
     block_reads: BlockReads,
     checkpointer: Checkpointer,
     cleaner: CleanerState,
+    comparisons: Comparisons,
     coordinators: Coordinators,
     disk_space: DiskSpace,
     extractions: Extractions,
@@ -202,6 +206,7 @@ impl Default for Shard {
             block_reads: BlockReads::new(Switch::default()),
             checkpointer: Checkpointer::default(),
             cleaner: CleanerState::default(),
+            comparisons: Comparisons::default(),
             coordinators: Coordinators::default(),
             disk_space: DiskSpace::default(),
             extractions: Extractions::default(),
@@ -535,6 +540,7 @@ impl Machine for Shard {
         self.isr.inspect(out);
         self.scrubber.inspect(out);
         self.repairs.inspect(out);
+        self.truncations.inspect(&self.partitions, out);
         metrics::inspect_topics(&self.partitions, out);
         if let Some(tiering) = &self.tiering {
             tiering.inspect(&self.partitions, out);

@@ -177,8 +177,9 @@ pub const REPORTED_INCIDENTS: usize = 60;
 /// See [`REPORTED_INCIDENTS`].
 pub const REPORTED_REASON_BYTES: usize = 240;
 
-/// How long a replaced replica's directory stays after its replacement is in sync: one hour.
-pub const STRAY_RETENTION_MS: Limit = Limit::new("ms that a stray stays", 3_600_000, 1);
+/// How long a replaced replica's directory, or truncated records, stay after the replica is in sync
+/// again. One day gives an operator time to react to the alert.
+pub const STRAY_RETENTION_MS: Limit = Limit::new("ms that a stray stays", 86_400_000, 1);
 
 /// The interval at which that is checked. It is below the default `replica.lag.time.max.ms`.
 pub const STRAY_CHECK_MS: i64 = 10_000;
@@ -253,3 +254,21 @@ pub const REMOTE_ENTRY_OVERHEAD: usize = 512;
 
 /// The batches that one remote read of a share group examines.
 pub const REMOTE_RANGE_BATCHES: usize = STEP_RECORDS / 2;
+
+/// The time from a change of a log to the save of the inventory. It bounds the records at the end of
+/// a log whose loss in a crash only other replicas can reveal. Each save takes two syncs.
+pub const INVENTORY_DELAY_MS: i64 = 500;
+
+/// The average rate at which a large inventory is rewritten. 500 ms suffice for 1,000 short logs.
+pub const INVENTORY_BYTES_PER_MS: usize = 256;
+
+/// How long a leader that has crashed waits for fenced replicas, to compare its log with theirs.
+/// Nodes that start together register within this time.
+pub const FENCED_REPLICA_WAIT_MS: i64 = 3_000;
+
+/// How long it waits for a replica that is running, or for any replica if recovery has shortened its
+/// own log. The partition is unavailable meanwhile.
+pub const REPLICA_WAIT_MS: i64 = 15_000;
+
+/// The interval at which a lost replica looks for a successor.
+pub const NOMINATION_INTERVAL_MS: i64 = 1_000;

@@ -17,13 +17,13 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use ottla_journal::{Replay, ReplayProgress};
-use ottla_log::checkpoint::{CHECKPOINT_BYTES, parse_offsets};
+use ottla_log::checkpoint::CHECKPOINT_BYTES;
 use ottla_log::{Load, Loading};
 use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, Level, Name, Time};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
 
-use crate::checkpoints::{Checkpoints, FILES, PURGING};
+use crate::checkpoints::{Checkpoints, FILES, INVENTORY, PURGING, SaveScope, file_name};
 use crate::operations::{OpKind, Operations};
 use crate::{ShardEffects, Start, limits};
 
@@ -75,6 +75,10 @@ pub(crate) struct LogDir {
     pub final_save_failed: bool,
     /// Whether the current save started during shutdown. An earlier one may fail without harm.
     pub is_final_save: bool,
+    /// The scope of the current or last save.
+    pub saving: SaveScope,
+    /// The save that became due during the current one.
+    pub next_save: Option<SaveScope>,
     /// Its checkpoints.
     pub checkpoints: Checkpoints,
     /// Set while appends are rejected for lack of disk space.
@@ -99,6 +103,8 @@ impl LogDir {
             cordoned: false,
             final_save_failed: false,
             is_final_save: false,
+            saving: SaveScope::All,
+            next_save: None,
             checkpoints: Checkpoints::default(),
             full: None,
             replicas: 0,
@@ -119,6 +125,37 @@ impl LogDir {
         self.offline
             || self.final_save_failed
             || !(self.checkpoints.is_saving() || self.checkpoints.has_changed())
+    }
+
+    /// Loads a checkpoint that has been read. Fails with the reason to take the directory offline.
+    fn on_checkpoint_read(
+        &mut self,
+        file: usize,
+        loading: Loading,
+        fx: &mut ShardEffects,
+    ) -> Result<(), String> {
+        let loaded = match loading {
+            Loading::Pending => unreachable!("the load has ended"),
+            Loading::Done(bytes) => self.checkpoints.load(file, &bytes),
+            Loading::TooLong(len) => Err(format!("it has {len} bytes")),
+            Loading::Failed(Fault::Gone) => {
+                self.checkpoints.on_absent(file);
+                Ok(())
+            }
+            // The other files have everything that the logs need.
+            Loading::Failed(fault @ Fault::Broken) if file == INVENTORY => Err(fault.to_string()),
+            Loading::Failed(fault) => return Err(format!("cannot read {}: {fault}", FILES[file])),
+        };
+        // Without the file, deleted records may return. Using garbage would be worse.
+        if let Err(why) = loaded {
+            self.checkpoints.on_ignored(file);
+            let text = format!(
+                "{} in log directory {} is corrupt ({why}); it is ignored and will be rewritten",
+                FILES[file], self.name
+            );
+            fx.note(Level::Error, text);
+        }
+        Ok(())
     }
 
     fn is_read(&self) -> bool {
@@ -221,7 +258,7 @@ pub(crate) struct LogDirs {
     /// Whether this node's registration lists its directories, so that replicas can be assigned to
     /// them. It does not before `metadata.version` 3.7-IV2.
     pub are_registered: bool,
-    checkpoint_due: bool,
+    due_save: Option<SaveScope>,
     /// Whether tiered storage is enabled.
     has_store: bool,
     /// Directories are removed only between startup and shutdown.
@@ -313,15 +350,34 @@ impl LogDirs {
 
     /// Requests a checkpoint in the next settle.
     pub fn request_checkpoint(&mut self) {
-        self.checkpoint_due = true;
+        self.request_save(SaveScope::All);
     }
 
-    pub fn is_checkpoint_due(&self) -> bool {
-        self.checkpoint_due
+    /// Requests a save in the next settle.
+    pub fn request_save(&mut self, scope: SaveScope) {
+        self.due_save = self.due_save.max(Some(scope));
     }
 
-    pub fn on_checkpoint_started(&mut self) {
-        self.checkpoint_due = false;
+    pub fn due_save(&self) -> Option<SaveScope> {
+        self.due_save
+    }
+
+    pub fn take_due_save(&mut self) -> Option<SaveScope> {
+        self.due_save.take()
+    }
+
+    /// Applies the inventories, once all log directories are read. Another broker that has run on
+    /// them has certainly changed the recovery points of the first, which has the metadata log.
+    pub fn apply_inventories(&mut self) {
+        let is_current = self
+            .first()
+            .is_some_and(|it| it.checkpoints.has_current_inventory());
+        for dir in &mut self.dirs {
+            if !is_current && dir.checkpoints.has_current_inventory() {
+                dir.checkpoints.distrust_inventory();
+            }
+            dir.checkpoints.apply_inventory();
+        }
     }
 
     fn list(
@@ -365,29 +421,12 @@ impl LogDirs {
                 ReplayProgress::Failed(why) => return Err(why),
             },
             ReadStage::Loading { file, mut load } => {
-                let offsets = match load.on_done(result, fx) {
+                match load.on_done(result, fx) {
                     Loading::Pending => {
                         self[at].reading = ReadStage::Loading { file, load };
                         return Ok(Vec::new());
                     }
-                    Loading::Done(bytes) => parse_offsets(&bytes).map_err(|why| why.to_string()),
-                    Loading::TooLong(len) => Err(format!("it has {len} bytes")),
-                    Loading::Failed(Fault::Gone) => Ok(Default::default()),
-                    Loading::Failed(fault) => {
-                        return Err(format!("cannot read {}: {fault}", FILES[file]));
-                    }
-                };
-                match offsets {
-                    Ok(offsets) => self[at].checkpoints.load(file, offsets),
-                    // Without the file, deleted records may return. Using garbage would be worse.
-                    Err(why) => {
-                        let (dir, file) = (&self[at].name, FILES[file]);
-                        let text = format!(
-                            "{file} in log directory {dir} is corrupt ({why}); it is ignored and \
-                             will be rewritten"
-                        );
-                        fx.note(Level::Error, text);
-                    }
+                    loading => self[at].on_checkpoint_read(file, loading, fx)?,
                 }
                 self.load_checkpoint(at, file + 1, operations, fx);
             }
@@ -464,13 +503,11 @@ impl LogDirs {
         operations: &mut Operations,
         fx: &mut ShardEffects,
     ) {
-        let Some(name) = FILES
-            .get(file)
-            .filter(|_| file != PURGING || self.has_store)
-        else {
+        let file = file + usize::from(file == PURGING && !self.has_store);
+        if file == FILES.len() {
             return;
-        };
-        let name = Name::new(name).expect("the constant is a valid file name");
+        }
+        let name = file_name(file);
         let (owner, number) = (
             OpKind::DirectoryRead(at).owner(),
             operations.reserve(Load::SEQS),

@@ -231,7 +231,14 @@ pub struct FetcherId {
     pub catches_up: bool,
     /// Below `num.replica.fetchers`.
     pub index: u32,
+    /// Whether it reads from replicas that do not lead, to compare logs. Its fetches have no session,
+    /// and do not wait for records.
+    pub compares: bool,
 }
+
+/// The last fetched epoch with which a replica requests the end of another replica's log. The
+/// response has it as the diverging epoch and offset. Kafka and earlier releases reject the fetch.
+pub const LOG_END_PROBE: LeaderEpoch = LeaderEpoch(i32::MAX);
 
 /// One fetch from one leader.
 #[derive(Clone, Debug, PartialEq, Eq)]

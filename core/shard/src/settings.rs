@@ -43,6 +43,8 @@ pub(crate) struct TopicSettings {
     pub log: Arc<LogConfig>,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
+    /// `unclean.leader.election.enable`.
+    pub allows_unclean_elections: bool,
     /// `flush.messages`: the number of unflushed offsets that forces a flush.
     pub flush_messages: i64,
     /// `flush.ms`: the age of unflushed data that forces a flush.
@@ -144,6 +146,7 @@ impl TopicSettings {
         TopicSettings {
             log: Arc::new(log),
             min_insync_replicas: unsigned(topic.min_insync_replicas) as usize,
+            allows_unclean_elections: layers.is("unclean.leader.election.enable"),
             flush_messages: layers.integer("flush.messages"),
             flush_ms: layers.integer("flush.ms"),
             throttled_leading: throttled("leader.replication.throttled.replicas"),

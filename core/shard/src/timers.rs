@@ -14,6 +14,10 @@ pub(crate) enum ShardTimer {
     Flush(u32),
     /// The next checkpoint.
     Checkpoint,
+    /// The next save of the inventories.
+    Inventory,
+    /// A replica's comparison with the others continues.
+    Comparison(u32),
     /// The next retention check.
     Retention,
     /// The end of a backoff of the opener.

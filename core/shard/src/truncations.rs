@@ -2,9 +2,8 @@
 //! checkpoints are durable and no pending response uses its files.
 
 use ottla_log::LogPhase;
-use ottla_machine::Now;
+use ottla_machine::{Inspect, Now};
 
-use crate::checkpoints::CheckpointedOffsets;
 use crate::files_to_close::FilesToClose;
 use crate::log_dir::LogDirs;
 use crate::partition::truncation::TruncationTarget;
@@ -14,6 +13,7 @@ use crate::partition::{Partition, Partitions};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truncations {
     waiting: Vec<u32>,
+    bytes_set_aside: u64,
 }
 
 impl Truncations {
@@ -33,22 +33,43 @@ impl Truncations {
         let (old, end) = (checkpoints.offsets_of(&key), truncation.target.end());
         // A crash may keep any subset of the checkpoint files. So only the start offset may exceed
         // what the old log has reached.
-        let lowered = CheckpointedOffsets {
-            recovery_point: old.recovery_point.min(end),
-            high_watermark: old.high_watermark.min(end),
-            cleaned: old.cleaned.min(end),
-            log_start: match truncation.target {
-                TruncationTarget::EndAt(_) => old.log_start,
-                TruncationTarget::RestartAt(start) => start,
-            },
+        let entry = checkpoints.entry(&key, partition.id);
+        let mut lowered = entry.cloned().unwrap_or_default();
+        lowered.topic_id = partition.id.topic_id.0;
+        lowered.high_watermark = old.high_watermark.min(end);
+        lowered.cleaned = old.cleaned.min(end);
+        lowered.log_start = match truncation.target {
+            TruncationTarget::EndAt(_) => old.log_start,
+            TruncationTarget::RestartAt(start) => start,
         };
-        checkpoints.put(&key, lowered);
+        lowered.log.truncate(end);
+        checkpoints.put(&key, old.recovery_point.min(end), lowered);
         truncation.save = checkpoints.next_save();
         truncation.closed_at = now.mono;
         if truncation.save.is_some() {
             dirs.request_checkpoint();
         }
         self.waiting.push(slot);
+    }
+
+    pub fn on_set_aside(&mut self, bytes: u64) {
+        self.bytes_set_aside += bytes;
+    }
+
+    pub fn inspect(&self, partitions: &Partitions, out: &mut dyn Inspect) {
+        let refusing = partitions
+            .iter()
+            .filter(|(_, it)| it.is_refusing_truncation());
+        out.gauge(
+            "ottla_replicas_refusing_truncation",
+            &[],
+            refusing.count() as i64,
+        );
+        out.counter(
+            "ottla_truncated_bytes_set_aside_total",
+            &[],
+            self.bytes_set_aside,
+        );
     }
 
     pub fn has_waiting(&self) -> bool {

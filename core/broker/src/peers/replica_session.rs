@@ -17,6 +17,8 @@ use ottla_shard::{FetchPosition, FetchRound, Fetched, FetcherId, PartitionId};
 
 /// The session epoch of a full fetch. It closes the session that it names, and requests a new one.
 const FULL: i32 = 0;
+/// The session epoch of a fetch that wants no session.
+const SESSIONLESS: i32 = -1;
 
 /// One fetch, as it is sent.
 #[derive(Clone, Debug)]
@@ -35,7 +37,7 @@ pub(crate) struct ReplicaFetch {
 impl ReplicaFetch {
     /// Whether it names all partitions.
     pub fn is_full(&self) -> bool {
-        self.session_epoch == FULL
+        self.session_epoch == FULL || self.session_epoch == SESSIONLESS
     }
 }
 
@@ -64,6 +66,10 @@ impl ReplicaSession {
 
     /// Builds the fetch for this round. The fetch after it is full unless this one gets a response.
     pub fn next(&mut self, round: FetchRound) -> ReplicaFetch {
+        if round.fetcher.compares {
+            // Each round of a comparison stands alone.
+            *self = ReplicaSession::new(self.switch);
+        }
         let (mut wanted, mut forgotten) = (round.wanted, round.forgotten);
         forgotten.retain(|partition| self.partitions.remove(partition).is_some());
         let mut epoch = std::mem::replace(&mut self.epoch, FULL);
@@ -86,7 +92,11 @@ impl ReplicaSession {
             fetcher: round.fetcher,
             number: round.number,
             session_id: self.id,
-            session_epoch: epoch,
+            session_epoch: if round.fetcher.compares {
+                SESSIONLESS
+            } else {
+                epoch
+            },
             wanted,
             forgotten: forgotten.into_iter().collect(),
         }

@@ -66,7 +66,11 @@ pub(super) fn write_request(
             replica_id: by.node.0,
             replica_epoch: by.epoch,
         },
-        max_wait_ms: settings.wait_max_ms,
+        max_wait_ms: if fetch.fetcher.compares {
+            0
+        } else {
+            settings.wait_max_ms
+        },
         min_bytes: settings.min_bytes,
         max_bytes: settings.response_max_bytes,
         session_id: fetch.session_id,

@@ -67,6 +67,26 @@ fn leader_resigns_only_to_the_rest_of_its_isr() {
 }
 
 #[test]
+fn last_leader_nominates_a_successor_once_its_replica_is_lost() {
+    let mut world = World::one_broker(&[]);
+    let two = world.join(TWO, 1, -1);
+    let id = world.topic("t", &[&[1, 2]]);
+    assert_eq!(alter(&mut world, id, &[(ONE, -1)], &|_| {}).error, None);
+    world.send(Request::AssignReplicasToDirs {
+        broker: ONE,
+        epoch: world.image().broker(ONE).unwrap().epoch,
+        partitions: vec![(id, 0, ottla_metadata::Partition::LOST)],
+    });
+    assert!(!world.partition(id, 0).has_leader());
+    let mut nominate = |epoch| alter(&mut world, id, &[(TWO, epoch)], &|_| {}).error;
+    assert_eq!(nominate(two - 1), Some(ErrorCode::IneligibleReplica));
+    assert_eq!(nominate(two), Some(ErrorCode::NewLeaderElected));
+    let partition = world.partition(id, 0);
+    assert_eq!((partition.leader, &partition.isr), (TWO, &vec![TWO]));
+    assert_eq!(partition.unclean_epoch, ottla_machine::LeaderEpoch::NONE);
+}
+
+#[test]
 fn invalid_isr_proposals_are_rejected() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);

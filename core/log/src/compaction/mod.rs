@@ -163,6 +163,17 @@ impl Compaction {
         opening.is_some_and(|source| source.base == base) || self.replaces(base)
     }
 
+    /// Whether the segment is in the range that this compaction rewrites.
+    pub(crate) fn may_replace(&self, base: i64) -> bool {
+        base < self.upto
+    }
+
+    /// Whether a stored inventory may list a segment in that range.
+    pub(crate) fn is_pinned(&self, log: &Log) -> bool {
+        let last = log.segments.range(..self.upto).next_back();
+        last.is_some_and(|(base, _)| !log.pins.allow_compaction(*base))
+    }
+
     fn replaces(&self, base: i64) -> bool {
         let group = self.group.as_ref();
         group.is_some_and(|group| group.bases.contains(&base))

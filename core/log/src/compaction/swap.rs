@@ -24,7 +24,8 @@ impl Compaction {
         }
     }
 
-    /// Whether no index of the old segments is being loaded or written.
+    /// Whether no index of the old segments is being loaded or written, and no stored inventory
+    /// lists them.
     pub(super) fn can_commit(&self, log: &Log) -> bool {
         let warming = |base: &i64| {
             log.sealed
@@ -36,7 +37,7 @@ impl Compaction {
         let indexed = |base: &i64| log.rewrites.has_index(*base);
         group.is_some_and(|group| {
             let mut bases = group.bases.iter();
-            !bases.any(|base| warming(base) || indexed(base))
+            !bases.any(|base| warming(base) || indexed(base) || !log.pins.allow_compaction(*base))
         })
     }
 

@@ -6,4 +6,4 @@ mod transaction;
 
 pub(crate) use offset::OffsetIndex;
 pub(crate) use time::{TIME_ENTRY, TimeIndex};
-pub(crate) use transaction::{Aborted, AbortedTransactions};
+pub(crate) use transaction::{Aborted, AbortedTransactions, ENTRY as ABORTED_ENTRY};

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{Offset, shrink};
 
-const ENTRY: usize = 34;
+/// The size of an entry, in bytes.
+pub(crate) const ENTRY: usize = 34;
 const VERSION: i16 = 0;
 
 /// One aborted transaction.
@@ -82,6 +83,12 @@ impl AbortedTransactions {
         let groups = self.0.values();
         let firsts = groups.filter_map(|group| ending_in(group, from.0, i64::MAX).first());
         firsts.map(|it| Offset(it.last)).min()
+    }
+
+    /// The number of transactions whose markers are in `from..upto`.
+    pub(crate) fn count(&self, from: Offset, upto: Offset) -> usize {
+        let groups = self.0.values();
+        groups.map(|it| ending_in(it, from.0, upto.0).len()).sum()
     }
 
     /// Iterates over all transactions in marker order.

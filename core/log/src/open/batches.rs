@@ -46,6 +46,9 @@ impl Opening {
         if crc != header.crc {
             return Err(BatchError::Batch("CRC mismatch"));
         }
+        if self.skips_durable_end(scanning, header) {
+            return Err(BatchError::Batch("its base offset is too high"));
+        }
         match scanning.fits(header, replaces) {
             true => Ok(()),
             false => Err(BatchError::Place),
@@ -65,7 +68,9 @@ impl Opening {
             }
             let epoch = LeaderEpoch(header.partition_leader_epoch);
             let base = Offset(header.base_offset);
-            self.log.epochs.found(epoch, base);
+            if self.epochs_known_to() <= base {
+                self.log.epochs.found(epoch, base);
+            }
             plant!(self.log.switch, "epoch-0-not-recovered" => if epoch.0 == 0 { self.log.epochs.truncate_end(base) });
             scanning.expected = Offset(header.next_offset());
         }
@@ -123,12 +128,13 @@ impl Opening {
     ) {
         match (&result, &mut self.stage) {
             (Ok(_), OpeningStage::Scanning(scanning)) => scanning.writing_again -= 1,
+            (Ok(_), OpeningStage::SettingAside(aside)) => aside.scanning.writing_again -= 1,
             _ => self.on_step(seq, result, fx, out),
         }
     }
 }
 
-/// Queues a batch for rewriting if it is beyond the recovery point.
+/// Queues a batch for rewriting unless it is known to be durable.
 pub(super) fn queue_rewrite(
     opening: &Opening,
     scanning: &mut SegmentScan,
@@ -139,7 +145,7 @@ pub(super) fn queue_rewrite(
     let Start::Recover { from, .. } = opening.start else {
         return;
     };
-    if scanning.validated && header.next_offset() > from.0 {
+    if scanning.validated && header.next_offset() > from.max(opening.inventory.end).0 {
         if scanning.again.is_empty() {
             scanning.again_at = position;
         }

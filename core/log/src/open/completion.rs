@@ -14,7 +14,7 @@ use crate::disk::ops::PendingOp;
 use crate::open::segment_scan::SegmentScan;
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
-use crate::{LogPhase, Start};
+use crate::{LogPhase, Start, inventory};
 
 const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 
@@ -24,7 +24,7 @@ impl Opening {
         let mut ops = Vec::new();
         let end = self.log.active().map_or(Offset(0), |active| active.end);
         self.corruption = self.missing_end(end, fx);
-        if self.corruption.is_some() {
+        if self.corruption.is_some() || self.begin_set_aside(scanning, fx) {
             return;
         }
         let restarts = self.must_restart_empty(end);
@@ -129,8 +129,8 @@ impl Opening {
         wrong.map(|(base, _)| self.removal(*base, "txnindex"))
     }
 
-    /// Returns an error message if a checkpoint or snapshot shows that the log once extended beyond
-    /// `end`.
+    /// Returns an error message if a checkpoint, the inventory or a snapshot shows that the log once
+    /// extended beyond `end`.
     fn missing_end(&self, end: Offset, fx: &mut impl Emit) -> Option<String> {
         let (reached, log_start) = match self.start {
             // The quorum checks the end of the metadata log, because it also has the snapshots.
@@ -147,6 +147,9 @@ impl Opening {
         let (reached, by) = match newest.filter(|newest| !self.recovers() && *newest > least.0) {
             Some(newest) => (newest, format!("{newest:020}.snapshot")),
             None if reached > least => (reached.0, RECOVERY_POINTS.to_owned()),
+            None if self.inventory.end > least => {
+                (self.inventory.end.0, inventory::FILE.to_owned())
+            }
             None => return None,
         };
         sometimes!(fx, "a log ended before what had been durable");

@@ -13,7 +13,9 @@ impl Opening {
     /// below it.
     pub(crate) fn was_durable_to(&self) -> Offset {
         match self.start {
-            Start::Recover { from, .. } if !self.log.config.was_durable => from,
+            Start::Recover { from, .. } if !self.log.config.was_durable => {
+                from.max(self.inventory.end)
+            }
             _ => Offset(i64::MAX),
         }
     }

@@ -1,8 +1,9 @@
 //! Opens a partition directory as a [`Log`], or reports why it cannot be opened.
 //!
 //! ```text
-//! Directory -> Listing -> Clearing (orphans) -> Epochs, Aborted, Times, Snapshot (small_files)
-//!   -> Tail (clean_start) -> Scanning (recovery, batches, repair)
+//! Directory -> Listing (losses) -> Clearing (orphans)
+//!   -> Epochs, Aborted, Times, Snapshot (small_files)
+//!   -> Tail (clean_start) -> Scanning (recovery, batches, repair) -> SettingAside (set_aside)
 //!   -> Truncating -> Swapping (completion) -> open log
 //! ```
 //!
@@ -18,11 +19,13 @@ mod clean_start;
 mod completion;
 mod corruption;
 mod later_epochs;
+mod losses;
 mod orphans;
 mod recovery;
 pub(crate) mod remote_state;
 pub(crate) mod repair;
 mod segment_scan;
+mod set_aside;
 mod small_files;
 mod unreadable;
 
@@ -37,9 +40,11 @@ use crate::disk::file_names::FileName;
 use crate::disk::load::Load;
 use crate::disk::ops::PendingOp;
 use crate::indexes::{OffsetIndex, TimeIndex};
+use crate::inventory::Inventory;
 use crate::limits::LIST_ENTRIES;
 use crate::open::remote_state::{RemoteState, RemoteStep};
 use crate::open::segment_scan::SegmentScan;
+use crate::open::set_aside::SetAside;
 use crate::{Log, LogEvent, Start};
 
 /// The activity named in error messages for faults during opening.
@@ -65,6 +70,7 @@ pub(crate) enum OpeningStage {
     TailOpening(File),
     TailFirst(File),
     Scanning(Box<SegmentScan>),
+    SettingAside(Box<SetAside>),
     /// Waiting for this many truncations, removals and writes, after which the directories are
     /// synced.
     Truncating(usize),
@@ -99,6 +105,10 @@ pub(crate) struct Opening {
     pub(crate) tail_times: TimeIndex,
     /// The offset to truncate to; see [`Log::open_truncated`].
     pub(crate) end: Offset,
+    /// See [`Log::set_aside_in`].
+    aside: Option<Name>,
+    /// See [`Log::check_against`].
+    pub(crate) inventory: Inventory,
     /// See [`Log::continue_after`].
     pub(crate) remote: Option<RemoteState>,
     /// Set if the system ran out of a resource, or a read failed. Opening can be retried once all
@@ -129,6 +139,8 @@ impl Opening {
             tail_index: OffsetIndex::default(),
             tail_times: TimeIndex::default(),
             end: Offset(i64::MAX),
+            aside: None,
+            inventory: Inventory::default(),
             remote: None,
             failed: None,
             ignores_unreadable_files: false,
@@ -253,6 +265,7 @@ impl Opening {
             | OpeningStage::TailOpening(_)
             | OpeningStage::TailFirst(_)) => self.on_tail(stage, result, fx),
             OpeningStage::Scanning(scanning) => self.on_scanned(scanning, result, fx),
+            OpeningStage::SettingAside(aside) => self.on_set_aside(aside, result, fx, out),
             stage @ (OpeningStage::Truncating(_)
             | OpeningStage::TruncatingSynced(_)
             | OpeningStage::Swapping(_)
@@ -306,6 +319,7 @@ impl Opening {
             }
             OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),
             OpeningStage::Scanning(scanning) => scanning.scan.map(|_| scanning.file),
+            OpeningStage::SettingAside(aside) => aside.open_file(),
             _ => None,
         };
         (log, open)
@@ -356,6 +370,8 @@ impl Opening {
                 self.take_listing(entries);
                 if more {
                     self.list(fx);
+                } else if let Some(loss) = self.lost_segment(fx) {
+                    self.corruption = Some(loss);
                 } else {
                     self.clear_orphans(fx);
                 }

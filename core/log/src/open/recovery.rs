@@ -73,7 +73,7 @@ impl Opening {
             let compacted = self.log.config.compact;
             plant!(fx, "compacted-epochs-forgotten" => let compacted = false);
             if !compacted {
-                let first = Offset(self.first);
+                let first = Offset(self.first).max(self.epochs_known_to());
                 self.log.epochs.truncate_end(first);
             }
             self.log
@@ -160,6 +160,7 @@ impl Opening {
             return;
         }
         sometimes!(fx, "recovery truncated a log at a gap between segments");
+        self.log.discarded_tail = true;
         let end = scanning.expected;
         self.log.note(
             Level::Warn,
@@ -401,6 +402,7 @@ impl Opening {
             return self.log.mark_corrupt(&text, out);
         }
         sometimes!(fx, "recovery truncated a torn batch");
+        self.log.discarded_tail = true;
         self.log.note(
             Level::Warn,
             &format!("{what}; truncating the log there"),

@@ -69,6 +69,7 @@ impl Opening {
         {
             self.validate_from(*first);
         }
+        self.rebuild_lost_aborts(fx);
         self.snapshots = match self.start {
             Start::Recover { .. } => self.snapshots_for(),
             _ => self.log.snapshots.iter().copied().collect(),
@@ -80,6 +81,7 @@ impl Opening {
         {
             self.stage = OpeningStage::Epochs(self.load(fixed(EPOCHS), self.largest_file(), fx));
         } else {
+            self.restore_epochs();
             self.load_next_file(fx);
         }
     }
@@ -133,6 +135,7 @@ impl Opening {
                         self.log.note(Level::Warn, &text, fx);
                     }
                 }
+                self.restore_epochs();
                 self.load_next_file(fx);
             }
         }

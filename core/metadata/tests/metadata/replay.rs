@@ -368,6 +368,27 @@ fn snapshot_preserves_the_last_unfenced_broker_epoch() {
 }
 
 #[test]
+fn snapshot_preserves_the_last_unclean_election() {
+    let elected = |leader_recovery_state| PartitionChangeRecord {
+        leader: 1,
+        leader_recovery_state,
+        ..nothing()
+    };
+    let mut log = Log::default();
+    log.take([topic("a", A), partition(A, 0)]);
+    assert_eq!(log.partition(A, 0).unclean_epoch, LeaderEpoch::NONE);
+    log.take([change(A, elected(1))]);
+    let unclean_epoch = log.partition(A, 0).leader_epoch;
+    log.take([change(A, elected(0))]);
+    assert_eq!(log.partition(A, 0).unclean_epoch, unclean_epoch);
+    let image = log.image();
+    let mut records = image.records(Switch::default());
+    let records = records.slice(usize::MAX, usize::MAX);
+    let again = ImageBuilder::snapshot(records, image.offset, image.epoch).unwrap();
+    assert_eq!(again.image().partition(A, 0), image.partition(A, 0));
+}
+
+#[test]
 fn partitions_of_a_snapshot_may_come_in_any_order() {
     let mut log = Log::default();
     log.take([topic("a", A), partition(A, 2), partition(A, 0)]);

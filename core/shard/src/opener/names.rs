@@ -113,15 +113,18 @@ impl Opener {
         }
     }
 
-    /// Whether a partition has no directory although a clean shutdown left records in it. After a
-    /// crash, the checkpoint may still describe an earlier topic with this name, so it counts only
-    /// if the partition may have moved to a log directory that has failed.
+    /// Whether a partition has no directory although it had records. Kafka's checkpoints name no
+    /// topic id, and after a crash may still describe an earlier topic with this name. Without an
+    /// inventory, they count then only if the partition may have moved to a failed log directory.
     pub(super) fn is_missing(&self, partition: &Partition, dirs: &LogDirs) -> bool {
         let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
         let is_new = partition.metadata.leader_epoch == LeaderEpoch(0);
-        (dirs.was_clean() || dirs.has_failed() && !is_new)
-            && !self.found.contains_key(&partition.dir_name)
-            && offsets.recovery_point > offsets.log_start
+        let durable_end = match partition.inventory_entry(dirs) {
+            Some(entry) => entry.log.end,
+            None if dirs.was_clean() || dirs.has_failed() && !is_new => offsets.recovery_point,
+            None => return false,
+        };
+        !self.found.contains_key(&partition.dir_name) && durable_end > offsets.log_start
     }
 
     /// Retries the replicas whose name was still in a checkpoint.

@@ -1,7 +1,6 @@
 //! Opens one replica: checks its directory, decides between a clean start and recovery, and creates
 //! its log.
 
-use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_log::{Log, Place, Start};
 use ottla_machine::{Emit, Fault, Level, Now, Spend, plant, sometimes};
 use ottla_replica::Replica;
@@ -60,8 +59,8 @@ impl Opener {
             partition.stage = PartitionStage::Checking(check);
         } else if self.is_missing(partition, dirs) {
             let why = format!(
-                "{name} is missing, but {RECOVERY_POINTS} shows that it had records; restore the \
-                 directory from a backup, or delete the topic"
+                "{name} is missing, but the log directory's checkpoints show that it had records; \
+                 restore the directory from a backup, or delete the topic"
             );
             return Err((slot, OpenFailure::Unusable(why)));
         } else if partition.is_elsewhere(dirs) {
@@ -176,6 +175,14 @@ impl Opener {
             }
             None => Log::open(place, config, start, now, fx),
         };
+        if let Some(name) = partition.set_aside_name(now) {
+            log.set_aside_in(name);
+        }
+        let entry = partition.inventory_entry(dirs);
+        plant!(fx, "durable-corruption-truncated" => let entry = entry.filter(|_| false));
+        if let Some(entry) = entry {
+            log.check_against(entry.log.clone());
+        }
         log.set_cleaned(offsets.cleaned);
         if limits::OPEN_ATTEMPTS <= partition.failed_openings + 1 {
             log.ignore_unreadable_files();

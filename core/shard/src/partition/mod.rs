@@ -23,6 +23,7 @@
 pub(crate) mod append;
 mod append_queue;
 pub(crate) mod directory;
+pub(crate) mod divergence;
 mod fetch_times;
 mod idle_followers;
 mod offsets;
@@ -141,6 +142,13 @@ pub(crate) struct Partition {
     pub followed_start: Offset,
     /// When it left the ISR of the current leader, if this process has seen that.
     pub left_isr_at: Option<Time>,
+    /// The flushed offset in the replica's entry in the inventory.
+    pub recorded_end: Offset,
+    /// Whether this process has yet to learn that the log lacks no committed record. Until then the
+    /// replica does not lead; see `comparison`.
+    pub is_unconfirmed: bool,
+    /// The leader epoch in which the replica keeps committed records that its leader lacks.
+    pub refused_truncation_in: Option<LeaderEpoch>,
     /// Whether it replaces a lost replica, and so starts empty.
     pub is_replacement: bool,
     /// The consecutive attempts to open it in which a read has failed.
@@ -203,6 +211,9 @@ impl Partition {
             durable_start: None,
             followed_start: Offset(0),
             left_isr_at: None,
+            recorded_end: Offset(0),
+            is_unconfirmed: true,
+            refused_truncation_in: None,
             is_replacement: false,
             failed_openings: 0,
             is_unrepairable: false,
@@ -323,8 +334,7 @@ impl Partition {
     /// replace it.
     pub fn log_config(&self) -> Arc<ottla_log::LogConfig> {
         let mut config = self.settings.log_config(self.id);
-        let mut candidates = self.metadata.isr.iter().chain(&self.metadata.elr);
-        if config.keeps_corrupt_batches && candidates.any(|id| *id != self.node) {
+        if config.keeps_corrupt_batches && self.is_replicated() {
             Arc::make_mut(&mut config).keeps_corrupt_batches = false;
         }
         config

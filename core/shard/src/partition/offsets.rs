@@ -3,11 +3,12 @@
 //! replica may lead after all have crashed.
 
 use ottla_log::LogPhase;
+use ottla_log::inventory::InventoryEntry;
 use ottla_machine::{Offset, plant};
 
-use super::{Partition, Partitions, Wait};
+use super::{Partition, PartitionStage, Partitions, Wait};
 use crate::ShardEffects;
-use crate::checkpoints::CheckpointedOffsets;
+use crate::checkpoints::Checkpoints;
 use crate::log_dir::LogDirs;
 
 impl Partition {
@@ -20,10 +21,61 @@ impl Partition {
         if self.leaving || reopens || self.phase() == Some(LogPhase::Opening) {
             return;
         }
-        if let Some(replica) = self.replica() {
-            let offsets = CheckpointedOffsets::of(replica);
-            plant!(fx, "checkpoint-before-sync" => let offsets = CheckpointedOffsets { recovery_point: replica.log().written(), ..offsets });
-            dirs[self.dir].checkpoints.put(&self.key(), offsets);
+        self.record_in(&mut dirs[self.dir].checkpoints, fx);
+    }
+
+    /// Puts the offsets and the inventory of the replica's log, if it has one, into `checkpoints`.
+    pub fn record_in(&mut self, checkpoints: &mut Checkpoints, fx: &ShardEffects) {
+        let key = self.key();
+        let PartitionStage::HasLog(replica) = &mut self.stage else {
+            return;
+        };
+        let log = replica.log();
+        let complete_replicas = self.metadata.isr.iter().chain(&self.metadata.elr);
+        let entry = InventoryEntry {
+            topic_id: self.id.topic_id.0,
+            high_watermark: replica.high_watermark(),
+            log_start: log.start_offset(),
+            cleaned: log.cleaned(),
+            complete_replicas: complete_replicas.copied().collect(),
+            log: log.inventory(),
+        };
+        let recovery_point = log.recovery_point();
+        plant!(fx, "checkpoint-before-sync" => let recovery_point = log.written());
+        self.recorded_end = entry.log.end;
+        checkpoints.put(&key, recovery_point, entry);
+        replica.log_mut().pin(checkpoints.pins(&key));
+    }
+
+    /// Records a log that has just opened, before it can delete anything.
+    pub fn record_opened(&mut self, dirs: &mut LogDirs, fx: &ShardEffects) {
+        self.record_offsets(dirs, fx);
+        // An operator may have moved the directory, and may move it back.
+        let key = self.key();
+        for (at, dir) in dirs.iter_mut().enumerate() {
+            if at != self.dir {
+                dir.checkpoints.remove_entry(&key);
+            }
+        }
+    }
+
+    /// The replica's entry in its log directory's inventory.
+    pub fn inventory_entry<'a>(&self, dirs: &'a LogDirs) -> Option<&'a InventoryEntry> {
+        dirs[self.dir].checkpoints.entry(&self.key(), self.id)
+    }
+
+    /// Whether the log waits for an inventory without the segments that it deletes or compacts.
+    pub fn awaits_inventory(&self) -> bool {
+        self.replica().is_some_and(|it| it.log().awaits_inventory())
+    }
+
+    /// Releases the segments that no stored inventory lists any more.
+    pub fn unpin(&mut self, dirs: &LogDirs, fx: &mut ShardEffects) {
+        let dir = &dirs[self.dir];
+        if self.is_open() && !dir.offline {
+            let pins = dir.checkpoints.pins(&self.key());
+            let replica = self.replica_mut().expect("an open partition has a log");
+            replica.log_mut().unpin(pins, fx);
         }
     }
 

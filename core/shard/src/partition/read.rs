@@ -22,7 +22,7 @@ use super::{Partition, PartitionStage};
 use crate::log_dir::LogDir;
 use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
 use crate::remote::RemoteLog;
-use crate::{Answer, Isolation, Query, Read, ReadAnswer, ReplicaLocation, Source};
+use crate::{Answer, Isolation, LOG_END_PROBE, Query, Read, ReadAnswer, ReplicaLocation, Source};
 
 /// The state that a query of one partition can see.
 pub(crate) struct QueryEvaluator<'a> {
@@ -77,7 +77,8 @@ impl QueryEvaluator<'_> {
         pending: &PendingQuery,
     ) -> Result<Answer, QueryBlocker> {
         let partition = self.partition;
-        validate_reader(partition, replica, read.source, read.current_leader_epoch)?;
+        let source = source_for(partition, read);
+        validate_reader(partition, replica, source, read.current_leader_epoch)?;
         let log = replica.log();
         let mut answer = ReadAnswer {
             high_watermark: replica.high_watermark(),
@@ -93,6 +94,11 @@ impl QueryEvaluator<'_> {
             ranges: FileRanges::default(),
         };
         if answer.preferred.is_some() {
+            return Ok(Answer::Read(answer));
+        }
+        if is_probe(read) {
+            let end = log.written();
+            answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
             return Ok(Answer::Read(answer));
         }
         require_local_for_follower(replica, read)?;
@@ -375,6 +381,22 @@ impl QueryEvaluator<'_> {
             _ => Err(ErrorCode::UnsupportedVersion.into()),
         }
     }
+}
+
+/// The replicas that may serve a read. A follower also serves the comparisons of other replicas.
+fn source_for(partition: &Partition, read: &Read) -> Source {
+    let metadata = &partition.metadata;
+    let is_by_leader =
+        matches!(read.isolation, Isolation::Replica(by) if by.node == metadata.leader);
+    match is_probe(read) || is_by_leader && read.current_leader_epoch == metadata.leader_epoch {
+        true => Source::Nearest(None),
+        false => read.source,
+    }
+}
+
+/// Whether another replica requests the end of this log.
+fn is_probe(read: &Read) -> bool {
+    matches!(read.isolation, Isolation::Replica(_)) && read.last_fetched_epoch == LOG_END_PROBE
 }
 
 /// Checks that this replica may serve a reader that knows leader epoch `known`, and returns the

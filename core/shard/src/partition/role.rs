@@ -20,6 +20,7 @@ impl Partition {
         tickets: &mut Tickets,
         fx: &mut ShardEffects,
     ) -> (LeaderEpoch, LeaderEpoch) {
+        self.is_unconfirmed &= !self.is_complete_by_metadata();
         let metadata = &self.metadata;
         let term = LeaderTerm {
             node: self.node,
@@ -29,7 +30,7 @@ impl Partition {
             replicas: metadata.replicas.clone(),
             min_insync_replicas: self.min_insync_replicas(),
         };
-        let leads = metadata.leader == self.node && !self.awaits_restore();
+        let leads = metadata.leader == self.node && !self.awaits_restore() && !self.is_unconfirmed;
         let replica = self.replica_mut().expect("an open partition has a log");
         let unstable = replica.log().first_unstable_offset();
         sometimes!(fx, "a log was opened with an open transaction", if unstable.is_some());
@@ -47,6 +48,16 @@ impl Partition {
         }
         tickets.release(released, start, fx);
         (before, after)
+    }
+
+    /// Whether the metadata alone shows that no other replica has committed records that this one
+    /// lacks. A restart removes a replica from the ISR, so one that follows in it has caught up.
+    fn is_complete_by_metadata(&self) -> bool {
+        let metadata = &self.metadata;
+        match metadata.leader == self.node {
+            true => metadata.leader_epoch == LeaderEpoch(0) || !self.is_replicated(),
+            false => metadata.has_leader() && metadata.isr.contains(&self.node),
+        }
     }
 
     /// `min.insync.replicas`, capped at the replication factor.

@@ -16,7 +16,8 @@
 //! Shutdown waits for a log that is opening and leaves the others unchanged. The next run detects
 //! again that they need truncation.
 
-use ottla_machine::{Emit, Level, Now, Offset, Time};
+use ottla_log::files::aside_name;
+use ottla_machine::{Emit, Level, Name, Now, Offset, Time};
 
 use super::Partition;
 use crate::ShardEffects;
@@ -50,16 +51,20 @@ pub(crate) struct Truncation {
     pub closed_at: Time,
     /// Whether the files may have been changed.
     pub started: bool,
+    /// Whether the removed records may be committed, and are therefore saved.
+    pub sets_aside: bool,
 }
 
 impl Partition {
     /// Starts a truncation by closing the log.
     pub fn truncate(&mut self, now: Now, target: TruncationTarget, fx: &mut ShardEffects) {
+        let sets_aside = self.may_discard_committed(target);
         self.truncation = Some(Truncation {
             target,
             save: None,
             closed_at: Time::NEVER,
             started: false,
+            sets_aside,
         });
         if let Some(replica) = self.replica_mut() {
             replica.log_mut().stop_for_truncation(now, fx);
@@ -78,6 +83,17 @@ impl Partition {
                  none of this log's records"
             ),
         };
-        fx.note(Level::Info, text);
+        match sets_aside {
+            true => fx.note(Level::Warn, format!("{text}, after an unclean election")),
+            false => fx.note(Level::Info, text),
+        }
+    }
+
+    /// The directory in which the current truncation saves the removed records, if it does.
+    pub fn set_aside_name(&self, now: Now) -> Option<Name> {
+        self.truncation.filter(|it| it.sets_aside)?;
+        let mut id = self.id.topic_id.0;
+        id[8..].copy_from_slice(&now.wall.0.to_be_bytes());
+        Some(aside_name(&self.dir_name, &id, "stray"))
     }
 }

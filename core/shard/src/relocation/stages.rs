@@ -7,7 +7,6 @@ use ottla_replica::Leader;
 
 use super::directory_copy::{CopyProgress, DirectoryCopy};
 use super::{Relocation, RelocationAction, RelocationStage, Relocator};
-use crate::checkpoints::CheckpointedOffsets;
 use crate::operations::OpKind;
 use crate::partition::Partition;
 use crate::timers::ShardTimer;
@@ -233,11 +232,12 @@ impl Relocator<'_> {
     ) -> Option<RelocationAction> {
         let partition = &mut self.partitions[it.slot];
         if it.stage == RelocationStage::Finishing {
-            let replica = partition
-                .replica()
-                .expect("a moving partition keeps its closed log");
+            assert!(
+                partition.replica().is_some(),
+                "a moving partition keeps its closed log"
+            );
             let checkpoints = &mut self.dirs[it.to].checkpoints;
-            checkpoints.put(&partition.key(), CheckpointedOffsets::of(replica));
+            partition.record_in(checkpoints, fx);
             it.stage = RelocationStage::Saving(checkpoints.next_save());
             self.dirs.request_checkpoint();
             match it.stage {

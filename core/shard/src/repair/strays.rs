@@ -1,5 +1,5 @@
-//! Removes the `-stray` directory of a replaced replica once its replacement has been intact and in
-//! the ISR for [`limits::STRAY_RETENTION_MS`]. A restart starts that time again.
+//! Removes the `-stray` directory of a replaced replica, or of truncated records, once the replica
+//! has been intact and in the ISR for [`limits::STRAY_RETENTION_MS`]. A restart starts that again.
 //!
 //! The id in such a name is the first half of the topic id, and a time. No other `-stray` directory
 //! has that form, so the directories of earlier topics and those of Kafka are never removed.
@@ -84,7 +84,7 @@ impl Strays {
         };
         for Stray { dir, name, .. } in self.0.extract_if(.., is_due) {
             sometimes!(fx, "the directory of a replaced replica was removed");
-            let text = format!("removing {name}, because its replacement is in sync");
+            let text = format!("removing {name}, because its replica has been in sync for a day");
             fx.note(Level::Info, text);
             dirs.remove_directory(dir, name, operations, fx);
         }

@@ -232,7 +232,7 @@ impl Shard {
     }
 
     /// Takes an open log out of service, like one that is found corrupt at startup.
-    fn abandon_log(&mut self, now: Now, slot: u32, why: &str, fx: &mut ShardEffects) {
+    pub(super) fn abandon_log(&mut self, now: Now, slot: u32, why: &str, fx: &mut ShardEffects) {
         sometimes!(fx, "an open replica was given up as lost");
         self.fetchers.unfollow(slot);
         self.fail_waiters(slot, ErrorCode::NotLeaderOrFollower, fx);

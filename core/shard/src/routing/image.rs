@@ -9,6 +9,7 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, sometimes};
 use ottla_metadata::{Image, Partition as Metadata, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 
+use crate::checkpoints::SaveScope;
 use crate::partition::placement::assigned_dir;
 use crate::partition::{Partition, Wait};
 use crate::timers::ShardTimer;
@@ -149,6 +150,15 @@ impl Shard {
                 } else if before.isr.contains(&node) && !metadata.isr.contains(&node) {
                     partition.left_isr_at = Some(now.mono);
                 }
+                let has_shrunk = before.isr.iter().any(|it| !metadata.isr.contains(it));
+                if has_shrunk && metadata.leader == node {
+                    // The inventory must not vouch for a replica that misses the next commits.
+                    self.dirs.request_save(SaveScope::Inventory);
+                }
+                if before.isr != metadata.isr || before.elr != metadata.elr {
+                    self.partitions.mark_offsets_changed(slot);
+                }
+                let partition = &mut self.partitions[slot];
                 let was_tiered = partition.settings.log.tiered;
                 if partition.update_settings(settings) {
                     if partition.settings.log.tiered != was_tiered {
@@ -218,6 +228,9 @@ impl Shard {
     /// its role when it opens.
     pub(super) fn assume_role(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
         let partition = &mut self.partitions[slot];
+        if partition.is_damaged() {
+            return self.partitions.mark_dirty(slot); // it may have to nominate a successor
+        }
         if !partition.is_open() {
             return;
         }
@@ -290,6 +303,7 @@ impl Shard {
         self.tail_budget.remove(slot, &partition);
         self.timers.set(ShardTimer::Log(slot), None);
         self.timers.set(ShardTimer::Flush(slot), None);
+        self.comparisons.end(slot, &mut self.timers);
         self.opener
             .on_freed(slot, &mut partition, &mut self.partitions, &mut self.dirs);
     }

@@ -65,6 +65,7 @@ impl Shard {
     fn run_if_read(&mut self, fx: &mut ShardEffects) {
         if self.stage == ShardStage::Reading && self.dirs.are_read() {
             self.stage = ShardStage::Running;
+            self.dirs.apply_inventories();
             fx.reply(ShardReply::Started);
             self.resume_purges();
             self.dirs.start_removals(&mut self.operations, fx);
@@ -102,6 +103,10 @@ impl Shard {
                 fx,
             );
         }
+        if self.is_running() {
+            let timers = &mut self.timers;
+            (self.checkpointer).schedule_inventory(now, &self.partitions, &self.dirs, timers);
+        }
     }
 
     pub(crate) fn on_checkpoint_done(
@@ -113,10 +118,14 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let (dirs, operations) = (&mut self.dirs, &mut self.operations);
-        match self
-            .checkpointer
-            .on_done(dir, seq, result, dirs, operations, fx)
-        {
+        match self.checkpointer.on_done(
+            dir,
+            (seq, result),
+            &mut self.partitions,
+            dirs,
+            operations,
+            fx,
+        ) {
             SaveOutcome::Pending => {}
             SaveOutcome::Durable => self.on_checkpoint_saved(now, dir, fx),
             SaveOutcome::DiskFailed => {

@@ -1,7 +1,7 @@
 //! Routes the completions and events of a partition's log, from opening to closing.
 
 use ottla_log::{LogEvent, LogPhase};
-use ottla_machine::{DiskOutput, Fault, Now, Offset, Op, sometimes};
+use ottla_machine::{DiskOutput, Fault, Name, Now, Offset, Op, sometimes};
 
 use crate::opener::OpenFailure;
 use crate::partition::directory::CheckOutcome;
@@ -79,6 +79,7 @@ impl Shard {
                 LogEvent::Opened => self.on_opened(now, slot, fx),
                 // Only the metadata log requests these.
                 LogEvent::Batch(_) => {}
+                LogEvent::SetAside(name, bytes) => self.on_set_aside(now, slot, name, bytes),
                 LogEvent::Written(_) => self.partitions.mark_dirty(slot),
                 LogEvent::Undone { from } => self.on_undone(now, slot, from, fx),
                 LogEvent::Started(start) => self.on_started(slot, start, fx),
@@ -104,14 +105,23 @@ impl Shard {
         let Some((moved, flushed)) = self.partitions.advance(slot, &mut self.tickets, fx) else {
             return;
         };
-        if moved {
+        if moved || self.partitions[slot].recorded_end != flushed {
             self.partitions.mark_offsets_changed(slot);
+        }
+        if moved {
             self.coordinator_host().on_high_watermark(slot, fx);
         }
         self.fetchers
             .on_log_progress(slot, &mut self.partitions, fx);
         let is_flushed = |wait| matches!(wait, Wait::Flushed(to) if to <= flushed);
         self.retry_parked(now, slot, is_flushed, fx);
+    }
+
+    fn on_set_aside(&mut self, now: Now, slot: u32, name: Name, bytes: u64) {
+        self.truncations.on_set_aside(bytes);
+        if let Some(partition) = self.partitions.get(slot) {
+            self.strays.add(now, partition.dir, name, &mut self.timers);
+        }
     }
 
     /// Handles the deletion of the segments below `start`.
@@ -153,6 +163,7 @@ impl Shard {
         self.assignments.check(slot, partition, &self.dirs);
         self.relocator().on_opened(slot, fx);
         self.assume_role(now, slot, fx);
+        self.partitions[slot].record_opened(&mut self.dirs, fx);
         self.retry_parked(now, slot, |wait| wait == Wait::Open, fx);
         if self.partitions.get(slot).is_none() {
             return; // a retried query found that the topic is deleted

@@ -4,6 +4,7 @@
 use ottla_machine::{LeaderEpoch, NodeId, Now};
 use ottla_replica::{Leader, Replica};
 
+use crate::comparison::{ComparisonView, Verdict};
 use crate::fetchers::{FetchAction, FetcherKey};
 use crate::isr::FetchEffect;
 use crate::partition::{Partition, Wait};
@@ -19,6 +20,9 @@ impl Shard {
         fetched: Option<Vec<Fetched>>,
         fx: &mut ShardEffects,
     ) {
+        if self.comparisons.awaits(leader, number) {
+            return (self.comparisons).on_response(now, leader, fetched, &mut self.partitions, fx);
+        }
         let (partitions, timers) = (&self.partitions, &mut self.timers);
         let Some(key) =
             self.fetchers
@@ -65,6 +69,33 @@ impl Shard {
         }
         self.fetchers
             .apply_quota(now, &self.partitions, &mut self.timers);
+    }
+
+    /// Continues a replica's comparison with the other replicas, if it needs one.
+    pub(super) fn compare(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let needs_visit = |it: &Partition| it.is_unconfirmed || it.is_damaged();
+        let Some(image) = self.metadata.image().filter(|_| self.is_running()) else {
+            return;
+        };
+        if !self.partitions.get(slot).is_some_and(needs_visit) {
+            return self.comparisons.end(slot, &mut self.timers);
+        }
+        let view = ComparisonView {
+            now,
+            slot,
+            generation: self.partitions.generation(slot),
+            partition: &mut self.partitions[slot],
+            dirs: &self.dirs,
+            image,
+        };
+        match self.comparisons.advance(view, &mut self.timers, fx) {
+            None => {}
+            Some(Verdict::Complete) => {
+                self.partitions[slot].is_unconfirmed = false;
+                self.assume_role(now, slot, fx);
+            }
+            Some(Verdict::Incomplete(why)) => self.abandon_log(now, slot, &why, fx),
+        }
     }
 
     /// Reopens the logs that are ready for their truncation.

@@ -8,6 +8,7 @@ use ottla_log::Log;
 use ottla_machine::{Emit, Now, Spend};
 use ottla_protocol::ErrorCode;
 
+use crate::checkpoints::SaveScope;
 use crate::partition::Partition;
 use crate::timers::ShardTimer;
 use crate::{Shard, ShardEffects, ShardStage, cleaner, limits};
@@ -49,6 +50,7 @@ impl Shard {
             self.relocate_some(now, fx);
             self.fetchers
                 .fetch_some(&self.partitions, &self.dirs, &mut self.operations, fx);
+            self.comparisons.send_some(&mut self.operations, fx);
         }
         self.checkpoint_some(now, fx);
         if self.stage == ShardStage::Stopping && self.journals.are_stopped() {
@@ -76,6 +78,7 @@ impl Shard {
                     || self.coordinators.has_work()
                     || self.fetchers.has_work(&self.dirs)
                     || self.relocations.has_work()
+                    || self.comparisons.has_work()
             }
             ShardStage::Stopping => {
                 self.journals.are_stopped() && self.shutdown.has_work(&self.partitions, &self.dirs)
@@ -90,7 +93,10 @@ impl Shard {
 
     fn on_timer(&mut self, now: Now, timer: ShardTimer, fx: &mut ShardEffects) {
         match timer {
-            ShardTimer::Log(slot) => self.partitions.mark_dirty(slot),
+            ShardTimer::Inventory => self.dirs.request_save(SaveScope::Inventory),
+            ShardTimer::Log(slot) | ShardTimer::Comparison(slot) => {
+                self.partitions.mark_dirty(slot)
+            }
             ShardTimer::Flush(slot) => self.partitions.on_flush_timer(slot),
             ShardTimer::Checkpoint => self.dirs.request_checkpoint(),
             ShardTimer::Retention => self.retention.restart(),
@@ -187,6 +193,7 @@ impl Shard {
             return self.settle_unavailable(slot, fx);
         }
         if partition.is_damaged() {
+            self.compare(now, slot, fx);
             return self.settle_unavailable(slot, fx);
         }
         let Some(replica) = partition.replica_mut() else {
@@ -204,6 +211,9 @@ impl Shard {
         }
         cleaner::issue_job(slot, &mut self.partitions, &mut self.operations, fx);
         self.advance(now, slot, fx);
+        self.compare(now, slot, fx);
+        self.checkpointer
+            .unpin(slot, &mut self.partitions, &mut self.dirs, fx);
         self.partitions
             .sync(now, slot, &mut self.operations, &mut self.timers, fx);
         self.tail_budget.count(slot, &mut self.partitions);

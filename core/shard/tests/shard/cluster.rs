@@ -171,6 +171,38 @@ impl Cluster {
         }));
     }
 
+    /// Elects a leader that is not in sync, which then reports its recovery.
+    pub fn elect_uncleanly(&mut self, id: u8, index: i32, leader: i32) {
+        let change = PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            ..PartitionChangeRecord::default()
+        };
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            leader,
+            isr: Some(vec![leader]),
+            leader_recovery_state: 1,
+            ..change.clone()
+        }));
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            leader_recovery_state: 0,
+            ..change
+        }));
+    }
+
+    /// Fences a broker.
+    pub fn fence(&mut self, broker_id: i32) {
+        let image = self.image();
+        let broker = image.broker(NodeId(broker_id)).expect("a broker");
+        let change = BrokerRegistrationChangeRecord {
+            broker_id,
+            broker_epoch: broker.epoch,
+            fenced: 1,
+            ..BrokerRegistrationChangeRecord::default()
+        };
+        self.apply(MetadataRecord::BrokerRegistrationChange(change));
+    }
+
     /// Moves a partition to a single replica on another node.
     pub fn reassign(&mut self, id: u8, index: i32, node: i32) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {

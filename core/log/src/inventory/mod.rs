@@ -1,0 +1,195 @@
+//! The inventory of a log: a description of its durable data, which the owner stores outside the
+//! partition directory and passes to the next opening. Kafka's files cannot show that a segment is
+//! missing, or that a batch after the recovery point was durable. `file` has the stored format.
+//!
+//! Invariants:
+//! - Durable data only: an inventory describes only flushed records.
+//! - Recorded before removed: a segment is deleted or compacted only once no stored inventory
+//!   lists it. The owner reports that with [`Pins`].
+
+mod file;
+
+use ottla_machine::{Emit, LeaderEpoch, Offset};
+
+use crate::segments::Segment;
+use crate::{Log, LogPhase};
+
+pub use file::{FILE, InventoryEntry, InventoryFile};
+
+/// The durable data of one log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// The offset below which all records are durable.
+    pub end: Offset,
+    /// The segments that must exist, in offset order.
+    pub segments: Vec<ListedSegment>,
+    /// The leader epochs that start below `end`, with their start offsets.
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+/// A segment that must exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListedSegment {
+    /// Its base offset.
+    pub base: Offset,
+    /// Its smallest possible size, or 0 if it is about to be compacted or truncated.
+    pub bytes: u64,
+    /// The smallest possible number of entries in its transaction index.
+    pub aborted: u32,
+}
+
+/// The segments that a stored inventory may list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pins {
+    /// Segments from this base offset on must not be deleted.
+    kept_from: Offset,
+    /// Segments from this base offset on must not be compacted.
+    unchanged_from: Offset,
+}
+
+impl Pins {
+    /// No segment is listed.
+    pub const NONE: Pins = Pins::from(Offset(i64::MAX));
+    /// Any segment may be listed.
+    pub const ALL: Pins = Pins::from(Offset(i64::MIN));
+
+    const fn from(base: Offset) -> Pins {
+        Pins {
+            kept_from: base,
+            unchanged_from: base,
+        }
+    }
+
+    /// The segments that either value pins.
+    #[must_use]
+    pub fn union(self, other: Pins) -> Pins {
+        Pins {
+            kept_from: self.kept_from.min(other.kept_from),
+            unchanged_from: self.unchanged_from.min(other.unchanged_from),
+        }
+    }
+
+    pub(crate) fn allow_deletion(self, base: i64) -> bool {
+        base < self.kept_from.0
+    }
+
+    pub(crate) fn allow_compaction(self, base: i64) -> bool {
+        base < self.unchanged_from.0
+    }
+}
+
+impl Inventory {
+    /// The segments that this inventory pins while it is stored.
+    pub fn pins(&self) -> Pins {
+        let base_of = |it: Option<&ListedSegment>| it.map_or(Offset(i64::MAX), |it| it.base);
+        Pins {
+            kept_from: base_of(self.segments.first()),
+            unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
+        }
+    }
+
+    /// Removes everything that a truncation to `end` may remove.
+    pub fn truncate(&mut self, end: Offset) {
+        self.end = self.end.min(end);
+        self.epochs.retain(|(_, start)| *start < end);
+        self.segments.retain(|it| it.base < end);
+        if let Some(last) = self.segments.last_mut() {
+            last.bytes = 0;
+            last.aborted = 0;
+        }
+    }
+
+    /// The leader epoch of the last durable record, or `NONE`.
+    pub fn last_epoch(&self) -> LeaderEpoch {
+        let last = self.epochs.last();
+        last.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
+    }
+
+    /// Describes the first listed segment that is missing or too short. `len_of` returns the size
+    /// of the segment file with a base offset, if it exists.
+    pub fn first_loss(&self, len_of: impl Fn(Offset) -> Option<u64>) -> Option<String> {
+        self.segments.iter().find_map(|listed| {
+            let name = format!("{:020}.log", listed.base.0);
+            match len_of(listed.base) {
+                None => Some(format!(
+                    "{name} is missing, but {FILE} shows that it was never deleted"
+                )),
+                Some(len) if len < listed.bytes => Some(format!(
+                    "{name} has {len} bytes, but {FILE} shows that at least {} were durable",
+                    listed.bytes
+                )),
+                Some(_) => None,
+            }
+        })
+    }
+}
+
+impl Log {
+    /// Describes the durable data, apart from segments that are about to be deleted or compacted.
+    pub fn inventory(&self) -> Inventory {
+        let epochs = self.epochs.known().entries().iter();
+        let epochs = epochs.take_while(|(_, start)| *start < self.flushed);
+        let segments = self.segments.values();
+        Inventory {
+            end: self.flushed,
+            segments: segments.filter_map(|it| self.listed(it)).collect(),
+            epochs: epochs.copied().collect(),
+        }
+    }
+
+    fn listed(&self, segment: &Segment) -> Option<ListedSegment> {
+        let base = Offset(segment.base);
+        if segment.size == 0 || segment.end <= self.start || self.flushed <= base {
+            return None;
+        }
+        let exists = ListedSegment {
+            base,
+            bytes: 0,
+            aborted: 0,
+        };
+        let compaction = self.compaction.running.as_ref();
+        if compaction.is_some_and(|it| it.may_replace(segment.base)) {
+            // A compacted segment has the name of the first one that it replaces.
+            let is_first = self.segments.keys().next() == Some(&segment.base);
+            return is_first.then_some(exists);
+        }
+        if self.flushed < segment.end {
+            return Some(ListedSegment { bytes: 1, ..exists });
+        }
+        let aborted = self.aborted.count(base, segment.end);
+        Some(ListedSegment {
+            base,
+            bytes: segment.size,
+            aborted: u32::try_from(aborted).unwrap_or(u32::MAX),
+        })
+    }
+
+    /// Makes a log that has just started to open check its files against a stored inventory.
+    pub fn check_against(&mut self, inventory: Inventory) {
+        if let Some(opening) = &mut self.opening {
+            opening.inventory = inventory;
+        }
+    }
+
+    /// Pins further segments, because the owner is about to store an inventory.
+    pub fn pin(&mut self, pins: Pins) {
+        self.pins = self.pins.union(pins);
+    }
+
+    /// Replaces the pins with those of the stored inventories, and resumes deletions.
+    pub fn unpin(&mut self, remaining: Pins, fx: &mut impl Emit) {
+        let has_changed = std::mem::replace(&mut self.pins, remaining) != remaining;
+        if has_changed && self.phase == LogPhase::Open {
+            self.remove_dropped(fx);
+        }
+    }
+
+    /// Whether a deletion or a compaction waits for the owner to store a new inventory.
+    pub fn awaits_inventory(&self) -> bool {
+        let dropped = self.retention.dropped.back();
+        let compaction = self.compaction.running.as_ref();
+        let is_pinned = dropped.is_some_and(|base| !self.pins.allow_deletion(*base))
+            || compaction.is_some_and(|it| it.is_pinned(self));
+        is_pinned && self.phase == LogPhase::Open
+    }
+}

@@ -1,0 +1,86 @@
+//! Compares a log's files with its stored inventory, to find durable data that is gone.
+//!
+//! Without an inventory, nothing is listed and every check passes.
+
+use ottla_machine::{Emit, LeaderEpoch, Level, Offset, plant, sometimes};
+use ottla_record::Header;
+
+use crate::checkpoint::RECOVERY_POINTS;
+use crate::disk::file_names::FileName;
+use crate::indexes::ABORTED_ENTRY;
+use crate::open::Opening;
+use crate::open::segment_scan::SegmentScan;
+
+impl Opening {
+    /// Returns an error message if a listed segment is missing or too short.
+    pub(super) fn lost_segment(&self, fx: &mut impl Emit) -> Option<String> {
+        plant!(fx, "missing-segment-taken-for-deleted" => return None);
+        let len_of = |base: Offset| {
+            let segment = self.found.get(&FileName::Segment(base.0));
+            let swapped = self.found.get(&FileName::SwappedSegment(base.0));
+            segment.or(swapped).copied()
+        };
+        let loss = self.inventory.first_loss(len_of)?;
+        sometimes!(fx, "a durable segment was missing or too short");
+        Some(format!(
+            "{loss}. No files were changed. Restore the directory from a backup. To serve the \
+             remaining records instead, stop the node, remove the clean-shutdown marker and this \
+             partition's line in {RECOVERY_POINTS}, and start it again"
+        ))
+    }
+
+    /// Rebuilds the transaction indexes that lack entries. Otherwise `read_committed` consumers
+    /// would see aborted records.
+    pub(super) fn rebuild_lost_aborts(&mut self, fx: &mut impl Emit) {
+        let lost = self.inventory.segments.iter().find(|listed| {
+            let index = self.found.get(&FileName::TransactionIndex(listed.base.0));
+            index.copied().unwrap_or(0) < u64::from(listed.aborted) * ABORTED_ENTRY as u64
+        });
+        let Some(base) = lost.map(|listed| listed.base.0) else {
+            return;
+        };
+        // A crash leaves the segments from the recovery point on without their indexes.
+        if base < self.first || !self.recovers() {
+            let text = format!("the transaction index of segment {base} is lost; rebuilding it");
+            self.log.note(Level::Warn, &text, fx);
+            self.validate_from(base);
+        }
+    }
+
+    /// Replaces the leader epochs of the inventory's records, because neither the checkpoint file
+    /// nor the batches have a checksum for them.
+    pub(super) fn restore_epochs(&mut self) {
+        if self.inventory.epochs.is_empty() {
+            return;
+        }
+        let loaded = self.log.epochs.known().entries();
+        let later = loaded.iter().filter(|it| self.inventory.end <= it.1);
+        let restored: Vec<(LeaderEpoch, Offset)> =
+            self.inventory.epochs.iter().chain(later).copied().collect();
+        let shared = loaded.iter().zip(&restored).take_while(|(a, b)| a == b);
+        let shared = shared.count();
+        let differing = loaded.get(shared).into_iter().chain(restored.get(shared));
+        if let Some(from) = differing.map(|(_, start)| *start).min() {
+            self.log.epochs.load(restored);
+            self.log.epochs.differ_from(from);
+        }
+    }
+
+    /// The offset below which the inventory determines the leader epochs.
+    pub(super) fn epochs_known_to(&self) -> Offset {
+        match self.inventory.epochs.is_empty() {
+            true => Offset(0),
+            false => self.inventory.end,
+        }
+    }
+
+    /// Whether a batch skips the inventory's end, at which a batch ended. Its base offset, which the
+    /// CRC does not cover, is corrupt then.
+    pub(super) fn skips_durable_end(&self, scanning: &SegmentScan, header: &Header) -> bool {
+        let end = self.inventory.end.0;
+        let expected = scanning.expected.0;
+        let follows_gap = scanning.validated && expected < header.base_offset;
+        let is_dense = !self.log.config.compact && self.log.compaction.cleaned.0 <= expected;
+        follows_gap && is_dense && expected < end && end < header.next_offset()
+    }
+}

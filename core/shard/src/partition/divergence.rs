@@ -1,0 +1,155 @@
+//! Decides where a follower truncates when its log diverges from the leader's, and whether it may.
+//!
+//! Invariants
+//! - A follower removes records below its high watermark only after an unclean election. Otherwise
+//!   the leader has lost them, and this replica may have the last copy.
+//! - After an unclean election, the removed records are set aside. A follower learns of commits
+//!   late, so those above its high watermark may be committed too.
+
+use ottla_log::Log;
+use ottla_machine::{LeaderEpoch, Level, Offset, plant, sometimes};
+use ottla_protocol::ErrorCode;
+use ottla_replica::Replica;
+
+use super::Partition;
+use super::truncation::TruncationTarget;
+use crate::{Fetched, ShardEffects};
+
+impl Partition {
+    /// Whether the follower must keep the records that the leader's response would make it remove.
+    /// It then logs an error.
+    pub fn refuses_truncation(
+        &mut self,
+        part: &Fetched,
+        target: TruncationTarget,
+        fx: &mut ShardEffects,
+    ) -> bool {
+        let replica = self.replica().expect("a follower has a log");
+        let high_watermark = replica.high_watermark();
+        let end = leaders_end(self.settings.log.compact, part, target, high_watermark);
+        plant!(fx, "committed-records-truncated" => let end = high_watermark);
+        if high_watermark <= end || self.may_discard_committed(target) {
+            return false;
+        }
+        sometimes!(fx, "a follower refused to truncate committed records");
+        let remedy = match replica.log().latest_epoch() == part.leader_epoch {
+            // Even an unclean election starts a new epoch, so the controllers have reused this one.
+            true => "Check whether that node and the controllers were restored from a backup",
+            false => {
+                "Stop that node, and elect this replica if the partition has no leader then (ottla \
+                 cluster elect --unclean). To give the records up instead, set \
+                 unclean.leader.election.enable=true on the topic"
+            }
+        };
+        let text = format!(
+            "{}: the leader, node {}, has lost committed records (offsets {end} to {}), so this \
+             replica keeps them and stops replicating. {remedy}",
+            self.dir_name,
+            self.metadata.leader,
+            high_watermark.plus(-1)
+        );
+        self.report_once(Level::Error, text, fx);
+        self.refused_truncation_in = Some(part.leader_epoch);
+        true
+    }
+
+    /// Whether the replica keeps committed records that its current leader lacks.
+    pub fn is_refusing_truncation(&self) -> bool {
+        self.refused_truncation_in == Some(self.metadata.leader_epoch)
+    }
+
+    /// Whether a truncation removes records from before an unclean election.
+    pub(super) fn may_discard_committed(&self, target: TruncationTarget) -> bool {
+        let Some(log) = self.replica().map(Replica::log) else {
+            return false;
+        };
+        let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
+        if log.assigned() <= end || self.remote_state.is_some() {
+            return false; // the leader has deleted or uploaded these records
+        }
+        let own = log.latest_epoch();
+        let current = self.metadata.leader_epoch;
+        // The setting also covers an election that a snapshot has forgotten. An epoch that no leader
+        // has had is corrupt, or shows that the controllers have lost elections.
+        own < self.metadata.unclean_epoch
+            || own < current && self.settings.allows_unclean_elections
+            || current < own
+    }
+}
+
+/// The offset from which the leader certainly lacks this replica's records.
+fn leaders_end(
+    is_compacted: bool,
+    part: &Fetched,
+    target: TruncationTarget,
+    high_watermark: Offset,
+) -> Offset {
+    let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
+    match part.diverging {
+        // Compaction can hide where an epoch ends. A follower then truncates further than necessary,
+        // and fetches the same records again.
+        Some((_, epoch_end)) if is_compacted => {
+            let is_in_first_gap = epoch_end <= part.log_start;
+            match is_in_first_gap && high_watermark <= part.high_watermark {
+                true => high_watermark,
+                false => epoch_end,
+            }
+        }
+        _ => end,
+    }
+}
+
+/// Decides how a follower truncates after an error or a diverging epoch, if at all.
+pub(crate) fn truncation_target(
+    replica: &Replica,
+    part: &Fetched,
+    fx: &mut ShardEffects,
+) -> Option<TruncationTarget> {
+    let log = replica.log();
+    let end = match part.error {
+        None => {
+            plant!(fx, "diverged-log-not-truncated" => return None);
+            let end = divergence_offset(log, part.diverging?);
+            plant!(fx, "truncated-to-own-high-watermark" => let end = end.min(replica.high_watermark()));
+            end
+        }
+        Some(error) if !is_out_of_range(error) => return None,
+        // No leader has had such an epoch. It is corrupt: no checksum covers it on disk.
+        Some(_) if log.latest_epoch() > part.leader_epoch => {
+            log.epoch_end(part.leader_epoch).1.max(log.start_offset())
+        }
+        Some(_) if part.log_start > log.assigned() => {
+            return Some(TruncationTarget::RestartAt(part.log_start));
+        }
+        // The leader was elected without all records (`unclean.leader.election.enable`).
+        Some(_) if (Offset(0)..log.assigned()).contains(&part.log_end) => part.log_end,
+        Some(_) => return None,
+    };
+    sometimes!(fx, "a follower's log diverged from its leader's");
+    // After an unclean election, the leader's log may end below this log's start offset.
+    Some(match end < log.local_start() {
+        true => TruncationTarget::RestartAt(end.min(log.start_offset())),
+        false => TruncationTarget::EndAt(end),
+    })
+}
+
+/// The end of the prefix that a follower shares with a leader whose `epoch` ends at `end`. The
+/// follower may have later epochs that the leader has never seen (KIP-279).
+fn divergence_offset(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
+    match log.epoch_end(epoch) {
+        (LeaderEpoch::NONE, _) => log.start_offset(),
+        (known, own) if known == epoch => own.min(end),
+        (_, own) => {
+            plant!(log.switch(), "truncated-to-leaders-epoch-end" => return end);
+            own
+        }
+    }
+}
+
+/// Whether the leader has no data at the fetch offset, possibly because it was tiered (KIP-405).
+pub fn is_out_of_range(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage
+    )
+}

@@ -1,0 +1,248 @@
+//! The inventory reveals the loss of durable data that Kafka's files cannot show, and never mistakes
+//! a deletion for a loss.
+
+use bytes::Bytes;
+use ottla_log::checkpoint::RECOVERY_POINTS;
+use ottla_log::inventory::FILE;
+use ottla_machine::{LeaderEpoch, Level, Offset};
+use ottla_media::Fate;
+use ottla_record::{ABORT, BuilderSettings, control_batch, end_transaction_value};
+use ottla_shard::{Answer, Query, limits};
+
+use crate::cluster::Cluster;
+use crate::compaction::record;
+use crate::disk::Disk;
+use crate::replication::{following_in_small_segments, give, led};
+use crate::world::{Setting, World};
+
+pub fn segment(base: i64) -> String {
+    format!("{base:020}.log")
+}
+
+/// Lets the inventory, but not Kafka's checkpoints, record the current state.
+pub fn save_inventory(world: &mut World) {
+    world.run();
+    world.pass(limits::INVENTORY_DELAY_MS);
+}
+
+/// A partition without other replicas, with five records in a segment each.
+fn five_segments(policy: &str) -> World {
+    let mut world = World::new(Setting::seed(1));
+    world.cluster.topic("t", 1, 1);
+    world.cluster.config("t", "internal.segment.bytes", "100");
+    world.cluster.config("t", "cleanup.policy", policy);
+    let mut world = world.up();
+    for value in ["a", "b", "c", "d", "e"] {
+        world.produce(1, 0, -1, value);
+        world.run();
+    }
+    save_inventory(&mut world);
+    world
+}
+
+/// Ends the process with a kill or a clean shutdown.
+pub fn end(mut world: World, is_clean: bool) -> (Disk, Cluster) {
+    if is_clean {
+        assert!(world.stop());
+    }
+    let (media, cluster) = world.killed();
+    (Disk::over(media), cluster)
+}
+
+pub fn start(disk: Disk, cluster: Cluster, clean: bool) -> World {
+    let setting = Setting {
+        clean,
+        ..Setting::seed(1)
+    };
+    let mut world = World::over(disk.media, cluster, setting).up();
+    world.pass(limits::BACKGROUND_OPEN_DELAY_MS);
+    world
+}
+
+pub fn edit(disk: &mut Disk, dir: &str, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    let path = format!("{dir}/{name}");
+    let bytes = disk.bytes(path.trim_start_matches('/'));
+    let mut bytes = bytes.expect("the file exists").to_vec();
+    change(&mut bytes);
+    disk.put(dir, name, &bytes);
+}
+
+pub fn flip_last_bit(bytes: &mut [u8]) {
+    *bytes.last_mut().expect("the file is not empty") ^= 1;
+}
+
+/// Removes a segment with its indexes and its snapshot.
+fn remove_segment(disk: &mut Disk, base: i64) {
+    for name in disk.names("t-0") {
+        if name.starts_with(&format!("{base:020}")) {
+            disk.media.unlink(&format!("t-0/{name}")).expect("a file");
+        }
+    }
+}
+
+fn is_rejected(world: &World) -> bool {
+    world.shard.logs().next().expect("a replica").damaged
+}
+
+fn files(disk: &Disk) -> Vec<(String, Option<Bytes>)> {
+    let names = disk.names("t-0").into_iter();
+    let with_bytes = |name: String| (name.clone(), disk.bytes(&format!("t-0/{name}")));
+    names.map(with_bytes).collect()
+}
+
+fn segments(disk: &Disk) -> usize {
+    let names = disk.names("t-0");
+    names.iter().filter(|it| it.ends_with(".log")).count()
+}
+
+#[test]
+fn missing_or_shortened_segment_is_detected_anywhere_in_the_log() {
+    let cases = [("delete", false), ("delete", true), ("compact", false)];
+    for (policy, is_clean) in cases {
+        for (base, is_removed) in [0, 2, 4]
+            .into_iter()
+            .flat_map(|it| [(it, true), (it, false)])
+        {
+            let (mut disk, cluster) = end(five_segments(policy), is_clean);
+            match is_removed {
+                true => remove_segment(&mut disk, base),
+                false => edit(&mut disk, "t-0", &segment(base), Vec::clear),
+            }
+            let before = files(&disk);
+            let world = start(disk, cluster, is_clean);
+            assert!(is_rejected(&world), "{policy}, {is_clean}, {base}");
+            assert_eq!(files(&world.disk), before);
+            let names_it = |(level, text): &(Level, String)| {
+                *level == Level::Error && text.contains(&segment(base))
+            };
+            assert!(world.notes.iter().any(names_it), "{:?}", world.notes);
+        }
+    }
+}
+
+#[test]
+fn missing_directory_is_detected_after_a_crash() {
+    let (mut disk, cluster) = end(five_segments("delete"), false);
+    disk.empty("t-0", true);
+    assert!(is_rejected(&start(disk, cluster, false)));
+}
+
+#[test]
+fn corrupt_batch_beyond_the_recovery_point_is_not_taken_for_a_torn_write() {
+    let flips: [fn(&mut Vec<u8>); 2] = [|it| flip_last_bit(it), |it| it[6] ^= 1];
+    for flip in flips {
+        let (mut disk, cluster) = end(five_segments("delete"), false);
+        edit(&mut disk, "t-0", &segment(4), flip);
+        let before = disk.bytes(&format!("t-0/{}", segment(4)));
+        let world = start(disk, cluster, false);
+        assert!(is_rejected(&world));
+        assert_eq!(world.disk.bytes(&format!("t-0/{}", segment(4))), before);
+    }
+}
+
+#[test]
+fn operator_accepts_a_loss_by_editing_the_recovery_points() {
+    let (mut disk, cluster) = end(five_segments("delete"), true);
+    remove_segment(&mut disk, 0);
+    disk.put("", RECOVERY_POINTS, b"0\n1\n__cluster_metadata 0 1\n");
+    let mut world = start(disk, cluster, false);
+    assert_eq!(world.all(1, 0).len(), 4);
+    let (disk, cluster) = end(world, false);
+    assert!(!is_rejected(&start(disk, cluster, false)));
+}
+
+#[test]
+fn corrupt_log_start_checkpoint_hides_no_record() {
+    let mut world = five_segments("delete");
+    world.query(1, 0, Query::DeleteRecords { before: 1 });
+    let (mut disk, cluster) = end(world, true);
+    disk.put("", "log-start-offset-checkpoint", b"0\n1\nt 0 3\n");
+    assert_eq!(start(disk, cluster, true).all(1, 0).len(), 4);
+}
+
+#[test]
+fn corrupt_inventory_is_ignored() {
+    let (mut disk, cluster) = end(five_segments("delete"), true);
+    edit(&mut disk, "", FILE, |it| it[40] ^= 1);
+    let mut world = start(disk, cluster, true);
+    assert_eq!(world.all(1, 0).len(), 5);
+    assert!(world.notes.iter().any(|(_, text)| text.contains(FILE)));
+}
+
+#[test]
+fn corrupt_leader_epochs_are_restored() {
+    let mut world = five_segments("delete");
+    world.cluster.elect(1, 0, 1);
+    world.follow();
+    world.produce(1, 0, -1, "in epoch 1");
+    world.run();
+    let (mut disk, cluster) = end(world, true);
+    disk.put("t-0", "leader-epoch-checkpoint", b"0\n2\n0 0\n1 1\n");
+    let query = Query::EpochEnd {
+        current_leader_epoch: LeaderEpoch::NONE,
+        leader_epoch: LeaderEpoch(0),
+    };
+    let Answer::EpochEnd { end_offset, .. } = start(disk, cluster, true).query(1, 0, query) else {
+        panic!("the leader knows the epoch");
+    };
+    assert_eq!(end_offset, Offset(5));
+}
+
+#[test]
+fn missing_transaction_index_is_rebuilt() {
+    let settings = |base_offset, base_sequence| BuilderSettings {
+        base_offset,
+        leader_epoch: 1,
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence,
+        transactional: true,
+        ..BuilderSettings::default()
+    };
+    let marker = control_batch(
+        settings(1, -1),
+        1_000,
+        &[(ABORT, &end_transaction_value(0))],
+    );
+    let batches = [record(settings(0, 0), "k", None), marker, led(2, 1, &["a"])];
+    let mut world = following_in_small_segments(1);
+    give(&mut world, 0, |it| it.records = batches.concat().into());
+    let (mut disk, cluster) = end(world, true);
+    let index = format!("t-0/{:020}.txnindex", 1);
+    disk.media.unlink(&index).expect("the index exists");
+    let world = start(disk, cluster, true);
+    let replica = world.shard.logs().next().expect("a replica");
+    assert_eq!(replica.aborted(Offset(0), Offset(3)), [(7, 0)]);
+}
+
+#[test]
+fn crash_at_any_step_of_a_deletion_or_a_compaction_is_no_loss() {
+    for policy in ["delete", "compact"] {
+        let mut world = five_segments(policy);
+        world.cluster.config("t", "retention.bytes", "1");
+        world.now = crate::world::at(world.now.wall.0 + 15_000);
+        world.follow();
+        while !world.is_idle() {
+            world.turn();
+            for fate in [Fate::Old, Fate::New] {
+                let mut media = world.disk.media.clone();
+                media.power_cut(|_| fate);
+                let restarted = World::over(media, world.cluster.clone(), Setting::seed(1)).up();
+                assert!(!is_rejected(&restarted), "{:?}", restarted.notes);
+            }
+        }
+        assert!(segments(&world.disk) < 5, "{policy}");
+    }
+}
+
+#[test]
+fn retention_frees_a_disk_that_is_too_full_for_the_inventory() {
+    let mut world = five_segments("delete");
+    world.disk.full = true;
+    world.cluster.config("t", "retention.bytes", "1");
+    world.follow();
+    world.run();
+    assert_eq!(segments(&world.disk), 1);
+    let (disk, cluster) = end(world, false);
+    assert!(!is_rejected(&start(disk, cluster, false)));
+}

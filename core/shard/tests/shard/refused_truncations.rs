@@ -1,0 +1,118 @@
+//! A follower gives up committed records only after an unclean election, and then sets them aside.
+
+use bytes::Bytes;
+use ottla_machine::{LeaderEpoch, Level, Offset};
+use ottla_protocol::ErrorCode;
+use ottla_shard::{Fetched, limits};
+
+use crate::inventory::{end, save_inventory, start};
+use crate::replication::{following, following_in_small_segments, give, led};
+use crate::world::World;
+
+fn batches() -> Vec<Bytes> {
+    (0..4)
+        .map(|offset| led(offset, 1, &["committed"]))
+        .collect()
+}
+
+/// Replicates four records, of which the follower knows three to be committed.
+fn with_records(mut world: World) -> World {
+    give(&mut world, 0, |it| {
+        it.records = batches().concat().into();
+        it.high_watermark = Offset(3);
+    });
+    world
+}
+
+/// Applies a new leader epoch, and lets the leader report that its log ends at offset 1.
+fn diverge(world: &mut World, response: fn(&mut Fetched)) {
+    world.follow();
+    world.run();
+    // The fetch of the earlier epoch is still in flight.
+    give(world, 4, |_| {});
+    give(world, 4, response);
+}
+
+fn diverging(fetched: &mut Fetched) {
+    fetched.diverging = Some((LeaderEpoch(1), Offset(1)));
+}
+
+fn out_of_range(fetched: &mut Fetched) {
+    fetched.error = Some(ErrorCode::OffsetOutOfRange);
+    fetched.log_end = Offset(1);
+}
+
+fn log_end(world: &World) -> i64 {
+    world.shard.logs().next().expect("a replica").assigned.0
+}
+
+fn set_aside(world: &World) -> Vec<u8> {
+    let mut strays = world.disk.names("");
+    strays.retain(|it| it.ends_with("-stray"));
+    let paths = strays.iter().flat_map(|dir| {
+        let names = world.disk.names(dir).into_iter();
+        names.map(move |name| format!("{dir}/{name}"))
+    });
+    paths
+        .flat_map(|it| world.disk.bytes(&it).expect("a file"))
+        .collect()
+}
+
+#[test]
+fn follower_keeps_committed_records_that_a_cleanly_elected_leader_lacks() {
+    for response in [diverging, out_of_range] {
+        let mut world = with_records(following(1));
+        world.cluster.elect(1, 0, 2);
+        diverge(&mut world, response);
+        assert_eq!(log_end(&world), 4);
+        let (level, text) = world.notes.last().expect("a message");
+        assert!(
+            *level == Level::Error && text.contains("offsets 1 to 2"),
+            "{text}"
+        );
+
+        // The operator gives the records up.
+        world
+            .cluster
+            .config("t", "unclean.leader.election.enable", "true");
+        world.follow();
+        world.pass(limits::REPLICATION_BACKOFF_MS);
+        give(&mut world, 4, response);
+        assert_eq!(log_end(&world), 1);
+    }
+}
+
+#[test]
+fn follower_remembers_its_high_watermark_through_a_crash() {
+    let mut world = with_records(following(1));
+    save_inventory(&mut world);
+    let (disk, mut cluster) = end(world, false);
+    cluster.elect(1, 0, 2);
+    let mut world = start(disk, cluster, false);
+    give(&mut world, 4, diverging);
+    assert_eq!(log_end(&world), 4);
+}
+
+#[test]
+fn unclean_election_sets_the_truncated_records_aside() {
+    for world in [following(1), following_in_small_segments(1)] {
+        let mut world = with_records(world);
+        world.cluster.elect_uncleanly(1, 0, 2);
+        // A later clean election does not hide it.
+        world.cluster.elect(1, 0, 2);
+        diverge(&mut world, diverging);
+        assert_eq!(log_end(&world), 1);
+        assert_eq!(set_aside(&world), batches()[1..].concat());
+    }
+}
+
+#[test]
+fn uncommitted_records_are_truncated_without_a_copy() {
+    let mut world = with_records(following(1));
+    world.cluster.elect(1, 0, 2);
+    diverge(&mut world, |it| {
+        it.diverging = Some((LeaderEpoch(1), Offset(3)))
+    });
+    assert_eq!(log_end(&world), 3);
+    assert_eq!(set_aside(&world), []);
+}
