@@ -71,6 +71,8 @@ def test_backup_copied_over_a_crashed_directory_is_served_unchanged(node, tmp_pa
     ottla = node(brokers.Ottla)
     values = killed_with_journaled_records(ottla)
     assert read_everywhere(ottla.start()) == [values] * PARTITIONS
+    # A backup without an inventory would leave the later one in place, which lists longer segments.
+    brokers.wait_until((ottla.data / ".ottla_inventory").exists, "the inventory")
     end(ottla, how)
     shutil.copytree(ottla.data, tmp_path / "backup")
     killed_with_journaled_records(ottla, b"later")
@@ -86,6 +88,8 @@ def test_journal_is_dropped_after_a_clean_shutdown_of_a_broker_that_ignored_it(n
     values = killed_with_journaled_records(ottla)
     [journal] = ottla.data.glob("__ottla_journal*")
     shutil.move(journal, tmp_path / "journal")
+    # A broker that ignores the journal ignores the inventory too, which may list the torn records.
+    (ottla.data / ".ottla_inventory").unlink(missing_ok=True)
     for segment in ottla.data.glob("wide-*/*.log"):
         os.truncate(segment, segment.stat().st_size - 20)
     assert read_everywhere(ottla.start()) == [values[:-1]] * PARTITIONS
