@@ -31,6 +31,9 @@ const INQUIRY_AFTER_MS: i64 = 1_250;
 const LEASE_MS: i64 = silence::DETECTION_MS;
 /// How long the other brokers have to respond. It exceeds the timeout of one query.
 const INQUIRY_MS: i64 = 2_250;
+/// How long a confirmation takes to reopen a closed broker. The controller may have unfenced it
+/// before it has fetched the metadata about its replacement.
+const REOPEN_MS: i64 = 2_000;
 const QUERY_INTERVAL_MS: i64 = 250;
 /// How long the metadata log may lack space.
 const FULL_DISK_MS: i64 = 2_000;
@@ -53,6 +56,8 @@ struct Witness {
     is_in_flight: bool,
     confirmed_at: Option<Time>,
     reports_fenced: bool,
+    /// A fenced broker may be outdated or gone for good, so only its refusals count.
+    is_fenced: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,9 +74,11 @@ pub(crate) struct Lease {
     confirmed_at: Time,
     /// Since when the queries have found no such majority.
     unconfirmed_since: Option<Time>,
-    /// The other live brokers, while they are being queried.
+    /// The other brokers, while they are being queried.
     witnesses: BTreeMap<NodeId, Witness>,
     query_at: Time,
+    /// The latest time in this inquiry at which its results closed the gate.
+    closed_at: Option<Time>,
 }
 
 impl Lease {
@@ -124,6 +131,7 @@ impl Lease {
     pub fn end_inquiry(&mut self) {
         self.witnesses.clear();
         self.unconfirmed_since = None;
+        self.closed_at = None;
     }
 
     /// When [`Lease::due_queries`] is due.
@@ -132,13 +140,15 @@ impl Lease {
             .max(self.current_at.after_ms(INQUIRY_AFTER_MS))
     }
 
-    /// Returns the brokers to query now. `others` are the other live brokers.
-    pub fn due_queries(&mut self, now: Time, others: &[NodeId]) -> Vec<NodeId> {
+    /// Returns the brokers to query now, among the other `live` ones and the `fenced` ones.
+    pub fn due_queries(&mut self, now: Time, live: &[NodeId], fenced: &[NodeId]) -> Vec<NodeId> {
         self.query_at = now.after_ms(QUERY_INTERVAL_MS);
-        self.witnesses.retain(|id, _| others.contains(id));
+        self.witnesses
+            .retain(|id, _| live.contains(id) || fenced.contains(id));
         let mut due = Vec::new();
-        for id in others {
+        for id in live.iter().chain(fenced) {
             let witness = self.witnesses.entry(*id).or_default();
+            witness.is_fenced = fenced.contains(id);
             if !std::mem::replace(&mut witness.is_in_flight, true) {
                 due.push(*id);
             }
@@ -149,16 +159,23 @@ impl Lease {
 
     /// Handles the outcome of a query.
     pub fn on_standing(&mut self, now: Time, broker: NodeId, standing: Standing) {
+        if self.gate_by_results(now) == ClientGate::Closed {
+            self.closed_at = Some(now);
+        }
         let Some(witness) = self.witnesses.get_mut(&broker) else {
             return;
         };
         witness.is_in_flight = false;
         match standing {
+            Standing::NotRunning => witness.confirmed_at = Some(now),
+            _ if witness.is_fenced => {
+                witness.confirmed_at = None;
+                witness.reports_fenced = false;
+            }
             Standing::Live => {
                 witness.confirmed_at = Some(now);
                 witness.reports_fenced = false;
             }
-            Standing::NotRunning => witness.confirmed_at = Some(now),
             Standing::Fenced => witness.reports_fenced = true,
             Standing::Unknown => {}
         }
@@ -166,7 +183,12 @@ impl Lease {
     }
 
     fn count_confirmations(&mut self, now: Time) {
-        let others = self.witnesses.values().map(|it| it.confirmed_at);
+        let counts = |it: &&Witness| !it.is_fenced || it.confirmed_at.is_some();
+        let others = self
+            .witnesses
+            .values()
+            .filter(counts)
+            .map(|it| it.confirmed_at);
         let mut times: Vec<Option<Time>> = others.chain([Some(now)]).collect();
         times.sort_unstable();
         // More than half of the brokers have confirmed at or after this time.
@@ -182,6 +204,13 @@ impl Lease {
 
     /// How a broker that could be replaced treats its clients.
     pub fn gate(&self, now: Time) -> ClientGate {
+        match self.closed_at {
+            Some(at) if now < at.after_ms(REOPEN_MS) => ClientGate::Closed,
+            _ => self.gate_by_results(now),
+        }
+    }
+
+    fn gate_by_results(&self, now: Time) -> ClientGate {
         let has_failed = |since: Time| since.after_ms(INQUIRY_MS) <= now;
         if self.witnesses.values().any(|it| it.reports_fenced) {
             ClientGate::Closed
@@ -207,11 +236,17 @@ mod tests {
 
     /// The gate after ten seconds without the quorum, in which the other brokers respond so.
     fn gate_with(standings: &[Standing]) -> ClientGate {
+        gate_with_fenced(standings, 0)
+    }
+
+    /// The same, if the first `fenced` of the other brokers are fenced.
+    fn gate_with_fenced(standings: &[Standing], fenced: usize) -> ClientGate {
         let others: Vec<NodeId> = (0..standings.len() as i32).map(NodeId).collect();
+        let (fenced, live) = others.split_at(fenced);
         let mut lease = Lease::default();
         while lease.deadline() < at(10_000) {
             let now = lease.deadline();
-            for id in lease.due_queries(now, &others) {
+            for id in lease.due_queries(now, live, fenced) {
                 lease.on_standing(now, id, standings[id.0 as usize]);
             }
         }
@@ -228,6 +263,16 @@ mod tests {
         for closes in [&[Unknown][..], &[Unknown; 2], &[Live, Fenced], &minority] {
             assert_eq!(gate_with(closes), ClientGate::Closed, "{closes:?}");
         }
+    }
+
+    #[test]
+    fn fenced_broker_counts_only_if_it_refuses_connections() {
+        use Standing::{Fenced, Live, NotRunning, Unknown};
+        let gate = |standings: [Standing; 2]| gate_with_fenced(&standings, 1);
+        assert_eq!(gate([NotRunning, Unknown]), ClientGate::Open);
+        assert_eq!(gate([Fenced, Live]), ClientGate::Open);
+        assert_eq!(gate([Unknown, Live]), ClientGate::Open);
+        assert_eq!(gate([Live, Unknown]), ClientGate::Closed);
     }
 
     #[test]

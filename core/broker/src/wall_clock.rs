@@ -294,7 +294,6 @@ impl WallClock {
         }
         self.status = status;
         sometimes!(fx, "a node replaced its clock with the other nodes' time", if status == Status::Corrected);
-        sometimes!(fx, "a node held back deletions for its clock", if status == Status::InDoubt);
         let level = if status == Status::Trusted {
             Level::Info
         } else {

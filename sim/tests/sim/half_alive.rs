@@ -94,15 +94,20 @@ fn isolated_leader_releases_its_clients_until_it_has_caught_up() {
         cut(bit(controller), Direction::Both, 7),
     ] {
         let mut script = base.clone();
-        inject(&mut script, leader, what);
+        inject(&mut script, leader, what.clone());
         let mut world = start(script);
         let rejects = |world: &World| broker(world, leader).rejects_clients();
         run_to(&mut world, START);
         reach(&mut world, 9_000, rejects);
         hold(&mut world, 12_000, rejects);
         reach(&mut world, 16_000, |world| !rejects(world));
-        let mut logs = broker(&world, leader).logs();
-        assert!(logs.all(|it| it.leader_epoch.is_none()));
+        // Clients get their metadata from this image.
+        let node = broker(&world, leader);
+        for log in node.logs() {
+            let known = node.image().partition(log.id.topic_id, log.id.index);
+            let known = known.expect("the partition exists");
+            assert_ne!(known.leader, leader, "{what:?} at {} ns", world.now());
+        }
     }
 }
 

@@ -49,12 +49,13 @@ impl Broker {
     fn query_standing(&mut self, now: Now) {
         let config = Arc::clone(&self.front_mut().context.config);
         let about = config.node_id;
-        let others = self
-            .image
-            .brokers()
-            .filter(|it| !it.fenced && it.id != about);
-        let others: Vec<NodeId> = others.map(|it| it.id).collect();
-        for witness in self.lease.due_queries(now.mono, &others) {
+        let others = |fenced: bool| -> Vec<NodeId> {
+            let brokers = self.image.brokers();
+            let chosen = brokers.filter(|it| it.fenced == fenced && it.id != about);
+            chosen.map(|it| it.id).collect()
+        };
+        let (live, fenced) = (others(false), others(true));
+        for witness in self.lease.due_queries(now.mono, &live, &fenced) {
             let call = PeerCall::Standing(StandingQuery { witness, about });
             match cluster::inter_broker_endpoint(&config, &self.image, witness) {
                 Some(at) => self.peers_mut().send(now, &at, call),
