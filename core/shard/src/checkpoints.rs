@@ -27,7 +27,7 @@ use ottla_metadata::METADATA_TOPIC;
 
 use crate::PartitionId;
 use crate::operations::{OpKind, Operations};
-use crate::stored_inventory::StoredInventory;
+use crate::stored_inventory::{CheckpointKey, StoredInventory};
 
 /// The files, in the order in which they are read.
 pub(crate) const FILES: [&str; 6] = [
@@ -46,9 +46,6 @@ const CLEANER: usize = 3;
 /// with an object store reads or writes this file.
 pub(crate) const PURGING: usize = 4;
 pub(crate) const INVENTORY: usize = 5;
-
-/// The key of a partition in a checkpoint: topic and index.
-pub(crate) type CheckpointKey = (String, i32);
 
 /// The files that a save covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -366,8 +366,8 @@ impl LogDirs {
         self.due_save.take()
     }
 
-    /// Applies the inventories, once all log directories are read. Another broker that has run on
-    /// them has certainly changed the recovery points of the first, which has the metadata log.
+    /// Applies the inventories, once all log directories are read. The first checkpoint of another
+    /// broker changes the recovery points of the first one, which has the metadata log.
     pub fn apply_inventories(&mut self) {
         let is_current = self
             .first()

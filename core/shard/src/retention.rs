@@ -64,12 +64,18 @@ impl RetentionCheck {
         let mut events = Vec::new();
         let follows = replica.leader().is_none();
         replica.log_mut().set_follows(follows);
+        let start = replica.log().start_offset();
         replica.log_mut().retain(now, fx, &mut events);
+        let has_moved = replica.log().start_offset() != start;
         self.postponed |= replica.log().retention_waits();
         // With acks=1, nothing else may ever flush these records. The next pass then finds them
         // below the high watermark.
         let accepted = replica.accepted_end();
         partition.request_promise(accepted);
+        // The followers of an idle partition would not learn of the new start.
+        if has_moved {
+            partitions.wake_followers(slot, fx);
+        }
         Some(events)
     }
 

@@ -12,7 +12,8 @@ use ottla_log::inventory::{InventoryEntry, InventoryFile, Pins};
 use ottla_machine::CollectBTree;
 use ottla_record::crc32c;
 
-use crate::checkpoints::CheckpointKey;
+/// The key of a partition in the inventory and in a checkpoint: topic and index.
+pub(crate) type CheckpointKey = (String, i32);
 
 /// The inventory of one log directory.
 #[derive(Clone, Debug, Default)]

@@ -301,7 +301,7 @@ impl TcpSockets {
         let Connecting { id, session, .. } = self.connecting.remove(&conn)?;
         let result = result.and_then(|stream| {
             let _ = stream.set_nodelay(true);
-            // Only a node has listeners. A broker may leave a client's requests unread for long.
+            // Only a node has listeners. A server may leave a client's requests unread for long.
             if !self.listeners.is_empty() {
                 expect_acknowledgements(&stream);
             }

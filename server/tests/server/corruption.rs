@@ -133,6 +133,8 @@ const DIRECTORIES: [&str; 4] = [
     "ours killed",
 ];
 
+const INVENTORY: &str = ".ottla_inventory";
+
 /// The files of an Ottla directory, which may be in use.
 fn contents(dir: &Path, below: &str, files: &mut Files) {
     for entry in fs::read_dir(dir).expect("a directory") {
@@ -141,7 +143,7 @@ fn contents(dir: &Path, below: &str, files: &mut Files) {
         let name = format!("{below}{name}");
         if path.is_dir() {
             contents(&path, &format!("{name}/"), files);
-        } else if name != ".lock" {
+        } else if name != ".lock" && !name.ends_with(".tmp") {
             files.insert(name, fs::read(&path).expect("bytes"));
         }
     }
@@ -168,6 +170,7 @@ fn ours(host: &Host) -> [Files; 2] {
     let producer = client.init_producer_id();
     let point = dir.path().join("recovery-point-offset-checkpoint");
     let mut durable = String::new();
+    let mut inventory = Vec::new();
     for n in 0..20 {
         for topic in ["codecs", "rolled"] {
             let mut builder = Builder::new(BuilderSettings {
@@ -193,6 +196,7 @@ fn ours(host: &Host) -> [Files; 2] {
                 durable = fs::read_to_string(&point).unwrap_or_default();
                 durable.contains("rolled 0 33")
             });
+            inventory = fs::read(dir.path().join(INVENTORY)).expect("it is written first");
         }
     }
     let mut killed = Files::new();
@@ -201,6 +205,7 @@ fn ours(host: &Host) -> [Files; 2] {
     // write.
     let name = point.file_name().and_then(|name| name.to_str());
     killed.insert(name.expect("text").to_owned(), durable.into_bytes());
+    killed.insert(INVENTORY.to_owned(), inventory);
     broker.stop();
     let mut stopped = Files::new();
     contents(dir.path(), "", &mut stopped);
@@ -311,7 +316,7 @@ const TABLE: &[(&str, [&str; 4])] = &[
     ("meta.properties", ["nsnnnn", "nsnnnn", "nsnnnn", "nsnnnn"]),
     (
         "rolled-0/first.log",
-        ["xxXbXX", "xxXbXX", "xxXbXX", "xxXbXX"],
+        ["xxXbXX", "xxXbXX", "xrrrXr", "xrrrXr"],
     ),
     (
         "rolled-0/last.log",
@@ -326,9 +331,9 @@ const TABLE: &[(&str, [&str; 4])] = &[
 /// Bits of the header of the active segment's last batch: base offset, length, leader epoch, magic, checksum, attributes, last offset delta,
 /// newest timestamp, count of records.
 const HEADER: [usize; 9] = [5, 10, 14, 16, 19, 22, 25, 40, 60];
-/// The outcomes after a clean shutdown and after a kill. The CRC covers neither offsets and epochs
+/// The outcomes in the four directories. The CRC covers neither offsets and epochs
 /// nor the length and magic byte, but it can confirm a repair of the last two.
-const OF_A_HEADER: [&str; 2] = ["xsxsrrrrr", "xsxsccccc"];
+const OF_A_HEADER: [&str; 4] = ["xsxsrrrrr", "xsxsccccc", "rsxsrrrrr", "xsxsccccc"];
 
 /// Resolves `last.log` to the active segment's name.
 fn spelled(files: &Files, name: &str) -> Option<String> {
@@ -492,6 +497,7 @@ fn cut_off(starts: &[usize]) -> Vec<Harm> {
 fn judge(which: [usize; 2]) {
     let host = Host::start("damage").expect("a thread");
     let all = directories(&host);
+    let mut wrong = Vec::new();
     for at in which {
         let (whole, directory) = (&all[at], DIRECTORIES[at]);
         let nothing = OF_NO_CONSEQUENCE.iter().map(|file| (*file, "ssssss"));
@@ -505,18 +511,18 @@ fn judge(which: [usize; 2]) {
                 continue;
             };
             let found = letters(&host, whole, &path, &harms(&whole.files[&path]));
-            assert_eq!(found, expected, "{directory}: {file}");
+            if found != expected {
+                wrong.push(format!("{directory}: {file} has {found}, not {expected}"));
+            }
         }
         let path = spelled(&whole.files, "rolled-0/last.log").expect("segments");
         let starts = positions(&whole.files[&path]);
         let flips = HEADER.map(|at| Harm::Flip(starts[starts.len() - 2] + at));
         let killed = directory.ends_with("killed");
-        let expected = OF_A_HEADER[usize::from(killed)];
-        assert_eq!(
-            letters(&host, whole, &path, &flips),
-            expected,
-            "{directory}"
-        );
+        let found = letters(&host, whole, &path, &flips);
+        if found != OF_A_HEADER[at] {
+            wrong.push(format!("{directory}: the last header has {found}"));
+        }
         let torn = cut_off(&starts);
         let expected = if killed { "c" } else { "r" };
         assert_eq!(
@@ -546,6 +552,7 @@ fn judge(which: [usize; 2]) {
             "{directory}: torn metadata"
         );
     }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! Without an inventory, nothing is listed and every check passes.
 
-use ottla_machine::{Emit, LeaderEpoch, Level, Offset, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, Offset, sometimes};
 use ottla_record::Header;
 
 use crate::checkpoint::RECOVERY_POINTS;
@@ -14,7 +14,6 @@ use crate::open::segment_scan::SegmentScan;
 impl Opening {
     /// Returns an error message if a listed segment is missing or too short.
     pub(super) fn lost_segment(&self, fx: &mut impl Emit) -> Option<String> {
-        plant!(fx, "missing-segment-taken-for-deleted" => return None);
         let len_of = |base: Offset| {
             let segment = self.found.get(&FileName::Segment(base.0));
             let swapped = self.found.get(&FileName::SwappedSegment(base.0));

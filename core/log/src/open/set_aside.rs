@@ -193,7 +193,16 @@ impl Opening {
                 self.complete(&aside.scanning, fx);
             }
             Err(fault) => {
-                self.log.files_to_close.extend(aside.open_file());
+                if let (Some(file), Some(tail)) = (aside.open_file(), aside.tail) {
+                    // The partial copy must not keep the disk full until the next attempt.
+                    self.log.files_to_close.push(file);
+                    let op = DiskOp::Remove {
+                        dir: aside.dir,
+                        name: name(tail.base, "log"),
+                    };
+                    let purpose = PendingOp::Background("removing a partial copy");
+                    self.log.ops.issue(purpose, op, fx);
+                }
                 return Err(fault);
             }
         }

@@ -60,7 +60,7 @@ impl Log {
         if from >= upto {
             return Ok(nothing);
         }
-        let is_open = |batch: &Cached| self.is_open(batch);
+        let is_open = |batch: &Cached| self.is_open(batch) && !self.is_in_corrupt_segment(batch);
         let recent = self
             .cache
             .read(from, upto, max_bytes, at_least_one, is_open);
@@ -190,6 +190,11 @@ impl Log {
     fn is_open(&self, batch: &Cached) -> bool {
         let segment = self.segments.range(..=batch.base.0).next_back();
         segment.and_then(|(_, segment)| segment.file()) == Some(batch.file)
+    }
+
+    fn is_in_corrupt_segment(&self, batch: &Cached) -> bool {
+        let segment = self.segments.range(..=batch.base.0).next_back();
+        segment.is_some_and(|(_, segment)| !segment.corrupt.is_empty())
     }
 
     pub(crate) fn readable(&self) -> Result<(), Absent> {

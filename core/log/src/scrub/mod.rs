@@ -108,7 +108,7 @@ impl Log {
         let segments = self.segments.range(from.0..).map(|(_, it)| it);
         let mut served = segments.filter(|it| 0 < it.size && self.start < it.end);
         let segment = served.find(|it| self.is_current(&self.file_of(it)))?;
-        let mut verifier = Verifier::new(segment, self.epochs.known(), self.switch);
+        let mut verifier = Verifier::new(segment, self);
         verifier.transactions = self.transactions_before(segment.base);
         Some((self.file_of(segment), verifier))
     }
@@ -133,7 +133,7 @@ impl Log {
         always: bool,
     ) -> Option<Verifier> {
         let segment = self.open_segment(file)?;
-        let verifier = || Verifier::new(segment, self.epochs.known(), self.switch);
+        let verifier = || Verifier::new(segment, self);
         (always || bytes.start < segment.unverified).then(|| verifier().within(bytes, from))
     }
 

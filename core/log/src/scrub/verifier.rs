@@ -19,7 +19,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{LeaderEpoch, Offset, Switch};
+use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::{Batch, HEADER_LEN, Header};
 
 use super::aborts::SeenTransactions;
@@ -59,6 +59,8 @@ pub struct Verifier {
     size: u64,
     end: i64,
     epochs: LeaderEpochs,
+    /// Whether a wrong leader epoch alone makes a batch corrupt.
+    checks_epochs: bool,
     position: u64,
     /// Set if only the batches before this position, and before the first corruption, matter.
     until: Option<u64>,
@@ -82,11 +84,14 @@ pub struct Verifier {
 
 impl Verifier {
     /// Starts verifying an entire segment.
-    pub(crate) fn new(segment: &Segment, epochs: &LeaderEpochs, switch: Switch) -> Verifier {
+    pub(crate) fn new(segment: &Segment, log: &crate::Log) -> Verifier {
+        let switch = log.switch;
         Verifier {
             size: segment.size,
             end: segment.end.0,
-            epochs: epochs.clone(),
+            epochs: log.epochs.known().clone(),
+            // No replica could repair the batch, and its records are intact.
+            checks_epochs: !log.config.keeps_corrupt_batches,
             position: 0,
             until: None,
             least: segment.base,
@@ -240,7 +245,7 @@ impl Verifier {
         if !fits || follows_gap && !precedes_next {
             return Verdict::Corrupt(MISPLACED, size);
         }
-        match self.has_wrong_epoch(&header, next) {
+        match self.checks_epochs && self.has_wrong_epoch(&header, next) {
             true => Verdict::Corrupt("the batch's leader epoch is wrong", size),
             false => Verdict::Intact(batch),
         }

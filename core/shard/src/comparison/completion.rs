@@ -13,7 +13,7 @@
 //! - The wait for other replicas is bounded, so that a partition survives their loss.
 
 use ottla_log::Log;
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Time, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Time, sometimes};
 use ottla_record::Batches;
 
 use super::peer::{LogEnd, PeerLog};
@@ -65,7 +65,6 @@ impl Comparison {
         requests: &mut Vec<(NodeId, FetchPosition)>,
         fx: &mut ShardEffects,
     ) -> Option<Verdict> {
-        plant!(fx, "shortened-log-leads" => return Some(Verdict::Complete));
         let now = view.now.mono;
         let replica = view
             .partition
@@ -215,7 +214,6 @@ impl Comparison {
         let name = &partition.dir_name;
         let committed = self.progress.committed;
         if end < committed {
-            sometimes!(fx, "an elected replica lacked committed records");
             return Verdict::Incomplete(format!(
                 "the log ends at offset {end}, but another replica shows that the records \
                  below offset {committed} are committed"

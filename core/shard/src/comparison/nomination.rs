@@ -6,7 +6,7 @@
 //! controller elects that one. Otherwise the partition waits for an operator.
 
 use ottla_log::inventory::InventoryEntry;
-use ottla_machine::{NodeId, plant, sometimes};
+use ottla_machine::{NodeId, sometimes};
 
 use super::peer::{LogEnd, PeerLog};
 use super::{Comparison, ComparisonView};
@@ -24,6 +24,9 @@ pub(super) fn is_needed(view: &ComparisonView<'_>) -> bool {
 impl Comparison {
     /// Nominates the longest complete replica that has responded, and probes the others again later.
     pub(super) fn nominate(&mut self, view: &ComparisonView<'_>, fx: &mut ShardEffects) {
+        if self.peers.values().any(|it| *it == PeerLog::Probing) {
+            return;
+        }
         let partition = &*view.partition;
         let entry = partition.inventory_entry(view.dirs);
         let entry = entry.expect("a nomination needs an inventory");
@@ -34,9 +37,7 @@ impl Comparison {
                 PeerLog::Ends(end) if is_complete(entry, view, *node, end) => {
                     complete.push((*node, end));
                 }
-                PeerLog::Ends(_) | PeerLog::Reading(_) | PeerLog::Useless => {
-                    plant!(fx, "outdated-replica-nominated" => if let PeerLog::Ends(end) = *peer { complete.push((*node, end)) });
-                }
+                PeerLog::Ends(_) | PeerLog::Reading(_) | PeerLog::Useless => {}
             }
             *peer = PeerLog::Unknown;
             self.retry_at = view.now.mono.after_ms(limits::NOMINATION_INTERVAL_MS);

@@ -175,7 +175,7 @@ impl Opener {
             }
             None => Log::open(place, config, start, now, fx),
         };
-        if let Some(name) = partition.set_aside_name(now) {
+        if let Some(name) = partition.set_aside_name() {
             log.set_aside_in(name);
         }
         let entry = partition.inventory_entry(dirs);

@@ -27,7 +27,6 @@ impl Partition {
         let replica = self.replica().expect("a follower has a log");
         let high_watermark = replica.high_watermark();
         let end = leaders_end(self.settings.log.compact, part, target, high_watermark);
-        plant!(fx, "committed-records-truncated" => let end = high_watermark);
         if high_watermark <= end || self.may_discard_committed(target) {
             return false;
         }

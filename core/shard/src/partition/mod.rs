@@ -44,11 +44,11 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time}
 use ottla_metadata::Partition as Metadata;
 use ottla_replica::{Leader, Promise, Replica};
 
-use crate::checkpoints::CheckpointKey;
 use crate::coordinator::Coordinator;
 use crate::log_dir::LogDirs;
 use crate::query::PendingQuery;
 use crate::settings::TopicSettings;
+use crate::stored_inventory::CheckpointKey;
 use crate::traffic::Traffic;
 use crate::{PartitionId, ShardEffects, limits};
 use append_queue::AppendQueue;
@@ -137,6 +137,8 @@ pub(crate) struct Partition {
     pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
     pub durable_start: Option<(u64, Offset)>,
+    /// Whether its log has finished opening at least once.
+    pub has_opened: bool,
     /// The log start offset that is durable, or that `durable_start` waits for. As the leader, the
     /// replica may have raised the real one since, in memory only.
     pub followed_start: Offset,
@@ -209,6 +211,7 @@ impl Partition {
             restored_in: LeaderEpoch::NONE,
             before_reopening: None,
             durable_start: None,
+            has_opened: false,
             followed_start: Offset(0),
             left_isr_at: None,
             recorded_end: Offset(0),

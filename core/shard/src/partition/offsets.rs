@@ -16,9 +16,10 @@ impl Partition {
     pub fn record_offsets(&mut self, dirs: &mut LogDirs, fx: &ShardEffects) {
         self.offsets_changed = false;
         // A truncation has already recorded the offsets that the log will have. A log that was
-        // stopped while it reopened has none.
+        // stopped while it opened or reopened has none.
         let reopens = self.truncation.is_some() || self.before_reopening.is_some();
-        if self.leaving || reopens || self.phase() == Some(LogPhase::Opening) {
+        let is_loaded = self.has_opened && self.phase() != Some(LogPhase::Opening);
+        if self.leaving || reopens || !is_loaded {
             return;
         }
         self.record_in(&mut dirs[self.dir].checkpoints, fx);

@@ -80,19 +80,7 @@ impl QueryEvaluator<'_> {
         let source = source_for(partition, read);
         validate_reader(partition, replica, source, read.current_leader_epoch)?;
         let log = replica.log();
-        let mut answer = ReadAnswer {
-            high_watermark: replica.high_watermark(),
-            last_stable_offset: replica.last_stable_offset(),
-            log_start_offset: log.start_offset(),
-            diverging: None,
-            aborted: None,
-            preferred: self.preferred_replica(replica, read),
-            caught_up: is_caught_up(replica, read),
-            available: 0,
-            next: read.from,
-            records: Parts::default(),
-            ranges: FileRanges::default(),
-        };
+        let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
             return Ok(Answer::Read(answer));
         }
@@ -144,6 +132,22 @@ impl QueryEvaluator<'_> {
         answer.next = slice.next;
         (answer.records, answer.ranges) = (slice.parts, slice.ranges);
         Ok(Answer::Read(answer))
+    }
+
+    fn empty_response(&self, replica: &Replica, read: &Read) -> ReadAnswer {
+        ReadAnswer {
+            high_watermark: replica.high_watermark(),
+            last_stable_offset: replica.last_stable_offset(),
+            log_start_offset: replica.log().start_offset(),
+            diverging: None,
+            aborted: None,
+            preferred: self.preferred_replica(replica, read),
+            caught_up: is_caught_up(replica, read),
+            available: 0,
+            next: read.from,
+            records: Parts::default(),
+            ranges: FileRanges::default(),
+        }
     }
 
     fn spreads_corruption(&self, read: &Read, pending: &PendingQuery) -> bool {

@@ -50,6 +50,13 @@ impl Partition {
         (before, after)
     }
 
+    /// Whether this replica acts as the leader towards the object store. A log that has yet to be
+    /// compared may be incomplete, but a restore precedes the comparison.
+    pub fn may_write_manifest(&self) -> bool {
+        let is_confirmed = !self.is_unconfirmed || self.is_complete_by_metadata();
+        self.metadata.leader == self.node && (is_confirmed || self.awaits_restore())
+    }
+
     /// Whether the metadata alone shows that no other replica has committed records that this one
     /// lacks. A restart removes a replica from the ISR, so one that follows in it has caught up.
     fn is_complete_by_metadata(&self) -> bool {

@@ -17,7 +17,7 @@
 //! again that they need truncation.
 
 use ottla_log::files::aside_name;
-use ottla_machine::{Emit, Level, Name, Now, Offset, Time};
+use ottla_machine::{Emit, Level, Name, Now, Offset, Time, WallMs};
 
 use super::Partition;
 use crate::ShardEffects;
@@ -51,8 +51,8 @@ pub(crate) struct Truncation {
     pub closed_at: Time,
     /// Whether the files may have been changed.
     pub started: bool,
-    /// Whether the removed records may be committed, and are therefore saved.
-    pub sets_aside: bool,
+    /// If the removed records may be committed: the time that names the directory for them.
+    pub set_aside_at: Option<WallMs>,
 }
 
 impl Partition {
@@ -64,7 +64,7 @@ impl Partition {
             save: None,
             closed_at: Time::NEVER,
             started: false,
-            sets_aside,
+            set_aside_at: sets_aside.then_some(now.wall),
         });
         if let Some(replica) = self.replica_mut() {
             replica.log_mut().stop_for_truncation(now, fx);
@@ -90,10 +90,10 @@ impl Partition {
     }
 
     /// The directory in which the current truncation saves the removed records, if it does.
-    pub fn set_aside_name(&self, now: Now) -> Option<Name> {
-        self.truncation.filter(|it| it.sets_aside)?;
+    pub fn set_aside_name(&self) -> Option<Name> {
+        let at = self.truncation?.set_aside_at?;
         let mut id = self.id.topic_id.0;
-        id[8..].copy_from_slice(&now.wall.0.to_be_bytes());
+        id[8..].copy_from_slice(&at.0.to_be_bytes());
         Some(aside_name(&self.dir_name, &id, "stray"))
     }
 }

@@ -247,8 +247,11 @@ impl Repairer<'_> {
         let partition = &mut self.partitions[running.slot];
         match end {
             AttemptEnd::DiskFailed => return Some(RepairAction::TakeOffline(running.dir)),
+            // A replica that refuses to truncate has records that the audited one lacks.
             AttemptEnd::Audited(node)
-                if partition.metadata.isr.contains(&node) && self.moving != Some(running.slot) =>
+                if partition.metadata.isr.contains(&node)
+                    && partition.refused_truncation_in.is_none()
+                    && self.moving != Some(running.slot) =>
             {
                 return Some(RepairAction::Replace(running.slot, node));
             }

@@ -234,6 +234,8 @@ impl Shard {
     /// Takes an open log out of service, like one that is found corrupt at startup.
     pub(super) fn abandon_log(&mut self, now: Now, slot: u32, why: &str, fx: &mut ShardEffects) {
         sometimes!(fx, "an open replica was given up as lost");
+        // A nomination compares other replicas with the last state of this log.
+        self.partitions[slot].record_offsets(&mut self.dirs, fx);
         self.fetchers.unfollow(slot);
         self.fail_waiters(slot, ErrorCode::NotLeaderOrFollower, fx);
         let mut events = Vec::new();

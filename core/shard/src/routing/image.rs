@@ -150,7 +150,9 @@ impl Shard {
                 } else if before.isr.contains(&node) && !metadata.isr.contains(&node) {
                     partition.left_isr_at = Some(now.mono);
                 }
-                let has_shrunk = before.isr.iter().any(|it| !metadata.isr.contains(it));
+                let mut were_complete = before.isr.iter().chain(&before.elr);
+                let has_shrunk = were_complete
+                    .any(|it| !metadata.isr.contains(it) && !metadata.elr.contains(it));
                 if has_shrunk && metadata.leader == node {
                     // The inventory must not vouch for a replica that misses the next commits.
                     self.dirs.request_save(SaveScope::Inventory);

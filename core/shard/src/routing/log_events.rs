@@ -154,6 +154,7 @@ impl Shard {
         (partition.truncation, partition.before_reopening) = (None, None);
         partition.remote_state = None;
         partition.failed_openings = 0;
+        partition.has_opened = true;
         let start = partition.replica().map(|it| it.log().start_offset());
         partition.followed_start = start.unwrap_or_default();
         if self.shutdown.waits_for(slot) {

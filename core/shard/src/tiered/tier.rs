@@ -173,7 +173,9 @@ impl Tier {
     /// Starts from scratch if the role has changed, or tiering was turned on or off.
     pub fn on_role(&mut self, partition: &Partition, config: &TieringConfig) {
         let metadata = &partition.metadata;
-        let epoch = (metadata.leader == partition.node).then_some(metadata.leader_epoch);
+        let epoch = partition
+            .may_write_manifest()
+            .then_some(metadata.leader_epoch);
         if self.term != (epoch, config.is_enabled) {
             let is_valid = config.is_enabled && self.term.1;
             *self = Tier {

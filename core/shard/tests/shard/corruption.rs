@@ -293,7 +293,7 @@ fn replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
     world.follow();
     world.run();
     world.pass(10_000);
-    world.pass(3_500_000);
+    world.pass(86_300_000);
     assert_eq!(strays(&world).len(), 2);
     world.pass(100_000);
     assert_eq!(strays(&world), [foreign]);

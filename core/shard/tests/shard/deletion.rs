@@ -46,6 +46,9 @@ fn start_offset_is_loaded_from_a_checkpoint_of_very_many_partitions() {
     world
         .disk
         .put("", "log-start-offset-checkpoint", &checkpoint);
+    // Its copy of the offset would take precedence.
+    let inventory = world.disk.media.unlink(ottla_log::inventory::FILE);
+    inventory.expect("the inventory exists");
     let (media, cluster) = world.killed();
     let mut world = World::over(media, cluster, Setting::clean(1));
     world.every = 1000;

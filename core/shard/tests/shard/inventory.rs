@@ -215,23 +215,36 @@ fn missing_transaction_index_is_rebuilt() {
     assert_eq!(replica.aborted(Offset(0), Offset(3)), [(7, 0)]);
 }
 
+/// Runs until idle. After each turn, a copy of the disk must open without a loss.
+fn run_with_power_cuts(world: &mut World) {
+    while !world.is_idle() {
+        world.turn();
+        for fate in [Fate::Old, Fate::New] {
+            let mut media = world.disk.media.clone();
+            media.power_cut(|_| fate);
+            let restarted = World::over(media, world.cluster.clone(), Setting::seed(1)).up();
+            assert!(!is_rejected(&restarted), "{:?}", restarted.notes);
+        }
+    }
+}
+
 #[test]
 fn crash_at_any_step_of_a_deletion_or_a_compaction_is_no_loss() {
     for policy in ["delete", "compact"] {
-        let mut world = five_segments(policy);
+        let mut world = five_segments("delete");
+        world.cluster.config("t", "cleanup.policy", policy);
+        world.cluster.config("t", "internal.segment.bytes", "10000");
         world.cluster.config("t", "retention.bytes", "1");
-        world.now = crate::world::at(world.now.wall.0 + 15_000);
         world.follow();
-        while !world.is_idle() {
-            world.turn();
-            for fate in [Fate::Old, Fate::New] {
-                let mut media = world.disk.media.clone();
-                media.power_cut(|_| fate);
-                let restarted = World::over(media, world.cluster.clone(), Setting::seed(1)).up();
-                assert!(!is_rejected(&restarted), "{:?}", restarted.notes);
-            }
+        for _ in 0..3 {
+            world.now = crate::world::at(world.now.wall.0 + 15_000);
+            run_with_power_cuts(&mut world);
         }
-        assert!(segments(&world.disk) < 5, "{policy}");
+        assert!(
+            segments(&world.disk) < 5,
+            "{policy}: {:?}",
+            world.disk.names("t-0")
+        );
     }
 }
 

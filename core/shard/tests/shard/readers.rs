@@ -201,9 +201,9 @@ fn flush_messages_and_flush_ms_apply_without_flush_on_ack() {
     world.run();
     assert_eq!(world.disk.syncs, syncs + 1, "flush.messages");
     world.pass(999);
-    assert_eq!(world.disk.syncs, syncs + 1);
+    assert_eq!(world.disk.syncs, syncs + 2, "the inventory");
     world.pass(2);
-    assert_eq!(world.disk.syncs, syncs + 2, "flush.ms");
+    assert_eq!(world.disk.syncs, syncs + 3, "flush.ms");
 }
 
 #[test]

@@ -100,6 +100,7 @@ fn unclean_election_sets_the_truncated_records_aside() {
         world.cluster.elect_uncleanly(1, 0, 2);
         // A later clean election does not hide it.
         world.cluster.elect(1, 0, 2);
+        world.cluster.isr(1, 0, &[1, 2]);
         diverge(&mut world, diverging);
         assert_eq!(log_end(&world), 1);
         assert_eq!(set_aside(&world), batches()[1..].concat());

@@ -44,6 +44,16 @@ fn follower(seed: u64) -> World {
     world
 }
 
+/// Elects node 2 uncleanly, which lets the follower truncate committed records.
+fn follow_unclean_leader(world: &mut World) {
+    world.cluster.elect_uncleanly(1, 0, 2);
+    world.cluster.isr(1, 0, &[1, 2]);
+    world.follow();
+    world.run();
+    // The fetch of the earlier epoch is still in flight.
+    give(world, 5, |_| {});
+}
+
 fn lead(world: &mut World) {
     world.cluster.elect(1, 0, 1);
     world.follow();
@@ -81,6 +91,7 @@ fn truncation_keeps_the_high_watermark_and_the_last_stable_offset() {
         (2, 1, (1, 1), (1, 1)),
     ] {
         let mut world = follower(4);
+        follow_unclean_leader(&mut world);
         give(&mut world, 5, |it| {
             it.diverging = Some((LeaderEpoch(1), Offset(to)))
         });
@@ -95,6 +106,7 @@ fn truncation_keeps_the_high_watermark_and_the_last_stable_offset() {
 #[test]
 fn truncated_transaction_does_not_hold_back_later_records() {
     let mut world = follower(5);
+    follow_unclean_leader(&mut world);
     give(&mut world, 5, |it| {
         it.diverging = Some((LeaderEpoch(1), Offset(1)))
     });

@@ -55,6 +55,28 @@ fn acks_all_completes_when_every_isr_member_has_promised() {
 }
 
 #[test]
+fn retention_wakes_the_followers_of_an_idle_partition() {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    world.cluster.config("t", "internal.segment.bytes", "100");
+    let mut world = world.up();
+    for value in ["old", "new"] {
+        world.produce(1, 0, -1, value);
+        world.run();
+    }
+    world.answer_read(replicating(2, 2)).expect("a response");
+    world.run();
+    let (read, key) = watching(replicating(2, 2), 3);
+    world.answer_read(read).expect("a response");
+    world.run();
+    assert_eq!(world.ready, []);
+    world.cluster.config("t", "retention.bytes", "1");
+    world.follow();
+    world.run();
+    assert_eq!(world.ready, [key]);
+}
+
+#[test]
 fn follower_fetch_does_not_wait_for_the_leaders_disk() {
     let mut world = World::new(Setting::clean(1));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
@@ -495,6 +517,8 @@ fn follower_with_a_full_disk_backs_off_and_accepts_the_same_epochs() {
 #[test]
 fn follower_truncates_below_its_start_after_an_unclean_election() {
     let mut world = following_in_small_segments(1);
+    (world.cluster).config("t", "unclean.leader.election.enable", "true");
+    world.follow();
     for from in 0..5 {
         give(&mut world, from, |it| {
             it.records = led(from, 0, &["lost"]);

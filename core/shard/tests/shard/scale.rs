@@ -35,6 +35,9 @@ fn settle_visits_only_dirty_partitions_within_its_budget() {
     assert_eq!(world.visited, 1, "no other partition is visited");
     world.visited = 0;
     world.pass(1000);
+    assert_eq!(world.visited, 1, "the inventory records that partition");
+    world.visited = 0;
+    world.pass(1000);
     assert_eq!(world.visited, 0, "an idle shard does no work");
     // A checkpoint visits only the partitions that changed since the last one.
     world.pass(60_000);
