@@ -16,7 +16,7 @@ from launcher import TRANSACTION as TRANSACTION_KEY
 from .bank import Teller
 from .clients import BANK, LETTERS, PARTITIONS, PATIENCE_SECONDS, Client, Reader, Shared, Writer, read_all
 from .committers import WIDE, WIDE_PARTITIONS, Committer, TransactionalCommitter
-from .corruption import Corruptions
+from .corruption import SCRUB_INTERVAL_SECONDS, Corruptions
 from .faults import COORDINATORS, PROCESSES, Planned
 from .history import Fault, Recorder, Surprise
 from .injection import perform
@@ -212,9 +212,10 @@ class Run:
         self.say("all faults are healed; waiting for the replicas to catch up")
         if not self.nodes.await_replicas(PATIENCE_SECONDS):
             self.surprise("cluster", f"a node is down or a partition is under-replicated {PATIENCE_SECONDS} seconds after the last fault")
-        if not waited(lambda: not self.corruptions.unrepaired_records(), PATIENCE_SECONDS, pause=1):
+        limit = SCRUB_INTERVAL_SECONDS + PATIENCE_SECONDS
+        if not waited(lambda: not self.corruptions.unrepaired_records(), limit, pause=1):
             for corruption in self.corruptions.unrepaired_records():
-                self.surprise(f"node-{self.corruptions.node}", f"has not repaired this within {PATIENCE_SECONDS} seconds: {corruption}")
+                self.surprise(f"node-{self.corruptions.node}", f"has not repaired this within {limit} seconds: {corruption}")
 
 
 def line_up(kinds: tuple[str, ...], run: Shared, topics: list[str], directory: Path) -> tuple[list[Client], list[Client]]:
