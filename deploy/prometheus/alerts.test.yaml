@@ -142,6 +142,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="OttlaReplicaUnrepairable"}', value: 1}
 
+  - name: a refused truncation and records that were set aside are reported
+    interval: 1m
+    input_series:
+      - {series: 'ottla_replicas_refusing_truncation{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_truncated_bytes_set_aside_total{job="ottla", instance="a"}', values: '0x30'}
+      - {series: 'ottla_replicas_refusing_truncation{job="ottla", instance="b"}', values: '0x30'}
+      - {series: 'ottla_truncated_bytes_set_aside_total{job="ottla", instance="b"}', values: '500x30'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaTruncationRefused", instance="a"}', value: 1}
+          - {labels: '{alertname="OttlaRecordsSetAside", instance="b"}', value: 1}
+
   - name: the controller of one cluster does not hide the loss in another
     interval: 1m
     input_series:

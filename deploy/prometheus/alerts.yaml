@@ -93,6 +93,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has corrupt replicas that it cannot repair."
           description: "`ottla doctor` names them. Start the other replicas' brokers, restore the files from a backup, or give up the records."
+      - alert: OttlaTruncationRefused
+        expr: ottla_replicas_refusing_truncation > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has committed records that their leader has lost."
+          description: The node's log names the partitions and their leaders. Stop such a leader.
+      - alert: OttlaRecordsSetAside
+        # A truncation at startup precedes the first scrape, so it is no increase.
+        expr: >-
+          increase(ottla_truncated_bytes_set_aside_total[1h]) > 0
+          or ottla_truncated_bytes_set_aside_total > 0 unless ottla_truncated_bytes_set_aside_total offset 1h
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has truncated records after an unclean election."
+          description: The node's log names the directories that have them. Copy those within a day.
       - alert: OttlaCorruptionFound
         # A finding at startup precedes the first scrape, so it is no increase.
         expr: >-
