@@ -137,7 +137,10 @@ impl Oracle for Monitoring {
                 };
                 let is_refreshed =
                     !scene.script.is_cluster() || scene.group_partition(name).is_some_and(has_led);
-                if group.commit(&topic.name, index).is_some() && !has_lag && is_refreshed {
+                // Or the partition, so that it had no leader to ask.
+                let has_moved = truth.established.is_some_and(|(_, at)| self.refreshed < at);
+                let is_known = is_refreshed && !(has_moved && scene.script.is_cluster());
+                if group.commit(&topic.name, index).is_some() && !has_lag && is_known {
                     return fired!(
                         "group {name} has an offset for {}, but no lag",
                         truth.log.dir
