@@ -73,7 +73,7 @@ def sim() -> None:
     check_readme(SIMULATOR, (ROOT / "README.md").read_text())
     once, again = CACHE / "hashes", CACHE / "hashes-again"
     search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--also", "tiered=60",
-           "--most", "20", "--hashes", once)
+           "--also", "crashes=50", "--most", "20", "--hashes", once)
     # Another process with another environment must produce the same runs.
     search("hunt", "--seeds", "1..30", "--hashes", again, SURROUNDINGS="x" * 4096)
     if differ := set(again.read_text().splitlines()) - set(once.read_text().splitlines()):
