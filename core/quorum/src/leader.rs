@@ -111,7 +111,7 @@ impl Quorum {
         self.snapshots.newest
     }
 
-    /// Whether startup used an older snapshot because the newest was corrupt.
+    /// Whether startup skipped a corrupt snapshot that no new one has superseded yet.
     pub fn skipped_corrupt_snapshot(&self) -> bool {
         self.snapshots.corrupt.is_some()
     }

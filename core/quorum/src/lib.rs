@@ -6,7 +6,8 @@
 //! | stage | event | next |
 //! |---|---|---|
 //! | Idle | `start` | CreatingDir |
-//! | CreatingDir | directory exists | ReadingState (`quorum-state` is read) |
+//! | CreatingDir | directory exists | ReadingPromise (`promise`) |
+//! | ReadingPromise | read, or absent | ReadingState (`quorum-state` is read) |
 //! | ReadingState | read, or absent | ListingSnapshots |
 //! | ListingSnapshots | listed | ReadingSnapshot (the newest is read), or OpeningLog when there is none |
 //! | ReadingSnapshot | read | ValidatingSnapshot |
@@ -23,6 +24,8 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
+//! | ReadingState | corrupt | MovingState (it is renamed), then ListingSnapshots |
+//! | ReplayingSnapshot | delivered at startup | Verifying, then OpeningLog or Corrupt (`repair`) |
 //! | OpeningLog | opened | Member, or Reopening where a snapshot has replaced the log |
 //! | Member | elected | Leading |
 //! | Leading | a later epoch, or no majority fetches | Member |
@@ -50,12 +53,16 @@ mod committed;
 pub mod disk_error;
 mod leader;
 pub mod limits;
+mod promise;
 mod quorum_state;
 mod raft;
+mod repair;
+mod scrub;
 mod snapshot;
 mod snapshot_loader;
 mod snapshot_writer;
 mod startup;
+mod verifier;
 mod voter_set;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -77,10 +84,17 @@ pub use raft::{
 pub use snapshot::{Snapshot, SnapshotId};
 pub use voter_set::{KRAFT_VERSION, Voter, VoterEndpoint, VoterSet};
 
+use promise::PromiseFile;
 use raft::state::RaftState;
+use repair::Repair;
+use scrub::Scrub;
 use snapshot_loader::SnapshotFiles;
 use snapshot_writer::SnapshotWriter;
-use startup::QuorumStage;
+use startup::{QuorumStage, ReopenReason};
+use verifier::Verifier;
+
+/// The file in the log directory in which a controller records its epoch and its durable log end.
+pub const PROMISE_FILE: &str = "ottla-quorum-promise";
 
 /// This node's identity in the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -205,6 +219,15 @@ pub struct Quorum {
     /// The in-flight sync: its sequence number and the offset that it covers.
     syncing: Option<(u64, Offset)>,
     raft: RaftState,
+    promise: PromiseFile,
+    repair: Repair,
+    scrub: Scrub,
+    /// The verification in progress, and the sequence number of its operation.
+    verification: Option<(u64, Box<Verifier>)>,
+    /// How often the file that startup is loading has failed to be read.
+    failed_reads: u32,
+    /// The offset after the last batch that recovery has delivered.
+    recovered_to: Option<Offset>,
 }
 
 impl Quorum {
@@ -234,6 +257,12 @@ impl Quorum {
             dirty: None,
             syncing: None,
             raft: RaftState::single_node(),
+            promise: PromiseFile::default(),
+            repair: Repair::default(),
+            scrub: Scrub::default(),
+            verification: None,
+            failed_reads: 0,
+            recovered_to: None,
         }
     }
 
@@ -258,6 +287,10 @@ impl Quorum {
             .is_some_and(|writer| writer.owns(op.seq))
         {
             self.on_snapshot_io(now, result, fx, out);
+        } else if self.promise.owns(op.seq) {
+            self.on_promise_io(now, result, fx, out);
+        } else if matches!(self.verification, Some((seq, _)) if seq == op.seq) {
+            self.on_verifier_io(now, result, fx, out);
         } else if self.detached.remove(&op.seq) {
             self.on_detached_done(result, out);
         } else if self.raft.reading.contains_key(&op.seq) {
@@ -267,7 +300,16 @@ impl Quorum {
         } else {
             self.on_file_done(now, op.seq, result, fx, out);
         }
+        self.poll(now, fx, out);
+    }
+
+    /// Does the work that has become due.
+    fn poll(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         self.poll_role(now, fx, out);
+        if !self.raft.multi_node && matches!(self.stage, QuorumStage::Leading) {
+            self.store_promise(fx);
+        }
+        self.poll_scrub(now, fx, out);
         self.check();
     }
 
@@ -287,8 +329,7 @@ impl Quorum {
             self.on_log_events(now, events, fx, out);
         }
         self.sync(fx);
-        self.poll_role(now, fx, out);
-        self.check();
+        self.poll(now, fx, out);
     }
 
     /// When `settle` is due next.
@@ -297,7 +338,8 @@ impl Quorum {
             return Some(Time::ZERO);
         }
         let log = self.log.as_ref().and_then(Log::deadline);
-        log.into_iter().chain(self.role_deadline()).min()
+        let deadlines = [log, self.role_deadline(), self.scrub_deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Closes the log. `Closed` is reported once all of it is durable.
@@ -323,6 +365,7 @@ impl Quorum {
                 out.push(QuorumEvent::Closed);
             }
         }
+        self.close_promise(fx);
     }
 
     /// Panics when an invariant does not hold.
@@ -442,6 +485,11 @@ impl Quorum {
                 }
                 LogEvent::Corrupt(why) | LogEvent::Offline(_, why) => self.offline(why, out),
                 LogEvent::Closed => match self.stage {
+                    QuorumStage::Reopening(ReopenReason::Truncate(_))
+                        if !self.is_promise_durable() =>
+                    {
+                        self.store_promise(fx);
+                    }
                     QuorumStage::Reopening(why) => self.on_closed_for(why, now, fx),
                     _ => {
                         self.stage = QuorumStage::Closed;

@@ -65,3 +65,16 @@ pub const COMMITTED_OFFSET_INTERVAL_MS: i64 = 100;
 /// How often a follower requests a batch that the leader cannot read, before it stops comparing
 /// their histories by that batch. A transient error must not be enough to skip the comparison.
 pub const COMPARISON_ATTEMPTS: u32 = 10;
+
+/// How often a read fails in a row before its file counts as corrupt. An error may be transient.
+pub const READ_ATTEMPTS: u32 = 3;
+
+/// The minimum pause between two verifications of the metadata files, in milliseconds.
+pub const SCRUB_INTERVAL_MS: Limit = Limit::new("ms between metadata scrubs", 60_000, 1000);
+
+/// A verification extends that pause by a millisecond per this many bytes: 1 MB/s on average.
+pub const SCRUB_BYTES_PER_MS: u64 = 1000;
+
+/// The minimum pause between two snapshots of a repair, and between two verifications that
+/// snapshot transfers trigger, in milliseconds.
+pub const REPAIR_PAUSE_MS: i64 = 1000;

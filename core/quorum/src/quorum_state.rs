@@ -5,7 +5,7 @@
 //! quorum, and is retained in directories that have it.
 //!
 //! `catchingUp` and `committedOffset` are Ottla's own fields. Kafka ignores them, and they are left
-//! out while they have their default values.
+//! out while they have their default values. `checksum` accompanies `committedOffset`.
 //!
 //! - Durable votes: an epoch or vote is sent only after it is written and synced locally.
 
@@ -48,6 +48,8 @@ struct OwnFields {
     catching_up: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     committed_offset: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checksum: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -98,6 +100,7 @@ struct AnyVersion {
     catching_up: bool,
     #[serde(default)]
     committed_offset: i64,
+    checksum: Option<u32>,
     #[serde(rename = "data_version")]
     data_version: i16,
 }
@@ -116,12 +119,13 @@ impl QuorumState {
 
     /// Parses the file, or returns an error message.
     pub fn parse(bytes: &[u8]) -> Result<QuorumState, String> {
-        let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| {
+        let corrupt = |why: &dyn std::fmt::Display| {
             format!(
                 "cannot parse quorum-state ({why}), and without it this node could vote twice in \
                  one epoch: restore it from a backup, or remove it if this is the only voter"
             )
-        })?;
+        };
+        let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| corrupt(&why))?;
         if !(0..=1).contains(&file.data_version) {
             return Err(format!(
                 "quorum-state has data_version {}, but only versions 0 and 1 are supported",
@@ -135,13 +139,29 @@ impl QuorumState {
             None => Uuid::ZERO,
         };
         let known = |id: i32| (id >= 0).then_some(NodeId(id));
-        Ok(QuorumState {
+        let state = QuorumState {
             leader: known(file.leader_id),
             epoch: LeaderEpoch(file.leader_epoch.max(0)),
             voted: known(file.voted_id).map(|id| (id, directory)),
             catching_up: file.catching_up,
             committed: Offset(file.committed_offset.max(0)),
-        })
+        };
+        if file.checksum.is_some_and(|it| it != state.checksum()) {
+            return Err(corrupt(&"checksum mismatch"));
+        }
+        Ok(state)
+    }
+
+    /// Covers the fields that both versions have.
+    fn checksum(&self) -> u32 {
+        let fields = [
+            self.leader_id().into(),
+            self.epoch.0.into(),
+            self.voted.map_or(-1, |(id, _)| id.0).into(),
+            self.catching_up.into(),
+            self.committed.0,
+        ];
+        ottla_record::crc32c(fields.map(i64::to_be_bytes).as_flattened())
     }
 
     /// Like `parse`, but also checks that `node` does not change between being the only static
@@ -206,6 +226,7 @@ impl QuorumState {
         OwnFields {
             catching_up: self.catching_up.then_some(true),
             committed_offset: Some(self.committed.0).filter(|offset| *offset > 0),
+            checksum: (self.committed > Offset(0)).then(|| self.checksum()),
         }
     }
 
@@ -282,6 +303,23 @@ mod tests {
             QuorumState::parse(&state.print_static(NodeId(1))),
             Ok(state)
         );
+    }
+
+    #[test]
+    fn flipped_bit_never_yields_another_state() {
+        let state = QuorumState {
+            leader: Some(NodeId(2)),
+            epoch: LeaderEpoch(15),
+            voted: Some((NodeId(2), Uuid::ZERO)),
+            catching_up: true,
+            committed: Offset(70),
+        };
+        let file = state.print_static(NodeId(1));
+        for bit in 0..8 * file.len() {
+            let mut flipped = file.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(QuorumState::parse(&flipped).unwrap_or(state), state);
+        }
     }
 
     #[test]

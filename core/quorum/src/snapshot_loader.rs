@@ -99,12 +99,19 @@ impl Quorum {
         fx: &mut impl Emit,
     ) {
         match candidates.pop_back() {
-            Some(id) => {
-                let load = self.load(&id.file_name(), limits::SNAPSHOT_BYTES, fx);
-                self.stage = QuorumStage::ReadingSnapshot(load, id, candidates);
-            }
-            None => self.open_log(now, fx),
+            Some(id) => self.read_snapshot(id, candidates, fx),
+            None => self.verify_and_open_log(now, fx),
         }
+    }
+
+    pub(crate) fn read_snapshot(
+        &mut self,
+        id: SnapshotId,
+        older: VecDeque<SnapshotId>,
+        fx: &mut impl Emit,
+    ) {
+        let load = self.load(self.dir, &id.file_name(), limits::SNAPSHOT_BYTES, fx);
+        self.stage = QuorumStage::ReadingSnapshot(load, id, older);
     }
 
     pub(crate) fn on_snapshot(
@@ -224,7 +231,7 @@ impl Quorum {
         self.snapshots.older.remove(&id);
         self.snapshots.newest = Some(id);
         out.push(QuorumEvent::Snapshot(id));
-        self.open_log(now, fx);
+        self.verify_and_open_log(now, fx);
     }
 
     /// Removes a file that is no longer needed. Nothing waits for the result.

@@ -71,9 +71,13 @@ impl SnapshotWriter {
 
 impl Quorum {
     /// Whether a snapshot can be taken now: the log is open, and a new leader has committed its
-    /// first record.
+    /// first record. A leader with a corrupt log may need the snapshot to commit that record.
     pub fn takes_snapshots(&self) -> bool {
-        self.leading().is_some() || matches!(self.stage, QuorumStage::Member)
+        match self.stage {
+            QuorumStage::Leading => self.leading().is_some() || self.scrub.is_repairing(),
+            QuorumStage::Member => true,
+            _ => false,
+        }
     }
 
     /// Whether a snapshot is being written, downloaded or removed, so that no other can start.
@@ -84,10 +88,8 @@ impl Quorum {
     /// Starts a snapshot of everything below `id.end`. Returns `false` if nothing in it is new, it
     /// is not committed, another one is in progress, or the log is not open.
     pub fn begin_snapshot(&mut self, now: Now, id: SnapshotId, fx: &mut impl Emit) -> bool {
-        let news = self
-            .snapshots
-            .newest
-            .is_none_or(|newest| newest.end < id.end);
+        let newest = self.snapshots.newest;
+        let news = newest.is_none_or(|newest| newest.end < id.end) || self.scrub.is_repairing();
         let committed = id.end <= self.high_watermark && self.takes_snapshots();
         if self.writer.is_some() || !news || !committed {
             return false;
@@ -330,7 +332,9 @@ impl Quorum {
             self.step_snapshot(SnapshotWriteStep::Aborting, DiskOp::Close(file), fx);
         } else if step == SnapshotWriteStep::SyncingDir {
             // The file is complete and renamed, but a crash may undo the rename.
-            self.snapshots.older.insert(id);
+            if self.snapshots.newest != Some(id) {
+                self.snapshots.older.insert(id);
+            }
             self.writer = None;
         } else {
             self.remove_part(id, fx);
@@ -365,16 +369,22 @@ impl Quorum {
         for old in std::mem::take(&mut self.snapshots.older) {
             self.remove(Quorum::file_of(old), fx);
         }
-        if let Some(before) = self.snapshots.newest.replace(id) {
+        if let Some(before) = self.snapshots.newest.replace(id)
+            && before != id
+        {
             self.snapshots.older.insert(before);
             self.trim_log(now, before, fx, out);
         }
+        if self.snapshots.corrupt.take().is_some() {
+            self.repair.completed += 1;
+        }
+        self.on_repair_snapshot(now, id, fx, out);
         out.push(QuorumEvent::SnapshotTaken(id));
     }
 
     /// Deletes the segments below the end of `to`. The rest stays readable, so that other nodes can
     /// compare their history with it (see `raft::continuity`).
-    fn trim_log(
+    pub(crate) fn trim_log(
         &mut self,
         now: Now,
         to: SnapshotId,

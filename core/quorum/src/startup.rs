@@ -5,10 +5,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_log::{Load, Loading, Log, LogConfig, Progress, Rewrite, Start};
 use ottla_machine::{
-    DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, LeaderEpoch, Name, Now, Offset, Owner,
+    Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, LeaderEpoch, Name, Now, Offset, Owner,
     sometimes,
 };
 use ottla_protocol::Uuid;
@@ -16,19 +15,28 @@ use ottla_record::{Batch, control_kind};
 
 use crate::committed::Anchor;
 use crate::snapshot::{SnapshotId, SnapshotReader};
-use crate::{CommittedBatch, Quorum, QuorumEvent, QuorumState, disk_error, limits};
+use crate::{CommittedBatch, PROMISE_FILE, Quorum, QuorumEvent, QuorumState, disk_error, limits};
 
 /// The quorum's lifecycle stage. The crate documentation lists the transitions.
 #[derive(Clone, Debug)]
 pub(crate) enum QuorumStage {
     Idle,
     CreatingDir,
+    ReadingPromise(Load),
     ReadingState(Load),
+    /// A corrupt `quorum-state` is being renamed.
+    MovingState,
     ListingSnapshots,
     /// The snapshot that is being read, and the older candidates.
     ReadingSnapshot(Load, SnapshotId, VecDeque<SnapshotId>),
     ValidatingSnapshot(Box<SnapshotReader>, SnapshotId, VecDeque<SnapshotId>),
     ReplayingSnapshot(VecDeque<Bytes>, SnapshotId),
+    /// The log of a node with peers is being read before it opens.
+    Verifying,
+    /// The log is corrupt and closed. This node votes, and looks for a leader to repair it from.
+    Corrupt,
+    /// The corrupt files are being moved into a subdirectory.
+    SettingAside,
     OpeningLog,
     /// The log is empty, so no partition directory may exist.
     CheckingForPartitions,
@@ -114,16 +122,22 @@ impl Quorum {
         }
         match std::mem::replace(&mut self.stage, QuorumStage::Idle) {
             QuorumStage::CreatingDir => match result {
-                Ok(_) => {
-                    self.stage =
-                        QuorumStage::ReadingState(self.load(STATE, limits::STATE_BYTES, fx))
-                }
+                Ok(_) => self.read_promise(fx),
                 Err(fault) => self.offline(format!("cannot open {DIR}: {fault}"), out),
+            },
+            QuorumStage::ReadingPromise(mut load) => match load.on_done(result, fx) {
+                Loading::Pending => self.stage = QuorumStage::ReadingPromise(load),
+                loaded if self.reads_again(&loaded) => self.read_promise(fx),
+                loaded => self.on_promise(&loaded, fx, out),
             },
             QuorumStage::ReadingState(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.stage = QuorumStage::ReadingState(load),
+                loaded if self.reads_again(&loaded) => self.read_state(fx),
                 loaded => self.on_state(loaded, fx, out),
             },
+            // If the rename has failed, the next write replaces the file.
+            QuorumStage::MovingState => self.list(None, fx),
+            QuorumStage::SettingAside => self.on_set_aside_step(now, result, fx, out),
             QuorumStage::ListingSnapshots => self.on_listed(now, result, fx, out),
             QuorumStage::InstallingSnapshot(install) => {
                 self.on_install_step(install, result, fx, out)
@@ -131,6 +145,7 @@ impl Quorum {
             QuorumStage::CheckingForPartitions => self.on_partitions_listed(now, result, fx, out),
             QuorumStage::ReadingSnapshot(mut load, id, older) => match load.on_done(result, fx) {
                 Loading::Pending => self.stage = QuorumStage::ReadingSnapshot(load, id, older),
+                loaded if self.reads_again(&loaded) => self.read_snapshot(id, older, fx),
                 loaded => self.on_snapshot(now, id, older, loaded, fx, out),
             },
             QuorumStage::Voting(mut rewrite) => match rewrite.on_done(seq, result, fx) {
@@ -141,37 +156,92 @@ impl Quorum {
         }
     }
 
-    fn on_state(&mut self, loaded: Loading, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
-        let configured: Vec<_> = self.raft.configured.iter().map(|it| it.id).collect();
-        let configured = self.raft.multi_node.then_some(&configured[..]);
-        let state = match loaded {
-            Loading::Failed(Fault::Gone) => {
-                self.raft.preformatted = true;
-                Ok(QuorumState::default())
-            }
-            Loading::Done(bytes) => QuorumState::parse_for(&bytes, self.identity.node, configured),
-            other => Err(format!(
-                "cannot read {DIR}/{STATE}: {}",
-                disk_error::of_load(&other)
-            )),
-        };
-        match state {
-            Ok(state) => {
-                self.state = state;
-                self.raft.persisted = state;
-                self.list(None, fx);
-            }
-            Err(why) => self.offline(why, out),
-        }
+    /// Whether a load is repeated. A node with peers replaces a file that it cannot read, and a
+    /// transient error must not be enough for that.
+    fn reads_again(&mut self, loaded: &Loading) -> bool {
+        let has_failed = self.raft.multi_node && *loaded == Loading::Failed(Fault::Broken);
+        let retries = has_failed && self.failed_reads + 1 < limits::READ_ATTEMPTS;
+        self.failed_reads = if retries { self.failed_reads + 1 } else { 0 };
+        retries
     }
 
-    pub(crate) fn open_log(&mut self, now: Now, fx: &mut impl Emit) {
+    fn read_promise(&mut self, fx: &mut impl Emit) {
+        let load = self.load(self.place.root, PROMISE_FILE, limits::STATE_BYTES, fx);
+        self.stage = QuorumStage::ReadingPromise(load);
+    }
+
+    /// A missing or corrupt promise only means that less is known about the previous run.
+    fn on_promise(&mut self, loaded: &Loading, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+        if let Loading::Failed(fault @ (Fault::Busy | Fault::Full)) = loaded {
+            return self.offline(format!("cannot read {PROMISE_FILE}: {fault}"), out);
+        }
+        if self.raft.settings.controller {
+            self.promise.load(loaded, self.identity.directory_id);
+        }
+        self.read_state(fx);
+    }
+
+    fn read_state(&mut self, fx: &mut impl Emit) {
+        let load = self.load(self.dir, STATE, limits::STATE_BYTES, fx);
+        self.stage = QuorumStage::ReadingState(load);
+    }
+
+    fn on_state(&mut self, loaded: Loading, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+        let unreadable = format!(
+            "cannot read {DIR}/{STATE}: {}",
+            disk_error::of_load(&loaded)
+        );
+        let parsed = match &loaded {
+            Loading::Done(bytes) => QuorumState::parse(bytes),
+            _ => Err(unreadable),
+        };
+        self.repair.has_peers = self.had_peers(parsed.as_ref().ok());
+        match (loaded, parsed) {
+            (Loading::Done(bytes), Ok(_)) => {
+                let configured: Vec<_> = self.raft.configured.iter().map(|it| it.id).collect();
+                let configured = self.raft.multi_node.then_some(&configured[..]);
+                match QuorumState::parse_for(&bytes, self.identity.node, configured) {
+                    Ok(state) => self.state = state,
+                    Err(why) => return self.offline(why, out),
+                }
+                self.raft.persisted = self.state;
+            }
+            (Loading::Failed(Fault::Gone), _) => {
+                if self.repair.has_peers && self.promise.stored.is_some() {
+                    self.restore_state(&format!("{DIR}/{STATE} is missing"), fx);
+                } else {
+                    self.raft.preformatted = true;
+                }
+            }
+            (Loading::Failed(Fault::Busy | Fault::Full), Err(why)) => {
+                return self.offline(why, out);
+            }
+            (_, Err(why)) if !self.repair.has_peers => return self.offline(why, out),
+            _ => return self.replace_corrupt_state(fx),
+        }
+        self.restore_epoch();
+        self.list(None, fx);
+    }
+
+    fn replace_corrupt_state(&mut self, fx: &mut impl Emit) {
+        self.restore_state(&format!("{DIR}/{STATE} is corrupt or unreadable"), fx);
+        self.restore_epoch();
+        let rename = DiskOp::Rename {
+            from: (self.dir, name(STATE)),
+            to: (self.dir, name(&format!("{STATE}.corrupt"))),
+        };
+        self.disk(fx, rename);
+        self.stage = QuorumStage::MovingState;
+    }
+
+    /// Opens the log. `torn_at` is the end of its intact batches, if others are known to follow.
+    pub(crate) fn open_log(&mut self, now: Now, torn_at: Option<Offset>, fx: &mut impl Emit) {
         let (place, config) = self.log_parts();
         // Every start verifies the checksum of every batch. Records that a snapshot covers were
         // durable, and need no new sync. In a multi-node quorum, uncommitted records may be
         // truncated, so they do not count as durable.
-        let durable = match self.is_sole_voter() {
-            true => self.high_watermark.max(self.settings.durable),
+        let durable = match self.is_sole_voter() && !self.repair.has_peers {
+            true => self.high_watermark.max(self.known_durable().0),
             false => self.high_watermark,
         };
         let start = Start::Recover {
@@ -179,7 +249,11 @@ impl Quorum {
             log_start: Offset(0),
             show: true,
         };
-        self.log = Some(Log::open(place, config, start, now, fx));
+        self.recovered_to = None;
+        self.log = Some(match torn_at {
+            Some(end) => Log::open_truncated(place, config, start, end, now, fx),
+            None => Log::open(place, config, start, now, fx),
+        });
     }
 
     /// Reopens the closed log, truncated to `end`.
@@ -231,6 +305,7 @@ impl Quorum {
         let read = CommittedBatch::new(bytes)
             .map_err(|why| why.to_string())
             .and_then(|batch| {
+                self.check_for_gap(&batch)?;
                 if batch.next_offset > below {
                     self.note_voters(&batch)?;
                 }
@@ -246,6 +321,18 @@ impl Quorum {
                 ),
                 out,
             ),
+        }
+    }
+
+    /// Recovery accepts a gap in the durable part of a log, because compaction leaves such gaps.
+    fn check_for_gap(&mut self, batch: &CommittedBatch) -> Result<(), String> {
+        let previous = self.recovered_to.replace(batch.next_offset);
+        match previous.map(|end| end.max(self.high_watermark)) {
+            Some(end) if end < batch.base_offset => Err(format!(
+                "it has offset {}, but the records from offset {end} on are missing",
+                batch.base_offset
+            )),
+            _ => Ok(()),
         }
     }
 
@@ -272,6 +359,10 @@ impl Quorum {
         fx: &mut impl Emit,
         out: &mut Vec<QuorumEvent>,
     ) {
+        self.scrub.schedule(now, fx);
+        if !self.raft.has_joined {
+            self.detect_loss(fx);
+        }
         if !self.is_sole_voter() {
             return self.on_log_opened_multi_node(now, fx, out);
         }
@@ -280,11 +371,12 @@ impl Quorum {
             .as_ref()
             .map_or(Offset(0), |log| log.assigned())
             .max(self.high_watermark);
-        let durable = self.settings.durable;
+        let (durable, file) = self.known_durable();
         if end < durable {
             let why = format!(
-                "{DIR} ends at offset {end}, but its recovery point in {RECOVERY_POINTS} is \
-                 {durable}: restore the directory from a backup, or topics may be lost"
+                "{DIR} ends at offset {end}, but its recovery point in {file} is {durable}, so \
+                 segments are missing or truncated: restore the directory from a backup, or topics \
+                 may be lost"
             );
             return self.offline(why, out);
         }
@@ -480,7 +572,7 @@ impl Quorum {
                 self.on_state_disk_full(now);
             }
             Some(Progress::Failed(fault)) => self.offline(not_written(fault), out),
-            Some(Progress::Done) if self.raft.multi_node => self.on_state_durable(now, out),
+            Some(Progress::Done) if self.raft.multi_node => self.on_state_durable(out),
             Some(Progress::Done) => {}
         }
         self.state_write = None;
@@ -507,12 +599,12 @@ impl Quorum {
         )
     }
 
-    pub(crate) fn load(&mut self, file: &str, most: u32, fx: &mut impl Emit) -> Load {
+    pub(crate) fn load(&mut self, dir: Dir, file: &str, most: u32, fx: &mut impl Emit) -> Load {
         let seq = self.seqs();
         Load::begin(
             self.owner(),
             seq,
-            self.dir,
+            dir,
             name(file),
             most,
             &mut self.names,

@@ -103,7 +103,10 @@ impl StartupReport {
         if let Some((count, names)) = self.orphans.summary().filter(|_| self.scan_done) {
             let text = format!(
                 "{count} of the partition directories ({names}) belong to no topic of this \
-                 cluster. They are left in place; move them away if you do not need them"
+                 cluster. They are left in place. If the controllers were restored from a \
+                 backup, these may be the only copies of topics that were created after it: keep \
+                 them, and see docs/controllers.md. Otherwise, move them away if you do not need \
+                 them"
             );
             fx.note(Level::Warn, text);
         }

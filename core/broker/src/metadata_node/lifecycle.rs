@@ -54,7 +54,7 @@ impl MetadataNode {
     /// `history` takes for proof that it is its own. And a controller must not look ready before it
     /// votes, or an operator would go on to replace the next disk.
     pub(super) fn may_register(&self) -> bool {
-        self.quorum.shares_history() && !self.quorum.is_catching_up()
+        self.quorum.shares_history() && !self.is_catching_up() && !self.has_lost_metadata()
     }
 
     pub(super) fn heartbeat(&mut self, now: Now, fx: &mut impl Emit) {

@@ -88,6 +88,16 @@ impl MetadataNode {
         self.quorum.is_catching_up()
     }
 
+    /// Whether this node has lost metadata, and has not fetched it again yet.
+    pub(crate) fn has_lost_metadata(&self) -> bool {
+        self.quorum.has_lost_metadata()
+    }
+
+    /// The number of repairs of this node's metadata files since the start.
+    pub(crate) fn repairs(&self) -> u64 {
+        self.quorum.repairs()
+    }
+
     /// Whether this node, which leads the quorum, is its only voter.
     pub(crate) fn is_only_voter(&self) -> bool {
         self.leads() && self.quorum.view().voters.len() == 1

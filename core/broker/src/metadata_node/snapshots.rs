@@ -163,7 +163,18 @@ impl MetadataNode {
         if self.snapshots.records.is_some() && self.quorum.wants_snapshot_records() {
             return Some(Time::ZERO);
         }
-        self.snapshots.due().filter(|_| self.can_snapshot())
+        self.snapshot_due().filter(|_| self.can_snapshot())
+    }
+
+    /// When the schedule, or a repair of corrupt files, requires the next snapshot.
+    fn snapshot_due(&self) -> Option<Time> {
+        let schedule = &self.snapshots;
+        match self.quorum.repair_snapshot_due() {
+            Some(due) if !schedule.over && !schedule.in_progress => {
+                Some(due).max(schedule.retry_at)
+            }
+            _ => schedule.due(),
+        }
     }
 
     /// Whether the image can be snapshotted: it is at the high watermark and outside any
@@ -186,7 +197,7 @@ impl MetadataNode {
                 self.snapshots.bytes = self.snapshots.most_bytes;
             }
         }
-        if self.snapshots.due().is_some_and(|due| due <= now.mono) && self.can_snapshot() {
+        if self.snapshot_due().is_some_and(|due| due <= now.mono) && self.can_snapshot() {
             self.begin_snapshot(now, fx);
         }
         if !self.quorum.wants_snapshot_records() {

@@ -93,6 +93,7 @@ impl Broker {
         let connected = self.quorum_contact.is_connected();
         out.gauge("ottla_quorum_connected", &[], i64::from(connected));
         self.clock.inspect(out);
+        out.counter("ottla_metadata_repairs_total", &[], metadata.repairs());
         lag::inspect(&self.shard, &self.image, &self.end_offsets, out);
         // This includes directories that failed at startup, which the shard never sees.
         let offline = front.context.log_dirs.len().saturating_sub(self.dirs.len());

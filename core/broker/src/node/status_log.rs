@@ -6,6 +6,7 @@
 //! |---|---|
 //! | has a new directory, and no node knows its cluster | that it does not serve yet |
 //! | is a controller that started on an empty disk | that it does not vote yet |
+//! | has a corrupt or shortened metadata log | that it waits for a leader to repair it from |
 //! | knows of no controller | that there is none |
 //! | stops, and leads partitions that no other replica can lead yet | how long it waits |
 //!
@@ -39,6 +40,7 @@ pub(super) struct StatusLog {
 enum WaitReason {
     ClusterId,
     CatchUp,
+    Repair,
     Controller,
     NewLeaders,
 }
@@ -84,6 +86,9 @@ impl Broker {
             NodeState::Booting(_) if self.discovery.is_some() => Some(WaitReason::ClusterId),
             NodeState::Opening | NodeState::Serving if start.quorum.is_multi_node() => {
                 let node = self.metadata_node.as_ref()?;
+                if node.has_lost_metadata() {
+                    return Some(WaitReason::Repair);
+                }
                 if node.is_catching_up() {
                     return Some(WaitReason::CatchUp);
                 }
@@ -109,6 +114,11 @@ impl Broker {
                 "this controller does not vote yet: it started without metadata, and waits for \
                  the other voters to elect a leader that it can copy from. If a majority of the \
                  voters has lost its disks, see docs/controllers.md"
+            }
+            WaitReason::Repair => {
+                "this node does not serve yet: its metadata log is corrupt or has lost records, \
+                 and no voter with a complete log has been elected. Start all voters. If each of \
+                 them reports this or lacks those records, see docs/controllers.md"
             }
             WaitReason::Controller if serves => {
                 "the cluster has no controller: topic changes and leader elections are impossible \

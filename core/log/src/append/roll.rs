@@ -17,7 +17,7 @@ use crate::disk::file_names::{PARTITION_METADATA, fixed, name};
 use crate::disk::ops::PendingOp;
 use crate::rewrites::Purpose;
 use crate::segments::Segment;
-use crate::{Log, LogEvent};
+use crate::{Log, LogEvent, LogPhase};
 
 impl Log {
     /// The handle of the log's directory. A log without records has none until
@@ -68,6 +68,12 @@ impl Log {
             fixed(PARTITION_METADATA),
             print_partition_metadata(&self.directory.topic_id),
         );
+    }
+
+    /// Rolls the log once the queued batches are written, unless the active segment is empty.
+    pub fn request_roll(&mut self) {
+        let has_records = self.active().is_some_and(|active| active.size > 0);
+        self.writer.roll_wanted |= has_records && self.phase == LogPhase::Open;
     }
 
     /// The base offset of the segment that must be created before the next write, if any.

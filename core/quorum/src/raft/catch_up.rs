@@ -30,25 +30,16 @@ impl Quorum {
     }
 
     /// Decides whether the log that was just opened can be trusted.
-    pub(crate) fn start_catching_up(&mut self, now: Now, fx: &mut impl Emit) {
-        let (_, end) = self.tail();
-        let is_new = self.raft.preformatted && end == Offset(0);
-        let lost_records = end < self.state.committed;
-        if lost_records {
-            let text = format!(
-                "the metadata log ends at offset {end}, but was committed up to offset {}: \
-                 fetching the missing records from the leader",
-                self.state.committed
-            );
-            fx.note(Level::Warn, text);
-            self.state.committed = Offset(0);
-        }
+    pub(crate) fn start_catching_up(&mut self, now: Now) {
+        // A log that has lost records may list too few voters.
+        let is_small = self.current_voters().len() <= 2;
+        let knows_voters = self.is_voter() && !(is_small && self.has_lost_metadata());
         // With two voters, the other one has every committed record and rejects a shorter log.
-        let is_harmless = self.is_voter() && self.current_voters().len() <= 2;
-        let is_suspect = self.state.catching_up || is_new || lost_records;
-        plant!(fx, "empty-voter-votes" => let is_suspect = false);
+        let is_harmless = knows_voters && is_small;
+        let is_suspect = self.state.catching_up || self.raft.preformatted;
+        plant!(self.raft.switch, "empty-voter-votes" => let is_suspect = false);
         self.state.catching_up = is_suspect && self.raft.settings.controller && !is_harmless;
-        if self.state.catching_up && self.is_voter() {
+        if self.state.catching_up && knows_voters {
             self.raft.survey = Some(VoterSurvey {
                 next_round: now.mono,
                 ..VoterSurvey::default()
@@ -81,12 +72,18 @@ impl Quorum {
         }
     }
 
-    fn check_caught_up(&mut self, fx: &mut impl Emit) {
+    /// Whether this node follows a leader, and has everything that the leader has committed.
+    pub(crate) fn has_leaders_high_watermark(&self) -> bool {
         let leaders = self.raft.leader_high_watermark;
         let follows = matches!(self.raft.role, RaftRole::Follower(_));
-        if !follows || leaders <= Offset(0) || self.high_watermark < leaders {
+        follows && Offset(0) < leaders && leaders <= self.high_watermark
+    }
+
+    fn check_caught_up(&mut self, fx: &mut impl Emit) {
+        if !self.has_leaders_high_watermark() {
             return;
         }
+        let leaders = self.raft.leader_high_watermark;
         self.raft.was_current = true;
         if std::mem::take(&mut self.state.catching_up) {
             let text =
@@ -107,7 +104,8 @@ impl Quorum {
     fn survey_voters(&mut self, now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let pause = self.raft.settings.retry_backoff_ms.max(1);
         let (last_epoch, end_offset) = self.tail();
-        let has_history = end_offset > Offset(0) || self.state.leader.is_some();
+        let had_records = end_offset > Offset(0) || self.has_lost_metadata();
+        let has_history = had_records || self.state.leader.is_some();
         if let Some(survey) = &mut self.raft.survey {
             survey.next_round = now.mono.after_ms(pause);
             survey.found_history |= has_history;
@@ -174,7 +172,8 @@ impl Quorum {
 
     /// The response to a vote request while this node is catching up.
     pub(crate) fn abstain(&self, vote: &VoteParams) -> (ErrorCode, ResponseBody) {
-        let both_empty = vote.end_offset == Offset(0) && self.tail().1 == Offset(0);
+        let is_empty = self.tail().1 == Offset(0) && !self.has_lost_metadata();
+        let both_empty = is_empty && vote.end_offset == Offset(0);
         if both_empty && !vote.pre_vote {
             // The candidate finished its survey first. It retries, and this node's ends soon.
             return (ErrorCode::BrokerNotAvailable, ResponseBody::Empty);

@@ -188,7 +188,8 @@ impl Quorum {
         let why = format!(
             "the metadata of controller {leader} (epoch {}) does not continue this node's, which \
              is committed up to offset {}: {found}. {OTHER_HISTORY}",
-            self.state.epoch, self.high_watermark
+            self.state.epoch,
+            self.high_watermark.max(self.state.committed)
         );
         self.offline(why, out);
     }

@@ -195,7 +195,8 @@ impl Quorum {
         let leader = response.leader;
         let leader = leader.and_then(|id| self.named_leader(id, response.leader_endpoint.clone()));
         if sent.purpose == RequestPurpose::Discover {
-            return self.on_discovered(now, sent, (response.epoch, leader), fx, out);
+            self.on_discovered(now, sent, (response.epoch, leader), fx, out);
+            return self.repair_from(now, &response, fx, out);
         }
         self.observe_epoch(now, response.epoch, leader, fx, out);
         if sent.epoch != self.state.epoch || !self.is_member() {

@@ -252,7 +252,8 @@ impl Quorum {
 
     /// Decides a vote: one per epoch, and only for a log that is at least as up to date.
     fn grants(&self, vote: &VoteParams, fx: &impl Emit) -> bool {
-        let is_up_to_date = (vote.last_epoch, vote.end_offset) >= self.tail();
+        let tail = (vote.last_epoch, vote.end_offset);
+        let is_up_to_date = tail >= self.tail() && self.covers_loss(tail);
         plant!(fx, "vote-for-a-shorter-log" => let is_up_to_date = true);
         let candidate = (vote.candidate.id, vote.candidate.directory_id);
         let free = match self.state.voted {

@@ -1,5 +1,6 @@
 //! Reads the records of a fetch response, from memory if cached and otherwise from disk. File
-//! ranges are never sent, because uncommitted data may be truncated and overwritten.
+//! ranges are never sent, because uncommitted data may be truncated and overwritten. Records from
+//! the disk are verified first, and a flaw starts a repair (`scrub`).
 
 use bytes::Bytes;
 use ottla_log::{Absent, BlockKey, Blocks, Slice};
@@ -7,7 +8,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Offset, Part, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::state::{PendingFetch, PendingRead};
-use crate::{Quorum, QuorumEvent, ResponseBody};
+use crate::{Quorum, QuorumEvent, ResponseBody, disk_error};
 
 impl Quorum {
     /// Responds with the written batches from the fetch offset on, and with at least one if there
@@ -22,6 +23,11 @@ impl Quorum {
             return self.respond(fetch.ticket, error, ResponseBody::Empty, fx, out);
         }
         let (from, most) = (fetch.params.offset, fetch.params.max_bytes.max(0) as usize);
+        if self.scrub.is_repairing() && from >= self.high_watermark {
+            // No snapshot can replace uncommitted records.
+            let records = self.pending_records(from, most);
+            return self.send_records(&fetch, records, fx, out);
+        }
         let log = self.log();
         let blocks = &self.raft.blocks;
         match log.read(blocks, from, log.written(), most, true) {
@@ -42,6 +48,7 @@ impl Quorum {
                     log.warm(base, fx);
                 }
             }
+            Err(Absent::Corrupt(why)) => self.on_bad_read(&fetch, &why, fx, out),
             Err(_) => {
                 let error = ErrorCode::KafkaStorageError;
                 self.respond(fetch.ticket, error, ResponseBody::Empty, fx, out);
@@ -79,12 +86,37 @@ impl Quorum {
                 self.raft.blocks.put(key, bytes);
                 self.respond_with_records(fetch, fx, out);
             }
-            (Ok(DiskOutput::Read(bytes)), None) => self.send_records(&fetch, bytes, fx, out),
-            _ => {
+            // The log was trimmed during the read, and no longer knows the epochs of the records.
+            _ if !self.log().reaches(fetch.params.offset) => {
+                self.respond_with_records(fetch, fx, out);
+            }
+            (Ok(DiskOutput::Read(bytes)), None) => {
+                let records = self.intact_prefix(&bytes, fetch.params.offset);
+                if records.is_empty() {
+                    return self.on_bad_read(&fetch, "the batch is invalid", fx, out);
+                }
+                self.send_records(&fetch, records, fx, out);
+            }
+            (Err(Fault::Busy), _) => {
                 let error = ErrorCode::KafkaStorageError;
                 self.respond(fetch.ticket, error, ResponseBody::Empty, fx, out);
             }
+            (other, _) => self.on_bad_read(&fetch, &disk_error::of_result(&other), fx, out),
         }
+    }
+
+    /// Fails a fetch. The replica retries, and gets the snapshot that the repair takes.
+    fn on_bad_read(
+        &mut self,
+        fetch: &PendingFetch,
+        why: &str,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) {
+        let offset = fetch.params.offset;
+        self.on_corruption(&format!("offset {offset} cannot be read ({why})"), fx);
+        let error = ErrorCode::KafkaStorageError;
+        self.respond(fetch.ticket, error, ResponseBody::Empty, fx, out);
     }
 
     /// Resumes the fetches that waited for this segment to be opened.

@@ -36,6 +36,9 @@ impl Quorum {
             let error = ErrorCode::SnapshotNotFound;
             return self.respond(ticket, error, ResponseBody::Empty, fx, out);
         }
+        if chunk.position == 0 {
+            self.scrub.expedite();
+        }
         let file = self.names.file();
         let op = DiskOp::Open {
             dir: self.dir,

@@ -1,7 +1,7 @@
 //! The follower role, for voters and observers: it fetches from the leader, one request at a time.
 //!
 //! - Durable fetch offset: a fetch promises that everything below its offset is durable here. The
-//!   next fetch therefore waits until the previous records are synced.
+//!   next fetch therefore waits until the previous records and the promise are synced.
 //! - No committed truncation: committed records are never truncated.
 //! - Bounded high watermark: it passes neither the leader's nor the local flushed offset.
 
@@ -76,7 +76,7 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         let (epoch, end) = self.tail();
-        let is_durable = self.log().flushed() == end;
+        let is_durable = self.log().flushed() == end && self.is_promise_durable();
         let timeout = self.fetch_timeout(now);
         let RaftRole::Follower(follower) = &mut self.raft.role else {
             return;
@@ -177,7 +177,7 @@ impl Quorum {
         self.send_discovery_fetch(peers.swap_remove(random as usize), fx, out);
     }
 
-    fn expects_fetch_from(&self, peer: &Peer) -> bool {
+    pub(crate) fn expects_fetch_from(&self, peer: &Peer) -> bool {
         self.raft.in_flight.values().any(|sent| {
             let fetches = sent.purpose.is_fetch() || sent.purpose == RequestPurpose::Discover;
             fetches && sent.to.endpoint == peer.endpoint
@@ -185,7 +185,12 @@ impl Quorum {
     }
 
     /// The fetch is anonymous, because the histories have not been compared yet.
-    fn send_discovery_fetch(&mut self, peer: Peer, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
+    pub(crate) fn send_discovery_fetch(
+        &mut self,
+        peer: Peer,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) {
         let (epoch, end) = self.tail();
         let request = self.anonymous_fetch(epoch, end);
         self.send_request(peer, RequestPurpose::Discover, request, fx, out);
@@ -240,6 +245,9 @@ impl Quorum {
         else {
             return self.on_fetch_failed(now);
         };
+        if response.error == ErrorCode::None && self.rejects_leader(high_watermark, out) {
+            return;
+        }
         let until = self.fetch_timeout(now);
         let (_, end) = self.tail();
         let RaftRole::Follower(follower) = &mut self.raft.role else {

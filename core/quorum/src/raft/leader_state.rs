@@ -413,7 +413,7 @@ impl Quorum {
             let of = |(key, _): &(&ReplicaKey, &ReplicaProgress)| is_replica(voter, **key);
             let known = leadership.progress.iter().filter(of);
             ends.push(if is_replica(voter, me) {
-                flushed
+                self.promised_end()
             } else {
                 known
                     .map(|(_, progress)| progress.end)

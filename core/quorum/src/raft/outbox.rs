@@ -1,7 +1,8 @@
 //! Sends requests and responses to other nodes, and persists `quorum-state`.
 //!
 //! Every message carries this node's epoch, and some carry its vote. A message is therefore held
-//! back until `quorum-state` is durable. To the recipient, that looks like a slow network.
+//! back until `quorum-state` and the promise are durable. To the recipient, that looks like a slow
+//! network.
 
 use ottla_machine::{Emit, NodeId, Now, Ticket, plant};
 use ottla_protocol::ErrorCode;
@@ -86,7 +87,7 @@ impl Quorum {
     /// Whether the epoch, the vote and the right to vote are durable.
     pub(crate) fn is_state_durable(&self) -> bool {
         let of = |state: &QuorumState| (state.epoch, state.voted, state.catching_up);
-        of(&self.raft.persisted) == of(&self.state)
+        of(&self.raft.persisted) == of(&self.state) && self.is_epoch_promised()
     }
 
     /// Starts writing `quorum-state` if it is out of date.
@@ -108,10 +109,14 @@ impl Quorum {
         }
     }
 
-    /// Handles a completed write, and releases the held messages unless a newer state must be
-    /// written first.
-    pub(crate) fn on_state_durable(&mut self, _now: Now, out: &mut Vec<QuorumEvent>) {
+    /// Handles a completed write.
+    pub(crate) fn on_state_durable(&mut self, out: &mut Vec<QuorumEvent>) {
         self.raft.persisted = self.raft.persisting;
+        self.release_held(out);
+    }
+
+    /// Sends the held messages, unless a newer state must be written first.
+    pub(crate) fn release_held(&mut self, out: &mut Vec<QuorumEvent>) {
         if self.is_state_durable() {
             out.append(&mut self.raft.held);
         }

@@ -18,6 +18,7 @@ use ottla_machine::{DirEntry, DiskOp, DiskOutput, Emit, Fault, Name, plant, some
 
 use crate::snapshot::RECEIVED;
 use crate::startup::{DIR, InstallStep, QuorumStage, SnapshotInstall, name};
+use crate::verifier::is_log_file;
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
 impl Quorum {
@@ -75,13 +76,9 @@ impl Quorum {
     }
 
     fn on_log_files(&mut self, id: SnapshotId, entries: &[DirEntry], fx: &mut impl Emit) {
-        let log = |entry: &&DirEntry| {
-            let name = entry.name.as_str();
-            name == EPOCHS || SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
-        };
         let files: Vec<Name> = entries
             .iter()
-            .filter(log)
+            .filter(|entry| is_log_file(entry.name.as_str()))
             .map(|it| it.name.clone())
             .collect();
         plant!(fx, "old-log-kept-beside-a-leaders-snapshot" => let files = Vec::new());
@@ -104,8 +101,3 @@ impl Quorum {
         self.stage = QuorumStage::InstallingSnapshot(SnapshotInstall { id, step });
     }
 }
-
-/// The suffixes of a log's files.
-const SUFFIXES: [&str; 5] = [".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
-/// The log's only file without such a suffix.
-const EPOCHS: &str = "leader-epoch-checkpoint";

@@ -164,8 +164,8 @@ pub(crate) struct RaftState {
     pub(crate) was_current: bool,
     /// The log has been opened once since the start.
     pub(crate) has_joined: bool,
-    /// There was no `quorum-state` at the start, as in a directory that `kafka-storage.sh`
-    /// formatted.
+    /// There was neither `quorum-state` nor a promise at the start, as in a directory that
+    /// `kafka-storage.sh` formatted.
     pub(crate) preformatted: bool,
     /// The survey of the other voters, while it runs.
     pub(crate) survey: Option<VoterSurvey>,
@@ -270,7 +270,7 @@ impl Quorum {
     /// without its own vote, until the removal is committed: it may be the only node that has the
     /// record (Ongaro's dissertation, 4.2.2).
     pub(crate) fn may_run_for_election(&self) -> bool {
-        if self.state.catching_up {
+        if self.state.catching_up || self.has_lost_metadata() {
             return false;
         }
         let me = self.me();
@@ -284,9 +284,9 @@ impl Quorum {
         self.is_voter() || controller && uncommitted.map(|(_, set)| set).any(voted)
     }
 
-    /// Whether this node is the only voter.
+    /// Whether this node is the only voter. A log that has lost records may list too few.
     pub fn votes_alone(&self) -> bool {
-        self.is_voter() && self.current_voters().len() == 1
+        self.is_voter() && self.current_voters().len() == 1 && !self.has_lost_metadata()
     }
 
     pub(crate) fn me(&self) -> ReplicaKey {

@@ -23,9 +23,10 @@ use crate::startup::QuorumStage;
 use crate::{Peer, Quorum, QuorumEvent, limits};
 
 impl Quorum {
-    /// Whether this node takes part in a multi-node quorum, with its log open.
+    /// Whether this node takes part in a multi-node quorum, with its log open or corrupt.
     pub(crate) fn is_member(&self) -> bool {
-        self.raft.multi_node && matches!(self.stage, QuorumStage::Member | QuorumStage::Leading)
+        use QuorumStage::{Corrupt, Leading, Member};
+        self.raft.multi_node && matches!(self.stage, Member | Leading | Corrupt)
     }
 
     /// The next deadline of the current role.
@@ -63,9 +64,11 @@ impl Quorum {
             if due(at) {
                 self.raft.persist_retry_at = None;
                 self.persist_state(fx);
+                self.store_promise(fx);
             }
             return;
         }
+        self.poll_repair(fx);
         self.poll_catch_up(now, fx, out);
         self.store_committed(now);
         match &self.raft.role {
@@ -80,6 +83,7 @@ impl Quorum {
             }
             RaftRole::Unattached { .. } => {}
             RaftRole::Prospective(_) | RaftRole::Candidate(_) => self.poll_election(now, fx, out),
+            RaftRole::Follower(_) if self.log.is_none() => self.query_leader(now, fx, out),
             RaftRole::Follower(_) => self.poll_follower(now, fx, out),
             RaftRole::Leader(_) => self.poll_leader(now, fx, out),
             RaftRole::Resigned { until } if due(*until) => {
@@ -89,6 +93,9 @@ impl Quorum {
             RaftRole::Resigned { .. } => {}
         }
         self.persist_state(fx);
+        if self.is_member() {
+            self.store_promise(fx);
+        }
     }
 
     /// A new election deadline, one to two election timeouts from now. The jitter avoids split
@@ -105,7 +112,7 @@ impl Quorum {
         let (epoch, _) = self.tail();
         self.raise_epoch(epoch);
         if !std::mem::replace(&mut self.raft.has_joined, true) {
-            self.start_catching_up(now, fx);
+            self.start_catching_up(now);
             self.restore_committed(out);
         }
         let me = (self.identity.node, self.identity.directory_id);

@@ -5,8 +5,10 @@
 //! starts at the snapshot's end.
 //!
 //! The recovery point is the high watermark, and truncation never goes below it. So the log can be
-//! opened after a crash at any moment.
+//! opened after a crash at any moment. The promise is lowered first, so that such a start does not
+//! take the truncation for a loss.
 
+use ottla_log::LogPhase;
 use ottla_machine::{Emit, Level, Now, Offset, plant, sometimes};
 
 use crate::quorum_state::was_only_voter;
@@ -31,6 +33,16 @@ impl Quorum {
         self.discard_from(to);
         out.push(QuorumEvent::Truncated(to));
         self.close_for(ReopenReason::Truncate(to), now, fx);
+        self.store_promise(fx);
+    }
+
+    /// Continues a truncation whose log has closed before the promise was lowered.
+    pub(crate) fn resume_reopening(&mut self, now: Now, fx: &mut impl Emit) {
+        if let QuorumStage::Reopening(why) = self.stage
+            && self.log().phase() == LogPhase::Closed
+        {
+            self.on_closed_for(why, now, fx);
+        }
     }
 
     /// Handles a write that failed on a full disk. A leader resigns in favor of a node with disk
@@ -107,6 +119,7 @@ impl Quorum {
     ) {
         self.step_down(fx, out);
         self.pending.clear();
+        self.scrub.reset();
         self.raft.anchor = None;
         self.raft.voters_before.clear();
         self.voters = Default::default();

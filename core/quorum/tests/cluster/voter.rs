@@ -1,8 +1,8 @@
 //! The test harness: one node on a simulated disk, and the requests that its peers send.
 
 use ottla_machine::{
-    Effect, Effects, Endpoint, Event, Inspect, LeaderEpoch, Machine, NoJob, NodeId, Now, Offset,
-    Rng, Ticket, Time, WallMs,
+    DiskOp, Effect, Effects, Endpoint, Event, Fault, Inspect, LeaderEpoch, Machine, NoJob, NodeId,
+    Now, Offset, Op, Rng, Ticket, Time, WallMs,
 };
 use ottla_media::Media;
 use ottla_protocol::{ErrorCode, Uuid};
@@ -36,6 +36,9 @@ pub struct Voter {
     pub now: Now,
     pub events: Vec<QuorumEvent>,
     tickets: u32,
+    /// Reads of this file fail, until it is renamed.
+    pub unreadable: Option<String>,
+    failing_reads: Vec<Op>,
 }
 
 pub fn key(id: i32) -> ReplicaKey {
@@ -132,6 +135,10 @@ impl Voter {
     }
 
     pub fn with_settings(id: i32, disk: Disk, settings: QuorumSettings) -> Voter {
+        Voter::with_log(id, disk, settings, LogSettings::default())
+    }
+
+    pub fn with_log(id: i32, disk: Disk, settings: QuorumSettings, log: LogSettings) -> Voter {
         let identity = Identity {
             node: NodeId(id),
             directory_id: key(id).directory_id,
@@ -146,14 +153,16 @@ impl Voter {
             voters: (1..=3).map(|id| (NodeId(id), endpoint(id))).collect(),
             ..settings
         };
-        let quorum = Quorum::new(identity, place, LogSettings::default());
+        let quorum = Quorum::new(identity, place, log);
         let mut voter = Voter {
-            quorum: quorum.with_peers(settings, Rng::new([5; 32])),
+            quorum: quorum.with_peers(settings, Rng::new([4 + id as u8; 32])),
             disk,
             in_flight: Underway::default(),
             now: Now::new(Time(1_000_000), WallMs(1_700_000_000_000)),
             events: Vec::new(),
             tickets: 0,
+            unreadable: None,
+            failing_reads: Vec::new(),
         };
         let mut fx = Effects::new();
         voter.quorum.start(&mut fx);
@@ -164,8 +173,20 @@ impl Voter {
     pub fn issue(&mut self, mut fx: Effects<NoMachine>) {
         for effect in fx.drain() {
             if let Effect::Disk(op, what) = effect {
+                self.note_read(op, &what);
                 self.in_flight.issue(op, what);
             }
+        }
+    }
+
+    fn note_read(&mut self, op: Op, what: &DiskOp) {
+        let Some(name) = &self.unreadable else { return };
+        match what {
+            DiskOp::Read { file, .. } if self.disk.opened[file].ends_with(name) => {
+                self.failing_reads.push(op);
+            }
+            DiskOp::Rename { from, .. } if from.1.as_str() == name => self.unreadable = None,
+            _ => {}
         }
     }
 
@@ -174,7 +195,10 @@ impl Voter {
         loop {
             let mut fx = Effects::new();
             let ended = self.in_flight.happen(&mut self.disk, None);
-            if let Some((op, result)) = ended {
+            if let Some((op, mut result)) = ended {
+                if self.failing_reads.contains(&op) {
+                    result = Err(Fault::Broken);
+                }
                 let events = &mut self.events;
                 self.quorum.on_done(self.now, op, result, &mut fx, events);
             }
@@ -257,6 +281,10 @@ impl Voter {
             leader_endpoint: leader.map(endpoint),
             body,
         };
+        self.deliver(number, response);
+    }
+
+    pub fn deliver(&mut self, number: u64, response: PeerResponse) {
         let (mut fx, events) = (Effects::new(), &mut self.events);
         self.quorum
             .on_response(self.now, number, Ok(response), &mut fx, events);

@@ -224,3 +224,28 @@ fn corrupt_batch_in_the_middle_is_never_skipped() {
         .count();
     assert!(known <= 1, "{:?}", world.committed);
 }
+
+#[test]
+fn only_voter_that_has_lost_its_last_batch_does_not_start_after_a_crash() {
+    let mut world = World::over(formatted(), identity()).up();
+    world.append(&[value("a")], false);
+    world.run();
+    let last = world.committed.last().expect("a batch").bytes.len();
+    let mut disk = Disk::over(world.killed());
+    let name = format!("{:020}.log", 0);
+    let log = format!("{DIR}/{name}");
+    let intact = disk.bytes(&log).expect("a log");
+    let start = intact.len() - last;
+    let flipped = |at: usize| {
+        let mut bytes = intact.to_vec();
+        bytes[start + at] ^= 4;
+        bytes
+    };
+    for bytes in [flipped(65), flipped(6), intact[..start].to_vec()] {
+        disk.put(DIR, &name, &bytes);
+        let mut world = World::over(disk.media.clone(), identity());
+        world.run();
+        assert!(world.offline.is_some_and(|why| why.contains("backup")));
+        assert_eq!(world.disk.bytes(&log), Some(bytes.into()));
+    }
+}

@@ -129,6 +129,9 @@ fn a_log_may_begin_where_its_snapshot_ends() {
                 disk.media.unlink(&format!("{DIR}/{name}")).expect("a file");
             }
         }
+        disk.media
+            .unlink(ottla_quorum::PROMISE_FILE)
+            .expect("a file");
         disk.put(DIR, &id.file_name(), &snapshot.print(LeaderEpoch(6), 1, 1));
         let rest = if emptied { &[][..] } else { &last.bytes };
         disk.put(DIR, &format!("{:020}.log", id.end.0), rest);
