@@ -422,6 +422,8 @@ pub enum Seen<'a> {
     Tick,
     /// The node's disk has lost data, or was replaced.
     DiskLost,
+    /// One of the node's metadata files was corrupted or removed.
+    MetadataCorrupted,
     /// The clients have read every partition in full after the last fault. No more reads follow.
     Over,
 }

@@ -22,6 +22,7 @@ mod journal;
 pub mod ledger;
 pub mod liveness;
 mod messages;
+mod metadata_damage;
 pub mod modern;
 pub mod mutants;
 mod nanos;

@@ -2,16 +2,22 @@
 //! after it. This applies to older snapshots too, because a restart uses them if the newest is
 //! corrupt. Every `.checkpoint` file is complete, and some snapshot reaches the log start offset.
 
-use ottla_machine::{LeaderEpoch, Offset};
+use std::collections::BTreeSet;
+
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_metadata::{Image, ImageBuilder};
 use ottla_record::{Batches, SNAPSHOT_FOOTER, control_kind};
 
 use super::{Oracle, Scene, Verdict, Violation, fired, require, security};
+use crate::history::Seen;
 use crate::observer;
 use crate::on_disk::{self, METADATA_DIR as DIR};
 
 #[derive(Clone, Debug, Default)]
-pub struct MetadataReplay;
+pub struct MetadataReplay {
+    /// The nodes that may have a corrupt or missing snapshot that they do not need.
+    corrupted: BTreeSet<NodeId>,
+}
 
 const NAME: &str = "metadata-replay";
 
@@ -23,6 +29,13 @@ struct Snapshot {
 }
 
 impl Oracle for MetadataReplay {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if matches!(seen, Seen::MetadataCorrupted) {
+            self.corrupted.insert(scene.node);
+        }
+        Ok(())
+    }
+
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         let image = scene.broker.and_then(|it| it.committed_image());
         let (Some(view), Some(image)) = (scene.metadata_log(), image) else {
@@ -40,7 +53,9 @@ impl Oracle for MetadataReplay {
         } else {
             view.high_watermark
         };
-        let snapshots = snapshots(scene).map_err(|what| Violation::new(NAME, what))?;
+        let is_corrupted = self.corrupted.contains(&scene.node);
+        let snapshots =
+            snapshots(scene, is_corrupted).map_err(|what| Violation::new(NAME, what))?;
         let segments = segments(scene);
         let begins = segments.first().map_or(0, |(base, _)| *base);
         let reaching = snapshots.iter().filter(|snapshot| snapshot.end >= begins);
@@ -54,14 +69,14 @@ impl Oracle for MetadataReplay {
             }
         }
         require!(
-            reached,
+            reached || is_corrupted,
             "the metadata log starts at {begins}, where no snapshot reaches"
         )
     }
 }
 
 /// Reads all finished snapshots.
-fn snapshots(scene: &Scene<'_>) -> Result<Vec<Snapshot>, String> {
+fn snapshots(scene: &Scene<'_>, skips_corrupt: bool) -> Result<Vec<Snapshot>, String> {
     let mut snapshots = Vec::new();
     for name in on_disk::names(scene.media, DIR) {
         let Some((end, epoch)) = name
@@ -71,7 +86,10 @@ fn snapshots(scene: &Scene<'_>) -> Result<Vec<Snapshot>, String> {
             continue;
         };
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
-        let values = values(&bytes).map_err(|why| format!("{name} is incomplete: {why}"))?;
+        let values = match values(&bytes) {
+            Err(_) if skips_corrupt => continue,
+            values => values.map_err(|why| format!("{name} is incomplete: {why}"))?,
+        };
         snapshots.push(Snapshot {
             end: end.parse().map_err(|_| format!("{name} has no offset"))?,
             epoch: LeaderEpoch(epoch.parse().map_err(|_| format!("{name} has no epoch"))?),

@@ -79,6 +79,10 @@ impl Oracle for Quorum {
                 self.emptied[node] =
                     is_empty.then(|| (scene.at, scene.observer.metadata.log.end()));
             }
+            Seen::MetadataCorrupted => {
+                self.durable[node] = LogCursor::default();
+                self.has_lost_disk[node] = true;
+            }
             Seen::Tick => {
                 self.check_voter_change(scene)?;
                 return scene

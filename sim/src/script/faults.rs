@@ -335,6 +335,13 @@ pub enum Fault {
         /// Whether a batch is corrupt. Otherwise the directory is deleted.
         corrupt: bool,
     },
+    /// One file of the node's metadata log is corrupted or removed, or the whole directory is.
+    CorruptMetadata {
+        /// Selects the file, the position and the kind of corruption.
+        place: u64,
+        /// Whether the node keeps running. Otherwise it restarts.
+        running: bool,
+    },
     /// The network drops packets between the node and some others.
     Isolate {
         /// The other nodes, as one bit each. The lowest bit is node 1.

@@ -7,7 +7,7 @@
 use ottla_protocol::ApiKey;
 
 use super::cluster::{Focus, STARTUP, add_steady_writer};
-use super::{Profile, faults};
+use super::{Profile, faults, metadata_faults};
 use crate::draw::Stream;
 use crate::node_config;
 use crate::script::{
@@ -138,6 +138,9 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
     script.faults.append(&mut generator.faults);
     if script.setting("broker.session.timeout.ms").is_none() && stream.one_in(3) {
         silence_first(stream, script);
+    }
+    if profile != Profile::Network && !is_only_slow {
+        metadata_faults::add(stream, focus, script);
     }
     script.faults.retain(|fault| fault.at < script.horizon);
     if script.is_lossy() {

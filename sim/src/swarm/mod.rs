@@ -10,6 +10,7 @@ mod divergence;
 mod faults;
 mod log_dirs;
 mod members;
+mod metadata_faults;
 mod modern;
 mod operations;
 mod operator;

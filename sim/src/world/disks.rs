@@ -25,7 +25,7 @@ use crate::{damage, journal, on_disk};
 
 /// The data that a disk fault destroys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Extent {
+pub(super) enum Extent {
     /// Records of partitions. The metadata log is intact.
     Partitions,
     /// Everything, in a way that the node can detect.
@@ -72,6 +72,7 @@ impl World {
                     Some(self.replace_disk(id, Extent::Everything, |_| empty));
                 self.over_at(self.end_of(lasts), Over::Unmount(id));
             }
+            Fault::CorruptMetadata { place, running } => self.corrupt_metadata(id, place, running),
             Fault::Age => self.age(),
             Fault::Backup if !self.is_sole_voter_for_now(id) => {
                 self.node(id).backup = Some(self.around.node(id).media.durable_image())
@@ -151,7 +152,7 @@ impl World {
     }
 
     /// Kills a node, and leaves its records in the segments alone.
-    fn stop_for_editing(&mut self, id: NodeId) {
+    pub(super) fn stop_for_editing(&mut self, id: NodeId) {
         self.crash(id, Crash::Kill, None);
         journal::settle(&mut self.around.node(id).media);
         self.node(id).replayed = None;
@@ -287,7 +288,7 @@ impl World {
         self.note_loss(id, of_data, false);
     }
 
-    fn note_loss(&mut self, id: NodeId, of_data: bool, of_metadata: bool) {
+    pub(super) fn note_loss(&mut self, id: NodeId, of_data: bool, of_metadata: bool) {
         let is_voter = self.script.topology.node(id).role.is_controller();
         let end = (of_metadata && is_voter).then(|| self.observer.metadata.log.end());
         let earlier = self.observer.losses[index(id)];
@@ -334,7 +335,7 @@ impl World {
         self.script.is_cluster() && self.is_tolerated() && spares_partitions && spares_metadata
     }
 
-    fn spares_voter(&self, id: NodeId, extent: Extent) -> bool {
+    pub(super) fn spares_voter(&self, id: NodeId, extent: Extent) -> bool {
         let (observer, topology) = (&self.observer, &self.script.topology);
         let voters = topology.controllers().count();
         let has_lost = |other: &NodeId| {
@@ -384,7 +385,8 @@ impl World {
                 voters.any(|(voter, of)| *voter == id && (of.is_none() || *of == directory));
             let known = view.metadata_log().map_or(-1, |log| log.high_watermark.0);
             let has_metadata = loss.of_metadata.is_none_or(|end| is_voter && known >= end);
-            if view.ready && view.life != loss.life && is_in_sync && has_metadata {
+            let has_noticed = view.life != loss.life || self.has_superseded_corruption(id);
+            if view.ready && has_noticed && is_in_sync && has_metadata {
                 self.observer.losses[index(id)] = None;
                 self.say(Lane::Cluster, || format!("node {id} has caught up"));
             }

@@ -14,6 +14,7 @@ mod hogs;
 mod inquiries;
 mod lives;
 mod log_dirs;
+mod metadata_faults;
 mod phases;
 mod process;
 mod rehearsal;
@@ -120,6 +121,8 @@ pub struct World {
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
     armed: Vec<usize>,
+    /// The last metadata file of each node that was corrupted while the node ran.
+    flipped: BTreeMap<NodeId, crate::metadata_damage::Flipped>,
     /// How often each fault was injected, likewise.
     injected: BTreeMap<usize, u32>,
     /// The bytes that each uncooperative client sends once it is connected.
@@ -171,6 +174,7 @@ impl World {
             users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
+            flipped: BTreeMap::new(),
             injected: BTreeMap::new(),
             hogs: BTreeMap::new(),
             slow_requests: BTreeMap::new(),
