@@ -16,13 +16,14 @@ from pathlib import Path
 
 from .disks import sync
 
+METADATA_LOG = "__cluster_metadata-0"
 # The partition directories of each target. The target "checkpoints" is the files beside them.
-DIRECTORIES = {"records": r"(?!__).+-\d+", "coordinators": r"__(consumer_offsets|transaction_state)-\d+"}
+DIRECTORIES = {"records": r"(?!__).+-\d+", "coordinators": r"__(consumer_offsets|transaction_state)-\d+", "metadata": METADATA_LOG}
 # These identify and configure a node, so no other replica can restore them.
 SPARED = ("meta.properties", "bootstrap.checkpoint", ".lock")
 
 # These make a short run have sealed segments, indexes and snapshots.
-SETTINGS = {"log.roll.ms": "5000"}
+SETTINGS = {"log.roll.ms": "5000", "metadata.log.max.snapshot.interval.ms": "10000"}
 
 # A node may not notice corruption that nothing reads until its scrubber's next pass.
 SCRUB_INTERVAL_SECONDS = 60
@@ -174,7 +175,9 @@ def parse(segment: bytes) -> Iterator[tuple[int, int, bytes]]:
 
 
 def _compacted_up_to(data: Path, partition: str) -> int:
-    """The offset below which compaction may have replaced a replica's batches."""
+    """The offset below which a snapshot or compaction may have replaced a replica's batches."""
+    if partition == METADATA_LOG:
+        return max((int(path.name[:20]) for path in (data / partition).glob("[0-9]*.checkpoint")), default=0)
     topic, index = partition.rsplit("-", 1)
     try:
         checkpoint = (data / "cleaner-offset-checkpoint").read_text(errors="replace")

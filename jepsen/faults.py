@@ -58,7 +58,7 @@ WAYS = {
     "corrupt": ("kill", "restart", "running", "kill-all"),
 }
 # What `corrupt` aims at, and how often.
-TARGETS = {"records": 4, "coordinators": 2, "checkpoints": 1}
+TARGETS = {"records": 4, "coordinators": 2, "metadata": 2, "checkpoints": 1}
 
 # What is done to the links between them
 NETWORK = {

@@ -15,6 +15,7 @@ from confluent_kafka import ElectionType
 from confluent_kafka.admin import AdminClient, NewTopic
 from wire import Refused
 
+from ..corruption import METADATA_LOG
 from ..disks import BlockDisk, block_disks
 from ..injection import stop
 from ..nodes import Failed, Node, Nodes, waited
@@ -84,7 +85,7 @@ class Testbed:
         return sorted(self.by_id[number].broker.data.glob(f"{TOPIC}-{partition}/*.log"))
 
     def active_controller(self) -> int:
-        state = self.by_id[1].broker.data / "__cluster_metadata-0" / "quorum-state"
+        state = self.by_id[1].broker.data / METADATA_LOG / "quorum-state"
         return int(json.loads(state.read_text())["leaderId"])
 
     def leaders(self, number: int, topic: str = TOPIC) -> list[int]:

@@ -17,7 +17,7 @@ from jepsen.faults import TARGETS, WAYS, plan
 from jepsen.surroundings import UNSHARE
 
 ROOT = Path(__file__).resolve().parents[2]
-PARTITIONS = ("letters-0", "__consumer_offsets-0", "__transaction_state-0")
+PARTITIONS = ("letters-0", "__consumer_offsets-0", "__transaction_state-0", "__cluster_metadata-0")
 SEGMENT = f"letters-0/{0:020}.log"
 
 
