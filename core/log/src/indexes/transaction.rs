@@ -91,6 +91,17 @@ impl AbortedTransactions {
         groups.map(|it| ending_in(it, from.0, upto.0).len()).sum()
     }
 
+    /// A checksum of the same transactions. It is a sum, so that it needs no sorting.
+    pub(crate) fn checksum(&self, from: Offset, upto: Offset) -> u64 {
+        let groups = self.0.values();
+        let listed = groups.flat_map(|it| ending_in(it, from.0, upto.0));
+        let crcs = listed.map(|it| {
+            let fields = [it.producer_id, it.first, it.last].map(i64::to_be_bytes);
+            u64::from(ottla_record::crc32c(fields.as_flattened()))
+        });
+        crcs.fold(0, u64::wrapping_add)
+    }
+
     /// Iterates over all transactions in marker order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Aborted> {
         by_marker(self.0.values().flatten())

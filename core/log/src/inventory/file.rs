@@ -96,6 +96,7 @@ fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
         out.put_i64(segment.base.0);
         out.put_u64(segment.bytes);
         out.put_u32(segment.aborted);
+        out.put_u64(segment.aborted_checksum);
     });
     put_list(out, entry.log.epochs.iter(), |out, (epoch, start)| {
         out.put_i32(epoch.0);
@@ -149,6 +150,7 @@ fn take_segment(rest: &mut &[u8]) -> Option<ListedSegment> {
         base: take_offset(rest)?,
         bytes: rest.try_get_u64().ok()?,
         aborted: rest.try_get_u32().ok()?,
+        aborted_checksum: rest.try_get_u64().ok()?,
     })
 }
 
@@ -183,6 +185,7 @@ mod tests {
                     base: Offset(4),
                     bytes: 1000,
                     aborted: 2,
+                    aborted_checksum: 77,
                 }],
                 epochs: vec![(LeaderEpoch(2), Offset(5))],
             },

@@ -36,6 +36,8 @@ pub struct ListedSegment {
     pub bytes: u64,
     /// The smallest possible number of entries in its transaction index.
     pub aborted: u32,
+    /// A checksum of those entries, because the index has none.
+    pub aborted_checksum: u64,
 }
 
 /// The segments that a stored inventory may list.
@@ -96,6 +98,7 @@ impl Inventory {
         if let Some(last) = self.segments.last_mut() {
             last.bytes = 0;
             last.aborted = 0;
+            last.aborted_checksum = 0;
         }
     }
 
@@ -146,6 +149,7 @@ impl Log {
             base,
             bytes: 0,
             aborted: 0,
+            aborted_checksum: 0,
         };
         let compaction = self.compaction.running.as_ref();
         if compaction.is_some_and(|it| it.may_replace(segment.base)) {
@@ -161,6 +165,7 @@ impl Log {
             base,
             bytes: segment.size,
             aborted: u32::try_from(aborted).unwrap_or(u32::MAX),
+            aborted_checksum: self.aborted.checksum(base, segment.end),
         })
     }
 

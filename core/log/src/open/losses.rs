@@ -38,12 +38,30 @@ impl Opening {
         let Some(base) = lost.map(|listed| listed.base.0) else {
             return;
         };
-        // A crash leaves the segments from the recovery point on without their indexes.
-        if base < self.first || !self.recovers() {
+        if self.keeps_indexes_of(base) {
             let text = format!("the transaction index of segment {base} is lost; rebuilding it");
             self.log.note(Level::Warn, &text, fx);
             self.validate_from(base);
         }
+    }
+
+    /// Whether the transaction index that was loaded for `base..upto` differs from the inventory.
+    pub(super) fn has_wrong_aborts(&self, base: Offset, upto: Offset) -> bool {
+        let segments = &self.inventory.segments;
+        let Ok(at) = segments.binary_search_by_key(&base, |it| it.base) else {
+            return false;
+        };
+        let listed = segments[at];
+        let found = self
+            .log
+            .aborted
+            .checksum(base, upto.min(self.inventory.end));
+        listed.aborted > 0 && found != listed.aborted_checksum && self.keeps_indexes_of(base.0)
+    }
+
+    /// After a crash, the indexes from the recovery point on are rebuilt in any case.
+    fn keeps_indexes_of(&self, base: i64) -> bool {
+        base < self.first || !self.recovers()
     }
 
     /// Replaces the leader epochs of the inventory's records, because neither the checkpoint file

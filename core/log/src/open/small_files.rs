@@ -156,7 +156,8 @@ impl Opening {
                 let upto = next.map_or(Offset(i64::MAX), |(next, _)| Offset(*next));
                 // Only non-empty indexes are loaded, so no bytes means it could not be read.
                 plant!(fx, "unreadable-transaction-index-treated-as-empty" => if bytes.is_empty() { self.load_next_file(fx); return Ok(()) });
-                if bytes.is_empty() || !self.log.aborted.take_file(&bytes, Offset(base), upto) {
+                let is_valid = self.log.aborted.take_file(&bytes, Offset(base), upto);
+                if bytes.is_empty() || !is_valid || self.has_wrong_aborts(Offset(base), upto) {
                     let text = format!(
                         "the transaction index of segment {base} is corrupt; rebuilding it"
                     );

@@ -190,6 +190,19 @@ fn corrupt_leader_epochs_are_restored() {
 
 #[test]
 fn missing_transaction_index_is_rebuilt() {
+    rebuilds_transaction_index(|media, index| media.unlink(index).expect("the index exists"));
+}
+
+#[test]
+fn transaction_index_with_a_flipped_bit_is_rebuilt() {
+    rebuilds_transaction_index(|media, index| {
+        let file = media.status(index).expect("the index exists").node;
+        // The last byte of the producer id.
+        media.rot(file, 9, 10, |_| 1).expect("the index exists");
+    });
+}
+
+fn rebuilds_transaction_index(corrupt: fn(&mut ottla_media::Media, &str)) {
     let settings = |base_offset, base_sequence| BuilderSettings {
         base_offset,
         leader_epoch: 1,
@@ -209,7 +222,7 @@ fn missing_transaction_index_is_rebuilt() {
     give(&mut world, 0, |it| it.records = batches.concat().into());
     let (mut disk, cluster) = end(world, true);
     let index = format!("t-0/{:020}.txnindex", 1);
-    disk.media.unlink(&index).expect("the index exists");
+    corrupt(&mut disk.media, &index);
     let world = start(disk, cluster, true);
     let replica = world.shard.logs().next().expect("a replica");
     assert_eq!(replica.aborted(Offset(0), Offset(3)), [(7, 0)]);
