@@ -48,7 +48,7 @@ impl Quorum {
                     log.warm(base, fx);
                 }
             }
-            Err(Absent::Corrupt(why)) => self.on_bad_read(&fetch, &why, fx, out),
+            Err(Absent::Corrupt(_, why)) => self.on_bad_read(&fetch, &why, fx, out),
             Err(_) => {
                 let error = ErrorCode::KafkaStorageError;
                 self.respond(fetch.ticket, error, ResponseBody::Empty, fx, out);
