@@ -1,10 +1,11 @@
-//! Fuzz target for checkpoint files, `partition.metadata`, `quorum-state` and snapshots.
+//! Fuzz target for checkpoint files, `partition.metadata`, `quorum-state`, snapshots and inventories.
 
 use bytes::Bytes;
 use ottla_log::checkpoint::{
     parse_epochs, parse_offsets, parse_partition_metadata, print_epochs, print_offsets,
     print_partition_metadata,
 };
+use ottla_log::inventory::InventoryFile;
 use ottla_quorum::{QuorumState, Snapshot};
 
 use crate::Chooser;
@@ -12,7 +13,10 @@ use crate::Chooser;
 /// The first byte chooses the file format, and the rest is the file.
 pub fn files(bytes: &[u8]) {
     let mut chooser = Chooser(bytes);
-    let which = chooser.byte() % 5;
+    let which = match chooser.byte() {
+        b'I' => return inventory(chooser.rest()),
+        byte => byte % 5,
+    };
     let bytes = chooser.rest();
     match which {
         0 => {
@@ -39,5 +43,14 @@ pub fn files(bytes: &[u8]) {
         _ => {
             let _ = Snapshot::parse(&Bytes::copy_from_slice(bytes));
         }
+    }
+}
+
+/// Adds the magic and the checksum, which a fuzzer would never guess.
+fn inventory(body: &[u8]) {
+    let mut bytes = [b"OTI1", body].concat();
+    bytes.extend(ottla_record::crc32c(&bytes).to_be_bytes());
+    if let Ok(file) = InventoryFile::parse(&bytes) {
+        assert_eq!(InventoryFile::parse(&file.print()).ok(), Some(file));
     }
 }
