@@ -7,6 +7,7 @@
 
 mod findings;
 mod indexes;
+mod inventory;
 mod journal;
 mod metadata;
 mod offset_order;
@@ -139,6 +140,9 @@ fn check_dir(
     writeln!(out, "{}", summary(dir, &meta, marker.as_deref(), image))?;
     let [recovery_points, _, log_starts, ..] =
         CHECKPOINTS.map(|(file, without)| check_checkpoint(dir, file, without, &mut findings));
+    let listed = inventory::read(dir, &mut findings);
+    // After a power loss, the journal may have the listed bytes that a segment lacks.
+    let has_journal = dir.join(ottla_journal::format::DIRECTORY).exists();
     let mut partitions = 0;
     for name in entries {
         if !dir.join(name).is_dir() {
@@ -159,7 +163,11 @@ fn check_dir(
                     log_start: log_starts.get(&key).copied(),
                 };
                 let topic_id = image.map(|image| image.topic_named(topic).map(|topic| topic.id.0));
+                let errors = findings.error_count();
                 let line = partition::check(dir, name, known, topic_id, &mut findings);
+                if findings.error_count() == errors && !has_journal {
+                    inventory::check(dir, &key, &listed, &mut findings);
+                }
                 writeln!(out, "{line}")?;
                 partitions += 1;
             }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_record::{ABORT, Batch, Builder, BuilderSettings, control_batch, end_transaction_value};
 use ottla_server::check::check;
 use ottla_testdisk::EXPECTED;
+use rustix::process::Signal;
 
 use crate::golden::unpacked;
 use crate::process::{Node, ottla, run};
@@ -494,4 +495,20 @@ fn directory_in_use_is_rejected_and_passes_after_a_kill() {
         out.contains("not stopped cleanly") && out.ends_with("0 partitions, no errors\n"),
         "{out}"
     );
+}
+
+#[test]
+fn segment_that_only_the_inventory_lists_is_missed() {
+    let dir = unpacked("clean");
+    let arguments = ["serve", "--data-dir", ".", "--listen", "127.0.0.1:0"];
+    let node = Node::start(ottla(dir.path(), &arguments), 1);
+    let (code, _, errors) = node.stop(Signal::TERM);
+    assert_eq!(code, 0, "{errors}");
+    assert!(said(dir.path()).0);
+    for suffix in ["log", "index", "timeindex"] {
+        let file = dir.path().join(spelled(&format!("rolled-0/@0.{suffix}")));
+        fs::remove_file(file).expect("the file exists");
+    }
+    let (sound, text) = said(dir.path());
+    assert!(!sound && text.contains("was never deleted"), "{text}");
 }
