@@ -5,6 +5,7 @@ import os
 import shutil
 import tempfile
 from pathlib import Path
+from typing import Any
 
 from . import options
 from .commands import Failed, run
@@ -46,6 +47,9 @@ def previous_server() -> str:
     return str(binary)
 
 
+# Makes a build run clippy on the workspace's own crates. A separate `cargo clippy` would process all dependencies again.
+LINTING: dict[str, Any] = {"RUSTC_WORKSPACE_WRAPPER": "clippy-driver", "CLIPPY_ARGS": "-Dwarnings"}
+
 # With the same selection, the program and the unit tests share one build of DataFusion.
 SQL_TARGETS = ("--locked", "--workspace", "--tests")
 
@@ -53,7 +57,7 @@ SQL_TARGETS = ("--locked", "--workspace", "--tests")
 @functools.cache
 def sql() -> str:
     """Returns the path of `ottla-sql`. It always has the dev profile, because optimizing DataFusion takes too long."""
-    run("cargo", "build", *SQL_TARGETS, "--bins", cwd=SQL)
+    run("cargo", "build", *SQL_TARGETS, "--bins", cwd=SQL, **LINTING)
     return str(Path(os.environ.get("CARGO_TARGET_DIR", SQL / "target")) / "debug" / "ottla-sql")
 
 

@@ -45,11 +45,11 @@ def execute(name: str) -> Result:
 
 
 class Background:
-    """Runs CPU-bound stages in order at a low priority, beside the stages that mostly wait for clients."""
+    """Runs CPU-bound stages concurrently at a low priority, beside the stages that mostly wait for clients."""
 
     def __init__(self, names: list[str]) -> None:
         print(f"in parallel with the other stages, with their output at the end: {', '.join(names)}", flush=True)
-        self.pool = ProcessPoolExecutor(1, multiprocessing.get_context("fork"), initializer=os.nice, initargs=(15,))
+        self.pool = ProcessPoolExecutor(len(names), multiprocessing.get_context("fork"), initializer=os.nice, initargs=(15,))
         logs = {name: CACHE / f"{name}.log" for name in names}
         self.results = {log: self.pool.submit(self._execute, name, log) for name, log in logs.items()}
 

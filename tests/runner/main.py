@@ -12,7 +12,6 @@ from .report import report
 from .stage import STAGES, Kind, names
 
 GROUPS = {"quick": names("quick"), "nightly": names("nightly")}
-# `sql-rust` comes first, because the last stage, `sql`, needs its build.
 BACKGROUND = ("sql-rust", "sim")
 HEADINGS: dict[Kind, str] = {
     "default": "default stages, which CI runs",

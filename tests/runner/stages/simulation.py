@@ -150,14 +150,13 @@ def planted_features() -> None:
 
 def run_networks(seeds: str) -> None:
     for name in ("turmoil", "madsim"):
-        run("cargo", "run", "--locked", "--quiet", "--bin", f"ottla-io-{name}", "--", seeds, cwd=TESTS / "network")
+        run("cargo", "run", "--locked", "--quiet", "--bin", f"ottla-io-{name}", "--", seeds, cwd=TESTS / "network", **builds.LINTING)
 
 
 @stage("ottla-io", "ottla-conformance", "tests/network/*")
 def network() -> None:
     """the socket driver on turmoil and madsim: resets, half-open connections, unreachable hosts and any task order"""
     run("cargo", "fmt", "--check", cwd=TESTS / "network")
-    run("cargo", "clippy", "--locked", "--quiet", "--", "--deny", "warnings", cwd=TESTS / "network")
     # ottla-io is not a member of that workspace, so its side of the seam is checked here.
     run("cargo", "clippy", "--locked", "--quiet", "--package", "ottla-io", "--", "--cfg", "simulated_network", "--deny", "warnings")
     run_networks("1..15")

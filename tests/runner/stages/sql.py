@@ -14,8 +14,7 @@ INPUTS = ("ottla-sql", "docs/sql/*")
 def sql_rust() -> None:
     """the unit tests, clippy and rustfmt in sql/"""
     builds.sql()
-    run("cargo", "test", *builds.SQL_TARGETS, "--quiet", "--no-fail-fast", cwd=SQL)
-    run("cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings", cwd=SQL)
+    run("cargo", "test", *builds.SQL_TARGETS, "--quiet", "--no-fail-fast", cwd=SQL, **builds.LINTING)
     run("cargo", "fmt", "--all", "--check", cwd=SQL)
 
 
