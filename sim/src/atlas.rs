@@ -199,6 +199,14 @@ impl Atlas {
         (since, away)
     }
 
+    /// Whether a fault since then may have kept this node from getting a response from another.
+    pub fn hinders(&self, node: NodeId, since: Nanos) -> bool {
+        self.entries().zip(&self.nodes).any(|((at, entry), of)| {
+            let is_restart = matches!(entry, Entry::Died { .. } | Entry::Away { .. });
+            since <= entry.until().unwrap_or(at) && !(is_restart && *of == Some(node))
+        })
+    }
+
     /// The lasting faults that make nodes unhealthy now, each with its node.
     pub fn ailments(&self, now: Nanos) -> impl Iterator<Item = (NodeId, &Entry)> {
         let all = self.entries().zip(&self.nodes);

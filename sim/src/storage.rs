@@ -15,6 +15,8 @@ use std::ops::{Deref, DerefMut};
 use ottla_machine::Dir;
 use ottla_media::{Media, MediaError, Opening, Status};
 
+use crate::corruption::Flaws;
+
 /// The most log directories of a node.
 pub const MAX_DIRS: usize = 3;
 
@@ -87,6 +89,8 @@ pub struct Storage {
     pub raw: Media,
     /// Tells the copies of a partition apart.
     pub uses: Uses,
+    /// The bad bytes that reads of the node meet.
+    pub flaws: Flaws,
     dirs: usize,
 }
 
@@ -103,8 +107,12 @@ impl Storage {
             let mounted = raw.make_dir(name).and_then(|()| raw.sync_dir(""));
             mounted.expect("the root exists");
         }
-        let uses = Uses::default();
-        Storage { raw, uses, dirs }
+        Storage {
+            raw,
+            uses: Uses::default(),
+            flaws: Flaws::default(),
+            dirs,
+        }
     }
 
     /// The indexes of the log directories.
@@ -181,6 +189,7 @@ impl Storage {
         Storage {
             raw: self.raw.durable_image(),
             uses: self.uses.clone(),
+            flaws: self.flaws.clone(),
             dirs: self.dirs,
         }
     }

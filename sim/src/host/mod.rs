@@ -11,16 +11,18 @@ mod place;
 #[cfg(test)]
 mod rig;
 
+use bytes::Bytes;
 use ottla_broker::Broker;
 use ottla_machine::{Effect, Endpoint, Event, NodeId};
-use ottla_media::Media;
+use ottla_media::{Media, Node};
 
 pub use crate::agenda::HostEvent;
 use crate::agenda::{Agenda, ScheduledEvent};
 use crate::chance::Dice;
+use crate::corruption::Flaws;
 use crate::draw::Draw;
 use crate::net::{Link, Net, NetContext, SocketEvent};
-use crate::script::{Chances, MS, Nanos, Topology, Weather};
+use crate::script::{Chance, Chances, MS, Nanos, Topology, Weather};
 use crate::storage::{self, MAX_DIRS, Storage, Uses};
 use crate::topology::{index, node_of};
 
@@ -67,6 +69,8 @@ pub struct Outside<'a> {
     pub media: &'a mut Media,
     /// Records which copy of a partition the node uses.
     pub uses: &'a mut Uses,
+    /// The bad bytes that reads meet.
+    pub flaws: &'a mut Flaws,
     /// Injected disk failures that are not in the atlas yet.
     pub failed: &'a mut Vec<String>,
     /// The ends of the stalls of single operations that are not in the atlas yet.
@@ -98,6 +102,17 @@ impl Outside<'_> {
     /// Whether the disk of this path fails all operations.
     fn is_broken(&self, path: &str) -> bool {
         self.now < self.disks[storage::split(path).0].broken
+    }
+
+    /// Reads an open file. Returns `None` if a byte is unreadable.
+    fn read(&mut self, file: Node, path: &str, at: u64, len: usize) -> Option<Bytes> {
+        let intact = self.media.read(file, at, len).expect("the file is open");
+        let bytes = self.flaws.distort(file, at, intact);
+        if bytes.is_none() {
+            let name = Chance::ReadFails.name();
+            self.failed.push(format!("{name} {path}"));
+        }
+        bytes
     }
 
     /// Schedules an event for this host.
@@ -212,6 +227,7 @@ impl Surroundings {
             net: &mut self.net,
             media: &mut node.media.raw,
             uses: &mut node.media.uses,
+            flaws: &mut node.media.flaws,
             disks: &node.disks,
             failed: &mut node.failed,
             stalls: &mut node.stalls,

@@ -166,6 +166,10 @@ pub struct Loss {
     pub is_silent: bool,
     /// If the metadata log is affected, the offset up to which the node must catch up.
     pub of_metadata: Option<i64>,
+    /// A replica that is corrupt. The node has to find that out before it leads the partition.
+    pub of_replica: Option<Partition>,
+    /// Whether only the other replicas can reveal that, because the inventory lags.
+    pub is_unlisted: bool,
 }
 
 /// What is known about one partition.

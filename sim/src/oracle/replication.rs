@@ -7,7 +7,8 @@
 //! Any other replica must match the committed batches up to its own high watermark. No replica has
 //! a batch of a leader epoch that has not started.
 //!
-//! A node that has lost data is exempt until it has registered again.
+//! A node that has lost data is exempt until it has registered again. A corrupt replica is exempt
+//! until its node has caught up, unless it leads.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ use ottla_machine::NodeId;
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
 use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, describe_assignment};
+use crate::topology::index;
 
 const NAME: &str = "replication";
 
@@ -46,6 +48,12 @@ impl Oracle for Replication {
                 }
                 self.check_members(scene, *partition, "the controller changed the partition")
             }
+            Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) => self.check_member(
+                scene,
+                scene.node,
+                *partition,
+                "the node has started to lead",
+            ),
             Seen::Started { .. } | Seen::DiskLost => {
                 self.matching.retain(|(node, _), _| *node != scene.node);
                 Ok(())
@@ -161,8 +169,11 @@ fn required_end(scene: &Scene<'_>, node: NodeId, partition: Partition) -> Option
     let truth = scene.truth(partition)?;
     let assignment = scene.assignment(partition)?;
     let is_candidate = assignment.isr.contains(&node) || assignment.elr.contains(&node);
-    let is_exempt =
-        truth.unclean || truth.log.is_empty() || scene.observer.hides_loss(scene.view(node));
+    let loss = scene.observer.losses[index(node)];
+    let leads = truth.established.is_some_and(|(leader, _)| leader == node);
+    let is_corrupt = loss.is_some_and(|it| it.of_replica == Some(partition)) && !leads;
+    let has_lost = is_corrupt || scene.observer.hides_loss(scene.view(node));
+    let is_exempt = truth.unclean || truth.log.is_empty() || has_lost;
     (is_candidate && !is_exempt).then(|| truth.log.end())
 }
 

@@ -342,6 +342,13 @@ pub enum Fault {
         /// Whether the node keeps running. Otherwise it restarts.
         running: bool,
     },
+    /// One file of a replica is corrupted or removed, or its whole directory is, or a checkpoint.
+    CorruptReplica {
+        /// Selects the replica, the file, the position and the kind of corruption.
+        place: u64,
+        /// Whether the node keeps running, with an unreadable range. Otherwise it restarts.
+        running: bool,
+    },
     /// The network drops packets between the node and some others.
     Isolate {
         /// The other nodes, as one bit each. The lowest bit is node 1.

@@ -12,7 +12,8 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         )
     };
     let loses_records = |it: &TimedFault| {
-        loses_disk(it) || matches!(it.what, Fault::LoseReplica { .. } | Fault::Damage(_))
+        let corrupts = matches!(it.what, Fault::Damage(_) | Fault::CorruptReplica { .. });
+        loses_disk(it) || corrupts || matches!(it.what, Fault::LoseReplica { .. })
     };
     let mut actions = Vec::new();
     if stream.one_in(4) {

@@ -7,7 +7,7 @@
 use ottla_protocol::ApiKey;
 
 use super::cluster::{Focus, STARTUP, add_steady_writer};
-use super::{Profile, faults, metadata_faults};
+use super::{Profile, corruption, faults};
 use crate::draw::Stream;
 use crate::node_config;
 use crate::script::{
@@ -140,7 +140,7 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         silence_first(stream, script);
     }
     if profile != Profile::Network && !is_only_slow {
-        metadata_faults::add(stream, focus, script);
+        corruption::add(stream, focus, script);
     }
     script.faults.retain(|fault| fault.at < script.horizon);
     if script.is_lossy() {
@@ -171,13 +171,10 @@ fn silence_first(stream: &mut Stream, script: &mut Script) {
 /// Thins out the faults that were generated for one node, and aims them at all.
 fn spread(stream: &mut Stream, script: &mut Script) {
     let (rate, nodes) = (stream.size(4, 32), script.topology.nodes.len() as u64);
-    // Corruption that startup may not notice ends most checks, so it is rarer than `LoseReplica`.
-    let corrupts_logs = stream.one_in(4);
     script.faults.retain(|fault| match &fault.what {
         Fault::Visit { .. } | Fault::Wipe => false,
-        Fault::Damage(it) if matches!(it.target, Target::Segment | Target::LeaderEpochs) => {
-            corrupts_logs && stream.one_in(4)
-        }
+        // These would end most checks. `CorruptReplica` takes their place.
+        Fault::Damage(it) if matches!(it.target, Target::Segment | Target::LeaderEpochs) => false,
         Fault::Damage(_) => true,
         _ => stream.one_in(rate),
     });

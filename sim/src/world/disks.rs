@@ -17,11 +17,14 @@ use crate::agenda::Over;
 use crate::atlas::{Entry, Slow};
 use crate::history::{Death, Partition, Seen};
 use crate::observer::{Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement};
-use crate::script::{ConfigResource, Damage, Fault, Operation, SECOND, Script, Target};
+use crate::script::{ConfigResource, Damage, Fault, Nanos, Operation, SECOND, Script, Target};
 use crate::storage::Storage;
 use crate::topology::index;
 use crate::trace::Lane;
 use crate::{damage, journal, on_disk};
+
+/// The longest time for which a new leader compares its log with the other replicas'.
+const COMPARISON: Nanos = 15 * SECOND;
 
 /// The data that a disk fault destroys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +76,7 @@ impl World {
                 self.over_at(self.end_of(lasts), Over::Unmount(id));
             }
             Fault::CorruptMetadata { place, running } => self.corrupt_metadata(id, place, running),
+            Fault::CorruptReplica { place, running } => self.corrupt_replica(id, place, running),
             Fault::Age => self.age(),
             Fault::Backup if !self.is_sole_voter_for_now(id) => {
                 self.node(id).backup = Some(self.around.node(id).media.durable_image())
@@ -213,8 +217,11 @@ impl World {
 
     /// Stops checking committed data if a replica with undetectable data loss becomes leader.
     pub(super) fn check_silent_leaders(&mut self) {
-        let is_silent =
-            |id: NodeId| self.observer.losses[index(id)].is_some_and(|loss| loss.is_silent);
+        let is_silent = |id: NodeId| {
+            let may_miss_peers = self.atlas.hinders(id, self.now.saturating_sub(COMPARISON));
+            let loss = self.observer.losses[index(id)];
+            loss.is_some_and(|it| it.is_silent || it.is_unlisted && may_miss_peers)
+        };
         let leads = |id: &NodeId| self.view(*id).broker.is_some() && is_silent(*id);
         let is_short = |(partition, _, it): (_, _, &Assignment)| {
             let log = &self.observer.partitions[&partition].log;
@@ -297,6 +304,8 @@ impl World {
             of_data: of_data || earlier.is_some_and(|it| it.of_data),
             is_silent: earlier.is_some_and(|it| it.is_silent),
             of_metadata: end.or(earlier.and_then(|it| it.of_metadata)),
+            of_replica: earlier.and_then(|it| it.of_replica),
+            is_unlisted: earlier.is_some_and(|it| it.is_unlisted),
         });
     }
 
@@ -312,7 +321,7 @@ impl World {
             || self.is_within_tolerance(id, extent)
     }
 
-    fn is_within_tolerance(&self, id: NodeId, extent: Extent) -> bool {
+    pub(super) fn is_within_tolerance(&self, id: NodeId, extent: Extent) -> bool {
         let (observer, topology) = (&self.observer, &self.script.topology);
         let is_affected = |other: &NodeId| *other == id || observer.losses[index(*other)].is_some();
         let affected = topology.brokers().filter(is_affected).count();
@@ -385,9 +394,11 @@ impl World {
                 voters.any(|(voter, of)| *voter == id && (of.is_none() || *of == directory));
             let known = view.metadata_log().map_or(-1, |log| log.high_watermark.0);
             let has_metadata = loss.of_metadata.is_none_or(|end| is_voter && known >= end);
-            let has_noticed = view.life != loss.life || self.has_superseded_corruption(id);
+            let has_restarted = !loss.of_data || view.life != loss.life;
+            let has_noticed = has_restarted && self.has_found_corruption(id, loss.life);
             if view.ready && has_noticed && is_in_sync && has_metadata {
                 self.observer.losses[index(id)] = None;
+                self.latent.remove(&id);
                 self.say(Lane::Cluster, || format!("node {id} has caught up"));
             }
         }

@@ -8,13 +8,13 @@ mod aim;
 mod applications;
 mod bad_starts;
 mod clients;
+mod corruption;
 mod disks;
 mod faults;
 mod hogs;
 mod inquiries;
 mod lives;
 mod log_dirs;
-mod metadata_faults;
 mod phases;
 mod process;
 mod rehearsal;
@@ -121,8 +121,8 @@ pub struct World {
     awake: Vec<Option<Nanos>>,
     /// The faults that wait for their triggers, by their position in the script.
     armed: Vec<usize>,
-    /// The last metadata file of each node that was corrupted while the node ran.
-    flipped: BTreeMap<NodeId, crate::metadata_damage::Flipped>,
+    /// The corruption that each node may not have found yet.
+    latent: BTreeMap<NodeId, corruption::Latent>,
     /// How often each fault was injected, likewise.
     injected: BTreeMap<usize, u32>,
     /// The bytes that each uncooperative client sends once it is connected.
@@ -174,7 +174,7 @@ impl World {
             users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
-            flipped: BTreeMap::new(),
+            latent: BTreeMap::new(),
             injected: BTreeMap::new(),
             hogs: BTreeMap::new(),
             slow_requests: BTreeMap::new(),

@@ -278,6 +278,7 @@ impl Files {
                     if let Err(error) = outside.media.truncate(node, *len) {
                         return ends_with(Err(fault(error)));
                     }
+                    outside.flaws.clear(node, *len..u64::MAX);
                     open.granted = open.granted.min(*len);
                 }
                 if fails {
@@ -290,8 +291,8 @@ impl Files {
                 if place.fails(Chance::ReadFails, &open.path, outside) {
                     return ends_with(Err(Fault::Broken));
                 }
-                let read = outside.media.read(node, *at, *len as usize);
-                ends_with(read.map(DiskOutput::Read).map_err(fault))
+                let read = outside.read(node, &open.path, *at, *len as usize);
+                ends_with(read.map(DiskOutput::Read).ok_or(Fault::Broken))
             }
             DiskOp::Sync(_) | DiskOp::SyncAside(_) => match outside.media.sync_begins(node) {
                 Ok(covered) => Stage::Ends(Ending::Sync(covered)),
@@ -371,6 +372,7 @@ impl Files {
             written.expect("the space is allocated");
             from += bytes.len() as u64;
         }
+        outside.flaws.clear(node, *at..from);
         done()
     }
 
@@ -412,12 +414,8 @@ impl Files {
         if place.fails(Chance::ReadFails, &open.path, outside) {
             return Err(Fault::Broken);
         }
-        let bytes = outside.media.read(open.node, at, len).map_err(fault)?;
-        // The file ends within the range, so data is lost.
-        if bytes.len() == len {
-            Ok(bytes)
-        } else {
-            Err(Fault::Broken)
-        }
+        let bytes = outside.read(open.node, &open.path, at, len);
+        // If the file ends within the range, data is lost.
+        bytes.filter(|it| it.len() == len).ok_or(Fault::Broken)
     }
 }

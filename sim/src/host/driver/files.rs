@@ -270,6 +270,7 @@ impl Files {
         if fails {
             return Err(EIO);
         }
+        outside.flaws.clear(open.node, at..at + done as u64);
         open.room = open.room.max(at + done as u64);
         Ok(done)
     }
@@ -290,7 +291,7 @@ impl Files {
         if len > 1 && place.fires(Chance::ShortRead, outside) {
             len = short(len, place, outside);
         }
-        outside.media.read(open.node, at, len).map_err(errno)
+        outside.read(open.node, &open.path, at, len).ok_or(EIO)
     }
 
     /// Reads a range for `sendfile`. Returns `None` if it is not in the page cache.
@@ -308,7 +309,7 @@ impl Files {
         if place.fails(Chance::ReadFails, &open.path, outside) {
             return Err(EIO);
         }
-        let bytes = outside.media.read(open.node, at, len).map_err(errno)?;
+        let bytes = outside.read(open.node, &open.path, at, len).ok_or(EIO)?;
         let end = at + bytes.len() as u64;
         outside.media.mark_sent(open.node, at, end).map_err(errno)?;
         Ok(Some(bytes))
@@ -347,6 +348,7 @@ impl Files {
         }
         if !fails || place.bits(20, 1) == 0 {
             outside.media.truncate(open.node, len).map_err(errno)?;
+            outside.flaws.clear(open.node, len..u64::MAX);
             open.room = open.room.min(len);
         }
         if fails { Err(EIO) } else { Ok(()) }

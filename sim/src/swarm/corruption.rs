@@ -1,0 +1,69 @@
+//! Generates corruption in a cluster, often when the other replicas are behind or away.
+
+use super::cluster::{Focus, STARTUP};
+use crate::draw::Stream;
+use crate::script::{Aim, Fault, MS, SECOND, Script, TimedFault};
+
+pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
+    if script.is_lossy() || script.topology.exceeds_tolerance {
+        return;
+    }
+    if stream.one_in(if focus == Focus::Metadata { 2 } else { 6 }) {
+        for _ in 0..stream.size(1, 6) {
+            let (place, running) = (stream.bits(), stream.one_in(4));
+            let corruption = Fault::CorruptMetadata { place, running };
+            episode(stream, script, corruption, Aim::Controller, Aim::Standby);
+        }
+    }
+    if stream.one_in(if focus == Focus::Metadata { 6 } else { 2 }) {
+        for _ in 0..stream.within(1, 6) {
+            let (place, running) = (stream.bits(), stream.one_in(4));
+            let corruption = Fault::CorruptReplica { place, running };
+            let leader = Aim::Leader(stream.below(1_000) as u32);
+            episode(stream, script, corruption, leader, Aim::Follower);
+        }
+    }
+}
+
+/// Adds one corruption, and the faults around it.
+fn episode(
+    stream: &mut Stream,
+    script: &mut Script,
+    corruption: Fault,
+    leader: Aim,
+    follower: fn(u32) -> Aim,
+) {
+    let at = stream.within(STARTUP, script.horizon);
+    let nodes = script.topology.nodes.len() as u64;
+    let node = Aim::Node(stream.within(1, nodes) as i32);
+    let mut add = |at, aim, down, what| {
+        script.faults.push(TimedFault {
+            aim,
+            down,
+            ..TimedFault::new(at, what)
+        });
+    };
+    let soon = stream.size(10 * MS, SECOND);
+    let late = stream.within(2 * SECOND, 5 * SECOND);
+    match stream.below(5) {
+        0 => add(at, leader, soon, corruption),
+        1 => add(at, node, soon, corruption),
+        2 => {
+            add(at, Aim::All, 0, Fault::PowerCut { effects: None });
+            add(at + 1, node, soon, corruption);
+        }
+        3 => {
+            let (patience, power) = (30 * SECOND, false);
+            add(at, node, late, Fault::Stop { patience, power });
+            add(at + late - MS, node, soon, corruption);
+        }
+        _ => {
+            // The corrupt replica meets a stale one, while the leader is away.
+            let nth = stream.below(1_000) as u32;
+            let kill = Fault::Kill { effects: None };
+            add(at, follower(nth), late, kill.clone());
+            add(at + late - 2 * MS, follower(nth + 1), soon, corruption);
+            add(at + late - MS, leader, late, kill);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Injects corruption into a minority of the voters or of a partition's replicas. Every oracle keeps
+//! checking: the cluster must keep all committed records, and heal by itself.
+
+use ottla_machine::NodeId;
+
+use super::World;
+use super::disks::Extent;
+use crate::atlas::Entry;
+use crate::corruption::{metadata, replica};
+use crate::draw::Domain;
+use crate::history::{Partition, Seen};
+use crate::topology::index;
+use crate::trace::Lane;
+
+/// Corruption that a restart need not reveal, or that has not restarted the node.
+#[derive(Clone, Debug)]
+pub(super) enum Latent {
+    Metadata(metadata::Flipped),
+    Segment(Partition, replica::FlawedSegment),
+}
+
+impl World {
+    pub(super) fn corrupt_metadata(&mut self, id: NodeId, place: u64, is_running: bool) {
+        if !self.spares_metadata(id) {
+            return;
+        }
+        let mut stream = self.around.draw.stream(Domain::Damage, place);
+        let log = self.view(id).metadata_log().filter(|_| is_running);
+        let what = match log {
+            Some(log) => {
+                let committed = log.high_watermark.0.min(self.observer.metadata.log.end());
+                let media = &mut self.around.node(id).media;
+                let flipped = metadata::corrupt_running(media, committed, &mut stream);
+                let latent = flipped.clone().map(Latent::Metadata);
+                self.latent.extend(latent.map(|it| (id, it)));
+                flipped.map(|it| it.what)
+            }
+            None => {
+                self.stop_for_editing(id);
+                metadata::corrupt_stopped(&mut self.around.node(id).media, &mut stream)
+            }
+        };
+        let Some(what) = what else { return };
+        self.reached("a node's metadata files were corrupted");
+        self.say(Lane::Fault, || format!("node {id}: {what}"));
+        if log.is_some() {
+            // A truncation reads the log again. If it meets the flaw first, the node stops.
+            self.note(id, Entry::Failed { what });
+        }
+        self.note_loss(id, false, true);
+        self.tell(Lane::Disk(id), id, &Seen::MetadataCorrupted);
+    }
+
+    pub(super) fn corrupt_replica(&mut self, id: NodeId, place: u64, is_running: bool) {
+        let is_spare = !self.script.is_lossy()
+            && self.observer.losses[index(id)].is_none()
+            && self.nodes[index(id)].unmounted.is_none()
+            && self.is_within_tolerance(id, Extent::Partitions);
+        let partitions = self.partitions_with_records(id);
+        if !is_spare || partitions.is_empty() {
+            return;
+        }
+        let mut stream = self.around.draw.stream(Domain::Damage, place);
+        let partition = *stream.pick(&partitions);
+        let log = &self.observer.partitions[&partition].log;
+        let (dir, committed) = (log.dir.clone(), log.end());
+        let corruption = if is_running {
+            let media = &mut self.around.node(id).media;
+            replica::corrupt_running(media, &dir, committed, &mut stream)
+        } else {
+            self.stop_for_editing(id);
+            replica::corrupt_stopped(&mut self.around.node(id).media, &dir, &mut stream)
+        };
+        let Some(corruption) = corruption else { return };
+        self.reached("a replica's files were corrupted");
+        self.say(Lane::Fault, || format!("node {id}: {}", corruption.what));
+        let latent = corruption.flawed.map(|it| Latent::Segment(partition, it));
+        self.latent.extend(latent.map(|it| (id, it)));
+        self.note_loss(id, false, false);
+        if let Some(loss) = &mut self.observer.losses[index(id)] {
+            loss.of_replica = Some(partition);
+            loss.is_unlisted = corruption.is_unlisted;
+        }
+        self.tell(Lane::Disk(id), id, &Seen::DiskLost);
+    }
+
+    fn partitions_with_records(&self, id: NodeId) -> Vec<Partition> {
+        let assigned = self.observer.assignments();
+        let assigned = assigned.filter(|(.., it)| it.replicas.contains(&id));
+        let has_records = |it: &Partition| !self.observer.partitions[it].log.is_empty();
+        assigned.map(|it| it.0).filter(has_records).collect()
+    }
+
+    /// Whether a node has found its last corruption, which happened in the process `life`.
+    pub(super) fn has_found_corruption(&self, id: NodeId, life: u32) -> bool {
+        let view = self.view(id);
+        match self.latent.get(&id) {
+            None => view.life != life,
+            Some(Latent::Metadata(it)) => view.life != life || it.is_superseded(view.media),
+            Some(Latent::Segment(partition, it)) => {
+                let truth = self.observer.partitions.get(partition);
+                truth.is_none_or(|truth| it.is_repaired(view.media, truth.highest_start))
+            }
+        }
+    }
+
+    /// A second fault before the repair could destroy the evidence of the first.
+    fn spares_metadata(&self, id: NodeId) -> bool {
+        let is_voter = self.script.topology.node(id).role.is_controller();
+        self.script.is_cluster()
+            && !self.script.is_lossy()
+            && self.is_tolerated()
+            && self.observer.losses[index(id)].is_none()
+            && self.nodes[index(id)].unmounted.is_none()
+            && (!is_voter || self.spares_voter(id, Extent::Everything))
+    }
+}
