@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_formats::codec::{BadObject, require};
 use ottla_machine::Offset;
 use ottla_record::{Batches, Header, crc32c};
 
-use super::codec::{BadObject, require};
 use super::index::ChunkEntry;
 use crate::segments::newest_timestamp;
 

@@ -4,9 +4,8 @@
 //! overlap the segment, even if their markers follow it, and a read needs no other index.
 
 use bytes::Bytes;
+use ottla_formats::codec::{BadObject, Decoder, Encoder, require};
 use ottla_machine::Offset;
-
-use super::codec::{BadObject, Decoder, Encoder, require};
 
 const MAGIC: &[u8; 4] = b"OTLI";
 

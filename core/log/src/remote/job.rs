@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_formats::codec::BadObject;
 use ottla_machine::Offset;
 use ottla_record::Batch;
 
 use super::chunk::Chunk;
-use super::codec::BadObject;
 use super::index::{ChunkEntry, SegmentIndex};
 use super::scanner::{ScanOutput, Scanner};
 use crate::read::time_lookup::{time, times};

@@ -11,15 +11,13 @@
 //! written and read in one request. Only the manifest is ever replaced.
 
 mod chunk;
-mod codec;
 mod index;
 mod job;
-mod manifest;
 mod scanner;
 
 pub use chunk::Chunk;
-pub use codec::BadObject;
 pub use index::{ChunkEntry, SegmentIndex};
 pub use job::{RemoteJob, RemoteProduct, record_times};
-pub use manifest::{Manifest, RemoteSegment, TopicDescription, manifest_key};
+pub use ottla_formats::codec::BadObject;
+pub use ottla_formats::manifest::{Manifest, RemoteSegment, TopicDescription, manifest_key};
 pub use scanner::{ScanOutput, Scanner};

@@ -5,11 +5,11 @@
 //! rolled its own segments. A corrupt batch is never uploaded.
 
 use bytes::Bytes;
+use ottla_formats::manifest::RemoteSegment;
 use ottla_machine::{LeaderEpoch, Now, Offset, Switch, plant};
 use ottla_record::{Batch, Batches, Malformed, crc32c};
 
 use super::index::{ChunkEntry, SegmentIndex};
-use super::manifest::RemoteSegment;
 use crate::limits::CHUNK_BYTES;
 use crate::producer_state::Producers;
 use crate::segments::newest_timestamp;

@@ -6,6 +6,8 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_formats::properties::{entries, trimmed};
+
 use super::{ConfigType, Definition, HIDDEN, Valid};
 use crate::acl::Host;
 
@@ -31,22 +33,6 @@ impl fmt::Display for BadValue {
 }
 
 impl std::error::Error for BadValue {}
-
-/// Trims whitespace as Java's `String.trim` does.
-pub(super) fn trimmed(value: &str) -> &str {
-    value.trim_matches(|c: char| c <= ' ')
-}
-
-/// The entries of a list.
-pub fn entries(value: &str) -> impl Iterator<Item = &str> {
-    let value = trimmed(value);
-    let blank = |c: char| matches!(c, ' ' | '\t'..='\r');
-    // An empty string is an empty list, not a list of one empty entry.
-    value
-        .split(',')
-        .map(move |entry| entry.trim_matches(blank))
-        .filter(move |_| !value.is_empty())
-}
 
 /// Parses `max.connections.per.ip.overrides`. The core cannot resolve host names, so the only one
 /// that it accepts is `localhost`.

@@ -6,7 +6,9 @@
 
 use std::fmt;
 
-use super::check::{entries, parse_boolean, parse_integer};
+use ottla_formats::properties::entries;
+
+use super::check::{parse_boolean, parse_integer};
 use super::keys::{LISTENER_PREFIX, broker_key};
 use super::{Definition, Scope, StaticConfig, lookup};
 

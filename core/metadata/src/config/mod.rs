@@ -18,7 +18,6 @@ mod layers;
 mod listener;
 mod nearest;
 mod overrides;
-pub mod properties;
 mod removed;
 mod statics;
 mod synonyms;
@@ -26,7 +25,7 @@ mod tiering;
 mod topic;
 mod validate;
 
-pub use check::{BadValue, address_limits, entries};
+pub use check::{BadValue, address_limits};
 pub use definition::{ConfigType, Definition, Importance, Preset, Scope, UpdateMode, Valid};
 pub use describe::{
     ConfigEntry, Synonym, describe_broker, describe_client_metrics, describe_cluster,
@@ -37,11 +36,13 @@ pub use keys::{HIDDEN, broker_key, definitions, displayed, is_sensitive, lookup}
 pub use layers::{ConfigSource, Layers, Resolved};
 pub use listener::{ListenerLevel, ListenerSetting};
 pub use nearest::nearest;
+pub use ottla_formats::manifest::RESTORE_SOURCE;
+pub use ottla_formats::properties::{self, entries};
 pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};
 pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
 pub use synonyms::{Unit, broker_names, topic_synonyms};
-pub use tiering::{RESTORE_SOURCE, RestoreSource, TieringConfig};
+pub use tiering::{RestoreSource, TieringConfig};
 pub use topic::TopicConfig;
 pub use validate::{
     BadConfig, check_broker, check_client_metrics, check_group, check_topic, given, normalize,

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use ottla_formats::properties::{entries, trimmed};
 use ottla_machine::CollectBTree;
 
-use super::check::{entries, parse_boolean, parse_integer, trimmed};
+use super::check::{parse_boolean, parse_integer};
 use super::keys::broker_key;
 use super::{BadValue, Scope, Unit, displayed, lookup, nearest};
 

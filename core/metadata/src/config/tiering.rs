@@ -2,14 +2,12 @@
 
 use std::fmt;
 
+use ottla_formats::manifest::RESTORE_SOURCE;
+use ottla_formats::properties::entries;
 use ottla_machine::LeaderEpoch;
 use ottla_protocol::Uuid;
 
 use super::Layers;
-use super::check::entries;
-
-/// The topic config that holds a [`RestoreSource`].
-pub const RESTORE_SOURCE: &str = "remote.log.restore.source";
 
 /// The value of a local retention limit that stands for the total limit.
 const AS_TOTAL: i64 = -2;

@@ -1,7 +1,8 @@
 //! The effective configs of one topic as typed values.
 
+use ottla_formats::properties::entries;
+
 use super::Layers;
-use super::check::entries;
 
 /// The effective configs of one topic on one node.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,7 +7,9 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::check::{entries, parse_integer, trimmed};
+use ottla_formats::properties::{entries, trimmed};
+
+use super::check::parse_integer;
 use super::describe::group_default;
 use super::keys::broker_key;
 use super::statics::converted;

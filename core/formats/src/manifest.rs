@@ -9,7 +9,11 @@
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Now, Offset};
 
-use super::codec::{BadObject, Decoder, Encoder, require};
+use crate::codec::{BadObject, Decoder, Encoder, require};
+
+/// The topic config that names the manifests from which a new topic is restored, as
+/// `CLUSTER_ID/TOPIC_ID/LEADER_EPOCH`.
+pub const RESTORE_SOURCE: &str = "remote.log.restore.source";
 
 const MAGIC: &[u8; 4] = b"OTLM";
 

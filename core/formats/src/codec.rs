@@ -21,40 +21,49 @@ impl fmt::Display for BadObject {
     }
 }
 
-pub(super) fn require(holds: bool, otherwise: &'static str) -> Result<(), BadObject> {
+/// Returns the error `otherwise` unless the condition holds.
+pub fn require(holds: bool, otherwise: &'static str) -> Result<(), BadObject> {
     holds.then_some(()).ok_or(BadObject(otherwise))
 }
 
-pub(super) struct Encoder(Vec<u8>);
+/// Writes the fields of an object.
+pub struct Encoder(Vec<u8>);
 
 impl Encoder {
+    /// Starts an object of the current version.
     pub fn new(magic: &[u8; 4]) -> Encoder {
         Encoder([&magic[..], &VERSION.to_be_bytes()].concat())
     }
 
+    /// Appends a field of a fixed size.
     pub fn put<const N: usize>(&mut self, bytes: [u8; N]) {
         self.0.extend_from_slice(&bytes);
     }
 
+    /// Appends a length and the bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.put((bytes.len() as u32).to_be_bytes());
         self.0.extend_from_slice(bytes);
     }
 
+    /// Appends a count and the items.
     pub fn list<T>(&mut self, items: &[T], each: impl Fn(&T, &mut Encoder)) {
         self.put((items.len() as u32).to_be_bytes());
         items.iter().for_each(|item| each(item, self));
     }
 
+    /// Appends the checksum, and returns the object.
     pub fn finish(mut self) -> Bytes {
         self.put(crc32c(&self.0).to_be_bytes());
         self.0.into()
     }
 }
 
-pub(super) struct Decoder<'a>(&'a [u8]);
+/// Reads the fields of an object. A read fails if the object ends before the field does.
+pub struct Decoder<'a>(&'a [u8]);
 
 impl<'a> Decoder<'a> {
+    /// Validates the checksum, the magic number and the version.
     pub fn new(magic: &[u8; 4], object: &'a [u8]) -> Result<Decoder<'a>, BadObject> {
         let (body, crc) = object.split_last_chunk().ok_or(TRUNCATED)?;
         require(crc32c(body).to_be_bytes() == *crc, "its checksum is wrong")?;
@@ -65,20 +74,24 @@ impl<'a> Decoder<'a> {
         Ok(decoder)
     }
 
+    /// A field of a fixed size.
     pub fn take<const N: usize>(&mut self) -> Result<[u8; N], BadObject> {
         let (first, rest) = self.0.split_first_chunk().ok_or(TRUNCATED)?;
         self.0 = rest;
         Ok(*first)
     }
 
+    /// A big-endian `i32`.
     pub fn i32(&mut self) -> Result<i32, BadObject> {
         self.take().map(i32::from_be_bytes)
     }
 
+    /// A big-endian `u32`.
     pub fn u32(&mut self) -> Result<u32, BadObject> {
         self.take().map(u32::from_be_bytes)
     }
 
+    /// A big-endian `i64`.
     pub fn i64(&mut self) -> Result<i64, BadObject> {
         self.take().map(i64::from_be_bytes)
     }
@@ -90,6 +103,7 @@ impl<'a> Decoder<'a> {
         Ok(Offset(offset))
     }
 
+    /// Bytes that follow their length.
     pub fn bytes(&mut self) -> Result<&'a [u8], BadObject> {
         let len = self.u32()? as usize;
         let (first, rest) = self.0.split_at_checked(len).ok_or(TRUNCATED)?;
@@ -97,11 +111,13 @@ impl<'a> Decoder<'a> {
         Ok(first)
     }
 
+    /// UTF-8 that follows its length.
     pub fn string(&mut self) -> Result<String, BadObject> {
         let text = std::str::from_utf8(self.bytes()?);
         Ok(text.or(Err(BadObject("a string is not UTF-8")))?.to_owned())
     }
 
+    /// Items that follow their count.
     pub fn list<T>(
         &mut self,
         each: impl Fn(&mut Decoder<'a>) -> Result<T, BadObject>,
@@ -109,6 +125,7 @@ impl<'a> Decoder<'a> {
         (0..self.u32()?).map(|_| each(self)).collect()
     }
 
+    /// Checks that all bytes have been read.
     pub fn finish(self) -> Result<(), BadObject> {
         require(self.0.is_empty(), "it has trailing bytes")
     }

@@ -32,6 +32,22 @@ pub fn parse(text: &str) -> Result<Vec<Pair>, (usize, String)> {
     Ok(pairs)
 }
 
+/// Trims whitespace as Java's `String.trim` does.
+pub fn trimmed(value: &str) -> &str {
+    value.trim_matches(|c: char| c <= ' ')
+}
+
+/// The entries of a list.
+pub fn entries(value: &str) -> impl Iterator<Item = &str> {
+    let value = trimmed(value);
+    let blank = |c: char| matches!(c, ' ' | '\t'..='\r');
+    // An empty string is an empty list, not a list of one empty entry.
+    value
+        .split(',')
+        .map(move |entry| entry.trim_matches(blank))
+        .filter(move |_| !value.is_empty())
+}
+
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\x0c')
 }
