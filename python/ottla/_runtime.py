@@ -17,9 +17,6 @@ from ottla.values import Metrics, PartitionStatus, Position, Status
 if TYPE_CHECKING:
     from logging import Logger
 
-    from ottla._settings import Settings
-    from ottla._tracing import Tracing
-
 CLOSE_SECONDS = 30.0
 """The default timeout of `close`."""
 
@@ -198,12 +195,3 @@ def status(native: "_ottla._Status") -> Status:
 def metrics(text: str) -> Metrics:
     parsed: Metrics = json.loads(text)
     return parsed
-
-
-def tracing(provider: object, settings: "Settings") -> "Tracing | None":
-    if provider is None or provider is False:
-        return None
-    # OpenTelemetry is an optional dependency.
-    from ottla._tracing import Tracing
-
-    return Tracing(provider, settings)

@@ -16,7 +16,7 @@ from uuid import UUID
 from ottla import _arguments as check
 from ottla import _ottla
 from ottla._schema_classes import Record, Symbol, aliases, computed_fields, forbids_own_fields, has_json_fields, may_be_masked
-from ottla.schemas import HasIntEnum
+from ottla._schema_interrupt import HasIntEnum
 
 _EPOCH = datetime(1970, 1, 1)
 _MICROSECOND = timedelta(microseconds=1)

@@ -13,6 +13,7 @@ from ottla._loops import Loop
 from ottla._ottla import Batch, ConsumerRecord
 from ottla._processing import DeadLetter, Order
 from ottla._settings import Settings
+from ottla._tracing_loader import load_tracing
 from ottla.producer import Producer
 from ottla.schemas import Deserializer, native_deserializers
 from ottla.values import (
@@ -83,7 +84,7 @@ class BaseConsumer(_ottla.Consumer[K, V]):
         if pattern is not None and (topics is not None or assign is not None):
             raise TypeError("a consumer with pattern= takes neither topics= nor assign=")
         given = self._settings = Settings(servers, settings, {"group.id": check.optional_string("group", group), **keywords})
-        self._tracing = _runtime.tracing(tracing, given)
+        self._tracing = load_tracing(tracing, given)
         listens = any(it is not None for it in self._callbacks.values())
         with given.starting(self._is_async) as native:
             self._start(_runtime.current(), native, self._deserializers, listens)

@@ -11,6 +11,7 @@ from ottla import _ottla, _runtime, schemas
 from ottla._callbacks import Callbacks
 from ottla._ottla import Batch, Delivery, KafkaError
 from ottla._settings import Settings
+from ottla._tracing_loader import load_tracing
 from ottla.values import ArrowTable, ClientSetting, ClientSettings, Commits, Data, DeliveryCallback, Duration, Metrics, Partitioner, Servers, Status
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class BaseProducer(_ottla.Producer):
         """The requests for schemas that `try_send` has started, by topic."""
         self._partitioner = partitioner if callable(partitioner) else None
         self._settings = Settings(servers, settings, {**keywords, "partitioner": None if callable(partitioner) else partitioner})
-        self._tracing = _runtime.tracing(tracing, self._settings)
+        self._tracing = load_tracing(tracing, self._settings)
         self._intercepts = self._partitioner is not None or self._tracing is not None
         self._open()
 

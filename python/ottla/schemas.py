@@ -10,6 +10,7 @@ from typing import Any, Generic, Literal, Self, TypeVar, overload
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime
+from ottla._schema_interrupt import HasIntEnum
 from ottla.values import ClientSetting, ClientSettings, Headers
 
 T = TypeVar("T")
@@ -192,10 +193,6 @@ class SchemaRegistry:
 
     def __repr__(self) -> str:
         return f"<ottla.SchemaRegistry {','.join(self._native.urls)}>"
-
-
-class HasIntEnum(Exception):
-    """Interrupts the conversion of a value for Protobuf, because the form of an `IntEnum` depends on its field."""
 
 
 class Pending:
