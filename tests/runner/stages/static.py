@@ -2,6 +2,7 @@
 
 from ..changed import UNTESTED_CRATES
 from ..commands import Failed, output_of, run
+from ..import_cycles import find_cycle
 from ..paths import CACHE, PYTHON, ROOT, TESTS
 from ..prerequisites import conda_packages, node_modules, python_environment
 from ..stage import stage
@@ -16,7 +17,8 @@ def fmt() -> None:
 @stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "jepsen/compare", "scripts/*", "tests/*",
        "*.pyi", "include/*", "docs/reference/*")
 def lint() -> None:
-    """ruff, mypy and biome on Python and JavaScript; the API references are current; the tests of ./test itself"""
+    """ruff, mypy and biome on Python and JavaScript; no import cycle; the API references are current; the tests of ./test itself"""
+    check_import_cycles()
     python_environment()
     node_modules()
     # Lambdas in loops are called in the same iteration here, and zip may stop at the shorter input.
@@ -37,6 +39,11 @@ def lint() -> None:
     run("npx", "--no-install", "biome", "lint", "--error-on-warnings", *(ROOT / name for name in scripts), cwd=TESTS / "node")
     run(PYTHON, "-B", ROOT / "scripts" / "reference", "--check", "python", "node", "c")
     run(PYTHON, "-B", "-m", "pytest", "--quiet", TESTS / "runner")
+
+
+def check_import_cycles() -> None:
+    if cycle := find_cycle(ROOT / "python" / "ottla"):
+        raise Failed(f"python/ottla has an import cycle: {' -> '.join(cycle)}; move the shared names to a module of their own")
 
 
 @stage("*.rs", "*.toml", "*.lock", "*.spec")
