@@ -21,7 +21,7 @@ EVERYTHING = ("Cargo.toml", "Cargo.lock", "rust-toolchain*", "tests/vectors/*")
 READ_BY_TESTS = {
     "ottla": ("bindings/*scenarios.json", "docs/client/settings.md"),
     "ottla-fuzz-targets": ("core/protocol/tests/protocol/recode.rs",),
-    "ottla-server": ("deploy/image/ottla.toml", "docs/configuration.md", "docs/metrics.md"),
+    "ottla-server": ("deploy/image/ottla.toml", "docs/reference/settings.md", "docs/metrics.md"),
 }
 # The tests of these crates belong to other stages, or they have none.
 UNTESTED_CRATES = ("ottla-tidy", "ottla-generator", "ottla-bench", "ottla-c", "ottla-node", "ottla-python")

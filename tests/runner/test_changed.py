@@ -49,6 +49,7 @@ def test_cargo_tells_what_the_server_is_built_from() -> None:
     ("docs/cli.md", {"cli"}),
     ("docs/client/rust.md", {"examples"}),
     ("docs/metrics.md", {"rust", "deploy"}),
+    ("docs/reference/settings.md", {"rust"}),
     ("examples/embed-a-broker/start.c", {"c", "examples"}),
     ("examples/work-queue/scanner.rs", {"clippy", "examples"}),
     ("jepsen/run", {"lint", "jepsen"}),

@@ -143,7 +143,7 @@ fn with_settings(text: &str, scope: Scope, marker: &str, defaults: &StaticConfig
 
 #[test]
 fn configuration_page_matches_the_catalog() {
-    let (path, text) = page("configuration.md");
+    let (path, text) = page("reference/settings.md");
     let defaults = default_settings();
     let fresh = with_settings(&text, Scope::Broker, "settings", &defaults);
     let fresh = with_settings(&fresh, Scope::Topic, "topic configs", &defaults);
