@@ -125,7 +125,7 @@ class Reading:
 
 
 def test_a_released_single_node_grows_to_three(own: Callable[..., Any], quorum: Quorum, tmp_path: Path) -> None:
-    """What docs/cluster.md says under "From one node to three", while a producer and a consumer are at work."""
+    """What docs/cluster-operations.md says under "From one node to three", while a producer and a consumer are at work."""
     release = "ottla-2f1afed"
     stored = (VECTORS / release / "expected-clean.txt").read_text().splitlines()
     alone = unpacked(own, release, "clean").start()
