@@ -50,7 +50,7 @@ def example(*names):
     """The values of these examples in the manual, merged as by Helm."""
     values = {}
     for name in names:
-        text = re.search(rf"```yaml {name}\n(.*?)```", (ROOT / "docs" / "deployment.md").read_text(), re.S)[1]
+        text = re.search(rf"```yaml {name}\n(.*?)```", (ROOT / "docs" / "kubernetes.md").read_text(), re.S)[1]
         for key, value in parse_yaml(text)[0].items():
             values[key] = values[key] | value if key in values else value
     return values

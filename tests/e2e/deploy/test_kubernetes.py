@@ -94,7 +94,7 @@ def test_volumes_grow_without_replacing_pods_and_external_services_are_accepted(
     assert sizes() == {"30Gi"}
     # The manual's commands also complete an attempt that has left no StatefulSet.
     kubernetes(printed_command("50Gi"))
-    kubernetes(re.search(r"```sh grow\n(.*?)```", (ROOT / "docs" / "deployment.md").read_text(), re.S)[1])
+    kubernetes(re.search(r"```sh grow\n(.*?)```", (ROOT / "docs" / "kubernetes.md").read_text(), re.S)[1])
     status = wait_until(lambda: (it := kubernetes.get("statefulsets")["ottla"]["status"])["replicas"] == 3 and it, "the adoption", SECONDS, 1)
     assert sizes() == {"50Gi"} and pods() == before and status["updateRevision"] == before["ottla-0"][1]
 

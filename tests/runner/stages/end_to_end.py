@@ -177,7 +177,7 @@ def deploy() -> None:
     pytest("deploy", workers=0)
 
 
-@stage("deploy/*", "examples/replace-kafka-in-compose/*", kind="nightly")
+@stage("deploy/*", "docs/kubernetes.md", "examples/replace-kafka-in-compose/*", kind="nightly")
 def deploy_tools() -> None:
     """the image, compose files, systemd unit, Helm chart and alerts: their own tools, and nodes with the rendered settings"""
     deployment_tools()
