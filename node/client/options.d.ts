@@ -190,7 +190,7 @@ export interface Latency {
   maxMs: number
 }
 
-/** What a client has done since it started. `docs/client/README.md` describes each value. */
+/** What a client has done since it started. `docs/client/monitoring.md` describes each value. */
 export interface Metrics {
   recordsSent: number
   bytesSent: number
