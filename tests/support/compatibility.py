@@ -40,6 +40,14 @@ These applications work unmodified. Each has an example that checks its result i
 - [Spark](../examples/filter-with-spark) 4.3.0 with Structured Streaming
 - [Spring](../examples/dead-letters-with-spring) Boot 4.2.0 with transactions and dead letters
 
+These lose and duplicate no record while each of three nodes in turn is killed and restarted. That result is from one
+run of each, outside the test suite.
+
+- Debezium and Spring, as above
+- Spark, from one topic to another with checkpoints
+- rsyslog 8.2302 with `omkafka` and `imkafka`
+- ClickHouse 18.16 with the Kafka table engine
+
 ## API versions
 
 The table lists the API versions that each unmodified client used successfully in Ottla's tests. An empty cell means that
