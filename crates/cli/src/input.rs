@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use ottla_metadata::config::properties::{self, Pair};
+use ottla_formats::properties::{self, Pair};
 
 use crate::encoding;
 use crate::error::{Error, Result};

@@ -13,7 +13,7 @@ use ottla_operations::mirror::{
     SchemaCutover, Verified,
 };
 use ottla_operations::units::{bytes, count};
-use ottla_runtime::address::Address;
+use ottla_settings::address::Address;
 
 use crate::context::{Cluster, Context};
 use crate::error::{Error, Result};

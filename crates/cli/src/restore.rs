@@ -8,12 +8,10 @@ use std::collections::BTreeMap;
 use clap::Args;
 use ottla_client::admin::{CreateTopic, CreateTopics, ListPartitionOffsets};
 use ottla_client::{ErrorCode, Start, TopicPartition};
-use ottla_log::remote::{Manifest, manifest_key};
+use ottla_formats::manifest::{Manifest, RESTORE_SOURCE, manifest_key};
 use ottla_machine::{CollectBTree, ObjectStore, StoreOp, StoreOutput};
-use ottla_metadata::config::RESTORE_SOURCE;
 use ottla_operations::tiered::ENABLE;
 use ottla_operations::units::{bytes, time};
-use ottla_runtime::tiering::open_store;
 use serde::Serialize;
 
 use crate::context::Context;
@@ -290,7 +288,7 @@ fn verify(topic: &Stored, cx: &Context) -> Result {
 pub(crate) fn run(arguments: &Restore, cx: &Context) -> Result {
     let options =
         (arguments.store_options.clone()).or_else(|| std::env::var("OTTLA_STORE_OPTIONS").ok());
-    let store = open_store(&arguments.from, &options.unwrap_or_default());
+    let store = ottla_store::open(&arguments.from, &options.unwrap_or_default());
     let store = store.map_err(|why| Error::usage(format!("cannot use --from: {why}")))?;
     let mut failures = Failures::default();
     let found = read_all(&*store, arguments.source.as_deref()).map_err(Error::failed)?;

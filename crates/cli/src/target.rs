@@ -13,8 +13,8 @@ use std::time::Duration;
 use ottla_client::Setting;
 use ottla_operations::connection::{BOOTSTRAP, Connection, is_secret, setting_name};
 use ottla_operations::schemas;
-use ottla_runtime::providers::resolve_client_file;
 use ottla_schema_client::Registry;
+use ottla_settings::providers::resolve_client_file;
 
 use crate::error::{Error, Result};
 use crate::flags::{Flags, parse_pair};

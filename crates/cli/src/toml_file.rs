@@ -1,7 +1,7 @@
 //! Parses a TOML configuration file into key-value pairs. Nested tables are joined with dots to form
 //! Kafka's keys, and arrays become comma-separated lists.
 
-use ottla_metadata::config::properties::Pair;
+use ottla_formats::properties::Pair;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

@@ -3,9 +3,12 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
+use ottla_settings::failure::Failure;
+
 use crate::address::{Address, host_name};
-use crate::failure::Failure;
 use crate::listeners::{Listener, Listeners};
+
+pub use ottla_settings::failure::bind_failure as failure;
 
 /// The addresses of a bound listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,28 +57,6 @@ fn bind_all<'a>(listeners: impl Iterator<Item = &'a Listener>, by: &str) -> Resu
         sockets.push(socket);
     }
     Ok((sockets, told))
-}
-
-/// The error of a failed bind. `by` is the setting that specified the address.
-///
-/// During a boot, an address may not be assigned yet, and a name may not resolve yet. Those errors
-/// are no misuse, so that a supervisor tries again.
-pub fn failure(by: &str, address: &Address, error: &io::Error) -> Failure {
-    let why = match error.kind() {
-        ErrorKind::AddrInUse => {
-            "address already in use; stop the other process, or use another port (0 picks a free one)"
-        }
-        ErrorKind::AddrNotAvailable => "address not available; use an address of this machine",
-        ErrorKind::PermissionDenied => "permission denied; use port 1024 or higher",
-        _ => &format!("{error}; use an address of this machine, for example 127.0.0.1"),
-    };
-    let message = format!("{by}: cannot listen on {address}: {why}");
-    match error.kind() {
-        ErrorKind::AddrInUse | ErrorKind::PermissionDenied | ErrorKind::InvalidInput => {
-            Failure::Misuse(message)
-        }
-        _ => Failure::Broken(message),
-    }
 }
 
 fn open(address: &Address) -> io::Result<ottla_io::Listener> {

@@ -11,13 +11,11 @@
 //! This crate has no process-wide state, so many nodes can run in one process.
 #![forbid(unsafe_code)]
 
-pub mod address;
 pub mod apis;
 pub mod binding;
 pub mod configuration;
 pub mod console;
 pub mod directory;
-mod failure;
 pub mod host_acls;
 pub mod listeners;
 mod memory;
@@ -31,3 +29,5 @@ pub mod settings;
 pub mod threads;
 pub mod tiering;
 mod zookeeper;
+
+pub use ottla_settings::address;

@@ -29,10 +29,11 @@ use crate::address::Address;
 use crate::binding::{self, Told};
 use crate::configuration::{Configuration, Data, directory_name};
 use crate::directory::{Claim, Untaken};
-pub use crate::failure::Failure;
 use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
 use crate::settings::Asker;
 use crate::tiering::{self, MemoryStore};
+
+pub use ottla_settings::failure::Failure;
 
 /// The settings that are 0 by default if the data is in memory. Syncs cost nothing there, so a
 /// journal would only add copies, and no disk can corrupt a segment.

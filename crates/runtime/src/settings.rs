@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_metadata::config::{SHIPPED, Scope, displayed};
+use ottla_settings::failure::Failure;
 
 /// The keys of Ottla's own flags, as written in a file.
 pub const OWN: [&str; 16] = [
@@ -42,6 +43,12 @@ impl fmt::Display for Misuse {
 }
 
 impl std::error::Error for Misuse {}
+
+impl From<Misuse> for Failure {
+    fn from(misuse: Misuse) -> Failure {
+        Failure::Misuse(misuse.0)
+    }
+}
 
 /// The source of a value, from lowest to highest precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use ottla_machine::ObjectStore;
 use ottla_metadata::config::StaticConfig;
+use ottla_settings::failure::Failure;
 
 pub use ottla_store::{MEMORY_URL, MemoryStore, open as open_store};
-
-use crate::failure::Failure;
 
 /// The node's store, if tiered storage is enabled. An embedded node passes its store in `memory`.
 pub(crate) fn store(

@@ -19,6 +19,7 @@ fn product_code() -> Vec<(String, String)> {
     [
         "core",
         "crates/runtime/src",
+        "crates/settings/src",
         "bindings/rust/src",
         "server/src",
     ]

@@ -11,8 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use ottla_metadata::config::{Layers, StaticConfig, broker_key, properties};
-
-use crate::providers::read_text;
+use ottla_settings::providers::read_text;
 
 const FILE: &str = ".ottla_dynamic_stores";
 

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use ottla_broker::{SecurityConfig, SecuritySources};
 use ottla_machine::Note;
 use ottla_metadata::config::{StaticConfig, broker_key};
+use ottla_settings::providers::read_text;
 
 use crate::listeners::MAP;
-use crate::providers::read_text;
 use crate::settings::Misuse;
 
 use dynamic_stores::DynamicStores;

@@ -24,6 +24,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/driver", 2),
     ("core/channel", 2),
     ("crates/oauth", 2),
+    ("crates/settings", 2),
     ("core/quorum", 3),
     ("core/replica", 3),
     ("core/share", 3),

@@ -116,6 +116,7 @@ fn nothing_is_process_wide_outside_the_server() {
         .chain(sources("crates/io", ".rs"))
         .chain(sources("crates/client", ".rs"))
         .chain(sources("crates/runtime", ".rs"))
+        .chain(sources("crates/settings", ".rs"))
         .chain(sources("bindings", ".rs"))
         // Only tests/network compiles that directory.
         .filter(|s| !s.is_test() && !s.path.starts_with("crates/io/src/simulated/"))
