@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyper::body::Incoming;
-use ottla_runtime::console::ConsoleSettings;
-use ottla_runtime::node::Failure;
+use ottla_settings::console::ConsoleSettings;
+use ottla_settings::failure::Failure;
 use ottla_web::{Handler, Response, Server, Site, Socket};
 use tokio::time::sleep;
 

@@ -14,7 +14,7 @@ use ottla_oauth::HttpSettings;
 use ottla_oauth::client::{agent, describe, read_limited};
 use ottla_operations::offload::offload;
 use ottla_pki::ClientKeys;
-use ottla_runtime::console::ConsoleSettings;
+use ottla_settings::console::ConsoleSettings;
 use ottla_web::{Credentials, OAUTH};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -319,7 +319,7 @@ impl Call {
 #[cfg(test)]
 mod tests {
     use ottla_client::Blocking;
-    use ottla_runtime::address::Address;
+    use ottla_settings::address::Address;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use ottla_client::Error;
 use ottla_operations::connection::Connection;
-use ottla_runtime::console::ClientRoute;
-use ottla_runtime::node::NodeHandle;
+use ottla_settings::local_node::LocalNode;
+use ottla_settings::routes::ClientRoute;
 use ottla_web::{HostCheck, OAUTH, PASSWORD_MECHANISMS, RegistryAccess};
 
 /// The cluster that a console shows. It holds no SASL credentials.
@@ -49,12 +49,12 @@ impl Target {
 
     /// The cluster of a node that clients reach at `bootstrap`.
     pub fn of_node(
-        node: &NodeHandle,
+        node: &impl LocalNode,
         bootstrap: &str,
         route: ClientRoute,
     ) -> Result<Target, Error> {
         let mut connection = Connection::new(bootstrap);
-        connection.keys = node.client_keys(route.listener, false);
+        connection.keys = node.client_keys(route.listener);
         for (name, value) in route.settings {
             connection.set(&name, value)?;
         }

@@ -33,7 +33,7 @@ pub use error::Error;
 pub use generate::{Authority, Issued};
 pub use mapping::PrincipalMapper;
 pub use protocols::provider;
-pub use reloading::{ClientKeys, Reloading};
+pub use reloading::{ClientKeys, Reloading, ServerKeys};
 pub use rustls;
 pub use settings::{BROKER_SETTINGS, LIBRDKAFKA_SETTINGS, Lookup, SETTINGS, is_secret};
 pub use tls::{Tls, Usage, https_client_config};

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 
-use rustls::ClientConfig;
+use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::Error;
 use crate::limits::RELOAD_INTERVAL;
@@ -73,6 +73,9 @@ impl fmt::Debug for Reloading {
         f.debug_struct("Reloading").finish_non_exhaustive()
     }
 }
+
+/// Returns the TLS configuration for the next connection of a server.
+pub type ServerKeys = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
 /// Supplies the TLS configuration for each new connection of a client. Clones are equal.
 #[derive(Clone)]

@@ -4,12 +4,12 @@
 //!   listener, or the node does not start.
 //! - No password in the clear beyond loopback, unless `http-plaintext` allows it.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ottla_broker::{Destination, SecurityProtocol};
 use ottla_metadata::config::StaticConfig;
 use ottla_sasl::{Credentials, JaasEntry, LoginModule};
+use ottla_settings::routes::{ApiRoutes, PLAINTEXT};
 
 use crate::address::Address;
 use crate::console::{ClientRoute, has_acls};
@@ -18,9 +18,10 @@ use crate::paths;
 use crate::security::{Security, jaas, tls_setting};
 use crate::settings::{Misuse, Settings};
 
+pub use ottla_settings::routes::ApiRoute;
+
 /// The setting that names a file with the registry's own client settings.
 pub const REGISTRY_CLIENT_CONFIG: &str = "schema-registry-client-config";
-const PLAINTEXT: &str = "http-plaintext";
 const AVRO_JSON: &str = "http-avro-json";
 
 /// The `ssl.*` settings with which a client verifies the brokers.
@@ -112,68 +113,44 @@ pub struct Access<'a> {
     pub statics: &'a StaticConfig,
 }
 
-/// How an API protects its callers, and the listener through which they reach the cluster.
-#[derive(Clone)]
-pub struct ApiRoute {
-    /// The callers' listener. Callers log in if it has SASL mechanisms.
-    pub client: ClientRoute,
-    /// The position of the listener whose keys serve HTTPS.
-    pub https: Option<usize>,
-    /// `auto.create.topics.enable`.
-    pub creates_topics: bool,
-    allows_plaintext: bool,
-}
-
-impl ApiRoute {
-    /// Chooses among the client listeners from position `first`. It prefers SASL, then TLS.
-    pub fn choose(node: Access<'_>, first: usize, plaintext: bool) -> Result<ApiRoute, String> {
-        let all = first..node.listeners.client.len();
+impl ApiRoutes for Access<'_> {
+    /// Prefers SASL, then TLS.
+    fn api_route(self, first: usize, plaintext: bool) -> Result<ApiRoute, String> {
+        let all = first..self.listeners.client.len();
         let asks_for = |at: usize, levels: &[&str]| {
-            let value = node.tls_setting(at, "ssl.client.auth").unwrap_or_default();
-            node.protocol(at).uses_tls() && levels.contains(&&*value.to_ascii_lowercase())
+            let value = self.tls_setting(at, "ssl.client.auth").unwrap_or_default();
+            self.protocol(at).uses_tls() && levels.contains(&&*value.to_ascii_lowercase())
         };
         let usable = all.clone().filter(|at| !asks_for(*at, &["required"]));
         let rank = |at: &usize| {
-            let (protocol, is_inter_broker) = (node.protocol(*at), *at == node.inter_broker());
+            let (protocol, is_inter_broker) = (self.protocol(*at), *at == self.inter_broker());
             // Every node reaches the inter-broker listener, but with SASL its users may be few.
             let is_second = is_inter_broker == protocol.uses_sasl();
             (!protocol.uses_sasl(), !protocol.uses_tls(), is_second)
         };
-        let identifies = has_acls(node.statics)
+        let identifies = has_acls(self.statics)
             || all
                 .clone()
                 .any(|at| asks_for(at, &["required", "requested"]));
         let chosen = usable.clone().min_by_key(rank);
-        let chosen = chosen.filter(|at| node.protocol(*at).uses_sasl() || !identifies);
+        let chosen = chosen.filter(|at| self.protocol(*at).uses_sasl() || !identifies);
         let chosen = chosen.ok_or(
             "the cluster uses ACLs or client certificates, so HTTP callers must log in: add a SASL \
              listener that does not require a client certificate",
         )?;
-        let client = ClientRoute::to(chosen, node.listeners, node.security, node.statics);
+        let client = ClientRoute::to(chosen, self.listeners, self.security, self.statics);
         // An API takes a route without mechanisms for a cluster without logins.
-        if node.protocol(chosen).uses_sasl() && client.mechanisms.is_empty() {
+        if self.protocol(chosen).uses_sasl() && client.mechanisms.is_empty() {
             return Err("HTTP callers cannot log in: set sasl.enabled.mechanisms".to_owned());
         }
         let mut with_tls = [chosen].into_iter().chain(usable);
         Ok(ApiRoute {
             client,
-            https: with_tls.find(|at| !plaintext && node.protocol(*at).uses_tls()),
-            creates_topics: (node.statics.text("auto.create.topics.enable"))
+            https: with_tls.find(|at| !plaintext && self.protocol(*at).uses_tls()),
+            creates_topics: (self.statics.text("auto.create.topics.enable"))
                 .is_none_or(|it| it.trim().eq_ignore_ascii_case("true")),
             allows_plaintext: plaintext,
         })
-    }
-
-    /// Checks that an API may listen on an address.
-    pub fn check_address(&self, address: IpAddr) -> Result<(), String> {
-        let is_exposed = self.https.is_none() && !address.is_loopback();
-        if is_exposed && !self.client.mechanisms.is_empty() && !self.allows_plaintext {
-            return Err(format!(
-                "passwords would cross the network unencrypted: listen on 127.0.0.1, add a \
-                 SASL_SSL listener, or set {PLAINTEXT}=true behind a proxy that terminates TLS"
-            ));
-        }
-        Ok(())
     }
 }
 

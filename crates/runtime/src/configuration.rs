@@ -13,7 +13,7 @@ use ottla_metadata::config::{
 
 use crate::address::Address;
 use crate::apis::{Access, ApiSettings};
-use crate::console::ConsoleSettings;
+use crate::console::{self, ConsoleSettings};
 use crate::listeners::{self, Listeners};
 use crate::quorum::{self, Quorum};
 use crate::security::{self, Inputs, Security};
@@ -120,7 +120,7 @@ impl Configuration {
             listeners,
             threads: Threads::read(settings)?,
             metrics: metrics(settings)?,
-            console: ConsoleSettings::read(settings, &mut warnings)?,
+            console: console::read(settings, &mut warnings)?,
             apis: ApiSettings::read(settings, &mut warnings)?,
             log: settings.find("log").cloned(),
             statics,

@@ -3,10 +3,9 @@
 //! The console is an ordinary client. It verifies the brokers with the listener's current stores,
 //! but never gets the node's key or password.
 
-use std::path::PathBuf;
-
 use ottla_broker::{Destination, SecurityProtocol};
 use ottla_metadata::config::StaticConfig;
+use ottla_settings::routes::ClientRoutes;
 
 use crate::address::Address;
 use crate::listeners::Listeners;
@@ -14,52 +13,38 @@ use crate::paths;
 use crate::security::{AUTHORIZER, Security, tls_setting};
 use crate::settings::{Misuse, OWN, Setting, Settings};
 
-/// `console` and its companions, each with its description for messages.
-#[derive(Clone, Debug)]
-pub struct ConsoleSettings {
-    /// Where the console listens.
-    pub address: (Address, String),
-    /// `console-url`: the URL of a proxy or a forwarded port.
-    pub url: Option<(String, String)>,
-    /// `console-keystore`: a PEM file for HTTPS.
-    pub keystore: Option<(PathBuf, String)>,
-    /// `console-sql`: the URL of a SQL worker.
-    pub sql: Option<(String, String)>,
-    /// `console-sql-truststore`: a PEM file with the CAs that verify the worker.
-    pub sql_truststore: Option<(PathBuf, String)>,
-}
+pub use ottla_settings::console::ConsoleSettings;
+pub use ottla_settings::routes::ClientRoute;
 
-impl ConsoleSettings {
-    /// Returns `None` if the console is off.
-    pub(crate) fn read(
-        settings: &Settings,
-        warnings: &mut Vec<String>,
-    ) -> Result<Option<ConsoleSettings>, Misuse> {
-        let find = |key| settings.find(key).filter(|it| !it.value.is_empty());
-        let Some(console) = find("console") else {
-            for key in OWN.into_iter().filter(|it| it.starts_with("console-")) {
-                let said = find(key).map(|it| describe(key, it));
-                warnings.extend(said.map(|it| format!("{it} has no effect without console")));
-            }
-            return Ok(None);
-        };
-        let address = Address::parse(&console.value);
-        let address = address.map_err(|why| console.wrong("console", &why))?;
-        let text = |key| find(key).map(|it| (it.value.clone(), describe(key, it)));
-        let file = |key| {
-            find(key).map(|it| match paths::expand(it.value.as_ref()) {
-                Ok(path) => Ok((path, it.said(key))),
-                Err(why) => Err(it.wrong(key, &why)),
-            })
-        };
-        Ok(Some(ConsoleSettings {
-            address: (address, console.said("console")),
-            url: text("console-url"),
-            keystore: file("console-keystore").transpose()?,
-            sql: text("console-sql"),
-            sql_truststore: file("console-sql-truststore").transpose()?,
-        }))
-    }
+/// Reads the console's settings. Returns `None` if the console is off.
+pub(crate) fn read(
+    settings: &Settings,
+    warnings: &mut Vec<String>,
+) -> Result<Option<ConsoleSettings>, Misuse> {
+    let find = |key| settings.find(key).filter(|it| !it.value.is_empty());
+    let Some(console) = find("console") else {
+        for key in OWN.into_iter().filter(|it| it.starts_with("console-")) {
+            let said = find(key).map(|it| describe(key, it));
+            warnings.extend(said.map(|it| format!("{it} has no effect without console")));
+        }
+        return Ok(None);
+    };
+    let address = Address::parse(&console.value);
+    let address = address.map_err(|why| console.wrong("console", &why))?;
+    let text = |key| find(key).map(|it| (it.value.clone(), describe(key, it)));
+    let file = |key| {
+        find(key).map(|it| match paths::expand(it.value.as_ref()) {
+            Ok(path) => Ok((path, it.said(key))),
+            Err(why) => Err(it.wrong(key, &why)),
+        })
+    };
+    Ok(Some(ConsoleSettings {
+        address: (address, console.said("console")),
+        url: text("console-url"),
+        keystore: file("console-keystore").transpose()?,
+        sql: text("console-sql"),
+        sql_truststore: file("console-sql-truststore").transpose()?,
+    }))
 }
 
 /// Omits the worker's URL, in which a user may have put a password.
@@ -70,28 +55,14 @@ fn describe(key: &str, setting: &Setting) -> String {
     }
 }
 
-/// How a client without credentials of its own connects to a node.
-#[derive(Clone)]
-pub struct ClientRoute {
-    /// The listener's position among the client listeners.
-    pub listener: usize,
-    /// The client settings. [`crate::node::NodeHandle::client_keys`] supplies the keys for TLS.
-    pub settings: Vec<(String, String)>,
-    /// The SASL mechanisms that the listener accepts.
-    pub mechanisms: Vec<String>,
-    /// The listener's PLAIN users.
-    pub plain_users: Vec<String>,
-    /// The claim that names the user of a token.
-    pub subject_claim: Option<String>,
-    /// Whether the node enforces ACLs.
-    pub has_acls: bool,
-}
+impl ClientRoutes for Listeners {
+    type Security = Security;
+    type Statics = StaticConfig;
 
-impl ClientRoute {
     /// Prefers a listener with SASL. On a secured node with several listeners, it never takes the
     /// inter-broker listener without SASL, whose anonymous user is usually a super user.
-    pub fn choose(
-        listeners: &Listeners,
+    fn client_route(
+        &self,
         security: &Security,
         statics: &StaticConfig,
     ) -> Result<ClientRoute, &'static str> {
@@ -107,30 +78,29 @@ impl ClientRoute {
                 _ if needs_key && protocol.uses_tls() => None,
                 true => Some(u8::from(is_inter_broker)),
                 // Every node can reach the advertised addresses of this listener.
-                false if is_inter_broker && !listeners.is_secured() => Some(2),
-                false if is_inter_broker && listeners.client.len() > 1 => None,
+                false if is_inter_broker && !self.is_secured() => Some(2),
+                false if is_inter_broker && self.client.len() > 1 => None,
                 false => Some(3),
             }
         };
-        let ranked = listeners.client.iter().enumerate();
+        let ranked = self.client.iter().enumerate();
         let ranked =
-            ranked.filter_map(|(at, it)| Some((rank(&it.name, listeners.protocol(&it.name))?, at)));
+            ranked.filter_map(|(at, it)| Some((rank(&it.name, self.protocol(&it.name))?, at)));
         let (_, listener) = ranked.min().ok_or(
             "the node has no client listener that works without a client certificate: add a SASL \
              listener, or run `ottla console` with a profile that has a certificate",
         )?;
-        Ok(ClientRoute::to(listener, listeners, security, statics))
+        Ok(self.route_to(listener, security, statics))
     }
 
-    /// The route to the client listener at this position.
-    pub fn to(
+    fn route_to(
+        &self,
         listener: usize,
-        listeners: &Listeners,
         security: &Security,
         statics: &StaticConfig,
     ) -> ClientRoute {
-        let name = &listeners.client[listener].name;
-        let protocol = listeners.protocol(name);
+        let name = &self.client[listener].name;
+        let protocol = self.protocol(name);
         let (config, index) = (&security.config, listener as u16);
         ClientRoute {
             listener,

@@ -10,6 +10,8 @@ use ottla_metadata::acl::{Acl, Host, Permission, WILDCARD, WILDCARD_PRINCIPAL};
 
 use crate::node::NodeHandle;
 
+pub use ottla_settings::local_node::is_localhost;
+
 /// A snapshot of the ACLs that name a host.
 #[derive(Debug, Default)]
 pub struct HostAcls {
@@ -65,11 +67,6 @@ impl HostAcls {
             gains && (acl.principal == WILDCARD_PRINCIPAL || user.is_some_and(&is_user))
         })
     }
-}
-
-/// Whether the address is 127.0.0.1 or ::1.
-pub fn is_localhost(address: IpAddr) -> bool {
-    address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST
 }
 
 /// The local address of a connection to `target`. Connecting a UDP socket sends nothing.

@@ -7,6 +7,7 @@
 //! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`], [`host_acls`] |
 //! | Acquire resources | [`binding`], [`directory`], [`tiering`] |
 //! | Start and stop the broker | [`node`] |
+//! | Serve the node's console and APIs | `local_node` |
 //!
 //! This crate has no process-wide state, so many nodes can run in one process.
 #![forbid(unsafe_code)]
@@ -18,6 +19,7 @@ pub mod console;
 pub mod directory;
 pub mod host_acls;
 pub mod listeners;
+mod local_node;
 mod memory;
 pub mod node;
 pub mod paths;

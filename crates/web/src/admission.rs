@@ -8,8 +8,7 @@ use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ottla_runtime::host_acls::{HostAcls, is_localhost};
-use ottla_runtime::node::NodeHandle;
+use ottla_settings::local_node::{HostRules, LocalNode, is_localhost};
 use serde_json::{Map, Value};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -18,12 +17,12 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::limits;
 
-type Snapshot = (Instant, Option<Arc<HostAcls>>);
+type Snapshot = (Instant, Option<Arc<dyn HostRules>>);
 
 /// Rejects users who would gain a permission because the brokers see them at the node's address.
 #[derive(Clone)]
 pub struct HostCheck {
-    node: NodeHandle,
+    node: Arc<dyn LocalNode>,
     /// The name of the users' listener.
     listener: String,
     recent: Arc<Mutex<Option<Snapshot>>>,
@@ -37,9 +36,9 @@ impl fmt::Debug for HostCheck {
 
 impl HostCheck {
     /// Checks users of the listener with this name against the node's ACLs.
-    pub fn new(node: NodeHandle, listener: &str) -> HostCheck {
+    pub fn new(node: impl LocalNode, listener: &str) -> HostCheck {
         HostCheck {
-            node,
+            node: Arc::new(node),
             listener: listener.to_owned(),
             recent: Arc::default(),
         }
@@ -68,7 +67,7 @@ impl HostCheck {
         Err(ApiError::new(40301, why))
     }
 
-    async fn acls(&self) -> Option<Arc<HostAcls>> {
+    async fn acls(&self) -> Option<Arc<dyn HostRules>> {
         let mut recent = self.recent.lock().await;
         if let Some((at, acls)) = &*recent
             && at.elapsed() < limits::HOST_ACLS_AGE
@@ -76,8 +75,8 @@ impl HostCheck {
             return acls.clone();
         }
         let (node, listener) = (self.node.clone(), self.listener.clone());
-        let read = spawn_blocking(move || HostAcls::read(&node, &listener)).await;
-        let acls = read.ok().flatten().map(Arc::new);
+        let read = spawn_blocking(move || node.host_rules(&listener)).await;
+        let acls = read.ok().flatten().map(Arc::from);
         *recent = Some((Instant::now(), acls.clone()));
         acls
     }

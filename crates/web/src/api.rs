@@ -15,11 +15,11 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode, header};
 use ottla_client::{Error, Level, Runtime};
 use ottla_operations::connection::Connection;
-use ottla_runtime::address::Address;
-use ottla_runtime::apis::ApiRoute;
-use ottla_runtime::console::ClientRoute;
-use ottla_runtime::node::{Failure, NodeHandle};
-use ottla_runtime::security::ServerKeys;
+use ottla_pki::ServerKeys;
+use ottla_settings::address::Address;
+use ottla_settings::failure::Failure;
+use ottla_settings::local_node::LocalNode;
+use ottla_settings::routes::{ApiRoute, ClientRoute};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -99,11 +99,11 @@ impl BoundApi {
 
     /// Connects the API to its node. `bootstrap` has the advertised addresses of the route's
     /// listener.
-    pub fn attach(self, node: &NodeHandle, bootstrap: &str, log: Log) -> Result<Api, Error> {
+    pub fn attach(self, node: &impl LocalNode, bootstrap: &str, log: Log) -> Result<Api, Error> {
         let keys = self.route.https.map(|it| node.server_keys(it));
         let keys = keys.map(|it| it.ok_or_else(|| Error::invalid("the listener has no TLS keys")));
         let mut connection = Connection::new(bootstrap);
-        connection.keys = node.client_keys(self.route.client.listener, false);
+        connection.keys = node.client_keys(self.route.client.listener);
         for (name, value) in &self.route.client.settings {
             connection.set(name, value)?;
         }
@@ -150,16 +150,16 @@ impl Api {
     }
 
     /// Rejects callers who would bypass an ACL for their host. `listener` is the route's.
-    pub fn with_host_acls(mut self, node: NodeHandle, listener: &str) -> Api {
+    pub fn with_host_acls(mut self, node: impl LocalNode, listener: &str) -> Api {
         self.hosts = (self.client.has_acls).then(|| HostCheck::new(node, listener));
         self
     }
 
     /// Gives the service the node's audit log.
-    pub fn with_audit(mut self, node: NodeHandle) -> Api {
+    pub fn with_audit(mut self, node: impl LocalNode) -> Api {
         let subject_claim = self.client.subject_claim.clone();
         self.audit = Some(Audit {
-            node,
+            node: Arc::new(node),
             subject_claim,
         });
         self

@@ -1,8 +1,9 @@
 //! Passes the Schema Registry's changes and denials to its node's audit log, which formats and
 //! limits the lines. The broker sees only the registry's own writes, and not their callers.
 
-use ottla_broker::{BrokerCommand, RegistryEvent, RegistryOutcome};
-use ottla_runtime::node::NodeHandle;
+use std::sync::Arc;
+
+use ottla_settings::local_node::{LocalNode, RegistryEvent, RegistryOutcome};
 
 use crate::admission::claims;
 use crate::request::Request;
@@ -10,7 +11,7 @@ use crate::request::Request;
 /// A node's audit log.
 #[derive(Clone)]
 pub struct Audit {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: Arc<dyn LocalNode>,
     /// The claim that names the user of a token.
     pub(crate) subject_claim: Option<String>,
 }
@@ -26,13 +27,12 @@ impl Audit {
             Ok(true) => "?permanent=true",
             _ => "",
         };
-        self.node
-            .command(BrokerCommand::Audit(Box::new(RegistryEvent {
-                user,
-                address: request.admission.peer,
-                request: format!("{} /{}{query}", request.method, request.path().join("/")),
-                outcome,
-            })));
+        self.node.audit(RegistryEvent {
+            user,
+            address: request.admission.peer,
+            request: format!("{} /{}{query}", request.method, request.path().join("/")),
+            outcome,
+        });
     }
 
     fn subject(&self, token: &str) -> Option<String> {

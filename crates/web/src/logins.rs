@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ottla_client::Runtime;
 use ottla_operations::connection::Connection;
-use ottla_runtime::console::ClientRoute;
+use ottla_settings::routes::ClientRoute;
 use subtle::ConstantTimeEq;
 
 use crate::caller::{Caller, UNAUTHENTICATED};

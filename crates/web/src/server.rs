@@ -15,10 +15,9 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ottla_runtime::address::Address;
-use ottla_runtime::binding;
-use ottla_runtime::node::Failure;
-use ottla_runtime::security::ServerKeys;
+use ottla_pki::ServerKeys;
+use ottla_settings::address::Address;
+use ottla_settings::failure::{Failure, bind_failure};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{LocalSet, spawn_local};
@@ -75,7 +74,7 @@ impl Socket {
         (address, by): &(Address, String),
         check: impl Fn(SocketAddr) -> Result<(), String>,
     ) -> Result<Socket, Failure> {
-        let failed = |error| binding::failure(by, address, &error);
+        let failed = |error| bind_failure(by, address, &error);
         let host = match &*address.host {
             "" => "0.0.0.0",
             host => host,

@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use hyper::Uri;
 use hyper::http::uri::Authority;
-use ottla_pki::{Reloading, Tls, Usage};
-use ottla_runtime::security::ServerKeys;
+use ottla_pki::{Reloading, ServerKeys, Tls, Usage};
 
 /// How browsers reach the console.
 #[derive(Clone, Debug, Default)]

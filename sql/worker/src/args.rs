@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_operations::connection::Connection;
 use ottla_operations::units::parse_duration;
-use ottla_runtime::address::Address;
+use ottla_settings::address::Address;
 use ottla_sql_query::Limits;
 use ottla_web::{OAUTH, PASSWORD_MECHANISMS};
 

@@ -26,7 +26,7 @@ mod worker;
 use std::sync::Arc;
 
 use ottla_cli::{Context, Error, Interrupt, Result};
-use ottla_runtime::address::host_name;
+use ottla_settings::address::host_name;
 use ottla_sql_query::{Cluster, Resources, Service};
 use ottla_sql_sink::Targets;
 

@@ -31,8 +31,8 @@ pub use jaas::jaas;
 pub(crate) use keys::is_per_listener;
 pub use keys::{AUTHORIZER, asked, asks, is_given_up, listener_key, resembles};
 use oauth::OAuthSource;
+pub use ottla_pki::ServerKeys;
 pub(crate) use refresher::{Refresher, RefresherThread};
-pub use tls::ServerKeys;
 use tls::TlsEntry;
 pub(crate) use tls::{TlsListeners, setting as tls_setting};
 

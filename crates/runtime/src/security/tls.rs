@@ -11,14 +11,11 @@ use ottla_metadata::config::{ListenerLevel, Scope, StaticConfig, lookup};
 use ottla_pki::rustls::pki_types::CertificateDer;
 use ottla_pki::rustls::server::ResolvesServerCertUsingSni;
 use ottla_pki::rustls::{ClientConfig, ServerConfig};
-use ottla_pki::{Certificate, ClientKeys, Tls, Usage};
+use ottla_pki::{Certificate, ClientKeys, ServerKeys, Tls, Usage};
 
 use super::inputs::Inputs;
 
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
-
-/// Returns the TLS configuration for the next connection of a server.
-pub type ServerKeys = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
 /// The static settings, and the same with the last known dynamic stores.
 type Candidates<'a> = (&'a StaticConfig, Option<&'a StaticConfig>);

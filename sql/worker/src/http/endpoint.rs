@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use ottla_cli::{Error, Result};
 use ottla_operations::connection::Connection;
-use ottla_pki::{Reloading, Tls, Usage};
-use ottla_runtime::address::Address;
-use ottla_runtime::node::Failure;
-use ottla_runtime::security::ServerKeys;
+use ottla_pki::{Reloading, ServerKeys, Tls, Usage};
+use ottla_settings::address::Address;
+use ottla_settings::failure::Failure;
 use ottla_web::{Api, Server, Socket};
 
 use super::routes::Routes;
