@@ -7,8 +7,29 @@ use toml::de::{DeTable, DeValue};
 
 use crate::report;
 
-/// The layers of the product, as ARCHITECTURE.md draws them.
-const LAYERS: &[(&str, u32)] = &[
+/// The crates of the node and the packages that contain one, each with its layer.
+const NODE: &[(&str, u32)] = &[
+    ("core/log", 2),
+    ("core/journal", 2),
+    ("core/metadata", 2),
+    ("core/replicated", 2),
+    ("core/quorum", 3),
+    ("core/replica", 3),
+    ("core/share", 3),
+    ("core/controller", 3),
+    ("core/coordinator", 3),
+    ("core/shard", 4),
+    ("core/broker", 5),
+    ("crates/runtime", 6),
+    ("bindings/rust", 9),
+    ("server", 10),
+    ("bindings/c", 10),
+    ("bindings/node", 11),
+    ("bindings/python", 11),
+];
+
+/// The client, and the crates that all columns share.
+const CLIENT: &[(&str, u32)] = &[
     ("core/machine", 0),
     ("core/protocol", 0),
     ("core/record", 0),
@@ -17,48 +38,38 @@ const LAYERS: &[(&str, u32)] = &[
     ("core/sasl", 0),
     ("crates/schemas", 0),
     ("core/formats", 1),
-    ("core/log", 2),
-    ("core/journal", 2),
-    ("core/metadata", 2),
-    ("core/replicated", 2),
     ("core/driver", 2),
     ("core/channel", 2),
     ("crates/oauth", 2),
     ("crates/settings", 2),
-    ("core/quorum", 3),
-    ("core/replica", 3),
-    ("core/share", 3),
-    ("core/controller", 3),
-    ("core/coordinator", 3),
     ("core/client", 3),
     ("crates/schema-client", 3),
     ("crates/store", 3),
-    ("core/shard", 4),
     ("crates/io", 4),
-    ("core/broker", 5),
     ("crates/client", 5),
-    ("crates/runtime", 6),
+];
+
+/// The tools, which reach a cluster only through the client.
+const TOOLS: &[(&str, u32)] = &[
+    ("sql/dialect", 0),
+    ("sql/engine", 2),
+    ("sql/flink", 2),
     ("crates/operations", 6),
     ("crates/load", 6),
     ("crates/cli", 7),
     ("crates/web", 7),
+    ("sql/formats", 7),
+    ("sql/sink", 7),
     ("crates/console", 8),
     ("crates/proxy", 8),
     ("crates/registry", 8),
-    ("bindings/rust", 9),
-    ("server", 10),
-    ("bindings/c", 10),
-    ("bindings/node", 11),
-    ("bindings/python", 11),
-    ("sql/dialect", 0),
-    ("sql/engine", 2),
-    ("sql/flink", 2),
-    ("sql/formats", 7),
-    ("sql/sink", 7),
     ("sql/query", 8),
     ("sql/worker", 9),
     ("sql", 10),
 ];
+
+/// The columns of the product, as ARCHITECTURE.md draws them.
+const COLUMNS: [&[(&str, u32)]; 3] = [NODE, CLIENT, TOOLS];
 
 /// The layers of the crates that are not shipped. Product crates may use them only in tests.
 const SUPPORT_LAYERS: &[(&str, u32)] = &[
@@ -184,7 +195,7 @@ fn resolve(manifest: &Source, path: &str) -> String {
 }
 
 fn layer(directory: &str) -> Option<u32> {
-    let mut layers = LAYERS.iter().chain(SUPPORT_LAYERS);
+    let mut layers = COLUMNS.into_iter().flatten().chain(SUPPORT_LAYERS);
     layers.find_map(|(name, layer)| (*name == directory).then_some(*layer))
 }
 
@@ -225,19 +236,79 @@ fn upward_dependency_is_found_in_every_kind_of_table() {
     assert!(violations("[dev-dependencies]\nottla.path = '../../bindings/rust'").is_empty());
 }
 
+/// Each column is checked, so a tool cannot reach the node through a shared crate either.
+fn column_violations(directory: &str, manifest: &Source) -> Vec<String> {
+    let is_in = |column: &[(&str, u32)], name: &str| column.iter().any(|it| it.0 == name);
+    let is_forbidden = |used: &str| {
+        if is_in(CLIENT, directory) {
+            !is_in(CLIENT, used)
+        } else {
+            is_in(TOOLS, directory) && is_in(NODE, used)
+        }
+    };
+    let used = dependencies(manifest).into_iter().filter(|it| !it.is_dev);
+    used.filter_map(|it| it.directory)
+        .filter(|used| is_forbidden(used))
+        .map(|used| format!("{directory} -> {used}"))
+        .collect()
+}
+
 #[test]
-fn architecture_shows_the_same_layers() {
+fn tools_and_client_do_not_depend_on_the_node() {
+    let violations = crates()
+        .iter()
+        .flat_map(|(directory, manifest)| column_violations(directory, manifest))
+        .collect();
+    report(
+        "tools must not depend on the node, and the client's column on no other: move what both need to a shared crate",
+        violations,
+    );
+}
+
+#[test]
+fn dependency_on_a_forbidden_column_is_found() {
+    for (directory, table, used, is_allowed) in [
+        ("crates/cli", "dependencies", "crates/runtime", false),
+        ("crates/web", "build-dependencies", "core/broker", false),
+        ("sql/worker", "dependencies", "core/log", false),
+        ("crates/client", "dependencies", "core/metadata", false),
+        ("crates/client", "dependencies", "sql/dialect", false),
+        ("crates/cli", "dev-dependencies", "crates/runtime", true),
+        ("crates/cli", "dependencies", "crates/settings", true),
+        ("bindings/rust", "dependencies", "crates/web", true),
+    ] {
+        let manifest = Source {
+            path: format!("{directory}/Cargo.toml"),
+            text: format!("[{table}]\nused.path = '../../{used}'"),
+        };
+        let violations = column_violations(directory, &manifest);
+        assert_eq!(violations.is_empty(), is_allowed, "{directory} -> {used}");
+    }
+}
+
+#[test]
+fn architecture_shows_the_same_layers_and_columns() {
     let page = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
     let diagram = page.split("```").nth(1).expect("the layer diagram");
-    let mut drawn = Vec::new();
-    for (layer, directories) in diagram.lines().filter_map(|row| row.split_once(' ')) {
-        let layer: u32 = layer.parse().expect("a layer number");
-        drawn.extend(directories.split_whitespace().map(|name| (name, layer)));
+    let rows = diagram.lines().filter_map(|row| row.split_once('│'));
+    let mut drawn = COLUMNS.map(|_| Vec::new());
+    let mut layer: u32 = 0;
+    // The first row has the headings.
+    for (number, cells) in rows.skip(1) {
+        // A row without a number continues the layer above it.
+        if !number.trim().is_empty() {
+            layer = number.trim().parse().expect("a layer number");
+        }
+        for (column, cell) in cells.split('│').enumerate() {
+            drawn[column].extend(cell.split_whitespace().map(|name| (name, layer)));
+        }
     }
-    let mut expected = LAYERS.to_vec();
-    drawn.sort_unstable();
-    expected.sort_unstable();
-    assert_eq!(drawn, expected);
+    for (mut drawn, column) in drawn.into_iter().zip(COLUMNS) {
+        let mut expected = column.to_vec();
+        drawn.sort_unstable();
+        expected.sort_unstable();
+        assert_eq!(drawn, expected);
+    }
 }
 
 #[test]
