@@ -97,14 +97,15 @@ impl Lease {
         }
     }
 
-    /// Renews the lease if the metadata below `applied` is current. The active controller's is.
-    pub fn on_applied(&mut self, now: Time, applied: Offset, is_active_controller: bool) {
+    /// Renews the lease if the metadata below `applied` is current. The active controller's was
+    /// current at `led_at`, when a majority of the voters last supported it.
+    pub fn on_applied(&mut self, now: Time, applied: Offset, led_at: Option<Time>) {
         if let Some((_, sent_at)) = self.target.take_if(|(target, _)| *target <= applied) {
             self.current_at = self.current_at.max(sent_at);
             self.full_since = None;
         }
-        if is_active_controller {
-            self.current_at = now;
+        if let Some(led_at) = led_at {
+            self.current_at = self.current_at.max(led_at);
             self.full_since = None;
         }
         if now < self.current_at.after_ms(INQUIRY_AFTER_MS) {
@@ -290,13 +291,13 @@ mod tests {
         // The process was paused while the response arrived.
         let now = at(60_000);
         lease.on_response(1, &response);
-        lease.on_applied(now, Offset(7), false);
+        lease.on_applied(now, Offset(7), None);
         assert_eq!(lease.gate(now), ClientGate::Waiting);
         lease.on_fetch_sent(now, 2);
         lease.on_response(2, &response);
-        lease.on_applied(now, Offset(6), false);
+        lease.on_applied(now, Offset(6), None);
         assert_eq!(lease.gate(now), ClientGate::Waiting);
-        lease.on_applied(now, Offset(7), false);
+        lease.on_applied(now, Offset(7), None);
         assert_eq!(lease.gate(now), ClientGate::Open);
     }
 }

@@ -93,6 +93,11 @@ impl MetadataNode {
         self.quorum.has_lost_metadata()
     }
 
+    /// When a majority last fetched from this node, if it leads a quorum of several voters.
+    pub(crate) fn supported_at(&self) -> Option<Time> {
+        self.quorum.supported_at()
+    }
+
     /// The number of repairs of this node's metadata files since the start.
     pub(crate) fn repairs(&self) -> u64 {
         self.quorum.repairs()

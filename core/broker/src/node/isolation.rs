@@ -27,8 +27,9 @@ impl Broker {
     }
 
     pub(super) fn lease_deadline(&self) -> Option<Time> {
-        let is_follower = self.metadata_node.as_ref().is_some_and(|it| !it.leads());
-        (is_follower && self.needs_lease()).then(|| self.lease.deadline())
+        let node = self.metadata_node.as_ref()?;
+        let may_be_replaced = !node.leads() || node.supported_at().is_some();
+        (may_be_replaced && self.needs_lease()).then(|| self.lease.deadline())
     }
 
     /// Renews the lease, or queries the other brokers. The latest image must have been delivered.
@@ -36,8 +37,10 @@ impl Broker {
         let Some(node) = &self.metadata_node else {
             return;
         };
-        self.lease
-            .on_applied(now.mono, node.high_watermark(), node.leads());
+        let led_at = node
+            .leads()
+            .then(|| node.supported_at().unwrap_or(now.mono));
+        (self.lease).on_applied(now.mono, node.high_watermark(), led_at);
         if !self.needs_lease() {
             self.lease.end_inquiry();
         } else if self.lease.deadline() <= now.mono {

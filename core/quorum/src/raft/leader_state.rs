@@ -48,8 +48,15 @@ impl Quorum {
         self.poll_role(now, fx, out);
     }
 
-    /// When the leader resigns unless a majority fetches again (Kafka's check quorum).
-    fn resigns_at(&self, leadership: &LeaderState) -> Time {
+    /// When a majority last fetched from this leader. `None` if it needs no other voter.
+    pub fn supported_at(&self) -> Option<Time> {
+        match &self.raft.role {
+            RaftRole::Leader(leadership) => self.last_majority_fetch(leadership),
+            _ => None,
+        }
+    }
+
+    fn last_majority_fetch(&self, leadership: &LeaderState) -> Option<Time> {
         let me = self.me();
         let voters = self.current_voters().iter();
         let mut seen: Vec<Time> = voters
@@ -64,9 +71,14 @@ impl Quorum {
         seen.sort_unstable();
         let needed = self.majority() - usize::from(self.is_voter());
         // The only voter needs no fetch from anyone else, so it has no such time.
-        let last = seen.len().checked_sub(needed).and_then(|at| seen.get(at));
+        seen.get(seen.len().checked_sub(needed)?).copied()
+    }
+
+    /// When the leader resigns unless a majority fetches again (Kafka's check quorum).
+    fn resigns_at(&self, leadership: &LeaderState) -> Time {
+        let last = self.last_majority_fetch(leadership);
         plant!(self.raft.switch, "leader-without-majority-stays" => let last = None);
-        plant!(self.raft.switch, "only-voter-resigns" => let last = last.or(Some(&leadership.since)));
+        plant!(self.raft.switch, "only-voter-resigns" => let last = last.or(Some(leadership.since)));
         let timeout_ms = self.raft.settings.fetch_timeout_ms * 3 / 2;
         last.map_or(Time::NEVER, |last| last.after_ms(timeout_ms))
     }
