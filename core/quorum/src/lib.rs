@@ -295,6 +295,8 @@ impl Quorum {
             self.on_detached_done(result, out);
         } else if self.raft.reading.contains_key(&op.seq) {
             self.on_read(op.seq, result, fx, out);
+        } else if let Some(check) = self.raft.snapshot_checks.remove(&op.seq) {
+            self.on_snapshot_check(check, result, fx, out);
         } else if self.raft.chunk_reads.contains_key(&op.seq) {
             self.on_chunk_read(op.seq, result, fx, out);
         } else {

@@ -22,11 +22,11 @@ use ottla_protocol::Uuid;
 use ottla_record::crc32c;
 
 use crate::startup::{QuorumStage, ReopenReason, name};
-use crate::{PROMISE_FILE, Quorum, QuorumEvent, limits};
+use crate::{PROMISE_FILE, Quorum, QuorumEvent, QuorumState, limits};
 
 /// Updates alternate between two slots in separate pages, so a torn write spares the previous one.
 const SLOT_DISTANCE: usize = 4096;
-const SLOT_BYTES: usize = 48;
+const SLOT_BYTES: usize = 56;
 const FORMAT: i16 = 0;
 
 /// The epoch of a log's last record and the offset after it. Elections compare logs in this order.
@@ -51,6 +51,8 @@ pub(crate) struct Promise {
     pub(crate) other_voters: OtherVoters,
     /// This node has acknowledged no later record.
     pub(crate) tail: Tail,
+    /// A committed offset that `quorum-state` has had. It outlives the loss of that file.
+    pub(crate) committed: Offset,
 }
 
 impl Promise {
@@ -64,6 +66,7 @@ impl Promise {
         slot.put_u8(self.other_voters as u8);
         slot.put_i32(self.tail.0.0);
         slot.put_i64(self.tail.1.0);
+        slot.put_i64(self.committed.0);
         slot.put_u32(crc32c(&slot));
         slot
     }
@@ -85,6 +88,7 @@ impl Promise {
                 _ => OtherVoters::Several,
             },
             tail: (LeaderEpoch(fields.get_i32()), Offset(fields.get_i64())),
+            committed: Offset(fields.get_i64()),
         };
         (owner == directory).then_some((version, promise))
     }
@@ -119,6 +123,8 @@ pub(crate) struct PromiseFile {
     update: Option<PromiseUpdate>,
     /// The only voter's last promise that could not be written. It does not retry.
     skipped: Option<Promise>,
+    /// Whether the file still holds a promise that startup has discarded.
+    is_outdated: bool,
 }
 
 impl PromiseFile {
@@ -135,6 +141,13 @@ impl PromiseFile {
             self.version = version;
             self.stored = Some(promise);
         }
+    }
+
+    /// Discards the promise if Kafka or an earlier release may have used the directory since. They
+    /// rewrite `quorum-state` without a checksum, which is this `state`.
+    pub(crate) fn discard_if_outdated(&mut self, state: &QuorumState) {
+        let is_outdated = |it: &mut Promise| it.committed > Offset(0) || it.epoch < state.epoch;
+        self.is_outdated = self.stored.take_if(is_outdated).is_some();
     }
 }
 
@@ -159,11 +172,32 @@ impl Quorum {
             None if is_pair => OtherVoters::One,
             None => OtherVoters::Several,
         };
-        Promise {
+        let stored = self.promise.stored;
+        let mut promise = Promise {
             epoch: self.state.epoch,
             catching_up: self.state.catching_up,
             other_voters,
             tail: self.repair.loss.map_or(tail, |loss| loss.tail.max(tail)),
+            committed: stored.map_or(Offset(0), |it| it.committed),
+        };
+        // The committed offset alone is not worth a sync, unless it is the first.
+        if stored != Some(promise) || promise.committed == Offset(0) {
+            promise.committed = promise.committed.max(self.raft.persisted.committed);
+        }
+        promise
+    }
+
+    /// Whether `quorum-state` must wait. Its checksum would make an outdated promise look current.
+    pub(crate) fn has_outdated_promise(&self) -> bool {
+        self.promise.is_outdated && self.waits_for_promise()
+    }
+
+    /// The part of the high watermark that the durable promise covers.
+    pub(crate) fn promised_high_watermark(&self) -> Offset {
+        let promised = self.promise.stored.map_or(Offset(0), |it| it.tail.1);
+        match self.waits_for_promise() {
+            true => self.high_watermark.min(promised),
+            false => self.high_watermark,
         }
     }
 
@@ -300,6 +334,7 @@ impl Quorum {
     ) {
         self.promise.stored = Some(promise);
         self.promise.version += 1;
+        self.promise.is_outdated = false;
         match self.stage {
             QuorumStage::Leading if self.raft.multi_node => self.advance(now, fx, out),
             QuorumStage::Reopening(ReopenReason::Truncate(_)) => match self.is_promise_durable() {
@@ -333,6 +368,7 @@ mod tests {
             catching_up: true,
             other_voters: OtherVoters::One,
             tail: (LeaderEpoch(4), Offset(end)),
+            committed: Offset(3),
         }
     }
 

@@ -152,6 +152,11 @@ impl QuorumState {
         Ok(state)
     }
 
+    /// Whether a file that parses has a checksum.
+    pub(crate) fn has_checksum(bytes: &[u8]) -> bool {
+        serde_json::from_slice(bytes).is_ok_and(|file: AnyVersion| file.checksum.is_some())
+    }
+
     /// Covers the fields that both versions have.
     fn checksum(&self) -> u32 {
         let fields = [

@@ -104,6 +104,7 @@ impl Quorum {
         };
         fx.note(Level::Warn, format!("{why}; replacing it: {outcome}"));
         let is_unknown = self.promise.stored.is_none_or(|it| it.catching_up);
+        self.state.committed = self.promise.stored.map_or(Offset(0), |it| it.committed);
         self.state.catching_up = is_unknown && self.raft.settings.controller;
         self.repair.completed += 1;
     }
@@ -209,7 +210,7 @@ impl Quorum {
     }
 
     /// What this node may have acknowledged. A promise below the committed offset is outdated,
-    /// because Kafka or an earlier release has used the directory since.
+    /// as when its newer slot is corrupt.
     fn promised_loss(&self) -> Loss {
         let promise = self.promise.stored;
         if let Some(promise) = promise.filter(|it| it.tail.1 >= self.state.committed) {

@@ -9,7 +9,8 @@
 //! | corrupt | a snapshot is durable | corrupt: followers get it in place of the log before it |
 //! | corrupt | a snapshot covers the segments before the roll | intact: those are deleted |
 //!
-//! - Nothing corrupt is served: a follower gets only batches that are intact and in their place.
+//! - Nothing corrupt is served: a follower gets only batches that are intact and in their place,
+//!   and only a snapshot that has just been verified (`raft::fetch_snapshot`).
 //! - Superseded before deleted: a corrupt file is deleted only once a new snapshot covers it.
 
 use bytes::Bytes;
@@ -34,8 +35,6 @@ struct Corruption {
 pub(crate) struct Scrub {
     /// When the next verification starts. `None` while one runs, and before the log opens.
     due: Option<Time>,
-    /// The earliest time of a verification that a snapshot transfer triggers.
-    earliest: Time,
     /// The log's generation and the newest snapshot at its start. Files are deleted or truncated
     /// only when these change.
     started_with: (u32, Option<SnapshotId>),
@@ -57,11 +56,6 @@ impl Scrub {
         self.due = Some(now.mono.after_ms(interval_ms as i64));
     }
 
-    /// Verifies soon. A follower rejects a corrupt snapshot, but cannot tell the leader.
-    pub(crate) fn expedite(&mut self) {
-        self.due = self.due.map(|due| due.min(self.earliest));
-    }
-
     /// Forgets the corruption, because the leader's snapshot replaces the files.
     pub(crate) fn reset(&mut self) {
         self.corruption = None;
@@ -76,7 +70,7 @@ impl Quorum {
         (!corruption.has_snapshot || newest < self.high_watermark).then_some(self.scrub.snapshot_at)
     }
 
-    fn is_log_open(&self) -> bool {
+    pub(crate) fn is_log_open(&self) -> bool {
         matches!(self.stage, QuorumStage::Leading | QuorumStage::Member)
     }
 
@@ -141,7 +135,6 @@ impl Quorum {
         let pause_ms = (report.bytes / limits::SCRUB_BYTES_PER_MS) as i64;
         self.scrub.schedule(now, fx);
         self.scrub.due = self.scrub.due.map(|due| due.after_ms(pause_ms));
-        self.scrub.earliest = now.mono.after_ms(limits::REPAIR_PAUSE_MS);
         let is_current = self.scrub.started_with == (self.raft.generation, self.snapshots.newest);
         if !is_current || !self.is_log_open() || report.interrupted.is_some() {
             return;

@@ -195,6 +195,11 @@ impl Quorum {
             Loading::Done(bytes) => QuorumState::parse(bytes),
             _ => Err(unreadable),
         };
+        if let (Loading::Done(bytes), Ok(state)) = (&loaded, &parsed)
+            && !QuorumState::has_checksum(bytes)
+        {
+            self.promise.discard_if_outdated(state);
+        }
         self.repair.has_peers = self.had_peers(parsed.as_ref().ok());
         match (loaded, parsed) {
             (Loading::Done(bytes), Ok(_)) => {

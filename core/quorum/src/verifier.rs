@@ -34,6 +34,20 @@ pub(crate) struct Scope {
     pub(crate) reads_indexes: bool,
 }
 
+impl Scope {
+    /// Only this snapshot.
+    pub(crate) fn of_snapshot(name: Name) -> Scope {
+        Scope {
+            snapshot: Some(name),
+            from: Offset(0),
+            until: Offset(0),
+            latest_epoch: LeaderEpoch(0),
+            known_batch: None,
+            reads_indexes: false,
+        }
+    }
+}
+
 /// The result of a verification.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Report {

@@ -36,7 +36,8 @@ impl Quorum {
         let knows_voters = self.is_voter() && !(is_small && self.has_lost_metadata());
         // With two voters, the other one has every committed record and rejects a shorter log.
         let is_harmless = knows_voters && is_small;
-        let is_suspect = self.state.catching_up || self.raft.preformatted;
+        let is_new = self.raft.preformatted && self.tail().1 == Offset(0);
+        let is_suspect = self.state.catching_up || is_new;
         plant!(self.raft.switch, "empty-voter-votes" => let is_suspect = false);
         self.state.catching_up = is_suspect && self.raft.settings.controller && !is_harmless;
         if self.state.catching_up && knows_voters {

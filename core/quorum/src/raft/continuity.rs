@@ -66,7 +66,7 @@ impl Quorum {
 
     /// When the high watermark is due to be stored. The only voter never truncates its log.
     pub(crate) fn store_committed_deadline(&self) -> Time {
-        if self.high_watermark > self.state.committed && !self.votes_alone() {
+        if self.promised_high_watermark() > self.state.committed && !self.votes_alone() {
             self.raft.store_committed_at
         } else {
             Time::NEVER
@@ -75,7 +75,7 @@ impl Quorum {
 
     pub(crate) fn store_committed(&mut self, now: Now) {
         if self.store_committed_deadline() <= now.mono {
-            self.state.committed = self.high_watermark;
+            self.state.committed = self.promised_high_watermark();
             self.raft.store_committed_at = now.mono.after_ms(limits::COMMITTED_OFFSET_INTERVAL_MS);
         }
     }

@@ -10,7 +10,8 @@ use ottla_machine::{
 use ottla_protocol::ErrorCode;
 
 use crate::raft::role::RaftRole;
-use crate::raft::state::{ChunkRead, RequestPurpose, SnapshotChunk};
+use crate::raft::state::{ChunkRead, RequestPurpose, SnapshotCheck, SnapshotChunk};
+use crate::verifier::{Scope, Verifier};
 use crate::{
     Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody, SnapshotId,
     limits,
@@ -36,9 +37,51 @@ impl Quorum {
             let error = ErrorCode::SnapshotNotFound;
             return self.respond(ticket, error, ResponseBody::Empty, fx, out);
         }
-        if chunk.position == 0 {
-            self.scrub.expedite();
+        if chunk.position > 0 {
+            return self.read_chunk(ticket, chunk, fx);
         }
+        // Kafka discards its log for a snapshot before it checks it, and then cannot start.
+        let scope = Scope::of_snapshot(Quorum::file_of(chunk.id));
+        let (verifier, op) = Verifier::begin(self.dir, scope, fx);
+        let check = SnapshotCheck {
+            ticket,
+            chunk,
+            verifier: Box::new(verifier),
+        };
+        let seq = self.disk(fx, op);
+        self.raft.snapshot_checks.insert(seq, check);
+    }
+
+    /// Continues the verification of a snapshot, and serves its first chunk if it is intact.
+    pub(crate) fn on_snapshot_check(
+        &mut self,
+        mut check: SnapshotCheck,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut impl Emit,
+        out: &mut Vec<QuorumEvent>,
+    ) {
+        if !self.is_log_open() {
+            check.verifier.cancel();
+        }
+        if let Some(op) = check.verifier.on_done(result, &mut self.names, fx) {
+            let seq = self.disk(fx, op);
+            self.raft.snapshot_checks.insert(seq, check);
+            return;
+        }
+        let report = &check.verifier.report;
+        if report.flaw.is_none() && report.interrupted.is_none() {
+            return self.read_chunk(check.ticket, check.chunk, fx);
+        }
+        // An older snapshot may have been deleted meanwhile.
+        let is_newest = self.is_log_open() && self.snapshots.newest == Some(check.chunk.id);
+        if let Some(flaw) = report.flaw.as_ref().filter(|_| is_newest) {
+            self.on_corruption(flaw, fx);
+        }
+        let error = ErrorCode::SnapshotNotFound;
+        self.respond(check.ticket, error, ResponseBody::Empty, fx, out);
+    }
+
+    fn read_chunk(&mut self, ticket: Ticket, chunk: SnapshotChunk, fx: &mut impl Emit) {
         let file = self.names.file();
         let op = DiskOp::Open {
             dir: self.dir,

@@ -92,7 +92,8 @@ impl Quorum {
 
     /// Starts writing `quorum-state` if it is out of date.
     pub(crate) fn persist_state(&mut self, fx: &mut impl Emit) {
-        if self.state_write.is_none() && self.raft.persisted != self.state {
+        let is_ready = self.state_write.is_none() && !self.has_outdated_promise();
+        if is_ready && self.raft.persisted != self.state {
             self.raft.persisting = self.state;
             self.state_write = Some(self.persist(fx));
         }

@@ -11,6 +11,7 @@ use ottla_protocol::Uuid;
 
 use crate::committed::Anchor;
 use crate::raft::role::{FetchParams, RaftRole};
+use crate::verifier::Verifier;
 use crate::{
     Peer, Quorum, QuorumEvent, QuorumSettings, QuorumState, ReplicaKey, SnapshotId, Voter,
     VoterEndpoint, VoterSet, limits,
@@ -76,6 +77,14 @@ pub(crate) struct ChunkRead {
     pub(crate) file: File,
     /// The size of the file, once it is open.
     pub(crate) size: Option<u64>,
+}
+
+/// A request for the first chunk of a snapshot, which waits for the verification of the file.
+#[derive(Clone, Debug)]
+pub(crate) struct SnapshotCheck {
+    pub(crate) ticket: Ticket,
+    pub(crate) chunk: SnapshotChunk,
+    pub(crate) verifier: Box<Verifier>,
 }
 
 /// A fetch whose records are being read.
@@ -150,6 +159,8 @@ pub(crate) struct RaftState {
     pub(crate) blocks: Blocks,
     /// Snapshot chunks that are being read, by the sequence number of the operation.
     pub(crate) chunk_reads: BTreeMap<u64, ChunkRead>,
+    /// The snapshots that are being verified, by the sequence number of their operation.
+    pub(crate) snapshot_checks: BTreeMap<u64, SnapshotCheck>,
     /// The high watermark that the leader last reported.
     pub(crate) leader_high_watermark: Offset,
     /// Incremented whenever the log is reopened, so that stale completions are ignored.
@@ -209,6 +220,7 @@ impl RaftState {
             cold: Vec::new(),
             blocks: Blocks::new(limits::BLOCKS_BYTES),
             chunk_reads: BTreeMap::new(),
+            snapshot_checks: BTreeMap::new(),
             leader_high_watermark: Offset(0),
             generation: 0,
             switch: Switch::default(),

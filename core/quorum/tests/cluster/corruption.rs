@@ -262,6 +262,49 @@ fn voter_without_a_promise_assumes_that_it_has_lost_its_whole_epoch() {
 }
 
 #[test]
+fn promise_is_discarded_after_kafka_has_used_the_directory() {
+    let mut trio = Trio::new();
+    let deposed = trio.leader().unwrap();
+    let others = [deposed % 3 + 1, (deposed + 1) % 3 + 1];
+    others.into_iter().for_each(|id| trio.crash(id));
+    let leader = trio.node(deposed);
+    let values = [Bytes::from("never committed")];
+    leader.quorum.append(leader.now, &values, true).unwrap();
+    leader.run();
+    trio.crash(deposed);
+    let outdated = trio.disk(deposed).bytes(PROMISE_FILE).unwrap();
+    others.into_iter().for_each(|id| trio.start(id));
+    trio.commit(1);
+    trio.start(deposed);
+    trio.commit(3);
+    trio.crash(deposed);
+
+    let disk = trio.disk(deposed);
+    disk.put("", PROMISE_FILE, &outdated);
+    edit(disk, QuorumState::FILE, |file| {
+        let mut state = QuorumState::parse(file).unwrap();
+        state.committed.0 = 0;
+        *file = state.print();
+    });
+    trio.start(deposed);
+    assert!(!trio.node(deposed).quorum.has_lost_metadata());
+    trio.commit(1);
+    assert_eq!(trio.node(deposed).quorum.repairs(), 0);
+}
+
+#[test]
+fn intact_voters_without_quorum_state_and_promise_elect_a_leader() {
+    let mut trio = Trio::new();
+    for id in IDS {
+        trio.crash(id);
+        remove(trio.disk(id), QuorumState::FILE);
+        trio.disk(id).put("", PROMISE_FILE, b"");
+    }
+    IDS.into_iter().for_each(|id| trio.start(id));
+    trio.run_until(Trio::has_converged);
+}
+
+#[test]
 fn vote_survives_the_loss_of_quorum_state() {
     let faults: [fn(&mut Disk); 3] = [
         |disk| remove(disk, QuorumState::FILE),
@@ -337,8 +380,10 @@ fn leader_replaces_a_snapshot_that_it_cannot_serve() {
     trio.snapshot(leader);
     let name = files(trio.disk(leader), ".checkpoint").pop().unwrap();
     flip(trio.disk(leader), &name, 66);
+    let corrupt = read(trio.disk(leader), &name);
     trio.start(3);
     assert!(trio.reaches(5_000, Trio::has_converged));
+    assert!(!trio.served_chunks.is_empty() && !trio.served_chunks.contains(&corrupt));
 }
 
 #[test]

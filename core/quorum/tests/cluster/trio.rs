@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_machine::{Effects, NodeId, Rng};
-use ottla_quorum::{LogSettings, QuorumEvent, QuorumSettings, QuorumState, SnapshotId};
+use ottla_quorum::{
+    LogSettings, QuorumEvent, QuorumSettings, QuorumState, ResponseBody, SnapshotId,
+};
 use ottla_testdisk::Disk;
 
 use crate::voter::{DIR, Voter, disk_with};
@@ -31,6 +33,8 @@ pub struct Trio {
     requests: BTreeMap<(i32, u32), (i32, u64)>,
     /// The records that the test has seen committed.
     pub committed: Vec<Bytes>,
+    /// The bytes of each FetchSnapshot response.
+    pub served_chunks: Vec<Bytes>,
 }
 
 impl Trio {
@@ -192,6 +196,9 @@ impl Trio {
                 }
             }
             QuorumEvent::SendResponse(ticket, response) => {
+                if let ResponseBody::FetchSnapshot { bytes, .. } = &response.body {
+                    self.served_chunks.push(bytes.clone());
+                }
                 if let Some((from, number)) = self.requests.remove(&(id, ticket.request)) {
                     self.node(from).deliver(number, response);
                 }
