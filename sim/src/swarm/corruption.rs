@@ -1,11 +1,47 @@
 //! Generates corruption in a cluster, often when the other replicas are behind or away.
 
+use super::Profile;
 use super::cluster::{Focus, STARTUP};
-use crate::draw::Stream;
+use crate::draw::{Domain, Draw, Stream};
 use crate::script::{Aim, Fault, MS, SECOND, Script, TimedFault};
 
+/// A script of another profile in which corruption replaces the other losses.
+pub(super) fn script(seed: u64) -> Script {
+    let mut stream = Draw::new(seed).stream(Domain::Script, 80);
+    let profile = match stream.one_in(5) {
+        true => Profile::Tiered,
+        false => Profile::Cluster,
+    };
+    let mut script = loop {
+        let script = super::script(stream.bits(), profile);
+        if can_repair(&script) && script.topology.brokers().count() > 2 {
+            break script;
+        }
+    };
+    script.seed = seed;
+    script.faults.retain(|it| {
+        !matches!(
+            it.what,
+            Fault::Wipe
+                | Fault::Unmount { .. }
+                | Fault::Restore
+                | Fault::LoseReplica { .. }
+                | Fault::CorruptMetadata { .. }
+                | Fault::Unregister
+        )
+    });
+    add_to_replicas(&mut stream, 10, &mut script);
+    script.faults.retain(|fault| fault.at < script.horizon);
+    script.faults.sort_by_key(|fault| fault.at);
+    script
+}
+
+fn can_repair(script: &Script) -> bool {
+    !script.is_lossy() && !script.topology.exceeds_tolerance
+}
+
 pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
-    if script.is_lossy() || script.topology.exceeds_tolerance {
+    if !can_repair(script) {
         return;
     }
     if stream.one_in(if focus == Focus::Metadata { 2 } else { 6 }) {
@@ -15,13 +51,17 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
             episode(stream, script, corruption, Aim::Controller, Aim::Standby);
         }
     }
-    if stream.one_in(if focus == Focus::Metadata { 6 } else { 2 }) {
-        for _ in 0..stream.within(1, 6) {
-            let (place, running) = (stream.bits(), stream.one_in(4));
-            let corruption = Fault::CorruptReplica { place, running };
-            let leader = Aim::Leader(stream.below(1_000) as u32);
-            episode(stream, script, corruption, leader, Aim::Follower);
-        }
+    if focus != Focus::Metadata && stream.one_in(3) {
+        add_to_replicas(stream, 4, script);
+    }
+}
+
+fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {
+    for _ in 0..stream.within(most / 2, most) {
+        let (place, running) = (stream.bits(), stream.one_in(4));
+        let corruption = Fault::CorruptReplica { place, running };
+        let leader = Aim::Leader(stream.below(1_000) as u32);
+        episode(stream, script, corruption, leader, Aim::Follower);
     }
 }
 

@@ -65,11 +65,13 @@ pub enum Profile {
     Tiered,
     /// Like `Mixed`, but brokers always have several log directories, and replicas move.
     Disks,
+    /// Clusters whose replicas are corrupted again and again.
+    Corruption,
 }
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 14] = [
+    pub const ALL: [(&'static str, Profile); 15] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -84,6 +86,7 @@ impl Profile {
         ("share", Profile::Share),
         ("tiered", Profile::Tiered),
         ("disks", Profile::Disks),
+        ("corruption", Profile::Corruption),
     ];
 }
 
@@ -94,6 +97,7 @@ pub fn script(seed: u64, profile: Profile) -> Script {
         && shape(draw, Profile::Share).0 == Profile::Cluster;
     let mut script = match profile {
         Profile::Client => return applications::script(seed, |size| generate(seed, size)),
+        Profile::Corruption => return corruption::script(seed),
         Profile::Tiered => {
             let mut script = generate(seed, profile);
             let is_faulty = shape(draw, profile).1 != Profile::Calm;

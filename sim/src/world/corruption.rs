@@ -9,6 +9,7 @@ use crate::atlas::Entry;
 use crate::corruption::{metadata, replica};
 use crate::draw::Domain;
 use crate::history::{Partition, Seen};
+use crate::observer::Assignment;
 use crate::topology::index;
 use crate::trace::Lane;
 
@@ -53,10 +54,10 @@ impl World {
 
     pub(super) fn corrupt_replica(&mut self, id: NodeId, place: u64, is_running: bool) {
         let is_spare = !self.script.is_lossy()
-            && self.observer.losses[index(id)].is_none()
-            && self.nodes[index(id)].unmounted.is_none()
-            && self.is_within_tolerance(id, Extent::Partitions);
-        let partitions = self.partitions_with_records(id);
+            && self.is_tolerated()
+            && self.observer.losses.iter().all(Option::is_none)
+            && self.nodes[index(id)].unmounted.is_none();
+        let partitions = self.spare_replicas(id);
         if !is_spare || partitions.is_empty() {
             return;
         }
@@ -84,11 +85,15 @@ impl World {
         self.tell(Lane::Disk(id), id, &Seen::DiskLost);
     }
 
-    fn partitions_with_records(&self, id: NodeId) -> Vec<Partition> {
-        let assigned = self.observer.assignments();
-        let assigned = assigned.filter(|(.., it)| it.replicas.contains(&id));
-        let has_records = |it: &Partition| !self.observer.partitions[it].log.is_empty();
-        assigned.map(|it| it.0).filter(has_records).collect()
+    /// The node's replicas that have records, and whose records another replica has too.
+    fn spare_replicas(&self, id: NodeId) -> Vec<Partition> {
+        let is_spare = |(partition, _, it): &(Partition, _, &Assignment)| {
+            let truth = &self.observer.partitions[partition];
+            let has_other = it.isr.iter().chain(&it.elr).any(|other| *other != id);
+            it.replicas.contains(&id) && has_other && !truth.log.is_empty() && !truth.unclean
+        };
+        let spare = self.observer.assignments().filter(is_spare);
+        spare.map(|(partition, ..)| partition).collect()
     }
 
     /// Whether a node has found its last corruption, which happened in the process `life`.

@@ -251,7 +251,8 @@ impl World {
     /// crashes before it has stored its epoch counts as unclean, and cancelling a reassignment
     /// drops the adding replicas even if they are in sync.
     pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
-        let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some();
+        let lacks_records = |loss: Loss| loss.of_data || self.script.is_lossy();
+        let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some_and(lacks_records);
         if self.observer.losses.iter().all(Option::is_none) {
             return;
         }
@@ -321,7 +322,7 @@ impl World {
             || self.is_within_tolerance(id, extent)
     }
 
-    pub(super) fn is_within_tolerance(&self, id: NodeId, extent: Extent) -> bool {
+    fn is_within_tolerance(&self, id: NodeId, extent: Extent) -> bool {
         let (observer, topology) = (&self.observer, &self.script.topology);
         let is_affected = |other: &NodeId| *other == id || observer.losses[index(*other)].is_some();
         let affected = topology.brokers().filter(is_affected).count();
