@@ -128,6 +128,7 @@ tests:
       - {series: 'ottla_replica_corruptions_total{job="ottla", instance="a"}', values: '1x200'}
       - {series: 'ottla_replica_corruptions_total{job="ottla", instance="b"}', values: '0x90 1x110'}
       - {series: 'ottla_replicas_unrepairable{job="ottla", instance="b"}', values: '0x90 1x110'}
+      - {series: 'ottla_metadata_repairs_total{job="ottla", instance="c"}', values: '0x90 1x110'}
     promql_expr_test:
       - eval_time: 5m
         expr: count by (instance) (ALERTS{alertname="OttlaCorruptionFound", alertstate="firing"})
@@ -137,6 +138,7 @@ tests:
         expr: count by (instance) (ALERTS{alertname="OttlaCorruptionFound", alertstate="firing"})
         exp_samples:
           - {labels: '{instance="b"}', value: 1}
+          - {labels: '{instance="c"}', value: 1}
       - eval_time: 190m
         expr: count by (alertname) (ALERTS{instance="b", alertstate="firing"})
         exp_samples:

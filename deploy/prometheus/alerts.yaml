@@ -115,11 +115,13 @@ groups:
         expr: >-
           increase(ottla_replica_corruptions_total[1h]) > 0
           or ottla_replica_corruptions_total > 0 unless ottla_replica_corruptions_total offset 1h
+          or increase(ottla_metadata_repairs_total[1h]) > 0
+          or ottla_metadata_repairs_total > 0 unless ottla_metadata_repairs_total offset 1h
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has found corrupt or lost replicas."
-          description: "`ottla doctor` shows whether they are repaired. Check the disk and the kernel log."
+          summary: "{{ $labels.instance }} has found corrupt or lost replicas or metadata."
+          description: "`ottla doctor` shows whether replicas are repaired. Check the disk and the kernel log."
       - alert: OttlaCertificateExpiring
         expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m
