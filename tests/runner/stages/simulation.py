@@ -29,7 +29,7 @@ PLANTED = {
 
 
 def build() -> None:
-    run("cargo", "build", "--locked", "--release", cwd=SIM)
+    run("cargo", "build", "--locked", "--release", cwd=SIM, **builds.LINTING)
 
 
 def search(command: str, *arguments: object, **environment: str) -> None:
@@ -62,18 +62,17 @@ def check_readme(simulator: Path, readme: str) -> None:
 def sim() -> None:
     """the simulator: its own tests, saved scripts, 500 seeds, determinism, planted bugs, the README's example"""
     run("cargo", "fmt", "--check", cwd=SIM)
-    # One profile for all commands, so that build scripts and macros are compiled once.
-    run("cargo", "clippy", "--locked", "--release", "--all-targets", "--", "--deny", "warnings", cwd=SIM)
     features = ("cargo", "tree", "--locked", "--workspace", "--edges", "features", "--invert", "ottla-machine")
     if "planted" in output_of(*features):
         raise Failed("the product is compiled with planted bugs: " + " ".join(features))
-    run("cargo", "test", "--locked", "--release", "--quiet", "--bins", "--test=*", cwd=SIM)
+    run("cargo", "test", "--locked", "--release", "--quiet", "--bins", "--test=*", cwd=SIM, **builds.LINTING)
     # These take two seconds, and optimizing them takes a minute.
-    run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM)
+    run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM,
+        **builds.LINTING)
     check_readme(SIMULATOR, (ROOT / "README.md").read_text())
     once, again = CACHE / "hashes", CACHE / "hashes-again"
     search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--also", "tiered=60",
-           "--also", "crashes=50", "--most", "20", "--hashes", once)
+           "--also", "corruption=40", "--most", "20", "--hashes", once)
     # Another process with another environment must produce the same runs.
     search("hunt", "--seeds", "1..30", "--hashes", again, SURROUNDINGS="x" * 4096)
     if differ := set(again.read_text().splitlines()) - set(once.read_text().splitlines()):
@@ -96,7 +95,7 @@ def sim_profiles() -> None:
     """300 new seeds of each other profile"""
     build()
     for profile in ("mixed", "single", "quorum", "calm", "crashes", "network", "idle", "client", "security", "groups", "share", "tiered",
-                    "disks"):
+                    "disks", "corruption"):
         search("hunt", "--profile", profile, "--seeds", new_seeds(300))
 
 
