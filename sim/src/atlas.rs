@@ -35,6 +35,8 @@ pub enum Entry {
         /// For a segment: the first offset that may be lost.
         offset: Option<i64>,
     },
+    /// A producer snapshot of one replica was corrupted or removed.
+    ProducerStateLost(Partition),
     /// The disk of the only node was wiped.
     Wiped,
     /// An unclean election, which the topic allows, may have replaced all of this partition.
@@ -404,7 +406,8 @@ impl Atlas {
     /// batches that retention has deleted.
     pub fn has_corrupt_producer_snapshot(&self, partition: Partition) -> bool {
         let hurts = |entry: &Entry| matches!(entry, Entry::Damaged { damage, partition: Some(of), .. } if *of == partition && damage.target == Target::ProducerSnapshot);
-        self.entries().any(|(_, entry)| hurts(entry))
+        let lost = Entry::ProducerStateLost(partition);
+        self.entries().any(|(_, it)| hurts(it) || *it == lost)
     }
 
     /// Whether a leader epoch checkpoint was corrupted. Like Kafka, Ottla trusts that file.

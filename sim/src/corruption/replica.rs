@@ -18,6 +18,8 @@ pub struct Corruption {
     /// Whether it may have destroyed records that the inventory does not list yet. Only other
     /// replicas can reveal their loss.
     pub is_unlisted: bool,
+    /// Whether it has hit a producer snapshot, which may be the only record of deleted batches.
+    pub is_producer_state: bool,
     /// The segment, if it still exists and has bad bytes.
     pub flawed: Option<FlawedSegment>,
 }
@@ -67,6 +69,7 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
     Some(Corruption {
         what: format!("{path} {harm}"),
         is_unlisted,
+        is_producer_state: path.ends_with(".snapshot"),
         flawed,
     })
 }
@@ -87,6 +90,7 @@ pub fn corrupt_running(
     Some(Corruption {
         what: format!("{path} has {len} unreadable bytes at {at}"),
         is_unlisted: listed_bytes(media, dir, path) <= at,
+        is_producer_state: false,
         flawed: Some(flawed),
     })
 }
@@ -99,6 +103,7 @@ fn remove_directory(media: &mut Storage, dir: &str) -> Option<Corruption> {
     Some(Corruption {
         what: format!("{dir} is removed"),
         is_unlisted,
+        is_producer_state: false,
         flawed: None,
     })
 }

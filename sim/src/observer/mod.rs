@@ -170,6 +170,8 @@ pub struct Loss {
     pub of_replica: Option<Partition>,
     /// Whether only the other replicas can reveal that, because the inventory lags.
     pub is_unlisted: bool,
+    /// Whether that replica has since led while no other one was eligible.
+    pub has_led_alone: bool,
 }
 
 /// What is known about one partition.

@@ -99,12 +99,17 @@ fn is_of_clients(entry: &Entry) -> bool {
     )
 }
 
-/// Whether the other nodes have a quorum, a broker, and complete ISRs.
+/// Whether the other nodes have a quorum, a broker and complete ISRs, and can probe this one.
 fn can_be_replaced(scene: &Scene<'_>, lost: NodeId) -> bool {
     let voters = &scene.observer.metadata.voters;
     let has_quorum = 3 <= voters.len() || voters.iter().all(|(id, _)| *id != lost);
     let mut assignments = scene.observer.assignments();
+    // A controller trusts only the silence of an address that has responded before.
+    let topology = &scene.script.topology;
+    let is_dedicated = |id| !topology.node(id).role.is_broker();
+    let is_hidden = topology.node(lost).firewalled && topology.controllers().any(is_dedicated);
     has_quorum
+        && !is_hidden
         && scene.script.topology.brokers().any(|id| id != lost)
         && assignments.all(|(_, _, it)| it.isr.len() == it.replicas.len())
 }

@@ -119,7 +119,7 @@ impl Generations {
         let reported = self.reported.get(&who.group).into_iter().flatten();
         let mut earlier = reported.filter(|reported| reported.at < asked.at);
         let newer = earlier.find(|reported| {
-            least(reported) > generation && !self.may_have_reset(scene, &who.group, reported.at)
+            least(reported) > generation && !self.may_have_reset(scene, &who.group, reported.asked)
         });
         if let Some(newer) = newer {
             return fired!(

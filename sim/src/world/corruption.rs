@@ -77,6 +77,9 @@ impl World {
         self.say(Lane::Fault, || format!("node {id}: {}", corruption.what));
         let latent = corruption.flawed.map(|it| Latent::Segment(partition, it));
         self.latent.extend(latent.map(|it| (id, it)));
+        if corruption.is_producer_state {
+            self.note(id, Entry::ProducerStateLost(partition));
+        }
         self.note_loss(id, false, false);
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.of_replica = Some(partition);
@@ -94,6 +97,28 @@ impl World {
         };
         let spare = self.observer.assignments().filter(is_spare);
         spare.map(|(partition, ..)| partition).collect()
+    }
+
+    /// Stops checking if a corrupt replica was given up after it had led without another eligible
+    /// one. It may have committed records alone, so an operator has to choose its successor.
+    pub(super) fn check_lone_corrupt_replicas(&mut self) {
+        for id in self.script.topology.ids() {
+            let loss = self.observer.losses[index(id)];
+            let Some(partition) = loss.and_then(|it| it.of_replica) else {
+                continue;
+            };
+            let Some(assignment) = self.observer.assignment(partition) else {
+                continue;
+            };
+            let eligible = [&assignment.isr[..], &assignment.elr[..]].concat();
+            let leads = self.observer.has_led_since(id, partition, self.now);
+            let loss = self.observer.losses[index(id)].as_mut();
+            let loss = loss.expect("the node has a corrupt replica");
+            loss.has_led_alone |= leads && eligible == [id];
+            if loss.has_led_alone && eligible.is_empty() {
+                self.stop_observing();
+            }
+        }
     }
 
     /// Whether a node has found its last corruption, which happened in the process `life`.

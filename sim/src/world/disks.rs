@@ -307,6 +307,7 @@ impl World {
             of_metadata: end.or(earlier.and_then(|it| it.of_metadata)),
             of_replica: earlier.and_then(|it| it.of_replica),
             is_unlisted: earlier.is_some_and(|it| it.is_unlisted),
+            has_led_alone: earlier.is_some_and(|it| it.has_led_alone),
         });
     }
 

@@ -268,6 +268,9 @@ impl World {
         {
             self.check_silent_leaders();
         }
+        if !events.is_empty() {
+            self.check_lone_corrupt_replicas();
+        }
         for event in &events {
             self.tell(Lane::Cluster, id, &Seen::Cluster(event));
             self.trigger_by(id, event);

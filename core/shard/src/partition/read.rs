@@ -445,6 +445,7 @@ fn require_verified(
     let is_verified = pending.verified.is_some_and(|it| {
         (it.file, it.position) == (file, position) && bytes.end <= position + it.length
     });
+    plant!(replica.log().switch(), "old-segment-served-unverified" => let is_verified = true);
     if is_verified {
         return Ok(());
     }
