@@ -49,7 +49,7 @@ class Background:
 
     def __init__(self, names: list[str]) -> None:
         print(f"in parallel with the other stages, with their output at the end: {', '.join(names)}", flush=True)
-        self.pool = ProcessPoolExecutor(len(names), multiprocessing.get_context("fork"), initializer=os.nice, initargs=(15,))
+        self.pool = ProcessPoolExecutor(len(names), multiprocessing.get_context("fork"), initializer=os.nice, initargs=(10,))
         logs = {name: CACHE / f"{name}.log" for name in names}
         self.results = {log: self.pool.submit(self._execute, name, log) for name, log in logs.items()}
 

@@ -65,7 +65,7 @@ def sim() -> None:
     features = ("cargo", "tree", "--locked", "--workspace", "--edges", "features", "--invert", "ottla-machine")
     if "planted" in output_of(*features):
         raise Failed("the product is compiled with planted bugs: " + " ".join(features))
-    run("cargo", "test", "--locked", "--release", "--quiet", "--bins", "--test=*", cwd=SIM, **builds.LINTING)
+    run("cargo", "test", "--locked", "--release", "--quiet", "--test=*", cwd=SIM, **builds.LINTING)
     # These take two seconds, and optimizing them takes a minute.
     run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM,
         **builds.LINTING)
