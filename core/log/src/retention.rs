@@ -26,7 +26,7 @@
 //!   file is durably removed. A crash may restore the segment, and the snapshot is the only record
 //!   of the state before it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use ottla_machine::{
     DiskOp, DiskOutput, Doubt, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, shrink,
@@ -71,6 +71,8 @@ pub(crate) struct Retention {
     pub(crate) age_check_once_open: Option<i64>,
     /// Dropped segments whose files still have to be removed, oldest first.
     pub(crate) dropped: VecDeque<i64>,
+    /// Those of them that have aborted transactions.
+    with_aborts: BTreeSet<i64>,
     /// Whether the files of a dropped segment are being removed.
     pub(crate) removing: bool,
     /// Whether further deletions are waiting for a pending operation.
@@ -385,6 +387,9 @@ impl Log {
             .age_check
             .take()
             .filter(|proof| proof.base != base);
+        if self.aborted.count(Offset(base), segment.end) > 0 {
+            self.retention.with_aborts.insert(base);
+        }
         self.aborted.forget(Offset(base), segment.end);
         self.snapshots.remove(&base);
         if let Some(opened) = segment.opened {
@@ -428,6 +433,8 @@ impl Log {
         for suffix in ["log", "index", "timeindex", "txnindex"] {
             let waiting = match suffix {
                 "log" => PendingOp::Dropped(base),
+                // A crash can bring the segment back, and its aborted records must stay hidden.
+                "txnindex" if self.retention.with_aborts.contains(&base) => continue,
                 _ => PendingOp::Background("removing an old segment's index"),
             };
             let op = DiskOp::Remove {
@@ -477,6 +484,14 @@ impl Log {
         let waiting = PendingOp::Background("removing an old producer snapshot");
         // The segment is durably removed, so its snapshot is no longer needed.
         self.ops.issue(waiting, snapshot, fx);
+        if self.retention.with_aborts.remove(&base) {
+            let index = DiskOp::Remove {
+                dir: self.directory.dir,
+                name: name(base, "txnindex"),
+            };
+            let waiting = PendingOp::Background("removing an old segment's index");
+            self.ops.issue(waiting, index, fx);
+        }
         self.retention.removing = false;
         self.remove_dropped(fx);
         if !self.retention.removing && self.retention.dropped.is_empty() {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_log::{EndTransaction, LogConfig, LogJob, LogPhase, LogProduct, RejectionKind, Start};
-use ottla_machine::{Fault, Job, LeaderEpoch, Offset, ProducerId};
+use ottla_machine::{Fault, Job, LeaderEpoch, Offset, ProducerId, Rng};
 use ottla_record::{Builder, BuilderSettings};
 
 use crate::harness::{World, drop_file, plain, put};
@@ -215,4 +215,44 @@ fn verification_restores_a_missing_transaction_index() {
     world.run();
     assert_eq!(world.log.aborted(Offset(0), Offset(4)), [(7, 0)]);
     assert_eq!(world.disk.bytes(&index), Some(intact));
+}
+
+#[test]
+fn deleted_segment_that_a_crash_restores_has_its_aborted_transactions() {
+    let config = LogConfig {
+        segment_bytes: 200,
+        ..LogConfig::default()
+    };
+    let mut restored = 0;
+    for seed in 0..200 {
+        let mut world = World::new(config.clone());
+        world.transact(7, 0, 0);
+        world.end(end(7, 1, false)).expect("it is open");
+        for _ in 0..3 {
+            world.append(plain(1, 100, 1), 0).expect("a batch");
+        }
+        let mut world = world.restarted();
+        world.commit();
+        let from = world.log.recovery_point();
+        world.log.advance_start(Offset(2));
+        let mut rng = Rng::new([1; 32]).child(seed);
+        world.shuffled = true;
+        world.rng = rng.child(1);
+        (world.log).retain(world.now, &mut world.fx, &mut world.events);
+        for _ in 0..rng.below(8) {
+            world.settle();
+            world.perform();
+        }
+        let start = Start::Recover {
+            from,
+            log_start: Offset(0),
+            show: false,
+        };
+        let log = World::opened(world.disk.cut(&mut rng), config.clone(), start, seed).log;
+        if log.start_offset() == Offset(0) {
+            assert_eq!(log.aborted(Offset(0), Offset(2)), [(7, 0)], "seed {seed}");
+            restored += 1;
+        }
+    }
+    assert!(restored > 0);
 }
