@@ -222,6 +222,10 @@ impl Quorum {
             return;
         }
         self.trim_log(now, newest, fx, out);
+        // The deletion waits for a producer snapshot, and nothing else would resume it.
+        if self.log().retention_waits() {
+            return;
+        }
         self.scrub.corruption = None;
         self.repair.completed += 1;
         let text = format!("repaired {DIR} with snapshot {}", newest.file_name());
