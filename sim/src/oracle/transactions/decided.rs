@@ -326,7 +326,12 @@ impl Decided {
             }
             self.check_reads(scene, *partition, &log)?;
             self.check_last_stable(scene, *partition, &log)?;
-            for written in log.written {
+            // Retention may have deleted a marker before any client has read it.
+            let is_cut_off = scene
+                .truth(*partition)
+                .is_some_and(|it| log.next < it.highest_start);
+            let known = log.written.into_iter();
+            for written in known.filter(|it| it.end.is_some() || !is_cut_off) {
                 let place = format!("{} at {}", scene.name(*partition), written.base);
                 let end = written.end.map(|(_, held)| held);
                 ends.entry(written.name).or_default().push((end, place));
