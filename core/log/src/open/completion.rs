@@ -11,6 +11,7 @@ use crate::append::writer::Unsynced;
 use crate::checkpoint::RECOVERY_POINTS;
 use crate::disk::file_names::{FileName, name};
 use crate::disk::ops::PendingOp;
+use crate::open::losses::ACCEPT_LOSS;
 use crate::open::segment_scan::SegmentScan;
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
@@ -156,9 +157,7 @@ impl Opening {
         Some(format!(
             "the log ends at offset {end}, but {by} shows that it was durable up to offset \
              {reached}: a segment is missing or empty. No files were changed. Restore the \
-             directory from a backup. To serve the remaining records instead, remove the \
-             clean-shutdown marker and this partition's line in {RECOVERY_POINTS}, then \
-             restart"
+             directory from a backup. To serve the remaining records instead, {ACCEPT_LOSS}"
         ))
     }
 

@@ -5,11 +5,14 @@
 use ottla_machine::{Emit, LeaderEpoch, Level, Offset, plant, sometimes};
 use ottla_record::Header;
 
-use crate::checkpoint::RECOVERY_POINTS;
 use crate::disk::file_names::FileName;
 use crate::indexes::ABORTED_ENTRY;
 use crate::open::Opening;
 use crate::open::segment_scan::SegmentScan;
+
+/// How an operator makes a node forget that records were durable.
+pub(super) const ACCEPT_LOSS: &str = "stop the node, remove .kafka_cleanshutdown, .ottla_inventory \
+    and any line of this partition in recovery-point-offset-checkpoint, and start it again";
 
 impl Opening {
     /// Returns an error message if a listed segment is missing or too short.
@@ -24,8 +27,7 @@ impl Opening {
         sometimes!(fx, "a durable segment was missing or too short");
         Some(format!(
             "{loss}. No files were changed. Restore the directory from a backup. To serve the \
-             remaining records instead, stop the node, remove the clean-shutdown marker and this \
-             partition's line in {RECOVERY_POINTS}, and start it again"
+             remaining records instead, {ACCEPT_LOSS}"
         ))
     }
 

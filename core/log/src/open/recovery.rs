@@ -21,6 +21,7 @@ use crate::disk::ops::PendingOp;
 use crate::limits::SLICE_BYTES;
 use crate::open::batches::{BatchError, bad, misplaced, queue_rewrite};
 use crate::open::later_epochs::LaterEpochs;
+use crate::open::losses::ACCEPT_LOSS;
 use crate::open::segment_scan::{RepairStep, ScanEnd, SegmentScan};
 use crate::open::{Opening, OpeningStage};
 use crate::segments::scan::{Scan, Scanned};
@@ -393,10 +394,9 @@ impl Opening {
         }
         if scanning.expected < self.was_durable_to() {
             let remedy = if self.log.config.one_epoch_per_run {
-                "Restore the directory from a backup"
+                "Restore the directory from a backup".to_owned()
             } else {
-                "To truncate the log there, remove the clean-shutdown marker and this \
-                 partition's line in recovery-point-offset-checkpoint, then restart"
+                format!("To truncate the log there, {ACCEPT_LOSS}")
             };
             let text = format!("{what}. The data was durable, so no files were changed. {remedy}");
             return self.log.mark_corrupt(&text, out);

@@ -14,7 +14,8 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
                 "are corrupt and cannot be repaired",
             ],
             "Start the other replicas' brokers if they are down. Otherwise restore the files from a \
-             backup, or give up the records with `ottla topic trim`. The brokers' logs have details.",
+             backup, or give up the records as the brokers' logs describe. An unclean election can \
+             empty the partition: see docs/durability.md.",
         ),
         (
             "repairing",
@@ -32,7 +33,7 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
                 "was corrupt and has been repaired",
                 "were corrupt and have been repaired",
             ],
-            "No record was lost. Replace a disk on which this happens repeatedly.",
+            "They match their leaders again. Replace a disk on which this happens repeatedly.",
         ),
     ];
     for (state, (severity, name), [singular, plural], advice) in kinds {
