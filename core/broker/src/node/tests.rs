@@ -295,9 +295,11 @@ fn tree(disk: &Disk, dir: &str, into: &mut Vec<(String, Option<Vec<u8>>)>) {
     }
 }
 
+/// The files that must be durable. The only voter never syncs its promise, which is a lower bound.
 fn all(disk: &Disk) -> Vec<(String, Option<Vec<u8>>)> {
     let mut files = Vec::new();
     tree(disk, "", &mut files);
+    files.retain(|(path, _)| !path.ends_with(ottla_quorum::PROMISE_FILE));
     files
 }
 
