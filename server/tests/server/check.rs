@@ -500,8 +500,14 @@ fn directory_in_use_is_rejected_and_passes_after_a_kill() {
 #[test]
 fn segment_that_only_the_inventory_lists_is_missed() {
     let dir = unpacked("clean");
-    let arguments = ["serve", "--data-dir", ".", "--listen", "127.0.0.1:0"];
+    let mut arguments = vec!["serve", "--data-dir", ".", "--listen", "127.0.0.1:0"];
+    arguments.extend(["--override", "authorizer.class.name="]);
+    arguments.extend(["--override", "log.retention.ms=-1"]);
     let node = Node::start(ottla(dir.path(), &arguments), 1);
+    // The inventory lists only logs that have been opened.
+    let address = node.said("listening on ")[0];
+    let consume = ["consume", "rolled", "--until=end", "--bootstrap", address];
+    assert_eq!(run(dir.path(), &consume).0, 0);
     let (code, _, errors) = node.stop(Signal::TERM);
     assert_eq!(code, 0, "{errors}");
     assert!(said(dir.path()).0);
