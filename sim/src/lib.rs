@@ -14,6 +14,7 @@ pub mod determinism;
 pub mod draw;
 pub mod export;
 pub mod failing;
+pub mod flaws;
 pub mod group_log;
 pub mod groups;
 pub mod history;

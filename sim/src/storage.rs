@@ -15,7 +15,7 @@ use std::ops::{Deref, DerefMut};
 use ottla_machine::Dir;
 use ottla_media::{Media, MediaError, Opening, Status};
 
-use crate::corruption::Flaws;
+use crate::flaws::Flaws;
 
 /// The most log directories of a node.
 pub const MAX_DIRS: usize = 3;

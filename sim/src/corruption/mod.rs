@@ -1,15 +1,12 @@
 //! Corrupts and removes files in a cluster, which has to repair them. No oracle excuses a loss
 //! for these faults, unlike for those of `damage`.
 
-mod flaws;
 pub mod metadata;
 pub mod replica;
 
 use std::fmt;
 
 use ottla_record::Batches;
-
-pub use flaws::Flaws;
 
 use crate::draw::Stream;
 use crate::on_disk;

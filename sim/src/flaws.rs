@@ -12,11 +12,11 @@ use ottla_media::Node;
 pub struct Flaws(BTreeMap<(Node, u64), Option<u8>>);
 
 impl Flaws {
-    pub(super) fn add(&mut self, file: Node, at: u64, byte: Option<u8>) {
+    pub(crate) fn add(&mut self, file: Node, at: u64, byte: Option<u8>) {
         self.0.insert((file, at), byte);
     }
 
-    pub(super) fn affects(&self, file: Node) -> bool {
+    pub(crate) fn affects(&self, file: Node) -> bool {
         self.0.range((file, 0)..(file, u64::MAX)).next().is_some()
     }
 
