@@ -141,8 +141,6 @@ fn check_dir(
     let [recovery_points, _, log_starts, ..] =
         CHECKPOINTS.map(|(file, without)| check_checkpoint(dir, file, without, &mut findings));
     let listed = inventory::read(dir, &mut findings);
-    // After a power loss, the journal may have the listed bytes that a segment lacks.
-    let has_journal = dir.join(ottla_journal::format::DIRECTORY).exists();
     let mut partitions = 0;
     for name in entries {
         if !dir.join(name).is_dir() {
@@ -165,7 +163,7 @@ fn check_dir(
                 let topic_id = image.map(|image| image.topic_named(topic).map(|topic| topic.id.0));
                 let errors = findings.error_count();
                 let line = partition::check(dir, name, known, topic_id, &mut findings);
-                if findings.error_count() == errors && !has_journal {
+                if findings.error_count() == errors {
                     inventory::check(dir, &key, &listed, &mut findings);
                 }
                 writeln!(out, "{line}")?;

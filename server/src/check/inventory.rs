@@ -21,7 +21,9 @@ pub fn read(dir: &Path, findings: &mut Findings) -> InventoryFile {
         InventoryFile::default()
     });
     let recovery_points = fs::read(dir.join(RECOVERY)).unwrap_or_default();
-    match inventory.is_current(&recovery_points) {
+    // After a power loss, the journal may have the listed bytes that a segment lacks.
+    let has_journal = dir.join(ottla_journal::format::DIRECTORY).exists();
+    match inventory.is_current(&recovery_points) && !has_journal {
         true => inventory,
         false => InventoryFile::default(),
     }
