@@ -33,6 +33,7 @@ use crate::caller::Caller;
 use crate::config::BrokerConfig;
 use crate::connection::{Connection, OutputState, Reply};
 use crate::counters::Client;
+use crate::lease::ClientGate;
 use crate::limits;
 use crate::log_throttle::LogThrottle;
 use crate::quota::ConnectionLimits;
@@ -41,16 +42,6 @@ use accepting::Candidate;
 use muting::Mutes;
 use requests::RequestMemory;
 use responses::ResponsePool;
-
-/// How the requests of clients are treated. Those of other nodes are always served.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ClientGate {
-    Open,
-    /// No further request starts for now.
-    Waiting,
-    /// A request closes its connection.
-    Closed,
-}
 
 /// The accepted connections and their memory.
 #[derive(Clone, Debug)]

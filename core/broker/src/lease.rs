@@ -22,7 +22,6 @@ use ottla_machine::{NodeId, Offset, Time};
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerResponse, ResponseBody};
 
-use crate::connections::ClientGate;
 use crate::failure_detector::silence;
 
 /// An idle quorum holds a fetch for 500 ms, so a healthy lease is up to a second old.
@@ -37,6 +36,16 @@ const REOPEN_MS: i64 = 2_000;
 const QUERY_INTERVAL_MS: i64 = 250;
 /// How long the metadata log may lack space.
 const FULL_DISK_MS: i64 = 2_000;
+
+/// How the requests of clients are treated. Those of other nodes are always served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientGate {
+    Open,
+    /// No further request starts for now.
+    Waiting,
+    /// A request closes its connection.
+    Closed,
+}
 
 /// What another broker knows about this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

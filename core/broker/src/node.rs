@@ -46,11 +46,10 @@ use ottla_shard::{Shard, ShardCommand, ShardReply};
 
 use crate::boot::cluster_discovery::ClusterDiscovery;
 use crate::boot::{BOOT, Boot};
-use crate::connections::ClientGate;
 use crate::failure_detector::FailureDetector;
 use crate::failure_detector::silence::Silences;
 use crate::front::Front;
-use crate::lease::Lease;
+use crate::lease::{ClientGate, Lease};
 use crate::messages::{BrokerCommand, BrokerReply, StartBroker, StopReason};
 use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
 use crate::metrics::end_offsets::EndOffsets;

@@ -9,8 +9,9 @@ use ottla_machine::{CloseMode, Conn, Effects, Emit, Level, Now, Peer, Time, some
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
-use super::{ClientGate, Connections};
+use super::Connections;
 use crate::connection::Connection;
+use crate::lease::ClientGate;
 use crate::quota::Verdict;
 use crate::{Broker, limits};
 

@@ -20,10 +20,11 @@ use ottla_machine::{Conn, Effects, Inspect, Now, plant, sometimes};
 use ottla_protocol::ApiKey;
 use ottla_shard::report_pool;
 
-use super::{ClientGate, Connections, max_frame};
+use super::{Connections, max_frame};
 use crate::admission::Admission;
 use crate::auth::Authorizer;
 use crate::connection::{Connection, FrameMemory, NextFrame};
+use crate::lease::ClientGate;
 use crate::pending_request::ReplyTarget;
 use crate::request_class::RequestClass;
 use crate::request_pool::{Account, Lease, RequestPool};

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use ottla_machine::{Effects, Emit, Level, NodeId, Now, Time, plant, sometimes};
 
 use super::NodeState;
-use crate::connections::ClientGate;
-use crate::lease::Standing;
+use crate::lease::{ClientGate, Standing};
 use crate::peers::PeerCall;
 use crate::peers::standing::StandingQuery;
 use crate::{Broker, cluster};
