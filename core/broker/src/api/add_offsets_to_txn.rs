@@ -13,7 +13,8 @@ use ottla_machine::{Now, ProducerId};
 use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::group_requests::{TOPIC, code};
+use super::group_requests::code;
+use super::internal_topics::GROUPS_TOPIC;
 use super::transaction_requests::{
     authorize, coordinator_response, fenced, only, submit, transaction_version, write_deadline,
 };
@@ -53,15 +54,15 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     // Clients look up the group coordinator only afterwards, which creates `__consumer_offsets`,
     // and some give up on an error here. Until the topic exists, its partition count comes from the
     // configuration.
-    let partitions = match find_coordinator::topic(context, now, TOPIC, &call) {
+    let partitions = match find_coordinator::topic(context, now, GROUPS_TOPIC, &call) {
         Some(topic) => topic.partitions.len() as i32,
-        None => internal_topic(TOPIC, &context.config.statics).map_or(1, |it| it.partitions),
+        None => internal_topic(GROUPS_TOPIC, &context.config.statics).map_or(1, |it| it.partitions),
     };
     let pending = context.pending.open(call, Some(write_deadline(now)));
     let add = Request::AddPartitions {
         id: (**id).into(),
         producer: (ProducerId(request.producer_id), request.producer_epoch),
-        partitions: only(TOPIC, partition_of(&request.group_id, partitions)),
+        partitions: only(GROUPS_TOPIC, partition_of(&request.group_id, partitions)),
         version: transaction_version(context, version, i16::MAX),
     };
     submit(context, pending, permit, add);

@@ -23,10 +23,8 @@ use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoord
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::group_requests::code;
-use super::{
-    Access, Api, ApiOutcome, auto_create, group_requests, never, share_group_state,
-    transaction_requests,
-};
+use super::internal_topics::{GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use super::{Access, Api, ApiOutcome, auto_create, never};
 use crate::auth::{Guard, Operation, Resource};
 use crate::cluster::{self, BrokerAddress};
 use crate::pending_request::ApiCall;
@@ -49,9 +47,9 @@ const SHARE: i8 = 2;
 /// The topic for a coordinator type.
 fn topic_of(kind: i8, version: i16) -> Option<&'static str> {
     match kind {
-        0 => Some(group_requests::TOPIC),
-        1 => Some(transaction_requests::TOPIC),
-        SHARE if version >= FIRST_WITH_SHARE_KEYS => Some(share_group_state::TOPIC),
+        0 => Some(GROUPS_TOPIC),
+        1 => Some(TRANSACTIONS_TOPIC),
+        SHARE if version >= FIRST_WITH_SHARE_KEYS => Some(SHARE_STATE_TOPIC),
         _ => None,
     }
 }

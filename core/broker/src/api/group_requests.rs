@@ -9,12 +9,10 @@ use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_shard::{PartitionId, ShardCommand};
 
+use super::internal_topics::GROUPS_TOPIC;
 use crate::auth::{Operation, Permit};
 use crate::pending_request::ApiCall;
 use crate::request_context::{PartResult, RequestContext};
-
-/// The topic that stores the groups.
-pub(super) const TOPIC: &str = "__consumer_offsets";
 
 /// Drops repeated group ids. Otherwise a small request could ask for gigabytes of descriptions.
 pub(super) fn distinct(ids: Vec<Cow<'_, str>>) -> impl Iterator<Item = Cow<'_, str>> {
@@ -24,7 +22,7 @@ pub(super) fn distinct(ids: Vec<Cow<'_, str>>) -> impl Iterator<Item = Cow<'_, s
 
 /// The partition that stores a group, once the topic exists.
 pub(super) fn partition_for(image: &Image, group: &str) -> Option<PartitionId> {
-    let topic = image.topic_named(TOPIC)?;
+    let topic = image.topic_named(GROUPS_TOPIC)?;
     Some(PartitionId {
         topic_id: topic.id,
         index: partition_of(group, topic.partitions.len() as i32),

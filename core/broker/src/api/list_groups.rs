@@ -15,7 +15,8 @@ use ottla_protocol::messages::list_groups_response::{ListGroupsResponse, ListedG
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::PartitionId;
 
-use super::group_requests::{TOPIC, code, coordinator_response, submit_to_partition};
+use super::group_requests::{code, coordinator_response, submit_to_partition};
+use super::internal_topics::GROUPS_TOPIC;
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{Operation, Resource};
 use crate::connection::Reply;
@@ -42,7 +43,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let states = lower(&request.states_filter);
     let states: Vec<String> = states.iter().map(|it| it.trim().to_owned()).collect();
     let kinds = lower(&request.types_filter);
-    let topic = context.image.topic_named(TOPIC).map(Arc::clone);
+    let topic = context.image.topic_named(GROUPS_TOPIC).map(Arc::clone);
     if let Some(topic) = topic {
         for index in 0..topic.partitions.len() as i32 {
             let partition = PartitionId {

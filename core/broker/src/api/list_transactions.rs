@@ -18,8 +18,9 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::PartitionId;
 
 use super::group_requests::code;
+use super::internal_topics::TRANSACTIONS_TOPIC;
 use super::transaction_requests::{
-    TOPIC, coordinator_response, refused, submit_to_partition, write_deadline,
+    coordinator_response, refused, submit_to_partition, write_deadline,
 };
 use super::{Access, Api, ApiOutcome, when_complete};
 use crate::auth::{Operation, Resource};
@@ -54,7 +55,10 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         producers: producers.collect(),
         duration_ms: request.duration_filter,
     };
-    let topic = context.image.topic_named(TOPIC).map(Arc::clone);
+    let topic = context
+        .image
+        .topic_named(TRANSACTIONS_TOPIC)
+        .map(Arc::clone);
     for index in 0..topic
         .as_ref()
         .map_or(0, |topic| topic.partitions.len() as i32)

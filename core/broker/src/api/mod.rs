@@ -54,6 +54,7 @@ pub(crate) mod group_requests;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
+mod internal_topics;
 pub(crate) mod join_group;
 pub(crate) mod late_requests;
 pub(crate) mod leave_group;

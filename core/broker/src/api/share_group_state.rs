@@ -27,6 +27,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::{Answer, PartitionId, ShardCommand};
 
 use super::group_requests::{self, code};
+use super::internal_topics::SHARE_STATE_TOPIC;
 use super::{Access, Api, ApiOutcome, late_requests, when_complete};
 use crate::auth::Operation;
 use crate::calls::Traffic;
@@ -34,9 +35,6 @@ use crate::connection::Reply;
 use crate::pending_request::{ApiCall, PendingRequest};
 use crate::request_context::{PartResult, RequestContext};
 use crate::share_state_codec;
-
-/// The topic that stores the state of share partitions.
-pub(super) const TOPIC: &str = "__share_group_state";
 
 pub(super) const INITIALIZE: Api = api(ApiKey::InitializeShareGroupState, 0);
 pub(super) const READ: Api = api(ApiKey::ReadShareGroupState, 0);
@@ -58,7 +56,7 @@ const fn api(key: ApiKey, last: i16) -> Api {
 
 /// The partition that stores a share partition's state, once the topic exists.
 pub(super) fn partition_for(image: &Image, key: &SharePartitionKey) -> Option<PartitionId> {
-    let topic = image.topic_named(TOPIC)?;
+    let topic = image.topic_named(SHARE_STATE_TOPIC)?;
     Some(PartitionId {
         topic_id: topic.id,
         index: partition_of(&key.to_string(), topic.partitions.len() as i32),
@@ -127,7 +125,9 @@ fn coordinator_response(result: Option<PartResult>) -> Response {
         return Response::Refused(ErrorCode::CoordinatorNotAvailable, None);
     };
     if response.error() == ErrorCode::MessageTooLarge {
-        let why = format!("The state does not fit a record of {TOPIC}; see max.message.bytes.");
+        let why = format!(
+            "The state does not fit a record of {SHARE_STATE_TOPIC}; see max.message.bytes."
+        );
         return Response::Refused(ErrorCode::UnknownServerError, Some(why));
     }
     response

@@ -13,6 +13,7 @@ use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
 use ottla_shard::{CallId, ShardCommand};
 
+use super::internal_topics::SHARE_STATE_TOPIC;
 use super::{find_coordinator, group_requests, share_group_state};
 use crate::calls::share_state::{OperationId, Origin};
 use crate::calls::{CallPurpose, own_call};
@@ -63,7 +64,7 @@ pub(crate) fn send(context: &mut RequestContext, now: Now) {
     if lacks_coordinator {
         let key = ApiKey::FindCoordinator;
         let call = own_call(now.mono, key, ReplyTarget::Internal, Bytes::new());
-        find_coordinator::topic(context, now, share_group_state::TOPIC, &call);
+        find_coordinator::topic(context, now, SHARE_STATE_TOPIC, &call);
     }
     let local = context.config.node_id;
     let most = limits::SHARE_STATE_PARTITIONS.of(context.switch);
@@ -163,7 +164,7 @@ fn warn_of_timeout(context: &mut RequestContext, now: Now, id: OperationId, erro
         share_state_codec::api_key(operation),
         ottla_machine::quoted(&key.to_string()),
         retry_ms(context),
-        share_group_state::TOPIC,
+        SHARE_STATE_TOPIC,
     );
     context.warn_throttled(now, "share coordinator", text);
 }

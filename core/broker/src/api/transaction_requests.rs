@@ -10,17 +10,15 @@ use ottla_metadata::levels::TRANSACTION_VERSION;
 use ottla_protocol::ErrorCode;
 use ottla_shard::{PartitionId, ShardCommand};
 
+use super::internal_topics::TRANSACTIONS_TOPIC;
 use crate::auth::{Operation, Permit};
 use crate::limits;
 use crate::pending_request::ApiCall;
 use crate::request_context::{PartResult, RequestContext};
 
-/// The topic that stores the transactions.
-pub(super) const TOPIC: &str = "__transaction_state";
-
 /// The partition that stores a transactional id.
 fn partition_for(image: &Image, id: &str) -> Option<PartitionId> {
-    let topic = image.topic_named(TOPIC)?;
+    let topic = image.topic_named(TRANSACTIONS_TOPIC)?;
     Some(PartitionId {
         topic_id: topic.id,
         index: partition_of(id, topic.partitions.len() as i32),
