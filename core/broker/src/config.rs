@@ -7,7 +7,7 @@ use ottla_metadata::config::StaticConfig;
 use ottla_quorum::VoterEndpoint;
 
 use crate::limits;
-use crate::security_config::SecurityConfig;
+use crate::security::security_config::SecurityConfig;
 
 /// A client listener. Its index in the list is the value of `Peer::listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::rejections;
 use super::security_requests::{refuse_quotas, refuse_users};
-use crate::auth::{Operation, Resource};
-use crate::connection::Reply;
-use crate::pending_request::{ApiCall, ReplyTarget};
-use crate::request_context::RequestContext;
+use crate::network::connection::Reply;
+use crate::request::pending_request::{ApiCall, ReplyTarget};
+use crate::security::authorization::{Operation, Resource};
+use crate::state::request_context::RequestContext;
 
 /// The permission that an API requires.
 #[derive(Clone, Copy)]
@@ -22,7 +22,8 @@ pub(crate) enum Access {
     /// This function allows or denies the entire request. It runs on every node that the request
     /// passes, with or without an authorizer.
     Request(fn(&mut RequestContext, &ApiCall) -> Result<(), ErrorCode>),
-    /// The API checks each resource with the caller's [`Guard`](crate::auth::Guard).
+    /// The API checks each resource with the caller's
+    /// [`Guard`](crate::security::authorization::Guard).
     PerResource,
 }
 

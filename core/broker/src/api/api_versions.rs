@@ -20,12 +20,13 @@ use ottla_protocol::messages::api_versions_response::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use super::{Access, Api, ApiOutcome, advertised, forwarded, never, table};
-use crate::cluster;
-use crate::connection::Reply;
+use super::admin::forwarded;
+use super::{Access, Api, ApiOutcome, advertised, never, table};
+use crate::network::connection::Reply;
 use crate::peers::clock;
-use crate::pending_request::ApiCall;
-use crate::request_context::RequestContext;
+use crate::request::pending_request::ApiCall;
+use crate::state::cluster;
+use crate::state::request_context::RequestContext;
 
 pub(super) const API: Api = Api {
     key: ApiKey::ApiVersions,

@@ -16,13 +16,13 @@ use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader, data};
 
 use super::mutation_quota;
-use crate::auth::{Operation, Resource};
-use crate::caller::{Caller, Proof};
-use crate::cluster;
-use crate::envelope;
 use crate::limits;
-use crate::pending_request::{ApiCall, PendingRequest, ReplyTarget};
-use crate::request_context::{PartResult, RequestContext};
+use crate::request::caller::{Caller, Proof};
+use crate::request::envelope;
+use crate::request::pending_request::{ApiCall, PendingRequest, ReplyTarget};
+use crate::security::authorization::{Operation, Resource};
+use crate::state::cluster;
+use crate::state::request_context::{PartResult, RequestContext};
 
 const VERSION: i16 = 7;
 

@@ -7,9 +7,9 @@
 use ottla_machine::{NodeId, Now, plant};
 use ottla_protocol::ApiKey;
 
-use crate::calls::Traffic;
-use crate::pending_request::ApiCall;
-use crate::request_context::RequestContext;
+use crate::request::pending_request::ApiCall;
+use crate::state::calls::Traffic;
+use crate::state::request_context::RequestContext;
 
 /// Whether a frame is a request that must not start after its sender has closed the connection.
 pub(crate) fn is_unsafe_late(frame: &[u8]) -> bool {

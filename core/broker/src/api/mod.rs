@@ -1,102 +1,27 @@
 //! The APIs, one per file. A request arrives as a [`ApiCall`]. Its API responds immediately, or
 //! opens a pending request (or a fetch) and responds when that completes.
 //!
-//! To add an API, add its message specs to the protocol crate, write its file here, and list it in
-//! the modules and in [`TABLE`]. `tests/authorization` fails until it covers the new API.
+//! Each subject has a folder. The other modules are ApiVersions and the code that subjects share.
+//!
+//! To add an API, add its message specs to the protocol crate, write its file in its subject's
+//! folder, and list it there and in [`TABLE`]. `tests/authorization` fails until it covers the API.
 
 pub(crate) mod access;
-pub(crate) mod add_offsets_to_txn;
-pub(crate) mod add_partitions_to_txn;
-pub(crate) mod alter_client_quotas;
-pub(crate) mod alter_configs;
-pub(crate) mod alter_partition_reassignments;
-pub(crate) mod alter_replica_log_dirs;
-pub(crate) mod alter_share_group_offsets;
-pub(crate) mod alter_user_scram_credentials;
+pub(crate) mod admin;
 pub(crate) mod api_versions;
 pub(crate) mod auto_create;
-pub(crate) mod config_changes;
-pub(crate) mod consumer_group_describe;
-pub(crate) mod consumer_group_heartbeat;
-pub(crate) mod controller_apis;
-pub(crate) mod create_acls;
-pub(crate) mod create_delegation_token;
-pub(crate) mod create_partitions;
-pub(crate) mod create_topics;
-pub(crate) mod dead_letters;
-pub(crate) mod delete_acls;
-pub(crate) mod delete_groups;
-pub(crate) mod delete_records;
-pub(crate) mod delete_share_group_offsets;
-pub(crate) mod delete_topics;
-pub(crate) mod describe_acls;
-pub(crate) mod describe_client_quotas;
-pub(crate) mod describe_cluster;
-pub(crate) mod describe_configs;
-pub(crate) mod describe_delegation_token;
-pub(crate) mod describe_groups;
-pub(crate) mod describe_log_dirs;
-pub(crate) mod describe_producers;
-pub(crate) mod describe_quorum;
-pub(crate) mod describe_share_group_offsets;
-pub(crate) mod describe_topic_partitions;
-pub(crate) mod describe_transactions;
-pub(crate) mod describe_user_scram_credentials;
-pub(crate) mod elect_leaders;
-pub(crate) mod end_txn;
-pub(crate) mod envelope;
-pub(crate) mod expire_delegation_token;
-pub(crate) mod fetch;
-pub(crate) mod find_coordinator;
-pub(crate) mod forwarded;
-pub(crate) mod group_features;
-pub(crate) mod group_requests;
-pub(crate) mod heartbeat;
-pub(crate) mod incremental_alter_configs;
-pub(crate) mod init_producer_id;
+mod controller;
+mod groups;
 mod internal_topics;
-pub(crate) mod join_group;
 pub(crate) mod late_requests;
-pub(crate) mod leave_group;
-pub(crate) mod list_config_resources;
-pub(crate) mod list_groups;
-pub(crate) mod list_offsets;
-pub(crate) mod list_partition_reassignments;
-pub(crate) mod list_transactions;
-pub(crate) mod logger_configs;
-pub(crate) mod metadata;
 pub(crate) mod mutation_quota;
-pub(crate) mod offset_commit;
-pub(crate) mod offset_delete;
-pub(crate) mod offset_fetch;
-pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod partition_calls;
-pub(crate) mod produce;
-pub(crate) mod raft;
+pub(crate) mod records;
 pub(crate) mod rejections;
-mod renew_delegation_token;
-pub(crate) mod sasl_authenticate;
-pub(crate) mod sasl_handshake;
+mod security;
 pub(crate) mod security_requests;
-pub(crate) mod share_acknowledge;
-pub(crate) mod share_fetch;
-pub(crate) mod share_group_describe;
-pub(crate) mod share_group_heartbeat;
-pub(crate) mod share_group_requests;
-pub(crate) mod share_group_state;
-pub(crate) mod share_progress;
-pub(crate) mod share_requests;
-pub(crate) mod share_state;
-pub(crate) mod store_changes;
-pub(crate) mod streams_group_describe;
-pub(crate) mod streams_group_heartbeat;
-pub(crate) mod sync_group;
-pub(crate) mod token_requests;
-pub(crate) mod transaction_requests;
-pub(crate) mod txn_offset_commit;
-pub(crate) mod unregister_broker;
-pub(crate) mod update_features;
-pub(crate) mod write_txn_markers;
+pub(crate) mod share;
+mod transactions;
 
 use ottla_controller::ApiError;
 use ottla_machine::{LeaderEpoch, Now, Offset, Ticket};
@@ -104,11 +29,11 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode};
 use ottla_shard::{Isolation, PartitionId, Query, Refused, ShardCommand};
 
 use self::access::Access;
-use crate::auth::{Guard, Operation, Resource};
-use crate::connection::Reply;
-use crate::pending_request::{ApiCall, PendingRequest};
-use crate::request_context::{PartResult, RequestContext};
-use crate::waiter::Waiter;
+use crate::network::connection::Reply;
+use crate::request::pending_request::{ApiCall, PendingRequest};
+use crate::request::waiter::Waiter;
+use crate::security::authorization::{Guard, Operation, Resource};
+use crate::state::request_context::{PartResult, RequestContext};
 
 /// The outcome of starting a request.
 #[derive(Debug)]
@@ -149,124 +74,124 @@ pub(crate) struct Api {
 
 /// The APIs of the client listeners.
 static TABLE: &[Api] = &[
-    produce::API,
-    fetch::API,
-    list_offsets::API,
-    metadata::API,
-    offset_commit::API,
-    offset_fetch::API,
-    find_coordinator::API,
-    join_group::API,
-    heartbeat::API,
-    leave_group::API,
-    sync_group::API,
-    streams_group_heartbeat::API,
-    streams_group_describe::API,
-    describe_groups::API,
-    list_groups::API,
-    sasl_handshake::API,
+    records::produce::API,
+    records::fetch::API,
+    records::list_offsets::API,
+    records::metadata::API,
+    groups::offset_commit::API,
+    groups::offset_fetch::API,
+    groups::find_coordinator::API,
+    groups::join_group::API,
+    groups::heartbeat::API,
+    groups::leave_group::API,
+    groups::sync_group::API,
+    groups::streams_group_heartbeat::API,
+    groups::streams_group_describe::API,
+    groups::describe_groups::API,
+    groups::list_groups::API,
+    security::sasl_handshake::API,
     api_versions::API,
-    create_topics::API,
-    delete_topics::API,
-    delete_records::API,
-    init_producer_id::API,
-    offset_for_leader_epoch::API,
-    add_partitions_to_txn::API,
-    add_offsets_to_txn::API,
-    end_txn::API,
-    write_txn_markers::API,
-    txn_offset_commit::API,
-    describe_acls::API,
-    create_acls::API,
-    delete_acls::API,
-    describe_configs::API,
-    alter_configs::API,
-    alter_replica_log_dirs::API,
-    describe_log_dirs::API,
-    sasl_authenticate::API,
-    create_partitions::API,
-    create_delegation_token::API,
-    renew_delegation_token::API,
-    expire_delegation_token::API,
-    describe_delegation_token::API,
-    delete_groups::API,
-    elect_leaders::API,
-    incremental_alter_configs::API,
-    alter_partition_reassignments::API,
-    list_partition_reassignments::API,
-    offset_delete::API,
-    describe_client_quotas::API,
-    alter_client_quotas::API,
-    describe_user_scram_credentials::API,
-    alter_user_scram_credentials::API,
-    describe_quorum::API,
-    update_features::API,
-    describe_cluster::API,
-    describe_producers::API,
-    unregister_broker::API,
-    describe_transactions::API,
-    list_transactions::API,
-    consumer_group_heartbeat::API,
-    consumer_group_describe::API,
-    list_config_resources::API,
-    describe_topic_partitions::API,
-    share_group_heartbeat::API,
-    share_group_describe::API,
-    share_fetch::API,
-    share_acknowledge::API,
-    raft::ADD_RAFT_VOTER,
-    raft::REMOVE_RAFT_VOTER,
-    share_group_state::INITIALIZE,
-    share_group_state::READ,
-    share_group_state::WRITE,
-    share_group_state::DELETE,
-    share_group_state::READ_SUMMARY,
-    describe_share_group_offsets::API,
-    alter_share_group_offsets::API,
-    delete_share_group_offsets::API,
+    admin::create_topics::API,
+    admin::delete_topics::API,
+    records::delete_records::API,
+    transactions::init_producer_id::API,
+    records::offset_for_leader_epoch::API,
+    transactions::add_partitions_to_txn::API,
+    transactions::add_offsets_to_txn::API,
+    transactions::end_txn::API,
+    transactions::write_txn_markers::API,
+    transactions::txn_offset_commit::API,
+    security::describe_acls::API,
+    security::create_acls::API,
+    security::delete_acls::API,
+    admin::describe_configs::API,
+    admin::alter_configs::API,
+    admin::alter_replica_log_dirs::API,
+    admin::describe_log_dirs::API,
+    security::sasl_authenticate::API,
+    admin::create_partitions::API,
+    security::create_delegation_token::API,
+    security::renew_delegation_token::API,
+    security::expire_delegation_token::API,
+    security::describe_delegation_token::API,
+    groups::delete_groups::API,
+    admin::elect_leaders::API,
+    admin::incremental_alter_configs::API,
+    admin::alter_partition_reassignments::API,
+    admin::list_partition_reassignments::API,
+    groups::offset_delete::API,
+    security::describe_client_quotas::API,
+    security::alter_client_quotas::API,
+    security::describe_user_scram_credentials::API,
+    security::alter_user_scram_credentials::API,
+    admin::describe_quorum::API,
+    admin::update_features::API,
+    admin::describe_cluster::API,
+    transactions::describe_producers::API,
+    admin::unregister_broker::API,
+    transactions::describe_transactions::API,
+    transactions::list_transactions::API,
+    groups::consumer_group_heartbeat::API,
+    groups::consumer_group_describe::API,
+    admin::list_config_resources::API,
+    admin::describe_topic_partitions::API,
+    share::share_group_heartbeat::API,
+    share::share_group_describe::API,
+    share::share_fetch::API,
+    share::share_acknowledge::API,
+    controller::raft::ADD_RAFT_VOTER,
+    controller::raft::REMOVE_RAFT_VOTER,
+    share::share_group_state::INITIALIZE,
+    share::share_group_state::READ,
+    share::share_group_state::WRITE,
+    share::share_group_state::DELETE,
+    share::share_group_state::READ_SUMMARY,
+    share::describe_share_group_offsets::API,
+    share::alter_share_group_offsets::API,
+    share::delete_share_group_offsets::API,
 ];
 
 /// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
 static OF_CONTROLLER: &[Api] = &[
-    raft::FETCH,
-    sasl_handshake::API,
-    sasl_authenticate::API,
+    controller::raft::FETCH,
+    security::sasl_handshake::API,
+    security::sasl_authenticate::API,
     api_versions::API,
-    create_topics::API,
-    delete_topics::API,
-    describe_acls::API,
-    create_acls::API,
-    delete_acls::API,
-    describe_configs::API,
-    alter_configs::API,
-    create_partitions::API,
-    create_delegation_token::API,
-    renew_delegation_token::API,
-    expire_delegation_token::API,
-    elect_leaders::API,
-    incremental_alter_configs::API,
-    alter_partition_reassignments::API,
-    list_partition_reassignments::API,
-    alter_client_quotas::API,
-    alter_user_scram_credentials::API,
-    raft::VOTE,
-    raft::BEGIN_QUORUM_EPOCH,
-    raft::END_QUORUM_EPOCH,
-    describe_quorum::API,
-    describe_cluster::API,
-    controller_apis::ALTER_PARTITION,
-    update_features::API,
-    envelope::API,
-    raft::FETCH_SNAPSHOT,
-    controller_apis::BROKER_REGISTRATION,
-    controller_apis::BROKER_HEARTBEAT,
-    unregister_broker::API,
-    controller_apis::ALLOCATE_PRODUCER_IDS,
-    controller_apis::CONTROLLER_REGISTRATION,
-    controller_apis::ASSIGN_REPLICAS_TO_DIRS,
-    raft::ADD_RAFT_VOTER,
-    raft::REMOVE_RAFT_VOTER,
-    raft::UPDATE_RAFT_VOTER,
+    admin::create_topics::API,
+    admin::delete_topics::API,
+    security::describe_acls::API,
+    security::create_acls::API,
+    security::delete_acls::API,
+    admin::describe_configs::API,
+    admin::alter_configs::API,
+    admin::create_partitions::API,
+    security::create_delegation_token::API,
+    security::renew_delegation_token::API,
+    security::expire_delegation_token::API,
+    admin::elect_leaders::API,
+    admin::incremental_alter_configs::API,
+    admin::alter_partition_reassignments::API,
+    admin::list_partition_reassignments::API,
+    security::alter_client_quotas::API,
+    security::alter_user_scram_credentials::API,
+    controller::raft::VOTE,
+    controller::raft::BEGIN_QUORUM_EPOCH,
+    controller::raft::END_QUORUM_EPOCH,
+    admin::describe_quorum::API,
+    admin::describe_cluster::API,
+    controller::controller_apis::ALTER_PARTITION,
+    admin::update_features::API,
+    controller::envelope::API,
+    controller::raft::FETCH_SNAPSHOT,
+    controller::controller_apis::BROKER_REGISTRATION,
+    controller::controller_apis::BROKER_HEARTBEAT,
+    admin::unregister_broker::API,
+    controller::controller_apis::ALLOCATE_PRODUCER_IDS,
+    controller::controller_apis::CONTROLLER_REGISTRATION,
+    controller::controller_apis::ASSIGN_REPLICAS_TO_DIRS,
+    controller::raft::ADD_RAFT_VOTER,
+    controller::raft::REMOVE_RAFT_VOTER,
+    controller::raft::UPDATE_RAFT_VOTER,
 ];
 
 /// The APIs of a listener.
@@ -312,20 +237,21 @@ pub(crate) fn start(
 ) -> Result<ApiOutcome, DecodeError> {
     let of_controller = context.config.is_controller_listener(call.listener);
     let is_client = !of_controller && call.reply_to.conn().is_some();
-    let forwards =
-        is_client && context.controller_is_elsewhere && forwarded::is_controller_api(call.key);
+    let forwards = is_client
+        && context.controller_is_elsewhere
+        && admin::forwarded::is_controller_api(call.key);
     let api = find(call.key, of_controller).expect("only served APIs are started");
     if let Err(error) = api.access.check(context, &call, forwards) {
         return access::reject(context, &call, error).map(ApiOutcome::Now);
     }
-    if let Some(reply) = logger_configs::alter(context, &call) {
+    if let Some(reply) = admin::logger_configs::alter(context, &call) {
         return Ok(ApiOutcome::Now(reply));
     }
-    let Some(call) = store_changes::hold(context, call) else {
+    let Some(call) = admin::store_changes::hold(context, call) else {
         return Ok(ApiOutcome::Parked);
     };
     if forwards {
-        forwarded::check_syntax(&call)?;
+        admin::forwarded::check_syntax(&call)?;
         context.forwarded.add(call);
         return Ok(ApiOutcome::Parked);
     }
@@ -340,7 +266,7 @@ pub(crate) fn start(
 /// Whether an API may make a change that belongs in the audit log.
 fn is_administrative(key: ApiKey) -> bool {
     use ApiKey::{AlterReplicaLogDirs, DeleteGroups, DeleteRecords, OffsetDelete};
-    forwarded::is_controller_api(key)
+    admin::forwarded::is_controller_api(key)
         || [
             AlterReplicaLogDirs,
             DeleteGroups,
@@ -360,7 +286,7 @@ pub(crate) fn resume(
 ) -> Resumed {
     match pending.call.key {
         ApiKey::DescribeShareGroupOffsets => {
-            describe_share_group_offsets::resume(context, now, pending)
+            share::describe_share_group_offsets::resume(context, now, pending)
         }
         _ => Resumed::Complete(pending),
     }

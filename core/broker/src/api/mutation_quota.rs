@@ -6,9 +6,9 @@ use ottla_controller::NewTopic;
 use ottla_machine::Ticket;
 use ottla_metadata::Image;
 
-use crate::pending_request::ApiCall;
-use crate::quota::Mutations;
-use crate::request_context::{PartResult, RequestContext};
+use crate::network::quota::Mutations;
+use crate::request::pending_request::ApiCall;
+use crate::state::request_context::{PartResult, RequestContext};
 
 /// Charges the topics, and removes the throttled ones. `size` returns a topic's name and the number
 /// of partitions that would change. Returns `None` if the client has no quota.

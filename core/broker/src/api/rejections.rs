@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{DecodeError, EncodeError, Reader, Writer};
 
-use crate::pending_request::ApiCall;
+use crate::request::pending_request::ApiCall;
 
 type Written = Result<Result<(), EncodeError>, DecodeError>;
 

@@ -14,9 +14,9 @@ use ottla_protocol::messages::{
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode, Reader, Writer};
 
 use super::{ApiOutcome, late};
-use crate::pending_request::{ApiCall, PendingRequest};
-use crate::request_context::{PartResult, RequestContext};
-use crate::waiter::Waiter;
+use crate::request::pending_request::{ApiCall, PendingRequest};
+use crate::request::waiter::Waiter;
+use crate::state::request_context::{PartResult, RequestContext};
 
 /// Sends a request to the controller.
 pub(super) fn submit(

@@ -12,7 +12,7 @@ use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
 
 use super::{MetadataNode, MetadataNodeEvent};
-use crate::auth::Authorizer;
+use crate::security::authorization::Authorizer;
 
 /// The progress of publishing ACLs to the authorizer.
 #[derive(Clone)]

@@ -23,7 +23,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::MetadataNodeSettings;
 use crate::config::ListenerAddress;
-use crate::failure_detector::silence;
+use crate::health::failure_detector::silence;
 
 /// The delay before a heartbeat that reports nothing new, in milliseconds.
 const HEARTBEAT_DELAY_MS: i64 = 100;

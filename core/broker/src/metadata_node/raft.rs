@@ -8,9 +8,9 @@ use ottla_machine::{
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{Peer, PeerRequest, PeerResponse, QuorumEvent, Unreachable};
 
+use super::quorum_view::QuorumView;
 use super::{MetadataNode, MetadataNodeEvent};
 use crate::peers::PeerCall;
-use crate::quorum_view::QuorumView;
 
 /// The high watermark, log end offset and leadership. The quorum view is rebuilt when they change.
 pub(super) type ViewKey = (Offset, Offset, Option<LeaderEpoch>);

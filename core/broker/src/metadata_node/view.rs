@@ -4,7 +4,7 @@ use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::Image;
 
 use super::MetadataNode;
-use crate::quorum_view::{QuorumNode, QuorumReplica, QuorumView};
+use super::quorum_view::{QuorumNode, QuorumReplica, QuorumView};
 
 /// The state of this node's replica of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,14 +1,14 @@
-//! Connects the [wall clock](crate::wall_clock) to the node: it corrects the time of every step,
-//! chooses the nodes to compare with, and sends the queries.
+//! Connects the [wall clock](crate::health::wall_clock) to the node: it corrects the time of every
+//! step, chooses the nodes to compare with, and sends the queries.
 
 use ottla_machine::{Emit, NodeId, Now, plant};
 
 use super::{Broker, NodeState};
-use crate::cluster::inter_broker_endpoint;
+use crate::health::wall_clock::Witness;
 use crate::limits;
 use crate::peers::PeerCall;
-use crate::security_config::Destination;
-use crate::wall_clock::Witness;
+use crate::security::security_config::Destination;
+use crate::state::cluster::inter_broker_endpoint;
 
 impl Broker {
     /// The time that the node's parts get instead of the driver's.

@@ -4,8 +4,10 @@
 use ottla_machine::{Effects, Emit, Endpoint, Level, Now, Rng};
 
 use crate::Broker;
-use crate::boot::cluster_discovery::{ClusterDiscovery, ClusterReport, DiscoveryOutcome, Founder};
-use crate::messages::StopReason;
+use crate::front::messages::StopReason;
+use crate::log_dirs::boot::cluster_discovery::{
+    ClusterDiscovery, ClusterReport, DiscoveryOutcome, Founder,
+};
 use crate::peers::{PeerCall, Peers};
 
 use super::{NodeState, fetch_settings};

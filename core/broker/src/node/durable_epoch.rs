@@ -10,7 +10,7 @@ use ottla_log::{Progress, Rewrite};
 use ottla_machine::{DiskOutput, Emit, Fault, Name, Op, Owner, sometimes};
 
 use super::{BROKER_FILES, Broker, NodeState};
-use crate::boot::clean_shutdown;
+use crate::log_dirs::boot::clean_shutdown;
 
 /// The state of the file's write.
 #[derive(Clone, Default)]

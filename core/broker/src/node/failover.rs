@@ -1,5 +1,5 @@
-//! Connects the [failure detector](crate::failure_detector) to the peers and the controller, and
-//! stops waiting for the nodes that have been replaced.
+//! Connects the [failure detector](crate::health::failure_detector) to the peers and the
+//! controller, and stops waiting for the nodes that have been replaced.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerRequest, PeerResponse, ResponseBody};
 
 use crate::Broker;
-use crate::cluster::inter_broker_endpoint;
-use crate::failure_detector::{Probe, ProbeResult, silence};
+use crate::health::failure_detector::{Probe, ProbeResult, silence};
 use crate::peers::PeerCall;
+use crate::state::cluster::inter_broker_endpoint;
 
 impl Broker {
     /// Whether a refused connection may be taken as proof that a process has ended.

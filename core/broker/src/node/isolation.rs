@@ -1,5 +1,6 @@
 //! Keeps clients from a broker that may have been replaced without learning of it: because its
-//! [lease](crate::lease) has expired, or because it is fenced and cannot write its metadata log.
+//! [lease](crate::health::lease) has expired, or because it is fenced and cannot write its metadata
+//! log.
 //!
 //! The broker closes their connections. An error would not do: a client would request metadata on
 //! the connection that it has, and this broker knows no other leader than itself.
@@ -9,10 +10,11 @@ use std::sync::Arc;
 use ottla_machine::{Effects, Emit, Level, NodeId, Now, Time, plant, sometimes};
 
 use super::NodeState;
-use crate::lease::{ClientGate, Standing};
+use crate::Broker;
+use crate::health::lease::{ClientGate, Standing};
 use crate::peers::PeerCall;
 use crate::peers::standing::StandingQuery;
-use crate::{Broker, cluster};
+use crate::state::cluster;
 
 impl Broker {
     /// Whether the broker closes the connections of clients, so that they use other brokers.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use ottla_machine::{Inspect, Now, plant};
 
 use super::NodeState;
+use super::metrics::partitions::{self, Reporter};
+use super::metrics::{cluster, lag};
 use crate::Broker;
-use crate::cluster::inter_broker_endpoint;
-use crate::metrics::partitions::Reporter;
-use crate::metrics::{cluster, lag, partitions};
 use crate::peers::PeerCall;
+use crate::state::cluster::inter_broker_endpoint;
 
 impl Broker {
     /// The reason of a node that is ready for everything but writes.

@@ -9,10 +9,10 @@ use ottla_quorum::{PeerResponse, Unreachable};
 use ottla_shard::ShardCommand;
 
 use crate::Broker;
-use crate::api::forwarded;
-use crate::cluster;
-use crate::forwarding::Forwarded;
+use crate::api::admin::forwarded;
 use crate::peers::{PeerCall, PeerResult};
+use crate::request::forwarding::Forwarded;
+use crate::state::cluster;
 
 impl Broker {
     /// Handles an event of an outgoing connection.

@@ -7,10 +7,10 @@ use ottla_protocol::ErrorCode;
 use ottla_shard::{FetchRound, Fetched, Follower, RepairFetch, ShardCommand};
 
 use super::Broker;
-use crate::cluster;
 use crate::peers::PeerCall;
 use crate::peers::log_bounds::LogBounds;
-use crate::security_config::Destination;
+use crate::security::security_config::Destination;
+use crate::state::cluster;
 
 impl Broker {
     /// Sends a replica fetch to its leader, or fails it if the leader's address is unknown or this

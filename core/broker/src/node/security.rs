@@ -5,9 +5,9 @@ use ottla_machine::{Effects, Emit, Level, Now, quoted};
 use ottla_sasl::BearerToken;
 
 use crate::Broker;
-use crate::api::store_changes;
-use crate::security_config::{Destination, INITIAL_USERS};
-use crate::store_checks::StoreCheck;
+use crate::api::admin::store_changes;
+use crate::security::security_config::{Destination, INITIAL_USERS};
+use crate::state::store_checks::StoreCheck;
 
 impl Broker {
     /// How many tokens on a listener have named a key that its JWKS lacks. When this grows, the

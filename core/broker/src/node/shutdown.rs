@@ -9,9 +9,9 @@ use ottla_metadata::Broker as Registered;
 
 use super::NodeState;
 use crate::Broker;
-use crate::boot::{BOOT, clean_shutdown};
+use crate::front::messages::{BrokerReply, StopReason};
 use crate::limits;
-use crate::messages::{BrokerReply, StopReason};
+use crate::log_dirs::boot::{BOOT, clean_shutdown};
 use crate::metadata_node::MetadataNode;
 
 /// The first sequence number for writing the markers. The boot uses smaller ones.

@@ -1,5 +1,5 @@
-//! Feeds the [stall detector](crate::stall_detector), and reports its results. `handover` acts on
-//! them.
+//! Feeds the [stall detector](crate::log_dirs::stall_detector), and reports its results. `handover`
+//! acts on them.
 
 use ottla_machine::{Dir, Effect, Effects, Emit, Level, Now, Part};
 use ottla_shard::ShardCommand;
@@ -24,7 +24,7 @@ impl Broker {
         for effect in &fx.list()[known..] {
             match effect {
                 // The boot uses all directories, and the node leads nothing at that time.
-                Effect::Disk(op, what) if op.owner.part != crate::boot::BOOT => {
+                Effect::Disk(op, what) if op.owner.part != crate::log_dirs::boot::BOOT => {
                     self.stalls.on_issued(*op, what);
                 }
                 Effect::Send(_, parts)

@@ -12,14 +12,14 @@ use ottla_shard::ShardCommand;
 
 use super::NodeState;
 use crate::Broker;
-use crate::boot::{Boot, BootProgress, BootSettings, Booted, initial_users};
 use crate::config::{BrokerConfig, ListenerAddress};
-use crate::failure_detector::FailureDetector;
 use crate::front::Front;
-use crate::messages::{BrokerReply, StartBroker, StopReason};
+use crate::front::messages::{BrokerReply, StartBroker, StopReason};
+use crate::health::failure_detector::FailureDetector;
+use crate::log_dirs::boot::{Boot, BootProgress, BootSettings, Booted, initial_users};
+use crate::log_dirs::stall_detector::StallDetector;
+use crate::metadata_node::quorum_contact::QuorumContact;
 use crate::metadata_node::{MetadataNode, MetadataNodeSettings};
-use crate::quorum_contact::QuorumContact;
-use crate::stall_detector::StallDetector;
 
 /// The placeholder for a log directory that could not be opened.
 const UNOPENED: Dir = Dir(u64::MAX);
@@ -232,11 +232,11 @@ fn bootstrap_records(start: &StartBroker) -> Vec<Bytes> {
 
 /// Unusable connection limits cause only a warning, because earlier releases ignored them.
 fn validate(start: &StartBroker, fx: &mut impl Emit) -> Result<(), String> {
-    if let Err(why) = crate::quota::ConnectionLimits::validate(&start.settings) {
+    if let Err(why) = crate::network::quota::ConnectionLimits::validate(&start.settings) {
         let text = format!("ignoring the connection limits per address: {why}");
         fx.note(Level::Warn, text);
     }
-    crate::auth::Authorizer::validate(&start.settings)
+    crate::security::authorization::Authorizer::validate(&start.settings)
 }
 
 /// `cluster.id`. Compose files pass an unset variable as an empty one.

@@ -10,7 +10,8 @@ use ottla_metadata::Image;
 use ottla_shard::{IsrProposal, PartitionId, ReplicaView};
 
 use crate::metadata_node::{MetadataLogView, MetadataNode};
-use crate::{Broker, QuorumView, cluster};
+use crate::state::cluster;
+use crate::{Broker, QuorumView};
 
 impl Broker {
     /// The committed metadata that clients are served.

@@ -1,6 +1,7 @@
-//! A query of the [wall clock](crate::wall_clock) on the wire: ApiVersions with a reserved software
-//! name. Ottla responds with one feature of that name, and its system clock as the features' epoch.
-//! Every listener serves that request without an ACL, and Kafka responds to it as to any client.
+//! A query of the [wall clock](crate::health::wall_clock) on the wire: ApiVersions with a reserved
+//! software name. Ottla responds with one feature of that name, and its system clock as the
+//! features' epoch. Every listener serves that request without an ACL, and Kafka responds to it as
+//! to any client.
 
 use std::ops::RangeInclusive;
 
@@ -11,7 +12,7 @@ use ottla_protocol::messages::api_versions_response::FinalizedFeatureKey;
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{EncodeError, Reader, Writer};
 
-use crate::wall_clock::ClockReading;
+use crate::health::wall_clock::ClockReading;
 
 /// The first version with software names and features.
 pub(super) const VERSIONS: RangeInclusive<i16> = 3..=3;

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
-use crate::share_state_codec;
+use super::share_state_codec;
 
 /// The APIs that each peer currently denies.
 #[derive(Clone, Debug, Default)]

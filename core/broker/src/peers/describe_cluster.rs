@@ -7,7 +7,7 @@ use ottla_machine::NodeId;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::{EncodeError, ErrorCode, Reader, Writer};
 
-use crate::boot::cluster_discovery::ClusterReport;
+use crate::log_dirs::boot::cluster_discovery::ClusterReport;
 
 /// The versions that can describe controllers.
 pub(super) const VERSIONS: RangeInclusive<i16> = 1..=2;

@@ -10,7 +10,7 @@ use ottla_shard::FetcherId;
 
 use super::PeerCall;
 use super::partition_requests::PartitionRequest;
-use crate::security_config::Destination;
+use crate::security::security_config::Destination;
 
 /// One of the connections to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -19,7 +19,8 @@ use ottla_protocol::messages::write_txn_markers_request::{
 use ottla_protocol::{ApiKey, EncodeError, Records, Uuid, Writer};
 use ottla_shard::{AddPartition, PartitionId};
 
-use crate::{limits, share_state_codec};
+use super::share_state_codec;
+use crate::limits;
 
 /// A request that is encoded once the receiver's version is known.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
-//! A probe of the [failure detector](crate::failure_detector) on the wire: DescribeConfigs for the
-//! broker's own id. Every Kafka release rejects that request on any other broker, so a successful
-//! response identifies the broker.
+//! A probe of the [failure detector](crate::health::failure_detector) on the wire: DescribeConfigs
+//! for the broker's own id. Every Kafka release rejects that request on any other broker, so a
+//! successful response identifies the broker.
 
 use std::ops::RangeInclusive;
 
@@ -11,7 +11,7 @@ use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::{EncodeError, ErrorCode, Reader, Writer};
 
-use crate::failure_detector::{Probe, ProbeResult};
+use crate::health::failure_detector::{Probe, ProbeResult};
 
 pub(super) const VERSIONS: RangeInclusive<i16> = 1..=4;
 

@@ -8,7 +8,7 @@ use ottla_sasl::{BearerToken, Credentials};
 
 use super::lane::Lane;
 use crate::log_throttle::LogThrottle;
-use crate::security_config::{Destination, Route, SecurityConfig};
+use crate::security::security_config::{Destination, Route, SecurityConfig};
 
 /// The secured routes, with their current credentials.
 #[derive(Clone, Debug, Default)]

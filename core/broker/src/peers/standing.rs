@@ -1,5 +1,5 @@
-//! A query of the [lease](crate::lease) on the wire: DescribeCluster on the inter-broker listener,
-//! which lists the brokers that are not fenced.
+//! A query of the [lease](crate::health::lease) on the wire: DescribeCluster on the inter-broker
+//! listener, which lists the brokers that are not fenced.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +9,7 @@ use ottla_machine::NodeId;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::{EncodeError, ErrorCode, Reader, Writer};
 
-use crate::lease::Standing;
+use crate::health::lease::Standing;
 
 pub(super) const VERSIONS: RangeInclusive<i16> = 0..=2;
 

@@ -8,7 +8,7 @@ use ottla_protocol::{Reader, RequestHeader, Uuid};
 use ottla_quorum::{ReplicaKey, ResponseBody};
 
 use super::*;
-use crate::pending_request::{self, ReplyTarget};
+use crate::request::pending_request::{self, ReplyTarget};
 
 /// The highest version of each API in Kafka 3.9, 4.0 and 4.1, from their message definitions.
 const RELEASES: [(ApiKey, [i16; 3]); 19] = [
@@ -217,7 +217,7 @@ fn markers() -> PeerCall {
 fn reassignment() -> PeerCall {
     PeerCall::Forwarded(Forwarded::whole(pending_request::ApiCall {
         reply_to: ReplyTarget::Internal,
-        caller: crate::caller::Caller::this_node(),
+        caller: crate::request::caller::Caller::this_node(),
         key: ApiKey::AlterPartitionReassignments,
         version: 0,
         since: Time::ZERO,
@@ -335,7 +335,10 @@ fn channels_to_an_address_that_is_no_longer_used_are_dropped() {
 #[test]
 fn probe_with_a_rejected_login_is_no_evidence_of_a_dead_broker() {
     let result = probes::read_result(Err(Failure::LoginRejected));
-    assert_eq!(result, crate::failure_detector::ProbeResult::Rejected);
+    assert_eq!(
+        result,
+        crate::health::failure_detector::ProbeResult::Rejected
+    );
 }
 
 #[test]

@@ -15,10 +15,10 @@ use ottla_shard::{Extracted, ExtractedRecord, PartitionId, ShardCommand, ShardRe
 use ottla_share::{Cause, DeadLetter};
 
 use super::harness::Harness;
-use crate::api::dead_letters;
+use crate::api::share::dead_letters;
 use crate::limits;
 use crate::peers::partition_requests::PartitionRequest;
-use crate::pending_request::RequestId;
+use crate::request::pending_request::RequestId;
 
 /// A dead letter as text: its header values, and the length of its value.
 type Shown = (String, Option<usize>);

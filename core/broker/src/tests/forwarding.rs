@@ -9,8 +9,8 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, ErrorCode, data};
 
 use super::harness::{Harness, opened, request};
-use crate::api::forwarded;
-use crate::forwarding::Forwarded;
+use crate::api::admin::forwarded;
+use crate::request::forwarding::Forwarded;
 
 use incremental_alter_configs_request as incremental;
 

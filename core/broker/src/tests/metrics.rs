@@ -10,8 +10,8 @@ use ottla_shard::PartitionId;
 use ottla_shard::limits::SHOWN_PARTITIONS;
 
 use super::harness::{Harness, batch, opened, request};
-use crate::metrics::end_offsets::{EndOffset, EndOffsets};
-use crate::metrics::partitions::{self, Reporter};
+use crate::node::metrics::end_offsets::{EndOffset, EndOffsets};
+use crate::node::metrics::partitions::{self, Reporter};
 
 /// Samples by metric name and label values, separated by spaces.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
 use super::harness::{Harness, opened, request};
-use crate::caller::{Caller, Principal, Proof};
+use crate::request::caller::{Caller, Principal, Proof};
 
 /// Like `ask!`, but lets the controller decide what the request has sent to it.
 macro_rules! call {

@@ -13,8 +13,8 @@ use ottla_shard::{Answer, CallId, PartitionCall, ShardCommand, ShardReply};
 use super::harness::{Harness, opened, request};
 use crate::limits;
 use crate::peers::partition_requests::PartitionRequest;
-use crate::pending_request::RequestId;
-use crate::share_state_codec as codec;
+use crate::peers::share_state_codec as codec;
+use crate::request::pending_request::RequestId;
 
 const TOPIC: &str = "__share_group_state";
 
@@ -122,7 +122,7 @@ fn all_operations_and_responses_survive_the_wire() {
         (Operation::Summarize, summary),
     ] {
         let key = codec::api_key(&operation);
-        let version = crate::calls::local_version(key);
+        let version = crate::state::calls::local_version(key);
         let partitions = [(Uuid([1; 16]), 0), (Uuid([1; 16]), 1), (Uuid([2; 16]), 0)];
         let requests = partitions.map(|(id, index)| on("g", id, index, operation.clone()));
         let body = data(|w| codec::encode_request(&requests, w, version)).expect("it fits");

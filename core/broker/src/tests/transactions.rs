@@ -22,7 +22,7 @@ use super::harness::{Harness, batch, opened, request};
 use super::produces::produce_as;
 use crate::limits;
 use crate::peers::partition_requests::PartitionRequest;
-use crate::pending_request::RequestId;
+use crate::request::pending_request::RequestId;
 
 /// A COMMIT marker for partition 0 of "t".
 fn markers(producer_id: i64) -> Markers {

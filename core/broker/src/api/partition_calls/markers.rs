@@ -1,5 +1,5 @@
 //! Sends a coordinator's transaction markers to the partition leaders, until each partition has its
-//! marker. [`crate::calls::markers`] holds the state and lists the rules.
+//! marker. [`crate::state::calls::markers`] holds the state and lists the rules.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use ottla_protocol::messages::WriteTxnMarkersResponse;
 use ottla_protocol::{ErrorCode, Reader};
 use ottla_shard::{CallId, ShardCommand};
 
-use crate::api::transaction_requests;
-use crate::calls::CallPurpose;
-use crate::calls::markers::{Decision, decision};
-use crate::cluster;
+use crate::api::transactions::transaction_requests;
 use crate::peers::partition_requests::PartitionRequest;
-use crate::request_context::RequestContext;
+use crate::state::calls::CallPurpose;
+use crate::state::calls::markers::{Decision, decision};
+use crate::state::cluster;
+use crate::state::request_context::RequestContext;
 
 /// Starts writing the markers of a decision.
 pub(super) fn write(context: &mut RequestContext, now: Now, caller: CallId, markers: Markers) {

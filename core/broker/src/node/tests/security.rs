@@ -1,7 +1,7 @@
 //! The metadata that a secured node writes when it starts: its endpoints and the initial users.
 
 use super::*;
-use crate::security_config::INITIAL_USERS;
+use crate::security::security_config::INITIAL_USERS;
 use crate::{SecurityConfig, SecuritySources};
 
 const JAAS: &str = r#"KafkaServer {

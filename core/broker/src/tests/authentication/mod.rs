@@ -17,8 +17,8 @@ use ottla_sasl::{
 };
 
 use super::harness::{Harness, batch, opened, request};
-use crate::boot::initial_users;
-use crate::caller::Proof;
+use crate::log_dirs::boot::initial_users;
+use crate::request::caller::Proof;
 
 const PLAIN: Mechanism = Mechanism::Plain;
 const SCRAM: Mechanism = Mechanism::Scram(ScramMechanism::Sha256);

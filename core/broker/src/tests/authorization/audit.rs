@@ -8,10 +8,10 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::messages::*;
 
 use super::*;
-use crate::auth::Resource;
-use crate::caller::{Caller, Principal, Proof};
 use crate::limits;
-use crate::pending_request::{ApiCall, ReplyTarget};
+use crate::request::caller::{Caller, Principal, Proof};
+use crate::request::pending_request::{ApiCall, ReplyTarget};
+use crate::security::authorization::Resource;
 use crate::tests::harness::request;
 
 fn describe_groups(harness: &mut Harness, groups: &[&str]) {

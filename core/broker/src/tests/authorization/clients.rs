@@ -15,9 +15,9 @@ use ottla_shard::{Answer, ShardReply};
 
 use super::*;
 use crate::api::{self, ApiOutcome};
-use crate::caller::{Caller, Principal, Proof};
-use crate::connection::Reply;
-use crate::pending_request::{ApiCall, ReplyTarget};
+use crate::network::connection::Reply;
+use crate::request::caller::{Caller, Principal, Proof};
+use crate::request::pending_request::{ApiCall, ReplyTarget};
 use crate::tests::harness::{batch, opened, request};
 
 fn broker(acls: &[Acl]) -> (Harness, Conn) {

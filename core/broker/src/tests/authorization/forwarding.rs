@@ -11,11 +11,11 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, ErrorCode, Reader, data};
 
 use super::*;
-use crate::api::forwarded;
-use crate::auth::Authorizer;
-use crate::caller::{Caller, Principal, Proof};
-use crate::envelope;
-use crate::forwarding::Forwarded;
+use crate::api::admin::forwarded;
+use crate::request::caller::{Caller, Principal, Proof};
+use crate::request::envelope;
+use crate::request::forwarding::Forwarded;
+use crate::security::authorization::Authorizer;
 use crate::tests::harness::{opened, request};
 
 /// Version 0, the type `User`, the name `alice`, the token flag, and no tagged fields.

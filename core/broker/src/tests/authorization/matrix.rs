@@ -12,7 +12,7 @@ use ottla_shard::{Answer, ShardReply};
 
 use super::*;
 use crate::api;
-use crate::auth::{Audit, Authorizer};
+use crate::security::authorization::{Audit, Authorizer};
 use crate::tests::harness::{opened, request};
 
 #[derive(Clone, Copy, Debug)]
@@ -215,7 +215,8 @@ fn audited_request_outlives_its_connection() {
 
 #[test]
 fn forwarding_broker_denies_what_the_controller_would() {
-    let is_forwarded = |it: &Target| !it.of_controller && api::forwarded::is_controller_api(it.key);
+    let is_forwarded =
+        |it: &Target| !it.of_controller && api::admin::forwarded::is_controller_api(it.key);
     for (target, case) in targets().into_iter().filter(|it| is_forwarded(&it.0)) {
         let mut harness = populated(&[]);
         let conn = harness.connect();
@@ -235,18 +236,18 @@ fn forwarding_broker_denies_what_the_controller_would() {
             harness.set_acls(&acls);
             let context = &mut harness.front.context;
             assert!(
-                api::forwarded::is_allowed_here(context, &call),
+                api::admin::forwarded::is_allowed_here(context, &call),
                 "{target:?}"
             );
-            assert!(api::forwarded::deny(context, now, call.clone()).is_some());
+            assert!(api::admin::forwarded::deny(context, now, call.clone()).is_some());
         }
         harness.set_acls(&[]);
         let context = &mut harness.front.context;
         assert!(
-            !api::forwarded::is_allowed_here(context, &call),
+            !api::admin::forwarded::is_allowed_here(context, &call),
             "{target:?}"
         );
-        assert!(api::forwarded::deny(context, now, call).is_none());
+        assert!(api::admin::forwarded::deny(context, now, call).is_none());
         harness.turn();
         let outcome = Outcome {
             response: response(&mut harness, conn, target, &case),

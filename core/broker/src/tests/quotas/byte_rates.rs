@@ -6,9 +6,9 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, Records};
 
 use super::{EACH_CLIENT, EACH_USER, Entity, Harness, frame, limited, opened, produce};
-use crate::caller::Principal;
 use crate::limits;
-use crate::quota::Payer;
+use crate::network::quota::Payer;
+use crate::request::caller::Principal;
 
 const PRODUCED: &str = "producer_byte_rate";
 const CONSUMED: &str = "consumer_byte_rate";

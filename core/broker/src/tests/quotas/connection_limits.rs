@@ -5,7 +5,7 @@ use ottla_metadata::config::{StaticConfig, address_limits};
 use ottla_protocol::messages::{ConfigRecord, MetadataRecord};
 
 use super::{CONTROLLER, Harness, limited};
-use crate::quota::ConnectionLimits;
+use crate::network::quota::ConnectionLimits;
 
 const INTER_BROKER: u16 = 0;
 const CLIENTS: u16 = 1;

@@ -14,7 +14,7 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, EncodeError, Records, Writer};
 
 use super::harness::{Harness, batch, opened};
-use crate::caller::{Caller, Principal, Proof};
+use crate::request::caller::{Caller, Principal, Proof};
 
 /// The controller listener is numbered after the client listeners.
 const CONTROLLER: u16 = 2;

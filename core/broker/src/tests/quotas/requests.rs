@@ -6,7 +6,7 @@ use ottla_protocol::{ApiKey, Writer};
 
 use super::{CONTROLLER, EACH_USER, Harness, frame, limited, opened};
 use crate::api;
-use crate::quota::{cost, throttle_field};
+use crate::network::quota::{cost, throttle_field};
 
 const REQUESTS: &str = "request_percentage";
 

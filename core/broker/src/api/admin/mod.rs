@@ -1,0 +1,24 @@
+//! The APIs that describe and change topics, configs and the cluster, and their forwarding to the
+//! controller.
+
+pub(crate) mod alter_configs;
+pub(crate) mod alter_partition_reassignments;
+pub(crate) mod alter_replica_log_dirs;
+pub(crate) mod config_changes;
+pub(crate) mod create_partitions;
+pub(crate) mod create_topics;
+pub(crate) mod delete_topics;
+pub(crate) mod describe_cluster;
+pub(crate) mod describe_configs;
+pub(crate) mod describe_log_dirs;
+pub(crate) mod describe_quorum;
+pub(crate) mod describe_topic_partitions;
+pub(crate) mod elect_leaders;
+pub(crate) mod forwarded;
+pub(crate) mod incremental_alter_configs;
+pub(crate) mod list_config_resources;
+pub(crate) mod list_partition_reassignments;
+pub(crate) mod logger_configs;
+pub(crate) mod store_changes;
+pub(crate) mod unregister_broker;
+pub(crate) mod update_features;

@@ -1,0 +1,76 @@
+//! DescribeUserScramCredentials: key 50, version 0 (KIP-554).
+//!
+//! Returns the mechanisms and iteration counts of the named users, or of all users if none is
+//! named. It never returns salts or keys.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_machine::{Now, quoted};
+use ottla_protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use ottla_protocol::messages::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
+
+use crate::api::security_requests::error_fields;
+use crate::api::{Access, Api, ApiOutcome, never};
+use crate::request::pending_request::ApiCall;
+use crate::security::authorization::Operation;
+use crate::state::request_context::RequestContext;
+
+pub(in crate::api) const API: Api = Api {
+    key: ApiKey::DescribeUserScramCredentials,
+    advertised: 0,
+    first: 0,
+    last: 0,
+    access: Access::Cluster(Operation::Describe),
+    start,
+    finish: never,
+};
+
+const DUPLICATE: &str =
+    "Cannot describe SCRAM credentials for the same user twice in a single request";
+const MISSING: &str = "Attempt to describe a user credential that does not exist";
+
+fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
+    let reader = &mut Reader::of_request(&call.body);
+    let request = DescribeUserScramCredentialsRequest::decode(reader, call.version)?;
+    let image = Arc::clone(&context.image);
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for user in request.users.iter().flatten() {
+        *counts.entry(&user.name).or_default() += 1;
+    }
+    if counts.is_empty() {
+        counts.extend(image.scram_users().map(|user| (user, 1)));
+    }
+    let mut response = DescribeUserScramCredentialsResponse::default();
+    for (user, count) in counts {
+        let found = match count {
+            1 => image
+                .scram_user(user)
+                .ok_or((ErrorCode::ResourceNotFound, MISSING)),
+            _ => Err((ErrorCode::DuplicateResource, DUPLICATE)),
+        };
+        let error = found
+            .err()
+            .map(|(code, why)| (code, format!("{why}: {}", quoted(user))));
+        let (error_code, error_message) = error_fields(context, &call, error);
+        let credentials = found.into_iter().flatten();
+        let credentials = credentials.map(|(mechanism, credential)| CredentialInfo {
+            mechanism: *mechanism,
+            iterations: credential.iterations,
+        });
+        response.results.push(DescribeUserScramCredentialsResult {
+            user: user.into(),
+            error_code,
+            error_message,
+            credential_infos: credentials.collect(),
+        });
+    }
+    Ok(ApiOutcome::Now(
+        context.encode(&call, |w, version| response.encode(w, version)),
+    ))
+}

@@ -1,0 +1,525 @@
+//! The reads of one fetch. A round visits the ready partitions. If it yields too little data, the
+//! fetch parks until enough is available and then runs another round. Data is not retained between
+//! rounds: the client gets the last round's result.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_machine::{Ticket, Time};
+use ottla_protocol::ErrorCode;
+use ottla_record::HEADER_LEN;
+use ottla_shard::{Answer, CacheAllowance, PartitionId, ShardCommand, WatchKey};
+
+use super::interest::{Interest, ReadOutcome, SeenOffsets, TopicKey};
+use super::tally::Tally;
+use super::{Fetch, Session};
+use crate::limits;
+use crate::request::waiter::Waiter;
+
+/// A fetch in progress.
+#[derive(Clone, Debug)]
+pub(super) struct FetchProgress {
+    pub(super) fetch: Fetch,
+    /// Whether the response lists every partition instead of only the changed ones.
+    is_full_fetch: bool,
+    /// The slots this round visits, in order.
+    order: Vec<u32>,
+    issued: usize,
+    completed: usize,
+    reserved: usize,
+    taken: usize,
+    allowance: CacheAllowance,
+    /// Whether a result requires an immediate response.
+    is_urgent: bool,
+    /// The number of visited partitions that exist.
+    known: usize,
+    /// The slots that reached their end in an earlier round.
+    passed: Vec<u32>,
+    /// When this round started.
+    began: Time,
+    state: RoundState,
+    /// `None` while any batch would complete the fetch, so that counting would only delay it.
+    tally: Option<Tally>,
+    /// Whether the tally reached `min_bytes`. The round may find less, as it takes whole batches.
+    was_available: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RoundState {
+    /// The round has not selected its partitions yet.
+    Fresh,
+    /// Reads are issued or awaited. `woken`: something became ready meanwhile.
+    Reading { woken: bool },
+    /// Too little data was found, and the fetch waits.
+    Parked { woken: bool },
+}
+
+/// The status of a fetch after it was advanced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FetchStatus {
+    /// It waits for read results or for a partition to become ready.
+    Waiting,
+    /// It has more work, but has used up its share of this step.
+    Yielded,
+    /// The response is due.
+    Done,
+}
+
+impl FetchProgress {
+    pub(super) fn new(fetch: Fetch, is_full_fetch: bool) -> FetchProgress {
+        FetchProgress {
+            tally: (HEADER_LEN < fetch.min_bytes).then(Tally::default),
+            was_available: false,
+            fetch,
+            is_full_fetch,
+            order: Vec::new(),
+            issued: 0,
+            completed: 0,
+            reserved: 0,
+            taken: 0,
+            allowance: CacheAllowance::default(),
+            is_urgent: false,
+            known: 0,
+            passed: Vec::new(),
+            began: Time::NEVER,
+            state: RoundState::Fresh,
+        }
+    }
+
+    /// The response bytes left for the next read. `None` means that it must wait for the results of
+    /// in-flight reads.
+    fn remaining_bytes(&self) -> Option<usize> {
+        let room = self
+            .fetch
+            .max_bytes
+            .saturating_sub(self.taken + self.reserved);
+        if room == 0 && self.reserved > 0 {
+            None
+        } else {
+            Some(room)
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.taken > 0 && self.taken >= self.fetch.max_bytes
+    }
+}
+
+/// The ticket for a read of the slot with this key.
+fn ticket(key: WatchKey) -> Ticket {
+    Ticket {
+        request: Waiter::Session(key.session).request(),
+        generation: key.generation,
+        slot: key.slot,
+    }
+}
+
+impl Session {
+    /// Until when the fetch is parked.
+    pub(super) fn parked_until(&self) -> Option<Time> {
+        let round = self.round.as_ref()?;
+        let is_counting = round.tally.as_ref().is_some_and(|it| 0 < it.in_flight);
+        let is_parked = matches!(round.state, RoundState::Parked { .. });
+        (is_parked && !is_counting).then_some(round.fetch.until)
+    }
+
+    /// When the current reads started, if there are any. Their results may become part of the
+    /// response.
+    pub(super) fn reads_since(&self) -> Option<Time> {
+        let round = self.round.as_ref()?;
+        matches!(round.state, RoundState::Reading { .. }).then_some(round.began)
+    }
+
+    /// Handles a watch that has fired. Returns whether the fetch must be advanced.
+    pub(super) fn on_ready(&mut self, slot: u32) -> bool {
+        let Some(interest) = self.interests.get_mut(slot as usize) else {
+            return false;
+        };
+        interest.watched = None;
+        self.queue(slot);
+        let Some(round) = &mut self.round else {
+            return false;
+        };
+        if let Some(tally) = &mut round.tally {
+            tally.stale.push(slot);
+        }
+        match &mut round.state {
+            RoundState::Fresh => false,
+            RoundState::Reading { woken } => {
+                *woken = true;
+                false
+            }
+            RoundState::Parked { woken } => !std::mem::replace(woken, true),
+        }
+    }
+
+    /// Handles the result of a read.
+    pub(super) fn on_result(&mut self, slot: u32, answer: Answer) {
+        let Some(round) = &mut self.round else { return };
+        let Some(interest) = self.interests.get_mut(slot as usize) else {
+            return;
+        };
+        let Some(reserved) = interest.reading.take() else {
+            return;
+        };
+        if let (RoundState::Parked { .. }, Some(tally)) = (round.state, &mut round.tally) {
+            return tally.on_counted(interest, &answer);
+        }
+        round.reserved -= reserved;
+        round.completed += 1;
+        match answer {
+            Answer::Read(read) => {
+                let room =
+                    (round.taken > 0).then(|| round.fetch.max_bytes.saturating_sub(round.taken));
+                round.is_urgent |= interest.on_read(read, room, &mut round.allowance);
+                round.taken += interest.bytes();
+            }
+            Answer::Refused(refused) => {
+                interest.found = ReadOutcome::Refused(refused.error);
+                interest.seen = SeenOffsets::NOTHING;
+                round.is_urgent = true;
+            }
+            // The shard responds to a read only with the two variants above.
+            Answer::Appended(_)
+            | Answer::Offset { .. }
+            | Answer::EpochEnd { .. }
+            | Answer::Deleted { .. }
+            | Answer::Location(_)
+            | Answer::Relocating
+            | Answer::DiskSpace { .. }
+            | Answer::Batches { .. }
+            | Answer::Producers(_)
+            | Answer::Group(_)
+            | Answer::ShareState(_)
+            | Answer::Transaction(_) => {
+                unreachable!("the shard responds to a read with records or an error")
+            }
+        }
+    }
+
+    /// Issues reads and evaluates the round.
+    pub(super) fn advance(
+        &mut self,
+        now: Time,
+        key: WatchKey,
+        most: usize,
+        resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
+        commands: &mut VecDeque<ShardCommand>,
+        moved: &mut Vec<(WatchKey, PartitionId)>,
+    ) -> FetchStatus {
+        let Some(round) = &self.round else {
+            return FetchStatus::Waiting;
+        };
+        match round.state {
+            RoundState::Fresh => self.begin(now),
+            RoundState::Parked { woken } => {
+                if self.stays_parked(now, woken, key, most, &resolve, commands) {
+                    return FetchStatus::Waiting;
+                }
+                self.begin(now);
+            }
+            RoundState::Reading { .. } => {}
+        }
+        if self.issue(now, key, most, resolve, commands, moved) {
+            return FetchStatus::Yielded;
+        }
+        self.evaluate(now)
+    }
+
+    /// Issues at most `most` counts for a parked fetch. Returns `false` if its next round is due.
+    fn stays_parked(
+        &mut self,
+        now: Time,
+        woken: bool,
+        key: WatchKey,
+        most: usize,
+        resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
+        commands: &mut VecDeque<ShardCommand>,
+    ) -> bool {
+        let Some(round) = &mut self.round else {
+            return true;
+        };
+        round.state = RoundState::Parked { woken: false };
+        let can_wait = now < round.fetch.until;
+        let Some(tally) = &mut round.tally else {
+            // If this wakeup yields nothing, as for a throttled follower, later ones are counted.
+            round.tally = woken.then(Tally::default);
+            return can_wait && !woken;
+        };
+        // A count and a read of one slot have the same ticket, so they must not overlap.
+        if 0 < tally.in_flight {
+            return true;
+        }
+        round.was_available = tally.is_lagging || round.fetch.min_bytes <= tally.bytes;
+        if round.was_available || tally.needs_round || !can_wait {
+            return false;
+        }
+        while tally.in_flight < most
+            && let Some(slot) = tally.stale.pop()
+        {
+            let interest = &mut self.interests[slot as usize];
+            let id = resolve(&interest.wanted.topic, interest.wanted.partition);
+            let watch = WatchKey { slot, ..key };
+            let read = tally.count(interest, id, self.isolation, watch);
+            commands.extend(read.map(|it| ShardCommand::Read(ticket(watch), it)));
+        }
+        0 < tally.in_flight || !tally.needs_round
+    }
+
+    fn begin(&mut self, now: Time) {
+        let cached_bytes = match self.follower() {
+            Some(_) => limits::FOLLOWER_CACHED_BYTES,
+            None => limits::CONSUMER_CACHED_BYTES,
+        };
+        let Some(round) = &mut self.round else { return };
+        round.began = now;
+        round.allowance = CacheAllowance(cached_bytes.of(self.switch));
+        round.order.clear();
+        if let Some(tally) = &mut round.tally {
+            *tally = Tally::default();
+        }
+        for slot in self.ready.drain(..) {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            interest.available = 0;
+            // A slot can be queued twice if it was removed and reused.
+            if std::mem::take(&mut interest.queued) {
+                round.order.push(slot);
+            }
+        }
+        (round.issued, round.completed, round.reserved, round.taken) = (0, 0, 0, 0);
+        (round.is_urgent, round.known) = (false, 0);
+        round.state = RoundState::Reading { woken: false };
+    }
+
+    /// Issues reads, and returns whether more can be issued immediately.
+    fn issue(
+        &mut self,
+        now: Time,
+        key: WatchKey,
+        most: usize,
+        resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
+        commands: &mut VecDeque<ShardCommand>,
+        moved: &mut Vec<(WatchKey, PartitionId)>,
+    ) -> bool {
+        let caches = self.id != 0;
+        let Some(round) = &mut self.round else {
+            return false;
+        };
+        for _ in 0..most {
+            let Some(slot) = round.order.get(round.issued).copied() else {
+                return false;
+            };
+            let Some(room) = round.remaining_bytes() else {
+                return false;
+            };
+            if round.is_full() && !round.is_full_fetch {
+                return false;
+            }
+            round.issued += 1;
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                round.completed += 1;
+                continue;
+            };
+            let id = resolve(&interest.wanted.topic, interest.wanted.partition);
+            let watch = WatchKey { slot, ..key };
+            if let Some(old) = interest.watched.filter(|old| id != Ok(*old)) {
+                moved.push((watch, old));
+                interest.watched = None;
+            }
+            let partition = match id {
+                Ok(partition) => partition,
+                Err(code) => {
+                    interest.found = ReadOutcome::Unknown(code);
+                    interest.seen = SeenOffsets::NOTHING;
+                    round.completed += 1;
+                    continue;
+                }
+            };
+            round.known += 1;
+            // A single-request session needs watches only while it may have to park.
+            let watches =
+                caches || (round.taken < round.fetch.min_bytes && now < round.fetch.until);
+            let ticket = ticket(watch);
+            let watch = watches.then_some(watch);
+            let read = interest.read(partition, room, round.taken == 0, self.isolation, watch);
+            round.reserved += read.max_bytes;
+            commands.push_back(ShardCommand::Read(ticket, read));
+        }
+        round.issued < round.order.len()
+            && round.remaining_bytes().is_some()
+            && (round.is_full_fetch || !round.is_full())
+    }
+
+    fn evaluate(&mut self, now: Time) -> FetchStatus {
+        let isolation = self.isolation;
+        let Some(round) = &mut self.round else {
+            return FetchStatus::Waiting;
+        };
+        if round.completed < round.issued {
+            return FetchStatus::Waiting;
+        }
+        let RoundState::Reading { woken } = round.state else {
+            return FetchStatus::Waiting;
+        };
+        let nothing_here = round.known == 0 && self.slots.len() == round.order.len();
+        let enough = round.taken >= round.fetch.min_bytes.min(round.fetch.max_bytes)
+            || (round.was_available && 0 < round.taken);
+        // A read may have outlasted the fetch's wait, so data that arrived meanwhile gets one more
+        // round.
+        let overtaken = woken && round.taken == 0 && round.began < round.fetch.until;
+        let over = now >= round.fetch.until && !overtaken;
+        if enough || round.is_urgent || nothing_here || over {
+            return FetchStatus::Done;
+        }
+        // Too little data: partitions at their end wait for their watch, and the others are read
+        // again.
+        round.state = RoundState::Parked { woken };
+        for slot in round.order.drain(..) {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            let is_at_end = interest.is_at_end(isolation);
+            // A batch that did not fit behind the others is available too.
+            let was_read = matches!(interest.found, ReadOutcome::Read { .. });
+            let has_bytes = was_read && !is_at_end && 0 < round.taken;
+            if let Some(tally) = round.tally.as_mut().filter(|_| has_bytes) {
+                tally.stale.push(slot);
+            }
+            interest.found = ReadOutcome::Unread;
+            if is_at_end {
+                if !std::mem::replace(&mut interest.passed, true) {
+                    round.passed.push(slot);
+                }
+            } else if !std::mem::replace(&mut interest.queued, true) {
+                self.ready.push_back(slot);
+            }
+        }
+        if woken || 0 < round.taken {
+            FetchStatus::Yielded
+        } else {
+            FetchStatus::Waiting
+        }
+    }
+
+    /// Panics if a partition is not ready, being read or watched.
+    pub(super) fn check(&self) {
+        for slot in self.slots.values() {
+            let interest = self.interests.get(*slot as usize);
+            let interest = interest.expect("a listed slot is occupied");
+            let visited = || {
+                let round = self.round.as_ref();
+                round.is_some_and(|round| round.order.contains(slot))
+            };
+            assert!(
+                interest.queued || interest.watched.is_some() || visited(),
+                "slot {slot} is ready, being read or watched"
+            );
+            assert!(
+                !interest.queued || self.ready.contains(slot),
+                "slot {slot} is marked as queued but is not in the ready queue"
+            );
+        }
+    }
+
+    /// The slots that the response may list: those of this round, and those that reached their end
+    /// in an earlier one.
+    fn visited(&self) -> Vec<u32> {
+        let Some(round) = &self.round else {
+            return Vec::new();
+        };
+        let passed = round.passed.iter().copied().filter(|slot| {
+            let interest = self.interests.get(*slot as usize);
+            interest.is_some_and(|interest| matches!(interest.found, ReadOutcome::Unread))
+        });
+        round.order[..round.issued]
+            .iter()
+            .copied()
+            .chain(passed)
+            .collect()
+    }
+
+    /// The partitions of the response, grouped by topic.
+    pub(super) fn results(&self) -> Vec<&Interest> {
+        let is_full_fetch = self.round.as_ref().is_some_and(|round| round.is_full_fetch);
+        let visited = self.visited().into_iter();
+        let interests = visited.filter_map(|slot| self.interests.get(slot as usize));
+        let listed = interests.filter(|it| is_full_fetch || it.has_changes());
+        let mut results: Vec<&Interest> = listed.collect();
+        let mut ranks = BTreeMap::new();
+        for run in results.chunk_by(|a, b| a.wanted.topic == b.wanted.topic) {
+            let next = ranks.len();
+            ranks.entry(&run[0].wanted.topic).or_insert(next);
+        }
+        if 1 < ranks.len() {
+            results.sort_by_cached_key(|it| ranks[&it.wanted.topic]);
+        }
+        results
+    }
+
+    /// Ends the fetch as if it had read nothing, so the next one visits the same partitions first.
+    /// Returns whether it was a full fetch.
+    pub(super) fn discard_round(&mut self) -> bool {
+        let Some(round) = self.round.take() else {
+            return false;
+        };
+        let mut front = VecDeque::new();
+        for slot in round.order.into_iter().chain(round.passed) {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            (interest.found, interest.passed) = (ReadOutcome::Unread, false);
+            if !std::mem::replace(&mut interest.queued, true) {
+                front.push_back(slot);
+            }
+        }
+        front.append(&mut self.ready);
+        self.ready = front;
+        round.is_full_fetch
+    }
+
+    /// Ends the fetch: records what was sent to the client, and queues the partitions that are
+    /// still ready.
+    pub(super) fn end_round(&mut self) {
+        let visited = self.visited();
+        let isolation = self.isolation;
+        let Some(round) = self.round.take() else {
+            return;
+        };
+        let (mut front, mut back) = (VecDeque::new(), VecDeque::new());
+        for slot in visited {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            interest.last_sent = (interest.seen.high_watermark, interest.seen.log_start_offset);
+            // A result of this round overrides the fact that an earlier round reached the end.
+            let passed = interest.passed && matches!(interest.found, ReadOutcome::Unread);
+            let waits = interest.is_at_end(isolation) || passed;
+            let was_served =
+                interest.bytes() > 0 || !matches!(interest.found, ReadOutcome::Read { .. });
+            interest.found = ReadOutcome::Unread;
+            interest.passed = false;
+            if waits || interest.queued {
+                continue;
+            }
+            interest.queued = true;
+            if was_served {
+                back.push_back(slot)
+            } else {
+                front.push_back(slot)
+            }
+        }
+        for slot in round.order.into_iter().skip(round.issued) {
+            let Some(interest) = self.interests.get_mut(slot as usize) else {
+                continue;
+            };
+            (interest.found, interest.passed) = (ReadOutcome::Unread, false);
+            if !std::mem::replace(&mut interest.queued, true) {
+                front.push_back(slot);
+            }
+        }
+        front.append(&mut self.ready);
+        front.append(&mut back);
+        self.ready = front;
+    }
+}
