@@ -37,97 +37,66 @@
 //!   released the file (`files_to_close`).
 #![forbid(unsafe_code)]
 
-mod block_reads;
-mod checkpointer;
-mod checkpoints;
-mod cleaner;
-mod comparison;
-mod coordinator;
-mod coordinators;
-mod directory_assignments;
-mod disk_space;
-mod extractions;
-mod fetchers;
-mod files_to_close;
-mod isr;
-mod journals;
+mod coordinator_host;
+mod integrity;
+mod lifecycle;
 pub mod limits;
-mod log_dir;
-mod memory;
+mod log_dirs;
+mod maintenance;
 mod messages;
-mod metadata_cache;
-mod metrics;
-mod opener;
-mod operations;
+mod monitoring;
 mod partition;
-mod query;
-mod rejected_batches;
-mod relocation;
-mod remote;
-mod repair;
-mod retention;
+mod reads;
+mod replication;
 mod routing;
-mod scrubber;
-mod settings;
-mod shutdown;
-mod startup_report;
-mod stored_inventory;
-mod tail_budget;
-mod throttle;
-mod tickets;
+mod state;
 mod tiered;
-mod timers;
-mod traffic;
-mod truncations;
-mod verified_reads;
-mod view;
-mod write_backlogs;
 
 use ottla_log::{LogEvent, LogJob, LogProduct};
 use ottla_machine::{
     DiskOutput, Effects, Event, Fault, Inspect, Machine, Now, Op, Output, Switch, Time,
 };
 
-use block_reads::BlockReads;
-use checkpointer::Checkpointer;
-use cleaner::CleanerState;
-use comparison::Comparisons;
-use coordinator::CoordinatorRequest;
-use coordinators::Coordinators;
-use directory_assignments::DirectoryAssignments;
-use disk_space::DiskSpace;
-use extractions::Extractions;
-use fetchers::Fetchers;
-use files_to_close::FilesToClose;
-use isr::IsrTracker;
-use journals::Journals;
-pub use log_dir::DirectoryName;
-use log_dir::LogDirs;
-pub use memory::report_pool;
+use coordinator_host::Coordinators;
+use integrity::comparison::Comparisons;
+use integrity::repair::{Repairs, Strays};
+use integrity::scrubber::ScrubberState;
+use lifecycle::opener::Opener;
+use lifecycle::shutdown::ShardShutdown;
+use lifecycle::startup_report::StartupReport;
+use log_dirs::disk_space::DiskSpace;
+use log_dirs::files_to_close::FilesToClose;
+use log_dirs::journals::Journals;
+pub use log_dirs::log_dir::DirectoryName;
+use log_dirs::log_dir::LogDirs;
+use maintenance::checkpointer::Checkpointer;
+use maintenance::cleaner::CleanerState;
+use maintenance::directory_assignments::DirectoryAssignments;
+use maintenance::relocation::Relocations;
+use maintenance::retention::RetentionCheck;
 pub use messages::*;
-use metadata_cache::MetadataCache;
-pub use metrics::report_omitted;
-use opener::Opener;
-use operations::{OpKind, Operations};
+pub use monitoring::memory::report_pool;
+pub use monitoring::metrics::report_omitted;
+pub use monitoring::view::ReplicaView;
 use partition::Partitions;
 use partition::append::VerificationCalls;
+use partition::coordinator::CoordinatorRequest;
 pub use partition::divergence::is_out_of_range;
-use query::QueryKind;
-pub use rejected_batches::SequencedBatch;
-use relocation::Relocations;
-use repair::{Repairs, Strays};
-use retention::RetentionCheck;
-use scrubber::ScrubberState;
-use shutdown::ShardShutdown;
-use startup_report::StartupReport;
-use tail_budget::TailBudget;
-use tickets::Tickets;
+use partition::query::QueryKind;
+use partition::write_backlogs::WriteBacklogs;
+use reads::block_reads::BlockReads;
+use reads::extractions::Extractions;
+use reads::tail_budget::TailBudget;
+use reads::verified_reads::VerifiedReads;
+use replication::fetchers::Fetchers;
+use replication::isr::IsrTracker;
+use replication::truncations::Truncations;
+use state::metadata_cache::MetadataCache;
+use state::operations::{OpKind, Operations};
+pub use state::rejected_batches::SequencedBatch;
+use state::tickets::Tickets;
+use state::timers::ShardTimers;
 use tiered::Tiering;
-use timers::ShardTimers;
-use truncations::Truncations;
-use verified_reads::VerifiedReads;
-pub use view::ReplicaView;
-use write_backlogs::WriteBacklogs;
 
 /// The owner part of the operations that partition logs issue.
 pub const LOGS: u16 = 2;
@@ -420,7 +389,7 @@ impl Shard {
             }
             OpKind::Tiering => self.on_upload_read(op.seq, result, fx),
             OpKind::Close => {}
-            OpKind::SetAside => opener::report_set_aside(result.err(), fx),
+            OpKind::SetAside => lifecycle::opener::report_set_aside(result.err(), fx),
             OpKind::Relocation => {
                 let running = self.is_running();
                 let action = self.relocator().on_done(now, result, running, fx);
@@ -535,13 +504,13 @@ impl Machine for Shard {
         out.counter("ottla_syncs_total", &[], self.partitions.syncs());
         let journaled = self.journals.journaled_syncs();
         out.counter("ottla_journaled_syncs_total", &[], journaled);
-        metrics::inspect_replication(&self.partitions, out);
+        monitoring::metrics::inspect_replication(&self.partitions, out);
         self.inspect_memory(out);
         self.isr.inspect(out);
         self.scrubber.inspect(out);
         self.repairs.inspect(out);
         self.truncations.inspect(&self.partitions, out);
-        metrics::inspect_topics(&self.partitions, out);
+        monitoring::metrics::inspect_topics(&self.partitions, out);
         if let Some(tiering) = &self.tiering {
             tiering.inspect(&self.partitions, out);
         }

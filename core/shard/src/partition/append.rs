@@ -21,9 +21,9 @@ use ottla_replica::{Acks, Replica};
 
 use super::verification::{PendingWrite, Producer, VerificationStep};
 use super::{Partition, Partitions};
-use crate::operations::{OpKind, Operations};
-use crate::rejected_batches::RejectedBatches;
-use crate::tickets::Tickets;
+use crate::state::operations::{OpKind, Operations};
+use crate::state::rejected_batches::RejectedBatches;
+use crate::state::tickets::Tickets;
 use crate::{
     AddPartition, Answer, Append, CallId, EndTransaction, PartitionCall, Refused, ShardEffects,
     ShardReply, Transactional, limits,

@@ -22,20 +22,25 @@
 
 pub(crate) mod append;
 mod append_queue;
+pub(crate) mod coordinator;
 pub(crate) mod directory;
 pub(crate) mod divergence;
 mod fetch_times;
 mod idle_followers;
 mod offsets;
 pub(crate) mod placement;
+pub(crate) mod query;
 pub(crate) mod read;
+pub(crate) mod remote;
 mod role;
 mod slots_by_id;
 pub(crate) mod sync;
 mod table;
+pub(crate) mod traffic;
 pub(crate) mod truncation;
 pub(crate) mod verification;
 mod watches;
+pub(crate) mod write_backlogs;
 
 use std::sync::Arc;
 
@@ -44,17 +49,17 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time}
 use ottla_metadata::Partition as Metadata;
 use ottla_replica::{Leader, Promise, Replica};
 
-use crate::coordinator::Coordinator;
-use crate::log_dir::LogDirs;
-use crate::query::PendingQuery;
-use crate::settings::TopicSettings;
-use crate::stored_inventory::CheckpointKey;
-use crate::traffic::Traffic;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::log_dirs::stored_inventory::CheckpointKey;
+use crate::state::settings::TopicSettings;
 use crate::{PartitionId, ShardEffects, limits};
 use append_queue::AppendQueue;
+use coordinator::Coordinator;
 use directory::DirectoryCheck;
+use query::PendingQuery;
 use sync::Unflushed;
 pub(crate) use table::Partitions;
+use traffic::Traffic;
 use truncation::Truncation;
 use verification::Verifications;
 use watches::Watches;

@@ -8,8 +8,8 @@ use ottla_machine::{Offset, plant};
 
 use super::{Partition, PartitionStage, Partitions, Wait};
 use crate::ShardEffects;
-use crate::checkpoints::Checkpoints;
-use crate::log_dir::LogDirs;
+use crate::log_dirs::checkpoints::Checkpoints;
+use crate::log_dirs::log_dir::LogDirs;
 
 impl Partition {
     /// Puts the replica's current offsets into its log directory's checkpoints.

@@ -5,7 +5,7 @@ use ottla_metadata::Partition as Metadata;
 use ottla_protocol::Uuid;
 
 use super::Partition;
-use crate::log_dir::LogDirs;
+use crate::log_dirs::log_dir::LogDirs;
 
 /// The id of the log directory that the metadata assigns to the replica on `node`.
 pub(crate) fn assigned_dir(metadata: &Metadata, node: NodeId) -> Option<Uuid> {

@@ -18,10 +18,10 @@ use ottla_protocol::{ErrorCode, TieredQuery};
 use ottla_record::HEADER_LEN;
 use ottla_replica::{Leader, Promise, Replica};
 
+use super::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
+use super::remote::RemoteLog;
 use super::{Partition, PartitionStage};
-use crate::log_dir::LogDir;
-use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
-use crate::remote::RemoteLog;
+use crate::log_dirs::log_dir::LogDir;
 use crate::{Answer, Isolation, LOG_END_PROBE, Query, Read, ReadAnswer, ReplicaLocation, Source};
 
 /// The state that a query of one partition can see.

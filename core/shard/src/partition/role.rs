@@ -7,7 +7,7 @@ use ottla_replica::{Leader, LeaderTerm, Replica};
 use super::read::visible;
 use super::watches::Fired;
 use super::{Partition, Partitions, Wait};
-use crate::tickets::Tickets;
+use crate::state::tickets::Tickets;
 use crate::{Isolation, Read, ShardEffects, ShardReply, WatchKey};
 
 impl Partition {

@@ -29,9 +29,9 @@ use ottla_replica::Promise;
 use smallvec::SmallVec;
 
 use super::{Partition, Partitions};
-use crate::log_dir::LogDirs;
-use crate::operations::{OpKind, Operations, PartitionOp};
-use crate::timers::{ShardTimer, ShardTimers};
+use crate::log_dirs::log_dir::LogDirs;
+use crate::state::operations::{OpKind, Operations, PartitionOp};
+use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{ShardEffects, limits};
 
 /// The files of one log that have unsynced data, and the offsets that waiters need durable.

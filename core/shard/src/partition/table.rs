@@ -10,7 +10,7 @@ use ottla_replica::Released;
 use super::Partition;
 use super::fetch_times::FetchTimes;
 use super::slots_by_id::SlotsById;
-use crate::operations::{OpKind, Operations};
+use crate::state::operations::{OpKind, Operations};
 use crate::{LOGS, PartitionId};
 
 #[derive(Clone, Debug, Default)]

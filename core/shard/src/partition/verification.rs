@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_machine::{ProducerId, Ticket};
 use ottla_protocol::ErrorCode;
 
-use crate::coordinator::CoordinatorRequest;
+use super::coordinator::CoordinatorRequest;
 use crate::{Answer, Append, CallId, Transactional};
 
 /// A producer's id and epoch.

@@ -6,11 +6,11 @@ use ottla_log::{CorruptRange, Verifier};
 use ottla_machine::{DiskOutput, Emit, Fault, File, Level, Now, Offset, Op, sometimes};
 use ottla_protocol::ErrorCode;
 
-use crate::operations::OpKind;
-use crate::query::{PendingQuery, QueryBlocker, VerifiedRange};
-use crate::repair::RepairAction;
-use crate::scrubber::ScrubResult;
-use crate::verified_reads::{UnverifiedRead, VerifiedRead};
+use crate::integrity::repair::RepairAction;
+use crate::integrity::scrubber::ScrubResult;
+use crate::partition::query::{PendingQuery, QueryBlocker, VerifiedRange};
+use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
+use crate::state::operations::OpKind;
 use crate::{Shard, ShardEffects};
 
 impl Shard {

@@ -9,10 +9,10 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, sometimes};
 use ottla_metadata::{Image, Partition as Metadata, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::checkpoints::SaveScope;
+use crate::log_dirs::checkpoints::SaveScope;
 use crate::partition::placement::assigned_dir;
 use crate::partition::{Partition, Wait};
-use crate::timers::ShardTimer;
+use crate::state::timers::ShardTimer;
 use crate::{PartitionId, Shard, ShardEffects, ShardReply, limits};
 
 impl Shard {

@@ -3,11 +3,11 @@
 
 use ottla_machine::{DiskOutput, Emit, Fault, Now, Spend, Time, sometimes};
 
-use crate::block_reads::BlockReads;
-use crate::checkpointer::SaveOutcome;
-use crate::log_dir::FoundDirectory;
+use crate::log_dirs::log_dir::FoundDirectory;
+use crate::maintenance::checkpointer::SaveOutcome;
+use crate::maintenance::relocation::RelocationAction;
 use crate::partition::Wait;
-use crate::relocation::RelocationAction;
+use crate::reads::block_reads::BlockReads;
 use crate::tiered::Tiering;
 use crate::{Shard, ShardEffects, ShardReply, ShardStage, Start, limits};
 

@@ -3,7 +3,7 @@
 use ottla_log::{LogEvent, LogPhase};
 use ottla_machine::{DiskOutput, Fault, Name, Now, Offset, Op, sometimes};
 
-use crate::opener::OpenFailure;
+use crate::lifecycle::opener::OpenFailure;
 use crate::partition::directory::CheckOutcome;
 use crate::partition::{Partition, PartitionStage, Wait};
 use crate::{Shard, ShardEffects, limits};

@@ -28,12 +28,12 @@ mod tiered;
 mod turn;
 
 use crate::Shard;
-use crate::cleaner::LogCleaner;
-use crate::coordinators::CoordinatorHost;
+use crate::coordinator_host::CoordinatorHost;
+use crate::integrity::repair::Repairer;
+use crate::integrity::scrubber::Scrubber;
+use crate::maintenance::cleaner::LogCleaner;
+use crate::maintenance::relocation::Relocator;
 use crate::partition::append::Appender;
-use crate::relocation::Relocator;
-use crate::repair::Repairer;
-use crate::scrubber::Scrubber;
 
 impl Shard {
     pub(crate) fn appender(&mut self) -> Appender<'_> {

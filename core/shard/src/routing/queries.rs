@@ -8,11 +8,11 @@ use ottla_log::Absent;
 use ottla_machine::{Emit, Fault, Now, Offset, Ticket, plant, shrink, sometimes};
 use ottla_protocol::ErrorCode;
 
-use crate::block_reads::{BlockFailure, BlockStep, BlockWaiter};
-use crate::operations::OpKind;
 use crate::partition::Wait;
+use crate::partition::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
 use crate::partition::read::QueryEvaluator;
-use crate::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
+use crate::reads::block_reads::{BlockFailure, BlockStep, BlockWaiter};
+use crate::state::operations::OpKind;
 use crate::{
     Answer, Isolation, PartitionId, Query, Selection, Shard, ShardEffects, ShardReply, limits,
 };

@@ -4,11 +4,11 @@
 use ottla_machine::{LeaderEpoch, NodeId, Now};
 use ottla_replica::{Leader, Replica};
 
-use crate::comparison::{ComparisonView, Verdict};
-use crate::fetchers::{FetchAction, FetcherKey};
-use crate::isr::FetchEffect;
+use crate::integrity::comparison::{ComparisonView, Verdict};
 use crate::partition::{Partition, Wait};
-use crate::{Fetched, Follower, IsrOutcome, PartitionId, Read, Shard, ShardEffects, isr};
+use crate::replication::fetchers::{FetchAction, FetcherKey};
+use crate::replication::isr::{self, FetchEffect};
+use crate::{Fetched, Follower, IsrOutcome, PartitionId, Read, Shard, ShardEffects};
 
 impl Shard {
     /// Handles a leader's response, or `None` if the leader is unreachable.

@@ -4,8 +4,8 @@
 use ottla_machine::{Now, Ticket, sometimes};
 use ottla_protocol::ErrorCode;
 
-use crate::coordinator::{CoordinatorRequest, CoordinatorStage};
 use crate::partition::Partition;
+use crate::partition::coordinator::{CoordinatorRequest, CoordinatorStage};
 use crate::partition::verification::PendingWrite;
 use crate::{
     Answer, Append, CallId, EndTransaction, PartitionId, SequencedBatch, Shard, ShardEffects,

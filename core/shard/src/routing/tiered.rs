@@ -5,11 +5,11 @@ use ottla_log::remote::RemoteProduct;
 use ottla_machine::{DiskOutput, Emit, Fault, Now, Op, Spend, StoreResult, sometimes};
 use ottla_protocol::ErrorCode;
 
-use crate::operations::OpKind;
 use crate::partition::Wait;
+use crate::partition::query::{PendingQuery, QueryKind, Requester};
+use crate::partition::remote::{Finished, Miss};
 use crate::partition::truncation::TruncationTarget;
-use crate::query::{PendingQuery, QueryKind, Requester};
-use crate::remote::{Finished, Miss};
+use crate::state::operations::OpKind;
 use crate::tiered::{Completion, TierAction, Tiering};
 use crate::{Answer, Fetched, Query, Shard, ShardEffects, ShardReply, limits};
 

@@ -8,10 +8,11 @@ use ottla_log::Log;
 use ottla_machine::{Emit, Now, Spend};
 use ottla_protocol::ErrorCode;
 
-use crate::checkpoints::SaveScope;
+use crate::log_dirs::checkpoints::SaveScope;
+use crate::maintenance::cleaner;
 use crate::partition::Partition;
-use crate::timers::ShardTimer;
-use crate::{Shard, ShardEffects, ShardStage, cleaner, limits};
+use crate::state::timers::ShardTimer;
+use crate::{Shard, ShardEffects, ShardStage, limits};
 
 impl Shard {
     pub(crate) fn settle_turn(&mut self, now: Now, fx: &mut ShardEffects) {

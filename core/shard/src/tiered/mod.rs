@@ -28,11 +28,11 @@ use ottla_machine::{DiskOp, Emit, Inspect, Now, Offset, Part, Rng, StoreResult, 
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
-use crate::log_dir::LogDirs;
-use crate::operations::OpKind;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::remote::{CacheSettings, Finished, Miss, RemoteCache, RemoteLog};
 use crate::partition::{Partition, Partitions};
-use crate::remote::{CacheSettings, Finished, Miss, RemoteCache, RemoteLog};
-use crate::throttle::Throttle;
+use crate::state::operations::OpKind;
+use crate::state::throttle::Throttle;
 use crate::{Answer, PartitionId, ShardEffects, Start, limits, report_pool};
 use purge::Purge;
 pub(crate) use requests::Completion;

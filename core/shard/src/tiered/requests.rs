@@ -7,7 +7,7 @@ use ottla_log::remote::RemoteProduct;
 use ottla_machine::{Effect, Emit, Level, Op, StoreOp, StoreOutput, StoreResult, Time};
 use ottla_metadata::config::StaticConfig;
 
-use crate::operations::OpKind;
+use crate::state::operations::OpKind;
 use crate::{PartitionId, ShardEffects, limits};
 
 /// The broker's settings for tiering.

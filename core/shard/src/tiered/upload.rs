@@ -18,7 +18,7 @@ use ottla_log::remote::{RemoteJob, RemoteProduct, RemoteSegment, Scanner, Segmen
 use ottla_machine::{LeaderEpoch, Offset, Precondition, StoreOp, plant};
 
 use super::requests::{Caller, Completion, Requests};
-use crate::query::{PendingQuery, QueryKind, Requester};
+use crate::partition::query::{PendingQuery, QueryKind, Requester};
 use crate::{Isolation, PartitionId, Read, ShardEffects, Source, limits};
 
 #[derive(Clone, Debug)]

@@ -1,0 +1,245 @@
+//! Loads a coordinator's state by replaying its log, one slice per turn so that other requests are
+//! still served. The loader reads like a consumer, below the high watermark. Nothing is appended
+//! while it loads, so the high watermark eventually reaches the log end.
+//!
+//! | state | event | next |
+//! |---|---|---|
+//! | Ready | its turn | Reading |
+//! | Reading | bytes from memory or from disk | Replaying |
+//! | Reading | no records below the high watermark | AwaitingHighWatermark, or done at the log end |
+//! | AwaitingHighWatermark | the high watermark advances | Ready |
+//! | Reading | an unreadable or corrupt batch | Unreadable |
+//! | Unreadable | no replica can repair it | Ready after the batch, or failed if it cannot be skipped |
+//! | Unreadable | otherwise | Ready, after a backoff or a repair |
+//! | Replaying | its turns, until the bytes are replayed | Ready |
+//!
+//! No intact batch is skipped: the bytes of a read start at the first batch that was not replayed yet, and
+//! a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known to be
+//! the work of compaction.
+
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, plant, sometimes,
+};
+
+use ottla_protocol::ErrorCode;
+
+use super::CoordinatorHost;
+use crate::partition::coordinator::{CoordinatorStage, LoadState};
+use crate::partition::query::{PendingQuery, QueryKind, Requester};
+use crate::state::operations::OpKind;
+use crate::state::timers::ShardTimer;
+use crate::{Answer, Isolation, Read, ShardEffects, Source, limits};
+
+impl CoordinatorHost<'_> {
+    /// Does one slice of one loader's work. Returns a read for the shard to execute, whose result
+    /// goes to [`CoordinatorHost::on_log_read`].
+    pub fn load_some(&mut self, now: Now, fx: &mut ShardEffects) -> Option<PendingQuery> {
+        let slot = self.state.loading.pop_front()?;
+        let partition = self.partitions.get_mut(slot)?;
+        let log_end = partition.replica()?.log().assigned();
+        let coordinator = partition.coordinator.as_mut()?;
+        let CoordinatorStage::Loading(state) = &mut coordinator.stage else {
+            return None;
+        };
+        let from = coordinator.runtime.end_offset();
+        match state {
+            LoadState::Replaying(bytes) => {
+                let name = partition.dir_name.as_str();
+                match coordinator.runtime.replay_batches(bytes, log_end, name, fx) {
+                    Ok(()) if bytes.is_empty() => self.resume(slot, LoadState::Ready),
+                    Ok(()) => self.state.loading.push_back(slot),
+                    Err(why) => self.fail(slot, &why, fx),
+                }
+            }
+            LoadState::Unreadable => self.pass_corruption(now, slot, from, fx),
+            LoadState::Ready if from >= log_end => self.activate(now, slot, fx),
+            LoadState::Ready => {
+                let number = self.operations.next_number();
+                *state = LoadState::Reading(number);
+                let read = Read {
+                    partition: partition.id,
+                    current_leader_epoch: LeaderEpoch::NONE,
+                    from,
+                    last_fetched_epoch: LeaderEpoch::NONE,
+                    log_start: Offset(-1),
+                    max_bytes: limits::LOAD_BYTES.of(fx.switch()),
+                    at_least_one: true,
+                    counts_only: false,
+                    isolation: Isolation::ReadUncommitted,
+                    source: Source::Leader,
+                    watch: None,
+                };
+                return Some(PendingQuery::new(
+                    Requester::Loader(slot, number),
+                    QueryKind::Read(read),
+                ));
+            }
+            LoadState::Reading(_) | LoadState::AwaitingHighWatermark => {}
+        }
+        None
+    }
+
+    /// Handles the log's response to a read.
+    pub fn on_log_read(&mut self, slot: u32, number: u64, answer: Answer, fx: &mut ShardEffects) {
+        if !self.expects_read(slot, number, fx) {
+            return;
+        }
+        let read = match answer {
+            Answer::Read(read) => read,
+            Answer::Refused(it) if it.error == ErrorCode::KafkaStorageError => {
+                return self.resume(slot, LoadState::Unreadable);
+            }
+            Answer::Refused(refused) => {
+                let why = refused
+                    .message
+                    .unwrap_or_else(|| refused.error.name().to_owned());
+                return self.fail(slot, &why, fx);
+            }
+            other => unreachable!("a read returns records or an error, not {other:?}"),
+        };
+        let log_end = self.partitions[slot]
+            .replica()
+            .map(|it| it.log().assigned());
+        // Only the leading run of bytes, or the leading file range, is used. The next read starts
+        // where that ends.
+        let parts = &read.records.0;
+        let first = parts.first();
+        plant!(fx, "loader-drops-bytes-before-file-range" => let first = parts.iter().find(|it| matches!(it, Part::File { .. })).or(first));
+        match first {
+            Some(Part::Bytes(_)) => {
+                let bytes = read.records.leading_bytes();
+                self.resume(slot, LoadState::Replaying(bytes));
+            }
+            Some(&Part::File {
+                file,
+                position: at,
+                length: len,
+            }) => {
+                let read = DiskOp::Read { file, at, len };
+                let number = self.operations.disk(OpKind::CoordinatorRead, read, fx);
+                self.state.reads.insert(number, slot);
+                self.set_state(slot, LoadState::Reading(number));
+            }
+            None if Some(read.high_watermark) == log_end => {
+                // Compaction removed the last batches of the log.
+                if let Some(coordinator) = self.coordinator(slot) {
+                    coordinator.runtime.skip(read.high_watermark);
+                }
+                self.resume(slot, LoadState::Ready);
+            }
+            None => self.set_state(slot, LoadState::AwaitingHighWatermark),
+        }
+    }
+
+    /// Handles the result of reading a file range.
+    pub fn on_file_read(
+        &mut self,
+        now: Now,
+        number: u64,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) {
+        let slot = self.state.reads.remove(&number);
+        let Some(slot) = slot.filter(|slot| self.expects_read(*slot, number, fx)) else {
+            return;
+        };
+        match result {
+            Ok(DiskOutput::Read(bytes)) => self.resume(slot, LoadState::Replaying(bytes)),
+            // Compaction replaced the file.
+            Ok(_) | Err(Fault::Gone) => self.resume(slot, LoadState::Ready),
+            // The next read is verified first, which finds a lasting failure.
+            Err(Fault::Busy | Fault::Full | Fault::Broken) => {
+                sometimes!(fx, "a coordinator's loader backed off");
+                self.back_off(now, slot);
+            }
+        }
+    }
+
+    fn back_off(&mut self, now: Now, slot: u32) {
+        let at = now.mono.after_ms(limits::BUSY_BACKOFF_MS);
+        self.timers.set(ShardTimer::Coordinator(slot), Some(at));
+        self.set_state(slot, LoadState::Ready);
+    }
+
+    /// Resumes a loader that waits for a repair, or reloads a coordinator that has not waited.
+    pub fn on_corruption_changed(&mut self, slot: u32, fx: &mut ShardEffects) {
+        let partition = &self.partitions[slot];
+        let Some((coordinator, log)) = partition.coordinator.as_ref().zip(partition.open_log())
+        else {
+            return;
+        };
+        if coordinator.is_incomplete && log.corrupt_ranges().next().is_none() {
+            self.reload(slot, fx);
+        } else if coordinator.can_read() {
+            self.state.loading.push_back(slot);
+        }
+    }
+
+    /// Reads at `from` again later, unless it is known to be corrupt and no repair can be expected.
+    fn pass_corruption(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        let is_final = partition.is_unrepairable || !partition.is_replicated();
+        let mut ranges = partition
+            .open_log()
+            .into_iter()
+            .flat_map(|it| it.corrupt_ranges());
+        let range = ranges
+            .find(|(_, it)| it.offsets.contains(&from))
+            .map(|(_, it)| it.clone());
+        drop(ranges);
+        let (Some(range), Some(coordinator), true) = (range, &mut partition.coordinator, is_final)
+        else {
+            return self.back_off(now, slot);
+        };
+        coordinator.is_incomplete = true;
+        let offsets = (from.0, range.offsets.end.0 - 1);
+        let name = partition.dir_name.as_str();
+        match coordinator
+            .runtime
+            .skip_offsets(name, offsets, range.why, fx)
+        {
+            Ok(()) => {
+                coordinator.runtime.skip(range.offsets.end);
+                self.resume(slot, LoadState::Ready);
+            }
+            Err(why) => self.fail(slot, &why, fx),
+        }
+    }
+
+    /// Whether the coordinator in `slot` still waits for this read. It does not if it was unloaded
+    /// meanwhile, even if its successor now waits for another read.
+    fn expects_read(&mut self, slot: u32, number: u64, fx: &ShardEffects) -> bool {
+        let stage = self.coordinator(slot).map(|it| &it.stage);
+        let Some(&CoordinatorStage::Loading(LoadState::Reading(expected))) = stage else {
+            return false;
+        };
+        plant!(fx, "loader-accepts-read-of-earlier-epoch" => return true);
+        expected == number
+    }
+
+    fn set_state(&mut self, slot: u32, state: LoadState) {
+        if let Some(coordinator) = self.coordinator(slot) {
+            coordinator.stage = CoordinatorStage::Loading(state);
+        }
+    }
+
+    /// Queues the loader for another turn in this state.
+    fn resume(&mut self, slot: u32, state: LoadState) {
+        self.set_state(slot, state);
+        self.state.loading.push_back(slot);
+    }
+
+    fn fail(&mut self, slot: u32, why: &str, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        if let Some(coordinator) = &mut partition.coordinator {
+            coordinator.stage = CoordinatorStage::Failed;
+            let text = format!(
+                "{}: cannot load the coordinator from its log ({why}). Its groups or transactions \
+                 are unavailable; other partitions are unaffected. Move leadership to another \
+                 replica, or restore the directory from a backup",
+                partition.dir_name
+            );
+            fx.note(Level::Error, text);
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Compares a replica's log with those of the other replicas, in the two cases in which its own disk
+//! cannot show what is committed:
+//!
+//! - `completion`: it is elected before it has caught up with any leader since its node started.
+//! - `nomination`: it is lost, and was the last leader of a partition that has none now.
+//!
+//! Both probe the other replicas for the ends of their logs, with a Fetch that any replica serves
+//! ([`LOG_END_PROBE`]). This file sends those fetches, one at a time to each node. A comparison
+//! advances when its partition settles, and starts again in each leader epoch.
+
+mod completion;
+mod nomination;
+mod peer;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Spend, Time};
+use ottla_metadata::Image;
+
+use self::peer::PeerLog;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::{Partition, Partitions};
+use crate::state::operations::Operations;
+use crate::state::timers::{ShardTimer, ShardTimers};
+use crate::{
+    FetchPosition, FetchRound, Fetched, FetcherId, LOG_END_PROBE, ShardEffects, ShardReply, limits,
+};
+
+/// The comparisons in progress, and their fetches.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Comparisons {
+    by_slot: BTreeMap<u32, Comparison>,
+    /// The number of comparisons that have started.
+    started: u64,
+    /// The requests that wait for the next fetch to each node.
+    queued: BTreeMap<NodeId, BTreeMap<u32, Request>>,
+    /// The number and the requests of the fetch in flight to each node.
+    in_flight: BTreeMap<NodeId, (u64, Vec<(u32, Request)>)>,
+}
+
+/// One partition of a fetch.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    /// The number of its comparison, which may have ended since.
+    comparison: u64,
+    position: FetchPosition,
+    /// The broker epoch of the other node when the request was queued.
+    broker_epoch: i64,
+}
+
+/// The state of one replica's comparison.
+#[derive(Clone, Debug)]
+struct Comparison {
+    number: u64,
+    generation: u32,
+    leader_epoch: LeaderEpoch,
+    is_nomination: bool,
+    since: Time,
+    /// The end of the backoff after a request that has failed.
+    retry_at: Time,
+    peers: BTreeMap<NodeId, PeerLog>,
+    progress: completion::Progress,
+}
+
+/// The state that one replica's comparison can see.
+pub(crate) struct ComparisonView<'a> {
+    pub now: Now,
+    pub slot: u32,
+    pub generation: u32,
+    pub partition: &'a mut Partition,
+    pub dirs: &'a LogDirs,
+    pub image: &'a Image,
+}
+
+/// The result for an elected replica.
+pub(crate) enum Verdict {
+    /// No replica that responded has more, so it may lead.
+    Complete,
+    /// It lacks committed records that it cannot fetch, as this message explains.
+    Incomplete(String),
+}
+
+impl Comparisons {
+    /// Starts, continues or ends a replica's comparison.
+    pub fn advance(
+        &mut self,
+        mut view: ComparisonView<'_>,
+        timers: &mut ShardTimers,
+        fx: &mut ShardEffects,
+    ) -> Option<Verdict> {
+        let slot = view.slot;
+        let is_nomination = nomination::is_needed(&view);
+        if !is_nomination && !completion::is_needed(&view) {
+            self.end(slot, timers);
+            return None;
+        }
+        let mut comparison = self.take_current(&view, is_nomination);
+        let mut requests = Vec::new();
+        comparison.probe(&view, &mut requests);
+        let verdict = match is_nomination {
+            true => {
+                comparison.nominate(&view, fx);
+                None
+            }
+            false => comparison.complete(&mut view, &mut requests, fx),
+        };
+        if verdict.is_some() {
+            self.end(slot, timers);
+            return verdict;
+        }
+        for (node, position) in requests {
+            let request = Request {
+                comparison: comparison.number,
+                position,
+                broker_epoch: view.image.broker(node).map_or(-1, |it| it.epoch),
+            };
+            self.queued.entry(node).or_default().insert(slot, request);
+        }
+        // No event tells a partition that a broker is unfenced, so the comparison polls.
+        let next = view.now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
+        timers.set(
+            ShardTimer::Comparison(slot),
+            Some(next.max(comparison.retry_at)),
+        );
+        self.by_slot.insert(slot, comparison);
+        None
+    }
+
+    /// Takes the replica's comparison, or starts one if its log or its leader epoch has changed.
+    fn take_current(&mut self, view: &ComparisonView<'_>, is_nomination: bool) -> Comparison {
+        let leader_epoch = view.partition.metadata.leader_epoch;
+        let current = self.by_slot.remove(&view.slot).filter(|it| {
+            it.generation == view.generation
+                && it.leader_epoch == leader_epoch
+                && it.is_nomination == is_nomination
+        });
+        current.unwrap_or_else(|| {
+            self.started += 1;
+            let replicas = view.partition.metadata.replicas.iter().copied();
+            let others = replicas.filter(|it| *it != view.partition.node);
+            let mut peers = BTreeMap::new();
+            peers.extend(others.map(|node| (node, PeerLog::Unknown)));
+            Comparison {
+                number: self.started,
+                generation: view.generation,
+                leader_epoch,
+                is_nomination,
+                since: view.now.mono,
+                retry_at: Time::ZERO,
+                peers,
+                progress: completion::Progress::new(view.now.mono),
+            }
+        })
+    }
+
+    /// Ends a replica's comparison, if it has one.
+    pub fn end(&mut self, slot: u32, timers: &mut ShardTimers) {
+        if self.started > 0 {
+            self.by_slot.remove(&slot);
+            timers.set(ShardTimer::Comparison(slot), None);
+        }
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.queued
+            .keys()
+            .any(|it| !self.in_flight.contains_key(it))
+    }
+
+    /// Sends one slice of the queued requests to a node that has no fetch in flight.
+    pub fn send_some(&mut self, operations: &mut Operations, fx: &mut ShardEffects) {
+        let mut nodes = self.queued.iter_mut();
+        let Some((&node, queued)) = nodes.find(|(it, _)| !self.in_flight.contains_key(it)) else {
+            return;
+        };
+        let slice = std::iter::from_fn(|| queued.pop_first());
+        let mut requests: Vec<(u32, Request)> = slice.take(limits::SLICE.of(fx.switch())).collect();
+        if queued.is_empty() {
+            self.queued.remove(&node);
+        }
+        fx.spend(Spend::Partitions, requests.len());
+        requests.retain(|(slot, request)| {
+            let comparison = self.by_slot.get(slot);
+            comparison.is_some_and(|it| it.number == request.comparison)
+        });
+        if requests.is_empty() {
+            return;
+        }
+        let number = operations.next_number();
+        fx.reply(ShardReply::Fetch(FetchRound {
+            leader: node,
+            fetcher: FetcherId {
+                compares: true,
+                ..FetcherId::default()
+            },
+            number,
+            wanted: requests.iter().map(|(_, it)| it.position).collect(),
+            forgotten: BTreeSet::new(),
+        }));
+        self.in_flight.insert(node, (number, requests));
+    }
+
+    /// Whether the fetch with this number belongs to the comparisons.
+    pub fn awaits(&self, node: NodeId, number: u64) -> bool {
+        self.in_flight.get(&node).is_some_and(|it| it.0 == number)
+    }
+
+    /// Handles a node's response, or `None` if it is unreachable.
+    pub fn on_response(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        fetched: Option<Vec<Fetched>>,
+        partitions: &mut Partitions,
+        fx: &mut ShardEffects,
+    ) {
+        let (_, requests) = self
+            .in_flight
+            .remove(&node)
+            .expect("the fetch is in flight");
+        for (slot, request) in requests {
+            let comparison = self.by_slot.get_mut(&slot).filter(|it| {
+                it.number == request.comparison && partitions.is_current(slot, it.generation)
+            });
+            let Some(comparison) = comparison else {
+                continue;
+            };
+            let mut parts = fetched.iter().flatten();
+            let part = parts.find(|it| it.partition == request.position.partition);
+            let partition = &mut partitions[slot];
+            let peer = match request.position.last_epoch {
+                LOG_END_PROBE => PeerLog::of(part, request.broker_epoch),
+                _ => comparison.on_records(now, node, &request.position, part, partition, fx),
+            };
+            if peer == PeerLog::Unknown {
+                let retry_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
+                comparison.retry_at = comparison.retry_at.max(retry_at);
+            }
+            comparison.peers.insert(node, peer);
+            partitions.mark_dirty(slot);
+        }
+    }
+}
+
+impl Comparison {
+    /// Requests the log ends that are unknown from the brokers that can respond.
+    fn probe(&mut self, view: &ComparisonView<'_>, requests: &mut Vec<(NodeId, FetchPosition)>) {
+        if view.now.mono < self.retry_at {
+            return;
+        }
+        let position = FetchPosition {
+            partition: view.partition.id,
+            leader_epoch: self.leader_epoch,
+            from: Offset(0),
+            last_epoch: LOG_END_PROBE,
+            log_start: Offset(0),
+        };
+        for (node, peer) in &mut self.peers {
+            let is_running = view.image.broker(*node).is_some_and(|it| !it.fenced);
+            if *peer == PeerLog::Unknown && is_running {
+                *peer = PeerLog::Probing;
+                requests.push((*node, position));
+            }
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! Repairs corrupt replicas from the other replicas, one at a time.
+//!
+//! An open log keeps its role and serves its intact records, while `attempt` fetches the corrupt
+//! batches again and `copy` writes the repaired segment. If the batches do not fit, the replica is
+//! given up as lost (`opener::lost`). `incidents` records all of this, and `strays` removes the old
+//! directories.
+//!
+//! Invariants
+//! - An open replica is given up only if an in-sync replica has just shown that it has intact
+//!   batches for all committed offsets.
+//! - Attempts never stop while corruption remains, because another replica may return.
+
+mod attempt;
+mod copy;
+mod incidents;
+mod strays;
+
+use bytes::Bytes;
+use ottla_machine::{DiskOutput, Emit, Fault, Inspect, Level, NodeId, Now, Time};
+use ottla_metadata::Image;
+use ottla_protocol::ErrorCode;
+
+pub(crate) use strays::Strays;
+
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::{Partition, Partitions};
+use crate::state::operations::Operations;
+use crate::state::timers::{ShardTimer, ShardTimers};
+use crate::{PartitionId, ShardEffects, limits};
+use attempt::{Attempt, AttemptContext, AttemptEnd};
+use incidents::Incidents;
+
+/// A request to another subsystem.
+pub(crate) enum RepairAction {
+    /// The corruption in this slot's log has changed, or cannot be repaired.
+    ResumeCoordinator(u32),
+    /// The replica in this slot must be replaced, because this node has an intact one.
+    Replace(u32, NodeId),
+    /// A write has failed in this log directory.
+    TakeOffline(usize),
+}
+
+#[derive(Clone, Debug)]
+struct Running {
+    id: PartitionId,
+    slot: u32,
+    generation: u32,
+    dir: usize,
+    started: Time,
+    attempt: Attempt,
+}
+
+/// The incidents, and the attempt in progress.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Repairs {
+    incidents: Incidents,
+    running: Option<Running>,
+}
+
+impl Repairs {
+    /// Records a replica that is corrupt or lost. Every detection ends here.
+    pub fn on_found(
+        &mut self,
+        now: Now,
+        partition: &Partition,
+        why: &str,
+        timers: &mut ShardTimers,
+    ) {
+        self.incidents.on_found(partition, why);
+        timers.set(ShardTimer::Repair, Some(now.mono));
+    }
+
+    pub fn inspect(&self, out: &mut dyn Inspect) {
+        self.incidents.inspect(out);
+    }
+}
+
+/// The repairs, with the shared state that they need.
+pub(crate) struct Repairer<'a> {
+    pub state: &'a mut Repairs,
+    pub partitions: &'a mut Partitions,
+    pub dirs: &'a LogDirs,
+    pub operations: &'a mut Operations,
+    pub timers: &'a mut ShardTimers,
+    pub image: Option<&'a Image>,
+    /// The slot whose files are being copied to another log directory.
+    pub moving: Option<u32>,
+}
+
+impl Repairer<'_> {
+    /// Updates the incidents, and starts or continues an attempt.
+    pub fn on_timer(&mut self, now: Now, fx: &mut ShardEffects) -> Option<RepairAction> {
+        let ids = Vec::from_iter(self.state.incidents.open.keys().copied());
+        // The longest wait goes first, so that hopeless attempts starve no other.
+        let due = ids.into_iter().filter_map(|id| self.review(id, fx)).min();
+        if let Some((_, slot)) = due.filter(|(at, _)| *at <= now.mono)
+            && self.state.running.is_none()
+        {
+            self.begin(now, slot);
+        }
+        self.state.incidents.publish(fx);
+        let running = self.state.running.as_ref();
+        if running.is_some_and(|it| it.attempt.needs_polling()) {
+            return self.step(now, fx, Attempt::poll);
+        }
+        self.schedule(now);
+        None
+    }
+
+    fn schedule(&mut self, now: Now) {
+        let delay_ms = match &self.state.running {
+            Some(running) if running.attempt.needs_polling() => limits::REPAIR_POLL_MS,
+            None if self.state.incidents.open.is_empty() => return,
+            _ => limits::REPAIR_BACKOFF_MS,
+        };
+        (self.timers).set(ShardTimer::Repair, Some(now.mono.after_ms(delay_ms)));
+    }
+
+    /// Updates an incident from its replica's state. Returns the time and the slot of its next
+    /// attempt, if it needs one.
+    fn review(&mut self, id: PartitionId, fx: &mut ShardEffects) -> Option<(Time, u32)> {
+        let incidents = &mut self.state.incidents;
+        let slot = self.partitions.slot_of(id);
+        let Some(slot) = slot.filter(|it| !self.dirs[self.partitions[*it].dir].offline) else {
+            incidents.open.remove(&id);
+            return None;
+        };
+        let partition = &self.partitions[slot];
+        let incident = incidents.open.get_mut(&id)?;
+        if partition.is_damaged() {
+            incident.needs_operator = other_candidates(partition).next().is_none();
+            return None;
+        }
+        let log = partition.open_log()?;
+        if log.corrupt_ranges().next().is_some() {
+            incident.needs_operator |= !partition.is_replicated();
+            let can_start = partition.is_replicated() && self.moving != Some(slot);
+            return (can_start && !self.dirs[partition.dir].stalled)
+                .then_some((incident.retry_at, slot));
+        }
+        incident.needs_operator = false;
+        let is_running = self.state.running.as_ref().is_some_and(|it| it.id == id);
+        if !is_running && (!incident.is_lost || partition.metadata.isr.contains(&partition.node)) {
+            incidents.on_intact(id, fx);
+            self.partitions[slot].is_unrepairable = false;
+        }
+        None
+    }
+
+    fn begin(&mut self, now: Now, slot: u32) {
+        let partition = &self.partitions[slot];
+        let metadata = &partition.metadata;
+        let is_up = |node: &NodeId| {
+            let broker = self.image.and_then(|it| it.broker(*node));
+            *node != partition.node && broker.is_some_and(|it| it.is_active())
+        };
+        let mut peers = Vec::from_iter(metadata.replicas.iter().copied().filter(is_up));
+        peers.sort_by_key(|it| !metadata.isr.contains(it));
+        // A follower's high watermark lags a little, so its first responses may lack the batches.
+        let failures = self.state.incidents.open[&partition.id].failures;
+        let auditable = match failures + 1 < limits::REPAIR_ATTEMPTS {
+            true => Vec::new(),
+            false => metadata.isr.clone(),
+        };
+        let silent = metadata.replicas.iter().filter(|it| !is_up(it));
+        let mut attempt = Attempt::new(partition.id, partition.dir, peers, auditable);
+        attempt.silent.extend(silent);
+        self.state.running = Some(Running {
+            id: partition.id,
+            slot,
+            generation: self.partitions.generation(slot),
+            dir: partition.dir,
+            started: now.mono,
+            attempt,
+        });
+        // Only a durable segment is replaced.
+        let partition = &mut self.partitions[slot];
+        let written = partition.open_log().map(|it| it.written());
+        partition
+            .unflushed
+            .want(written.expect("an attempt starts on an open log"));
+    }
+
+    /// Handles the response to the attempt's fetch.
+    pub fn on_fetched(
+        &mut self,
+        now: Now,
+        records: Result<Bytes, ErrorCode>,
+        fx: &mut ShardEffects,
+    ) -> Option<RepairAction> {
+        self.step(now, fx, |attempt, cx| attempt.on_fetched(records, cx))
+    }
+
+    /// Handles the completion of the attempt's disk operation.
+    pub fn on_done(
+        &mut self,
+        now: Now,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) -> Option<RepairAction> {
+        let step = self.state.running.as_mut()?.attempt.complete(result);
+        self.step(now, fx, |attempt, cx| attempt.on_copy_step(step, cx))
+    }
+
+    /// Lets the attempt handle an event, or abandons it if its log has closed.
+    fn step(
+        &mut self,
+        now: Now,
+        fx: &mut ShardEffects,
+        handle: impl FnOnce(&mut Attempt, &mut AttemptContext<'_>) -> Option<AttemptEnd>,
+    ) -> Option<RepairAction> {
+        let mut running = self.state.running.take()?;
+        let is_online = !self.dirs[running.dir].offline;
+        let is_current = is_online && self.partitions.is_current(running.slot, running.generation);
+        let log = self
+            .partitions
+            .get_mut(running.slot)
+            .and_then(Partition::open_log_mut);
+        let mut action = None;
+        if let (Some(log), true) = (log, is_current) {
+            let operations = &mut *self.operations;
+            let mut cx = AttemptContext {
+                log,
+                operations,
+                fx,
+            };
+            let end = handle(&mut running.attempt, &mut cx);
+            self.partitions.mark_dirty(running.slot);
+            match end {
+                None => self.state.running = Some(running),
+                Some(end) => action = self.on_end(now, &running, end, fx),
+            }
+        } else if is_online {
+            running.attempt.discard_copy(false, self.operations, fx);
+        }
+        self.schedule(now);
+        action
+    }
+
+    fn on_end(
+        &mut self,
+        now: Now,
+        running: &Running,
+        end: AttemptEnd,
+        fx: &mut ShardEffects,
+    ) -> Option<RepairAction> {
+        let partition = &mut self.partitions[running.slot];
+        match end {
+            AttemptEnd::DiskFailed => return Some(RepairAction::TakeOffline(running.dir)),
+            // A replica that refuses to truncate has records that the audited one lacks.
+            AttemptEnd::Audited(node)
+                if partition.metadata.isr.contains(&node)
+                    && partition.refused_truncation_in.is_none()
+                    && self.moving != Some(running.slot) =>
+            {
+                return Some(RepairAction::Replace(running.slot, node));
+            }
+            AttemptEnd::Audited(_) | AttemptEnd::Done => {}
+        }
+        let attempt = &running.attempt;
+        let incident = self.state.incidents.open.get_mut(&running.id)?;
+        incident.has_replaced_segment |= attempt.has_replaced_segment;
+        if partition.open_log()?.corrupt_ranges().next().is_none() {
+            incident.failures = 0;
+            self.review(running.id, fx);
+        } else {
+            let backoff_ms =
+                limits::REPAIR_BACKOFF_MS << incident.failures.min(limits::REPAIR_DOUBLINGS);
+            incident.retry_at = now.mono.after_ms(backoff_ms);
+            if attempt.is_auditing() {
+                let pause = now.mono.since(running.started) * limits::RETRY_PAUSE_FACTOR;
+                incident.retry_at = incident.retry_at.after(pause);
+            }
+            incident.failures += 1;
+            if limits::REPAIR_ATTEMPTS <= incident.failures {
+                let may_return = other_candidates(partition).any(|it| attempt.silent.contains(it));
+                partition.is_unrepairable = !may_return;
+                if !std::mem::replace(&mut incident.needs_operator, true) {
+                    report_unrepairable(partition, fx);
+                }
+            }
+        }
+        self.state.incidents.publish(fx);
+        Some(RepairAction::ResumeCoordinator(running.slot))
+    }
+}
+
+/// The other replicas that have all committed records.
+fn other_candidates(partition: &Partition) -> impl Iterator<Item = &NodeId> {
+    let metadata = &partition.metadata;
+    let candidates = metadata.isr.iter().chain(&metadata.elr);
+    candidates.filter(|it| **it != partition.node)
+}
+
+fn report_unrepairable(partition: &Partition, fx: &mut ShardEffects) {
+    let text = format!(
+        "{}: cannot repair the corruption: no reachable replica has the batches intact, or the disk \
+         has no space for a copy of the segment. The files are left unchanged, the other records \
+         are served, and the node keeps trying. Start the other replicas, restore the segment from \
+         a backup, or delete the records (ottla topic trim)",
+        partition.dir_name
+    );
+    fx.note(Level::Error, text);
+}

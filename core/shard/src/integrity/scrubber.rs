@@ -1,0 +1,485 @@
+//! The scrubber verifies the segments of open logs, reading them from the disk itself. Each log
+//! directory has two lanes. The periodic one visits all segments at `log.scrub.bytes.per.second`. The
+//! urgent one verifies, at full speed, the segments in which a read has failed.
+//!
+//! | a lane | event | next |
+//! |---|---|---|
+//! | idle | its pause has ended, and a segment is due | Opening |
+//! | Opening | the file is open | Reading |
+//! | Opening | the file is missing | Probing (whether the directory is missing too) |
+//! | Reading | a chunk | Verifying, in a job |
+//! | Verifying | the job's product | Paused, or idle at the segment's end |
+//! | Paused | the pause has ended | Reading |
+//!
+//! Invariants
+//! - A lane has at most one operation in flight, and one chunk in memory.
+//! - The first pass starts at a random segment, so frequent restarts starve no partition.
+//! - A result is dropped if the log has closed, or has deleted or replaced the segment.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use ottla_log::{CorruptRange, Log, LogJob, SegmentFile, Verifier};
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, File, Inspect, Mode, Name, Now, Offset, Rng, Time, sometimes,
+};
+use ottla_metadata::config::StaticConfig;
+
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::Partitions;
+use crate::state::operations::{OpKind, Operations};
+use crate::state::timers::{ShardTimer, ShardTimers};
+use crate::{ShardEffects, Start, limits};
+
+/// Labels the scrubber's random number generator, apart from the journals' and the coordinators'.
+const RNG_LABEL: u64 = 1 << 62;
+
+/// The result of verifying a segment of the log in a slot.
+pub(crate) enum ScrubResult {
+    /// The segment has been verified. These are its corrupt ranges that were not known before.
+    Verified(u32, Offset, Vec<CorruptRange>),
+    /// The partition's directory no longer exists.
+    DirectoryMissing(u32),
+}
+
+#[derive(Clone, Debug)]
+enum ScanStage {
+    Opening(Box<Verifier>),
+    Probing(Box<Verifier>),
+    Reading(Box<Verifier>),
+    Verifying,
+    Paused(Box<Verifier>),
+}
+
+/// The verification of one segment.
+#[derive(Clone, Debug)]
+struct Scan {
+    slot: u32,
+    generation: u32,
+    segment: SegmentFile,
+    file: File,
+    stage: ScanStage,
+    started: Time,
+}
+
+#[derive(Clone, Debug)]
+enum LaneWork {
+    Periodic {
+        /// The slot and the offset at which the pass continues. `None` before the first pass.
+        cursor: Option<(u32, Offset)>,
+        next_pass: Time,
+    },
+    /// The slots whose logs have suspect segments.
+    Urgent(VecDeque<u32>),
+}
+
+#[derive(Clone, Debug)]
+struct Lane {
+    dir: usize,
+    work: LaneWork,
+    scan: Option<Scan>,
+    /// The number and the start of the operation in flight.
+    in_flight: Option<(u64, Time)>,
+    resume_at: Time,
+}
+
+/// The scrubber's settings and progress.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ScrubberState {
+    /// `log.scrub.bytes.per.second`.
+    rate: u64,
+    lanes: Vec<Lane>,
+    /// Selects the start of the first pass.
+    draw: u64,
+    bytes: u64,
+    passes: u64,
+}
+
+impl ScrubberState {
+    pub fn start(&mut self, now: Now, start: &Start, fx: &ShardEffects) {
+        self.draw = Rng::child(&start.rng, RNG_LABEL).next_u64();
+        let delay_ms = limits::SCRUB_DELAY_MS.of(fx.switch()) as i64;
+        for dir in 0..start.dirs.len() {
+            let lane = |work, resume_at| Lane {
+                dir,
+                work,
+                scan: None,
+                in_flight: None,
+                resume_at,
+            };
+            let periodic = LaneWork::Periodic {
+                cursor: None,
+                next_pass: Time::ZERO,
+            };
+            self.lanes.push(lane(periodic, now.mono.after_ms(delay_ms)));
+            (self.lanes).push(lane(LaneWork::Urgent(VecDeque::new()), Time::ZERO));
+        }
+    }
+
+    pub fn reconfigure(&mut self, config: &StaticConfig, timers: &mut ShardTimers) {
+        self.rate = u64::try_from(config.integer("log.scrub.bytes.per.second")).unwrap_or(0);
+        self.schedule(timers);
+    }
+
+    /// Queues a log that has suspect segments.
+    pub fn on_suspect(&mut self, slot: u32, dir: usize, timers: &mut ShardTimers) {
+        for lane in self.lanes.iter_mut().filter(|it| it.dir == dir) {
+            if let LaneWork::Urgent(slots) = &mut lane.work
+                && !slots.contains(&slot)
+            {
+                slots.push_back(slot);
+            }
+        }
+        self.schedule(timers);
+    }
+
+    pub fn inspect(&self, out: &mut dyn Inspect) {
+        out.counter("ottla_scrubbed_bytes_total", &[], self.bytes);
+        out.counter("ottla_scrub_passes_total", &[], self.passes);
+    }
+
+    fn deadline_of(&self, lane: &Lane) -> Option<Time> {
+        let has_work = match &lane.work {
+            LaneWork::Periodic { .. } => 0 < self.rate,
+            LaneWork::Urgent(slots) => !slots.is_empty(),
+        };
+        (lane.in_flight.is_none() && (has_work || lane.scan.is_some())).then_some(lane.resume_at)
+    }
+
+    fn schedule(&self, timers: &mut ShardTimers) {
+        let deadlines = self.lanes.iter().filter_map(|it| self.deadline_of(it));
+        timers.set(ShardTimer::Scrub, deadlines.min());
+    }
+
+    /// Pauses a periodic lane after an operation. A slow disk lowers the rate.
+    fn pace(&mut self, now: Now, lane: usize, bytes: u64, started: Time) {
+        let lane = &mut self.lanes[lane];
+        if matches!(lane.work, LaneWork::Periodic { .. }) && 0 < self.rate {
+            let nanos = bytes.max(limits::SCRUB_OPERATION_BYTES) * 1_000_000_000 / self.rate;
+            let by_disk = now.mono.since(started) * limits::SCRUB_PAUSE_FACTOR;
+            let pause = by_disk
+                .min(limits::SCRUB_PAUSE)
+                .max(Duration::from_nanos(nanos));
+            lane.resume_at = now.mono.after(pause);
+        }
+    }
+
+    /// Takes the scan whose operation has completed. Returns its lane and the operation's start.
+    fn complete(&mut self, number: u64) -> (usize, Scan, Time) {
+        let is_its = |it: &Lane| it.in_flight.is_some_and(|(op, _)| op == number);
+        let at = self.lanes.iter().position(is_its);
+        let at = at.expect("an operation completes once");
+        let lane = &mut self.lanes[at];
+        let taken = lane.scan.take().zip(lane.in_flight.take());
+        let (scan, (_, started)) = taken.expect("an operation belongs to a scan");
+        (at, scan, started)
+    }
+}
+
+/// The scrubber, with the shared state that it needs.
+pub(crate) struct Scrubber<'a> {
+    pub state: &'a mut ScrubberState,
+    pub partitions: &'a mut Partitions,
+    pub dirs: &'a LogDirs,
+    pub operations: &'a mut Operations,
+    pub timers: &'a mut ShardTimers,
+}
+
+impl Scrubber<'_> {
+    /// Resumes the lanes whose pause has ended.
+    pub fn on_timer(&mut self, now: Now, fx: &mut ShardEffects) {
+        for at in 0..self.state.lanes.len() {
+            let deadline = self.state.deadline_of(&self.state.lanes[at]);
+            if deadline.is_none_or(|it| now.mono < it) {
+                continue;
+            }
+            let lane = &mut self.state.lanes[at];
+            let is_periodic = matches!(lane.work, LaneWork::Periodic { .. });
+            match lane.scan.take() {
+                _ if self.dirs[lane.dir].offline => lane.resume_at = Time::NEVER,
+                Some(scan) if is_periodic && self.state.rate == 0 => self.close(scan.file, fx),
+                Some(scan) => self.read(now, at, scan, fx),
+                None => self.begin(now, at, fx),
+            }
+        }
+        self.state.schedule(self.timers);
+    }
+
+    fn begin(&mut self, now: Now, at: usize, fx: &mut ShardEffects) {
+        let lane = &mut self.state.lanes[at];
+        // A search that finds nothing continues in a later turn.
+        lane.resume_at = now.mono.after_ms(1);
+        let next = match lane.work {
+            LaneWork::Periodic { .. } => self.next_in_pass(now, at, fx),
+            LaneWork::Urgent(_) => self.next_suspect(at),
+        };
+        if let Some((slot, (segment, verifier))) = next {
+            let scan = Scan {
+                slot,
+                generation: self.partitions.generation(slot),
+                segment,
+                file: self.operations.names.file(),
+                stage: ScanStage::Opening(Box::new(verifier)),
+                started: now.mono,
+            };
+            self.open(now, at, scan, segment.name(), fx);
+        }
+    }
+
+    fn next_suspect(&mut self, at: usize) -> Option<(u32, (SegmentFile, Verifier))> {
+        let lane = &mut self.state.lanes[at];
+        let LaneWork::Urgent(slots) = &mut lane.work else {
+            return None;
+        };
+        let slot = slots.pop_front()?;
+        let partition = self
+            .partitions
+            .get_mut(slot)
+            .filter(|it| it.dir == lane.dir)?;
+        let log = partition.open_log_mut()?;
+        let base = log.take_suspect()?;
+        slots.extend(log.has_suspects().then_some(slot));
+        let found = log.verify_from(base).filter(|(it, _)| it.base == base);
+        Some((slot, found?))
+    }
+
+    /// Searches one slice of the slots for the next segment of the pass.
+    fn next_in_pass(
+        &mut self,
+        now: Now,
+        at: usize,
+        fx: &ShardEffects,
+    ) -> Option<(u32, (SegmentFile, Verifier))> {
+        let first = self.random_start();
+        let lane = &mut self.state.lanes[at];
+        let LaneWork::Periodic { cursor, next_pass } = &mut lane.work else {
+            return None;
+        };
+        *cursor = cursor.or(first);
+        let Some((slot, from)) = cursor else {
+            lane.resume_at = now
+                .mono
+                .after_ms(limits::SCRUB_DELAY_MS.of(fx.switch()) as i64);
+            return None;
+        };
+        for _ in 0..limits::SLICE.of(fx.switch()) {
+            if self.partitions.bound() <= *slot {
+                // The first pass is partial, so the next one follows immediately.
+                self.state.passes += u64::from(*next_pass != Time::ZERO);
+                lane.resume_at = lane.resume_at.max(*next_pass);
+                let interval_ms = limits::SCRUB_INTERVAL_MS.of(fx.switch()) as i64;
+                *next_pass = now.mono.max(*next_pass).after_ms(interval_ms);
+                *cursor = Some((0, Offset(0)));
+                return None;
+            }
+            let partition = self.partitions.get(*slot).filter(|it| it.dir == lane.dir);
+            let log = partition.and_then(|it| it.open_log());
+            if let Some(found) = log.and_then(|it| it.verify_from(*from)) {
+                *from = found.0.base.plus(1);
+                return Some((*slot, found));
+            }
+            *slot += 1;
+            *from = Offset(0);
+        }
+        None
+    }
+
+    /// The start of the first pass, or `None` while the log that it has drawn is not open yet.
+    fn random_start(&self) -> Option<(u32, Offset)> {
+        let draw = self.state.draw;
+        let slot = ((draw >> 32) as u32).checked_rem(self.partitions.bound())?;
+        let base = |log: &Log| {
+            let count = (log.written().0 - log.local_start().0).unsigned_abs();
+            log.segment_base(log.local_start().plus((draw % count.max(1)) as i64))
+        };
+        match self
+            .partitions
+            .get(slot)
+            .filter(|it| it.is_available(self.dirs))
+        {
+            Some(partition) => Some((slot, base(partition.open_log()?).unwrap_or_default())),
+            None => Some((slot, Offset(0))),
+        }
+    }
+
+    /// Opens a file by its name. The log's own handle would hide that the name is missing.
+    fn open(&mut self, now: Now, at: usize, scan: Scan, name: Name, fx: &mut ShardEffects) {
+        let open = DiskOp::Open {
+            dir: scan.segment.dir,
+            name,
+            file: scan.file,
+            mode: Mode::Read,
+        };
+        self.issue(now, at, scan, open, fx);
+    }
+
+    fn issue(&mut self, now: Now, at: usize, scan: Scan, op: DiskOp, fx: &mut ShardEffects) {
+        let lane = &mut self.state.lanes[at];
+        let number = self.operations.disk(OpKind::Scrub(lane.dir), op, fx);
+        lane.in_flight = Some((number, now.mono));
+        lane.scan = Some(scan);
+    }
+
+    fn close(&mut self, file: File, fx: &mut ShardEffects) {
+        self.operations.disk(OpKind::Close, DiskOp::Close(file), fx);
+    }
+
+    /// The log of a scan, unless its result would be outdated.
+    fn log_of(&mut self, scan: &Scan) -> Option<&mut Log> {
+        if !self.partitions.is_current(scan.slot, scan.generation) {
+            return None;
+        }
+        let log = self.partitions[scan.slot].open_log_mut();
+        log.filter(|it| it.is_current(&scan.segment))
+    }
+
+    fn read(&mut self, now: Now, at: usize, mut scan: Scan, fx: &mut ShardEffects) {
+        let file = scan.file;
+        if self.log_of(&scan).is_none() {
+            sometimes!(
+                fx,
+                "a segment was deleted or replaced while it was scrubbed"
+            );
+            return self.close(file, fx);
+        }
+        let ScanStage::Paused(verifier) = scan.stage else {
+            unreachable!("a scan without an operation is paused");
+        };
+        let (position, len) = verifier.next_read().expect("a paused scan is incomplete");
+        scan.stage = ScanStage::Reading(verifier);
+        let read = DiskOp::ReadUncached {
+            file,
+            at: position,
+            len,
+        };
+        self.issue(now, at, scan, read, fx);
+    }
+
+    /// Handles a completed disk operation.
+    pub fn on_done(
+        &mut self,
+        now: Now,
+        number: u64,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) -> Option<ScrubResult> {
+        let (at, scan, started) = self.state.complete(number);
+        let bytes = match &result {
+            Ok(DiskOutput::Read(bytes)) => bytes.len() as u64,
+            _ => 0,
+        };
+        self.state.bytes += bytes;
+        self.state.pace(now, at, bytes, started);
+        let is_offline = self.dirs[self.state.lanes[at].dir].offline;
+        let outcome = (!is_offline).then(|| self.on_step(now, at, scan, result, fx));
+        self.state.schedule(self.timers);
+        outcome.flatten()
+    }
+
+    fn on_step(
+        &mut self,
+        now: Now,
+        at: usize,
+        mut scan: Scan,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) -> Option<ScrubResult> {
+        let is_current = self.log_of(&scan).is_some();
+        let stage = std::mem::replace(&mut scan.stage, ScanStage::Verifying);
+        match (stage, result) {
+            (ScanStage::Opening(verifier), Ok(_)) => {
+                scan.stage = ScanStage::Paused(verifier);
+                self.read(now, at, scan, fx);
+            }
+            (ScanStage::Opening(verifier), Err(Fault::Gone)) if is_current => {
+                scan.stage = ScanStage::Probing(verifier);
+                scan.file = self.operations.names.file();
+                let name = Name::new("partition.metadata").expect("the name is valid");
+                self.open(now, at, scan, name, fx);
+            }
+            (ScanStage::Opening(mut verifier), Err(Fault::Broken)) => {
+                verifier.on_missing("the file cannot be opened");
+                return self.finish(now, at, &scan, *verifier, fx);
+            }
+            (ScanStage::Probing(_), Err(Fault::Gone)) if is_current => {
+                return Some(ScrubResult::DirectoryMissing(scan.slot));
+            }
+            (ScanStage::Probing(mut verifier), Ok(_)) => {
+                self.close(scan.file, fx);
+                verifier.on_missing("the file is missing");
+                return self.finish(now, at, &scan, *verifier, fx);
+            }
+            (ScanStage::Reading(verifier), Ok(DiskOutput::Read(bytes))) => {
+                let lane = &mut self.state.lanes[at];
+                let number = self.operations.next_number();
+                let op = OpKind::Scrub(lane.dir).owner().op(number);
+                fx.work(op, LogJob::Verify(verifier, bytes));
+                lane.in_flight = Some((number, now.mono));
+                lane.scan = Some(scan);
+            }
+            (ScanStage::Reading(mut verifier), Err(Fault::Broken)) => {
+                sometimes!(fx, "a read of the scrubber failed");
+                verifier.on_unreadable();
+                return self.proceed(now, at, scan, verifier, fx);
+            }
+            // The next pass tries again.
+            (ScanStage::Reading(_), _) => self.close(scan.file, fx),
+            (_, _) => {}
+        }
+        None
+    }
+
+    /// Handles a verified chunk.
+    pub fn on_product(
+        &mut self,
+        now: Now,
+        number: u64,
+        verifier: Box<Verifier>,
+        fx: &mut ShardEffects,
+    ) -> Option<ScrubResult> {
+        let (at, scan, _) = self.state.complete(number);
+        let is_offline = self.dirs[self.state.lanes[at].dir].offline;
+        let outcome = (!is_offline).then(|| self.proceed(now, at, scan, verifier, fx));
+        self.state.schedule(self.timers);
+        outcome.flatten()
+    }
+
+    fn proceed(
+        &mut self,
+        now: Now,
+        at: usize,
+        mut scan: Scan,
+        verifier: Box<Verifier>,
+        fx: &mut ShardEffects,
+    ) -> Option<ScrubResult> {
+        if verifier.next_read().is_some() {
+            scan.stage = ScanStage::Paused(verifier);
+            self.state.lanes[at].scan = Some(scan);
+            return None;
+        }
+        sometimes!(fx, "the scrubber verified a segment");
+        self.close(scan.file, fx);
+        self.finish(now, at, &scan, *verifier, fx)
+    }
+
+    fn finish(
+        &mut self,
+        now: Now,
+        at: usize,
+        scan: &Scan,
+        it: Verifier,
+        fx: &mut ShardEffects,
+    ) -> Option<ScrubResult> {
+        let found = self.log_of(scan)?.on_verified(&scan.segment, it, fx);
+        if self.log_of(scan)?.deadline().is_some() {
+            self.partitions.mark_dirty(scan.slot);
+        }
+        let lane = &mut self.state.lanes[at];
+        if matches!(lane.work, LaneWork::Urgent(_)) && found.is_empty() {
+            // A reader that retries must not keep the disk busy.
+            let pause = now.mono.since(scan.started) * limits::RETRY_PAUSE_FACTOR;
+            lane.resume_at = now.mono.after(pause.max(limits::SCRUB_PAUSE));
+        }
+        Some(ScrubResult::Verified(scan.slot, scan.segment.base, found))
+    }
+}

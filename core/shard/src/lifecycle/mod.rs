@@ -1,0 +1,5 @@
+//! Opens the replicas, reports what startup has found, and closes them at shutdown.
+
+pub(crate) mod opener;
+pub(crate) mod shutdown;
+pub(crate) mod startup_report;

@@ -1,0 +1,77 @@
+//! Replaces an unusable replica of a replicated partition: its durable data is corrupt, or its disk
+//! is gone. Its earlier promises must stop counting first. Then it restarts empty and fetches
+//! everything from the leader.
+//!
+//! | replica | event | next |
+//! |---|---|---|
+//! | Unusable, Corrupt | detected | the same; the controller is notified that it is lost (`directory_assignments`) |
+//! | Unusable, Corrupt | the metadata marks it lost, it is in no ISR or ELR, and another node leads | Checking (its directory is renamed), then AwaitingName |
+//! | Unusable, Corrupt | no other replica can lead | unchanged |
+//!
+//! A replica is reset only while it is in neither the ISR nor the ELR.
+
+use ottla_machine::{Level, Now, sometimes};
+
+use super::Opener;
+use crate::ShardEffects;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::directory::DirectoryCheck;
+use crate::partition::sync::Unflushed;
+use crate::partition::{Partition, PartitionStage, Partitions};
+
+impl Partition {
+    /// Tells the operator that the replica is lost, and that no other one can lead.
+    pub fn report_irreplaceable(&mut self, fx: &mut ShardEffects) {
+        let text = format!(
+            "{}: this replica is lost and no other replica is eligible to lead, so its files \
+             are left unchanged. Restore its directory from a backup and restart the node, or \
+             elect a replica that may lack records (ottla cluster elect --unclean)",
+            self.dir_name
+        );
+        self.report_once(Level::Error, text, fx);
+    }
+}
+
+impl Opener {
+    /// Restarts a replica that the metadata marks as lost, if another node leads its partition.
+    pub fn replace_lost(
+        &mut self,
+        now: Now,
+        slot: u32,
+        partitions: &mut Partitions,
+        dirs: &mut LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &mut partitions[slot];
+        let has_other_leader =
+            partition.metadata.has_leader() && partition.metadata.leader != partition.node;
+        if !has_other_leader || partition.is_in_isr_or_elr() {
+            return partition.report_irreplaceable(fx);
+        }
+        sometimes!(fx, "a lost replica restarted empty");
+        partitions.renew(slot);
+        let owner = partitions.log_owner(slot);
+        let partition = &mut partitions[slot];
+        partition.is_replacement = true;
+        partition.names = self.file_names();
+        (partition.truncation, partition.before_reopening) = (None, None);
+        partition.remote_state = None;
+        // Offsets that were flushed are assigned again.
+        partition.unflushed = Unflushed::default();
+        partition.last_report.clear();
+        partition.failed_openings = 0;
+        partition.is_unrepairable = false;
+        let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
+        dir.checkpoints.forget(&partition.key());
+        if matches!(partition.stage, PartitionStage::Corrupt(_)) || self.found.contains_key(&name) {
+            let mut id = partition.id.topic_id.0;
+            // The replica may be lost again, so the new name includes the time.
+            id[8..].copy_from_slice(&now.wall.0.to_be_bytes());
+            partition.stage =
+                PartitionStage::Checking(DirectoryCheck::set_aside(owner, dir.dir, name, id, fx));
+        } else {
+            partition.stage = PartitionStage::AwaitingName;
+            self.claim_name(slot, partitions, dirs);
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Assigns directory names to replicas. A recreated topic has the name of its predecessor, so a
+//! replica waits until no other partition has that name, on disk or in a checkpoint.
+
+use std::ops::Bound;
+
+use ottla_log::files::aside_name;
+use ottla_machine::{DiskOp, Emit, Fault, LeaderEpoch, Level, Name, Now};
+
+use super::Opener;
+use crate::ShardEffects;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::{Partition, PartitionStage, Partitions};
+use crate::state::operations::{OpKind, Operations};
+use crate::state::settings::has_coordinator;
+
+impl Opener {
+    /// Registers a partition directory that startup found in log directory `dir`.
+    pub fn on_found(&mut self, name: Name, dir: usize) {
+        if let Some(other) = self.found.insert(name.clone(), dir) {
+            self.duplicates.entry(name).or_default().push(other);
+        }
+    }
+
+    /// The log directory that contains an unopened partition directory.
+    pub fn found_in(&self, name: &Name) -> Option<usize> {
+        self.found.get(name).copied()
+    }
+
+    /// The unopened directories in order, each with whether a replica has or wants its name.
+    pub fn unopened(&self, from: Bound<Name>) -> impl Iterator<Item = (&Name, bool)> {
+        self.found
+            .range((from, Bound::Unbounded))
+            .map(|(name, _)| (name, self.owners.contains_key(name)))
+    }
+
+    pub fn owner_of(&self, name: &Name) -> Option<u32> {
+        self.owners.get(name).copied()
+    }
+
+    /// For a partition found in multiple log directories, keeps the `assigned` one or else the
+    /// first, so that every startup selects the same. Renames the others.
+    pub fn set_duplicates_aside(
+        &mut self,
+        now: Now,
+        name: &Name,
+        assigned: Option<usize>,
+        dirs: &LogDirs,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
+        let (Some(mut all), Some(last)) = (self.duplicates.remove(name), self.found_in(name))
+        else {
+            return;
+        };
+        all.push(last);
+        let first = all.iter().copied().fold(last, usize::min);
+        let kept = assigned.filter(|dir| all.contains(dir)).unwrap_or(first);
+        self.found.insert(name.clone(), kept);
+        // The time makes the name differ from that of an earlier duplicate.
+        let unique = i128::from(now.wall.0).to_be_bytes();
+        for dir in all
+            .into_iter()
+            .filter(|dir| *dir != kept)
+            .map(|dir| &dirs[dir])
+        {
+            let stray = aside_name(name, &unique, "stray");
+            let text = format!(
+                "{name} exists in more than one log directory: renaming the one in {} to {stray}, \
+                 which is not used",
+                dir.name
+            );
+            fx.note(Level::Warn, text);
+            let (from, to) = ((dir.dir, name.clone()), (dir.dir, stray));
+            operations.disk(OpKind::SetAside, DiskOp::Rename { from, to }, fx);
+        }
+    }
+
+    /// Gives a replica its directory name and queues it, or makes it wait until the name is free.
+    pub fn claim_name(&mut self, slot: u32, partitions: &mut Partitions, dirs: &mut LogDirs) {
+        let partition = partitions.get_mut(slot);
+        let Some(partition) =
+            partition.filter(|it| matches!(it.stage, PartitionStage::AwaitingName))
+        else {
+            return; // it has its name, or its topic was deleted
+        };
+        let (name, key) = (partition.dir_name.clone(), partition.key());
+        if self.owner_of(&name).is_some_and(|owner| owner != slot) {
+            self.successors.entry(name).or_default().push(slot);
+            return;
+        }
+        let exists = self.found.contains_key(&name);
+        if !exists && !self.is_missing(partition, dirs) {
+            dirs[partition.dir].checkpoints.forget(&key);
+        }
+        if dirs[partition.dir].checkpoints.is_stale(&key) && !dirs[partition.dir].offline {
+            self.unsaved.insert(slot);
+            return dirs.request_checkpoint();
+        }
+        self.owners.insert(name, slot);
+        // A moved replica has no leader until its directory is reported, a replicated one may have
+        // to catch up, and a coordinator may have to complete open transactions.
+        let is_needed = partition.was_moved(dirs)
+            || partition.is_replicated()
+            || has_coordinator(&partition.topic);
+        if self.deferred_until.is_some() && exists && !is_needed {
+            self.deferred.push_back(slot);
+        } else {
+            self.queued.push_back(slot);
+        }
+        partition.stage = PartitionStage::Queued;
+        if !partition.parked.is_empty() || !partition.appends.is_empty() {
+            self.prioritize(slot, partition);
+        }
+    }
+
+    /// Whether a partition has no directory although it had records. Kafka's checkpoints name no
+    /// topic id, and after a crash may still describe an earlier topic with this name. Without an
+    /// inventory, they count then only if the partition may have moved to a failed log directory.
+    pub(super) fn is_missing(&self, partition: &Partition, dirs: &LogDirs) -> bool {
+        let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
+        let is_new = partition.metadata.leader_epoch == LeaderEpoch(0);
+        let durable_end = match partition.inventory_entry(dirs) {
+            Some(entry) => entry.log.end,
+            None if dirs.was_clean() || dirs.has_failed() && !is_new => offsets.recovery_point,
+            None => return false,
+        };
+        !self.found.contains_key(&partition.dir_name) && durable_end > offsets.log_start
+    }
+
+    /// Retries the replicas whose name was still in a checkpoint.
+    pub fn on_checkpoint_saved(&mut self, partitions: &mut Partitions, dirs: &mut LogDirs) {
+        for slot in std::mem::take(&mut self.unsaved) {
+            self.claim_name(slot, partitions, dirs);
+        }
+    }
+
+    /// Frees the old name of a deleted topic's directory, before the directory is removed.
+    pub fn on_renamed(
+        &mut self,
+        slot: u32,
+        to: Name,
+        partitions: &mut Partitions,
+        dirs: &mut LogDirs,
+    ) {
+        if let Some(partition) = partitions.get_mut(slot) {
+            let name = std::mem::replace(&mut partition.dir_name, to.clone());
+            self.owners.insert(to, slot);
+            self.release_name(slot, &name, partitions, dirs);
+        }
+    }
+
+    /// Forgets a replica that has left its slot, and frees its name.
+    pub fn on_freed(
+        &mut self,
+        slot: u32,
+        partition: &mut Partition,
+        partitions: &mut Partitions,
+        dirs: &mut LogDirs,
+    ) {
+        self.finish_opening(partition);
+        self.disk_full.remove(&slot);
+        self.release_name(slot, &partition.dir_name, partitions, dirs);
+    }
+
+    fn release_name(
+        &mut self,
+        slot: u32,
+        name: &Name,
+        partitions: &mut Partitions,
+        dirs: &mut LogDirs,
+    ) {
+        if self.owner_of(name) == Some(slot) {
+            self.owners.remove(name);
+            for successor in self.successors.remove(name).unwrap_or_default() {
+                self.claim_name(successor, partitions, dirs);
+            }
+        }
+    }
+}
+
+/// Logs the failure to rename a duplicate directory. The next startup tries again.
+pub(crate) fn report_set_aside(fault: Option<Fault>, fx: &mut ShardEffects) {
+    if let Some(fault) = fault {
+        let text =
+            format!("cannot rename a duplicate partition directory, which stays unused: {fault}");
+        fx.note(Level::Error, text);
+    }
+}

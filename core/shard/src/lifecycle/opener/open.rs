@@ -1,0 +1,202 @@
+//! Opens one replica: checks its directory, decides between a clean start and recovery, and creates
+//! its log.
+
+use ottla_log::{Log, Place, Start};
+use ottla_machine::{Emit, Fault, Level, Now, Spend, plant, sometimes};
+use ottla_replica::Replica;
+
+use super::{OpenFailure, Opener};
+use crate::log_dirs::checkpoints::CheckpointedOffsets;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::directory::{CheckOutcome, DirectoryCheck};
+use crate::partition::{PartitionStage, Partitions};
+use crate::{ShardEffects, limits};
+
+impl Opener {
+    /// Starts opening the next queued replica. Fails with its slot.
+    pub fn open_next(
+        &mut self,
+        now: Now,
+        partitions: &mut Partitions,
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) -> Result<(), (u32, OpenFailure)> {
+        let truncated = self.next_truncated();
+        let urgent = truncated.or_else(|| self.urgent.pop_front());
+        let Some(slot) = urgent.or_else(|| self.next_in_background()) else {
+            return Ok(());
+        };
+        let (owner, partition) = (partitions.log_owner(slot), partitions.get_mut(slot));
+        let Some(partition) = partition.filter(|it| matches!(it.stage, PartitionStage::Queued))
+        else {
+            return Ok(()); // it was also in the other queue, or its topic was deleted
+        };
+        fx.spend(Spend::Partitions, 1);
+        sometimes!(fx, "a log was opened while others were deferred", if !self.deferred.is_empty());
+        let (dir, name) = (&dirs[partition.dir], partition.dir_name.clone());
+        if dir.offline {
+            partitions.mark_dirty(slot);
+            return Ok(());
+        }
+        let openings = &mut self.by_dir[partition.dir];
+        if truncated.is_none() && !openings.has_capacity(self.switch) {
+            match urgent {
+                Some(_) => openings.waiting.push_front(slot),
+                None => openings.waiting.push_back(slot),
+            }
+            return Ok(());
+        }
+        partition.opening = true;
+        openings.count += 1;
+        if partition.is_replacement {
+            self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
+        } else if self.found.contains_key(&name) && partition.may_be_outdated_copy(dirs) {
+            return Err((slot, OpenFailure::Elsewhere));
+        } else if self.found.contains_key(&name) {
+            let topic_id = partition.id.topic_id.0;
+            let check =
+                DirectoryCheck::begin(owner, dir.dir, name, topic_id, &mut partition.names, fx);
+            partition.stage = PartitionStage::Checking(check);
+        } else if self.is_missing(partition, dirs) {
+            let why = format!(
+                "{name} is missing, but the log directory's checkpoints show that it had records; \
+                 restore the directory from a backup, or delete the topic"
+            );
+            return Err((slot, OpenFailure::Unusable(why)));
+        } else if partition.is_elsewhere(dirs) {
+            return Err((slot, OpenFailure::Elsewhere));
+        } else {
+            self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
+        }
+        Ok(())
+    }
+
+    /// Handles the progress of a replica's directory check.
+    pub fn on_checked(
+        &mut self,
+        now: Now,
+        slot: u32,
+        outcome: CheckOutcome,
+        partitions: &mut Partitions,
+        dirs: &mut LogDirs,
+        fx: &mut ShardEffects,
+    ) -> Result<(), OpenFailure> {
+        let partition = &mut partitions[slot];
+        let (dir, name, key) = (partition.dir, partition.dir_name.clone(), partition.key());
+        match outcome {
+            CheckOutcome::Pending => {}
+            CheckOutcome::Ours => {
+                self.found.remove(&name);
+                let offsets = dirs[dir].checkpoints.offsets_of(&key);
+                let (log_start, end) = (offsets.log_start, offsets.recovery_point);
+                // A directory that an operator moved here may come from an unclean shutdown.
+                let is_clean = dirs.was_clean()
+                    && !partition.was_moved(dirs)
+                    && partition.truncation.is_none();
+                let start = if std::mem::take(&mut partition.relocating) || is_clean {
+                    Start::Clean { log_start, end }
+                } else {
+                    plant!(fx, "durable-corruption-truncated" => let end = log_start);
+                    Start::Recover {
+                        from: end,
+                        log_start,
+                        show: false,
+                    }
+                };
+                self.open_log(now, slot, start, partitions, dirs, fx);
+            }
+            CheckOutcome::SetAside(stray) => {
+                partition.stage = PartitionStage::AwaitingName;
+                self.found.remove(&name);
+                self.finish_opening(partition);
+                let origin = match partition.is_replacement {
+                    true => "holds a lost replica that will be fetched again",
+                    false => "belongs to an earlier topic with this name",
+                };
+                let text =
+                    format!("directory {name} {origin}: renamed it to {stray}, which is not used");
+                fx.note(Level::Warn, text);
+                dirs[dir].checkpoints.forget(&key);
+                if partition.leaving {
+                    return Err(OpenFailure::Deleted);
+                }
+                self.claim_name(slot, partitions, dirs);
+            }
+            CheckOutcome::Untrusted(why) => {
+                return Err(OpenFailure::Unusable(format!(
+                    "{name}/partition.metadata is unusable ({why}); restore the file, or move the \
+                     directory away"
+                )));
+            }
+            CheckOutcome::Unreadable if partition.count_failed_opening() => {
+                return Err(OpenFailure::Transient(Fault::Broken));
+            }
+            CheckOutcome::Unreadable => {
+                let why = format!("cannot read {name}/partition.metadata: {}", Fault::Broken);
+                return Err(OpenFailure::Unusable(why));
+            }
+            CheckOutcome::Failed(Fault::Broken) => {
+                return Err(OpenFailure::DiskFailed(dir, format!("cannot read {name}")));
+            }
+            CheckOutcome::Failed(fault) => return Err(OpenFailure::Transient(fault)),
+        }
+        Ok(())
+    }
+
+    fn open_log(
+        &self,
+        now: Now,
+        slot: u32,
+        start: Start,
+        partitions: &mut Partitions,
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        let owner = partitions.log_owner(slot);
+        let partition = &mut partitions[slot];
+        let dir = &dirs[partition.dir];
+        let place = Place {
+            owner,
+            names: partition.names.clone(),
+            parent: dir.dir,
+            dir_name: partition.dir_name.clone(),
+            topic_id: partition.id.topic_id.0,
+        };
+        let offsets = match start {
+            Start::Absent => CheckpointedOffsets::default(),
+            _ => dir.checkpoints.offsets_of(&partition.key()),
+        };
+        partition.is_replacement = false;
+        let config = partition.log_config();
+        let mut log = match &mut partition.truncation {
+            Some(truncation) => {
+                truncation.started = true;
+                Log::open_truncated(place, config, start, truncation.target.end(), now, fx)
+            }
+            None => Log::open(place, config, start, now, fx),
+        };
+        if let Some(name) = partition.set_aside_name() {
+            log.set_aside_in(name);
+        }
+        let entry = partition.inventory_entry(dirs);
+        plant!(fx, "durable-corruption-truncated" => let entry = entry.filter(|_| false));
+        if let Some(entry) = entry {
+            log.check_against(entry.log.clone());
+        }
+        log.set_cleaned(offsets.cleaned);
+        if limits::OPEN_ATTEMPTS <= partition.failed_openings + 1 {
+            log.ignore_unreadable_files();
+        }
+        if let Some(state) = &partition.remote_state {
+            log.continue_after((**state).clone());
+        }
+        let mut high_watermark = offsets.high_watermark;
+        if let Some(before) = &partition.before_reopening {
+            high_watermark = before.high_watermark;
+            log.restore_uncommitted_markers(before.markers.clone());
+        }
+        let replica = Replica::new(log, self.promise, high_watermark);
+        partition.stage = PartitionStage::HasLog(Box::new(replica));
+        partitions.mark_dirty(slot);
+    }
+}

@@ -1,0 +1,140 @@
+//! Summarizes what startup found, with one log line for each kind of finding: open transactions,
+//! replicas in missing log directories, and directories that belong to no topic. The last are left
+//! in place; Kafka would rename them and would not serve them either.
+
+use std::fmt;
+use std::ops::Bound;
+
+use ottla_machine::{Emit, Level, Name, Spend};
+
+use super::opener::Opener;
+use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::Partition;
+use crate::state::metadata_cache::MetadataCache;
+use crate::{ShardEffects, limits};
+
+/// The findings so far.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StartupReport {
+    /// Partitions with a transaction that was open when the previous run ended.
+    open_transactions: Findings,
+    /// Partitions in a log directory that this node does not have now.
+    elsewhere: Findings,
+    logged: bool,
+    orphans: Findings,
+    /// The last directory that the scan for orphans has seen.
+    scanned: Option<Name>,
+    scan_done: bool,
+}
+
+/// A count, with the first few items by name.
+#[derive(Clone, Debug, Default)]
+struct Findings {
+    count: usize,
+    first: Vec<String>,
+}
+
+impl Findings {
+    fn add(&mut self, item: impl fmt::Display) {
+        self.count += 1;
+        if self.first.len() < limits::NAMED_DIRECTORIES {
+            self.first.push(item.to_string());
+        }
+    }
+
+    /// The count and the list of names, if there are findings.
+    fn summary(&self) -> Option<(usize, String)> {
+        (self.count > 0).then(|| (self.count, self.first.join(", ")))
+    }
+}
+
+impl StartupReport {
+    pub fn on_opened(&mut self, partition: &Partition) {
+        let unstable = partition
+            .replica()
+            .and_then(|it| it.log().first_unstable_offset());
+        if let Some(from) = unstable.filter(|_| !self.logged) {
+            self.open_transactions
+                .add(format_args!("{} from offset {from}", partition.dir_name));
+        }
+    }
+
+    /// Records a replica in a missing log directory, unless it will be fetched again.
+    pub fn on_elsewhere(&mut self, partition: &Partition, dirs: &LogDirs) {
+        if !partition.is_replicated() || partition.may_return(dirs) {
+            self.elsewhere.add(&partition.dir_name);
+        }
+    }
+
+    /// Whether the scan for orphans can continue. It needs a completely applied image.
+    pub fn has_work(&self, metadata: &MetadataCache) -> bool {
+        !self.scan_done && metadata.is_applied()
+    }
+
+    /// Scans one slice of the unopened directories for orphans, and logs them after the last one.
+    /// `copies` returns the orphans among the partial copies of moves.
+    pub fn scan_some(
+        &mut self,
+        metadata: &MetadataCache,
+        opener: &Opener,
+        copies: impl FnOnce() -> Vec<Name>,
+        fx: &mut ShardEffects,
+    ) {
+        if !self.has_work(metadata) {
+            return;
+        }
+        let from = self
+            .scanned
+            .take()
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        let (limit, mut seen) = (limits::SLICE.of(fx.switch()), 0);
+        for (name, is_claimed) in opener.unopened(from).take(limit) {
+            seen += 1;
+            if !is_claimed {
+                self.orphans.add(name);
+            }
+            self.scanned = Some(name.clone());
+        }
+        fx.spend(Spend::Partitions, seen);
+        self.scan_done = seen < limit;
+        if self.scan_done {
+            copies().into_iter().for_each(|it| self.orphans.add(it));
+        }
+        if let Some((count, names)) = self.orphans.summary().filter(|_| self.scan_done) {
+            let text = format!(
+                "{count} of the partition directories ({names}) belong to no topic of this \
+                 cluster. They are left in place. If the controllers were restored from a \
+                 backup, these may be the only copies of topics that were created after it: keep \
+                 them, and see docs/controllers.md. Otherwise, move them away if you do not need \
+                 them"
+            );
+            fx.note(Level::Warn, text);
+        }
+    }
+
+    /// Logs the findings about partitions. The caller waits until all logs are open.
+    pub fn log_once(&mut self, fx: &mut ShardEffects) {
+        if std::mem::replace(&mut self.logged, true) {
+            return;
+        }
+        if let Some((count, names)) = self.open_transactions.summary() {
+            let text = format!(
+                "a transaction was open at startup in {count} of the partitions ({names}); \
+                 read_committed consumers wait there until it commits, aborts or times out. If one \
+                 stays open, run `ottla doctor`"
+            );
+            // Not a warning: any restart can find transactions in flight.
+            fx.note(Level::Info, text);
+        }
+        if let Some((count, names)) = self.elsewhere.summary() {
+            let text = format!(
+                "{count} of the partitions ({names}) are assigned to a missing log directory and \
+                 are not served. Add that directory to log.dirs. Or stop the node, remove every \
+                 failed directory from log.dirs, and move the partition directories into another \
+                 one, with their lines of log-start-offset-checkpoint. To restart a partition \
+                 empty, create an empty directory with its name instead"
+            );
+            fx.note(Level::Error, text);
+        }
+    }
+}

@@ -1,0 +1,518 @@
+//! A log directory's checkpoints: Kafka's `recovery-point-`, `replication-`, `log-start-` and
+//! `cleaner-offset-checkpoint`, and Ottla's inventory. They are read once at startup. They are
+//! rewritten (`.tmp`, sync, rename) when due if an offset has changed, and at shutdown.
+//!
+//! | state | event | next |
+//! |---|---|---|
+//! | idle | due, and an offset changed | saving the first file that changed |
+//! | saving | replaced and durable | saving the next, or idle |
+//! | saving the inventory | the disk is full, and a deletion waits | removing it, then idle, still changed |
+//! | saving | a transient fault | idle, still changed: retried when due |
+//!
+//! Invariants
+//! - A recovery point is written only after everything below it is synced. The log reports it.
+//! - The inventory is written first, so it is never older than the other files. Its offsets have a
+//!   checksum, and take precedence.
+//! - A deleted topic's entry counts as on disk until a later save is durable. Until then no
+//!   partition of the same name is opened, because it would inherit the entry.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use ottla_log::checkpoint::{Offsets, RECOVERY_POINTS, parse_offsets, print_offsets};
+use ottla_log::inventory::{self, InventoryEntry, InventoryFile, Pins};
+use ottla_log::{Progress, Rewrite};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Offset, Spend, sometimes};
+use ottla_metadata::METADATA_TOPIC;
+
+use super::stored_inventory::{CheckpointKey, StoredInventory};
+use crate::PartitionId;
+use crate::state::operations::{OpKind, Operations};
+
+/// The files, in the order in which they are read.
+pub(crate) const FILES: [&str; 6] = [
+    RECOVERY_POINTS,
+    "replication-offset-checkpoint",
+    "log-start-offset-checkpoint",
+    "cleaner-offset-checkpoint",
+    "remote-deletion-checkpoint",
+    inventory::FILE,
+];
+const RECOVERY: usize = 0;
+const REPLICATION: usize = 1;
+const START: usize = 2;
+const CLEANER: usize = 3;
+/// The partitions of deleted topics that may still have remote objects, by topic id. Only a broker
+/// with an object store reads or writes this file.
+pub(crate) const PURGING: usize = 4;
+pub(crate) const INVENTORY: usize = 5;
+
+/// The files that a save covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SaveScope {
+    Inventory,
+    All,
+}
+
+/// The checkpointed offsets of one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CheckpointedOffsets {
+    /// The offset below which all records are durable.
+    pub recovery_point: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The offset below which the log is compacted.
+    pub cleaned: Offset,
+}
+
+/// The checkpoints of one directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Checkpoints {
+    offsets: [Offsets; INVENTORY],
+    inventory: StoredInventory,
+    /// Whether the inventory on disk was adopted at startup.
+    has_current_inventory: bool,
+    changed: [bool; FILES.len()],
+    /// Removed entries that may still be on disk, each with the number of saves started before its
+    /// removal.
+    stale: BTreeMap<CheckpointKey, u64>,
+    begun: u64,
+    /// The newest save that is durable.
+    ended: u64,
+    saving: Option<Save>,
+}
+
+/// A save in progress.
+#[derive(Clone, Debug)]
+struct Save {
+    /// The log directory's index and handle.
+    at: (usize, Dir),
+    /// The files that are not replaced yet, with their contents.
+    files: VecDeque<(usize, Bytes)>,
+    /// Whether it covers every file that had changed.
+    is_complete: bool,
+    step: SaveStep,
+}
+
+#[derive(Clone, Debug)]
+enum SaveStep {
+    Replacing(Rewrite),
+    /// The operation with this number removes the inventory.
+    Removing(u64),
+    /// The operation with this number makes that removal durable.
+    SyncingRemoval(u64),
+}
+
+impl Checkpoints {
+    /// Loads the contents of one file, in the order of [`FILES`]. Fails if they are corrupt.
+    pub fn load(&mut self, file: usize, bytes: &[u8]) -> Result<(), String> {
+        if file == INVENTORY {
+            return self.load_inventory(bytes);
+        }
+        if file == RECOVERY {
+            self.inventory.on_recovery_points_stored(bytes);
+        }
+        self.offsets[file] = parse_offsets(bytes).map_err(|why| why.to_string())?;
+        Ok(())
+    }
+
+    /// Handles a file that does not exist.
+    pub fn on_absent(&mut self, file: usize) {
+        if file == RECOVERY {
+            self.inventory.on_recovery_points_stored(&[]);
+        }
+    }
+
+    /// Handles a file that exists, but is not loaded.
+    pub fn on_ignored(&mut self, file: usize) {
+        if file == INVENTORY {
+            self.distrust_inventory();
+        }
+    }
+
+    fn load_inventory(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let found = InventoryFile::parse(bytes).map_err(|why| why.to_string())?;
+        self.has_current_inventory = self.inventory.adopt(found);
+        self.changed[INVENTORY] |= !self.has_current_inventory;
+        Ok(())
+    }
+
+    /// Whether this release was the last program to change the log directory.
+    pub fn has_current_inventory(&self) -> bool {
+        self.has_current_inventory
+    }
+
+    /// Ignores the inventory on disk, and replaces it at the next save.
+    pub fn distrust_inventory(&mut self) {
+        self.inventory.discard();
+        self.has_current_inventory = false;
+        self.changed[INVENTORY] = true;
+    }
+
+    /// Takes the offsets from the inventory, once all files are loaded.
+    pub fn apply_inventory(&mut self) {
+        let entries = self.inventory.entries();
+        let copies = entries.map(|(key, it)| (key.clone(), offsets_in(it)));
+        for (key, offsets) in copies.collect::<Vec<_>>() {
+            self.set_inventoried(&key, offsets);
+        }
+    }
+
+    /// A partition's checkpointed offsets.
+    pub fn offsets_of(&self, key: &CheckpointKey) -> CheckpointedOffsets {
+        let of = |file: usize| Offset(self.offsets[file].get(key).copied().unwrap_or(0).max(0));
+        CheckpointedOffsets {
+            recovery_point: of(RECOVERY),
+            high_watermark: of(REPLICATION),
+            log_start: of(START),
+            cleaned: of(CLEANER),
+        }
+    }
+
+    /// A replica's entry in the inventory, unless that describes another topic with its name.
+    pub fn entry(&self, key: &CheckpointKey, id: PartitionId) -> Option<&InventoryEntry> {
+        let entry = self.inventory.entry(key);
+        entry.filter(|it| it.topic_id == id.topic_id.0)
+    }
+
+    /// The segments of a replica that a stored inventory may list.
+    pub fn pins(&self, key: &CheckpointKey) -> Pins {
+        self.inventory.pins(key)
+    }
+
+    /// Sets a replica's recovery point and its entry in the inventory.
+    pub fn put(&mut self, key: &CheckpointKey, recovery_point: Offset, entry: InventoryEntry) {
+        self.set(RECOVERY, key, Some(recovery_point.0));
+        self.set_inventoried(key, offsets_in(&entry));
+        self.changed[INVENTORY] |= self.inventory.put(key, entry);
+    }
+
+    /// Sets the offsets of which the inventory has a copy.
+    fn set_inventoried(&mut self, key: &CheckpointKey, offsets: CheckpointedOffsets) {
+        self.set(REPLICATION, key, Some(offsets.high_watermark.0));
+        // As in Kafka, these two files omit offset 0.
+        for (file, offset) in [(START, offsets.log_start), (CLEANER, offsets.cleaned)] {
+            self.set(file, key, Some(offset.0).filter(|offset| *offset > 0));
+        }
+    }
+
+    /// Removes the inventory's entry for a replica that is in another log directory.
+    pub fn remove_entry(&mut self, key: &CheckpointKey) {
+        self.changed[INVENTORY] |= self.inventory.remove(key);
+    }
+
+    /// Records that the metadata log is durable below `to`. It has no other offset here, and Kafka
+    /// leaves this one alone.
+    pub fn put_metadata(&mut self, to: Offset) {
+        self.set(RECOVERY, &(METADATA_TOPIC.to_owned(), 0), Some(to.0));
+    }
+
+    /// Records whether the remote objects of a deleted topic's partition are still to be deleted.
+    pub fn set_purging(&mut self, id: PartitionId, is_purging: bool) {
+        let key = (id.topic_id.to_string(), id.index);
+        self.set(PURGING, &key, is_purging.then_some(0));
+    }
+
+    /// The partitions whose remote objects are still to be deleted.
+    pub fn purging(&self) -> impl Iterator<Item = PartitionId> {
+        self.offsets[PURGING].keys().filter_map(|(id, index)| {
+            let (topic_id, index) = (id.parse().ok()?, *index);
+            Some(PartitionId { topic_id, index })
+        })
+    }
+
+    /// Removes a partition. Its entry is stale until a later save is durable.
+    pub fn forget(&mut self, key: &CheckpointKey) {
+        let is_listed = self.offsets.iter().any(|offsets| offsets.contains_key(key));
+        if is_listed || self.inventory.entry(key).is_some() {
+            self.stale.insert(key.clone(), self.begun);
+        }
+        self.remove_entry(key);
+        for file in 0..PURGING {
+            self.set(file, key, None);
+        }
+    }
+
+    fn set(&mut self, file: usize, key: &CheckpointKey, to: Option<i64>) {
+        let offsets = &mut self.offsets[file];
+        if offsets.get(key).copied() != to {
+            self.changed[file] = true;
+            match to {
+                Some(to) => offsets.insert(key.clone(), to),
+                None => offsets.remove(key),
+            };
+        }
+    }
+
+    /// Whether an entry of an earlier partition with this name may still be on disk.
+    pub fn is_stale(&self, key: &CheckpointKey) -> bool {
+        self.stale.contains_key(key)
+    }
+
+    /// Whether anything is stale: the next save should not wait.
+    pub fn has_stale(&self) -> bool {
+        !self.stale.is_empty()
+    }
+
+    /// Whether a file is being replaced.
+    pub fn is_saving(&self) -> bool {
+        self.saving.is_some()
+    }
+
+    /// Whether there is something to save.
+    pub fn has_changed(&self) -> bool {
+        self.changed.contains(&true)
+    }
+
+    pub fn has_changed_inventory(&self) -> bool {
+        self.changed[INVENTORY]
+    }
+
+    /// The size of the inventory when it was last written.
+    pub fn inventory_bytes(&self) -> usize {
+        self.inventory.bytes()
+    }
+
+    /// Starts replacing the changed files of the log directory with this index and handle. Returns
+    /// whether the scope has any.
+    pub fn save(
+        &mut self,
+        scope: SaveScope,
+        at: (usize, Dir),
+        operations: &mut Operations,
+        fx: &mut impl Emit,
+    ) -> bool {
+        assert!(self.saving.is_none(), "one save at a time");
+        let mut files = VecDeque::new();
+        if scope == SaveScope::All {
+            for file in 0..INVENTORY {
+                if std::mem::take(&mut self.changed[file]) {
+                    files.push_back((file, Bytes::from(print_offsets(&self.offsets[file]))));
+                }
+            }
+        }
+        if let Some((RECOVERY, bytes)) = files.front() {
+            self.inventory.on_recovery_points_printed(bytes);
+            self.changed[INVENTORY] = true;
+        }
+        if std::mem::take(&mut self.changed[INVENTORY]) {
+            files.push_front((INVENTORY, Bytes::from(self.inventory.print())));
+        }
+        let Some(first) = files.front() else {
+            return false;
+        };
+        self.begun += 1;
+        self.saving = Some(Save {
+            at,
+            step: replace(first, at, operations, fx),
+            files,
+            is_complete: !self.has_changed(),
+        });
+        true
+    }
+
+    /// Handles a completed operation. Returns the result of the save once it has ended.
+    /// `frees_space` is whether a deletion waits for it.
+    pub fn on_done(
+        &mut self,
+        (seq, result): (u64, Result<DiskOutput, Fault>),
+        frees_space: bool,
+        operations: &mut Operations,
+        fx: &mut impl Emit,
+    ) -> Option<Result<(), Fault>> {
+        let save = self.saving.as_mut()?;
+        let (at, dir) = save.at;
+        let is_inventory = matches!(save.files.front(), Some((INVENTORY, _)));
+        let progress = match &mut save.step {
+            SaveStep::Replacing(rewrite) if rewrite.owns(seq) => rewrite.on_done(seq, result, fx),
+            SaveStep::Removing(number) if *number == seq && result.is_ok() => {
+                save.step =
+                    SaveStep::SyncingRemoval(issue(DiskOp::SyncDir(dir), at, operations, fx));
+                return None;
+            }
+            SaveStep::Removing(number) | SaveStep::SyncingRemoval(number) if *number == seq => {
+                if result.is_ok() {
+                    self.inventory.on_replaced();
+                }
+                return Some(Err(self.fail(result.err().unwrap_or(Fault::Full))));
+            }
+            _ => return None, // the Close of a failed save
+        };
+        match progress {
+            Progress::Pending => None,
+            Progress::Done => self.on_file_replaced(operations, fx),
+            // Removing the old file needs no space, and lets retention free some.
+            Progress::Failed(Fault::Full) if is_inventory && frees_space => {
+                sometimes!(fx, "a full disk removed the inventory");
+                let name = file_name(INVENTORY);
+                save.step =
+                    SaveStep::Removing(issue(DiskOp::Remove { dir, name }, at, operations, fx));
+                None
+            }
+            Progress::Failed(fault) => Some(Err(self.fail(fault))),
+        }
+    }
+
+    fn on_file_replaced(
+        &mut self,
+        operations: &mut Operations,
+        fx: &mut impl Emit,
+    ) -> Option<Result<(), Fault>> {
+        let save = self.saving.as_mut().expect("a save is in progress");
+        match save.files.pop_front() {
+            Some((INVENTORY, _)) => self.inventory.on_replaced(),
+            Some((RECOVERY, bytes)) => self.inventory.on_recovery_points_stored(&bytes),
+            _ => {}
+        }
+        if let Some(next) = save.files.front() {
+            save.step = replace(next, save.at, operations, fx);
+            return None;
+        }
+        if save.is_complete {
+            let begun = self.begun;
+            self.ended = begun;
+            self.stale.retain(|_, before| *before >= begun);
+        }
+        self.saving = None;
+        // Without changes, the files match this state and no further save will come.
+        if !self.has_changed() {
+            self.stale.clear();
+        }
+        Some(Ok(()))
+    }
+
+    /// Ends the save. The next one repeats its remaining files.
+    fn fail(&mut self, fault: Fault) -> Fault {
+        let save = self.saving.take().expect("a save is in progress");
+        for (file, _) in save.files {
+            self.changed[file] = true;
+        }
+        fault
+    }
+
+    /// The save that will make the current offsets durable, or `None` if they already are.
+    pub fn next_save(&self) -> Option<u64> {
+        match (self.has_changed(), self.is_saving()) {
+            (true, _) => Some(self.begun + 1),
+            (false, true) => Some(self.begun),
+            (false, false) => None,
+        }
+    }
+
+    /// The newest save that is durable.
+    pub fn ended(&self) -> u64 {
+        self.ended
+    }
+
+    /// Whether that save is durable, or unnecessary because an earlier one covered it.
+    pub fn has_saved(&self, save: u64) -> bool {
+        save <= self.ended || self.next_save().is_none()
+    }
+
+    /// Panics if an invariant is violated.
+    pub fn check(&self) {
+        self.inventory.check();
+        for (key, before) in &self.stale {
+            assert!(
+                *before <= self.begun,
+                "{key:?} became stale in a save that has not started"
+            );
+        }
+    }
+}
+
+pub(crate) fn file_name(file: usize) -> Name {
+    Name::new(FILES[file]).expect("the constant is a valid file name")
+}
+
+/// The offsets of which an entry has a copy.
+fn offsets_in(entry: &InventoryEntry) -> CheckpointedOffsets {
+    CheckpointedOffsets {
+        recovery_point: Offset(0),
+        high_watermark: entry.high_watermark,
+        log_start: entry.log_start,
+        cleaned: entry.cleaned,
+    }
+}
+
+/// Starts replacing one file.
+fn replace(
+    (file, bytes): &(usize, Bytes),
+    (at, dir): (usize, Dir),
+    operations: &mut Operations,
+    fx: &mut impl Emit,
+) -> SaveStep {
+    fx.spend(Spend::Bytes, bytes.len());
+    let owner = OpKind::Checkpoint(at).owner();
+    let number = operations.reserve(Rewrite::SEQS);
+    let name = file_name(*file);
+    let names = &mut operations.names;
+    SaveStep::Replacing(Rewrite::begin(
+        owner,
+        number,
+        dir,
+        name,
+        bytes.clone(),
+        names,
+        fx,
+    ))
+}
+
+/// Issues an operation of the save in log directory `at`, and returns its number.
+fn issue(op: DiskOp, at: usize, operations: &mut Operations, fx: &mut impl Emit) -> u64 {
+    let number = operations.next_number();
+    fx.disk(OpKind::Checkpoint(at).owner().op(number), op);
+    number
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_machine::{Effect, Effects};
+
+    use super::*;
+    use crate::Shard;
+
+    /// Saves the files that changed; `meanwhile` happens when the first is being replaced.
+    fn save(of: &mut Checkpoints, scope: SaveScope, meanwhile: fn(&mut Checkpoints)) {
+        let mut fx: Effects<Shard> = Effects::new();
+        let mut operations = Operations::default();
+        assert!(of.save(scope, (0, Dir(0)), &mut operations, &mut fx));
+        meanwhile(of);
+        while of.is_saving() {
+            for effect in fx.drain().collect::<Vec<_>>() {
+                if let Effect::Disk(op, _) = effect {
+                    let done = (op.seq, Ok(DiskOutput::Done));
+                    of.on_done(done, false, &mut operations, &mut fx);
+                }
+            }
+        }
+    }
+
+    fn key() -> CheckpointKey {
+        ("t".to_owned(), 0)
+    }
+
+    #[test]
+    fn entry_removed_during_a_save_needs_another_save() {
+        let mut of = Checkpoints::default();
+        of.put(&key(), Offset(0), InventoryEntry::default());
+        save(&mut of, SaveScope::All, |of| of.forget(&key()));
+        assert!(of.is_stale(&key()) && of.has_changed());
+        save(&mut of, SaveScope::All, |_| {});
+        assert!(!of.is_stale(&key()));
+    }
+
+    #[test]
+    fn save_of_the_inventory_alone_does_not_count_for_the_other_files() {
+        let mut of = Checkpoints::default();
+        of.put(&key(), Offset(0), InventoryEntry::default());
+        of.forget(&key());
+        let awaited = of.next_save().expect("the files have changed");
+        save(&mut of, SaveScope::Inventory, |_| {});
+        assert!(of.is_stale(&key()) && !of.has_saved(awaited));
+        save(&mut of, SaveScope::All, |_| {});
+        assert!(!of.is_stale(&key()) && of.has_saved(awaited));
+    }
+}

@@ -1,0 +1,9 @@
+//! The log directories, and what each has once for all its logs: checkpoints, an inventory, a
+//! journal and disk space.
+
+pub(crate) mod checkpoints;
+pub(crate) mod disk_space;
+pub(crate) mod files_to_close;
+pub(crate) mod journals;
+pub(crate) mod log_dir;
+pub(crate) mod stored_inventory;

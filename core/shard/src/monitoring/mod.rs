@@ -1,0 +1,5 @@
+//! Read-only reports on a shard: metrics, memory use, and views for its owner and the simulator.
+
+pub(crate) mod memory;
+pub(crate) mod metrics;
+pub(crate) mod view;

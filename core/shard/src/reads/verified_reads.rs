@@ -1,0 +1,114 @@
+//! Verifies a file range before a query returns it, because no other code sees the bytes of such a
+//! range. `partition::read` decides which ranges need this.
+//!
+//! | a verification | event | next |
+//! |---|---|---|
+//! | waiting | fewer than [`limits::VERIFIED_READS`] run in its log directory | reading |
+//! | reading | a chunk | verifying, in a job |
+//! | reading, verifying | the range is incomplete and no corruption is found | reading |
+//! | reading, verifying | otherwise | (the query is executed again) |
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_log::{LogJob, Verifier};
+use ottla_machine::{DiskOp, DiskOutput, Fault, File};
+
+use crate::partition::Partitions;
+use crate::partition::query::PendingQuery;
+use crate::state::operations::{OpKind, Operations};
+use crate::{ShardEffects, limits};
+
+/// A query that waits for the verification of a file range.
+#[derive(Clone, Debug)]
+pub(crate) struct UnverifiedRead {
+    pub slot: u32,
+    pub dir: usize,
+    pub query: PendingQuery,
+    pub file: File,
+    pub position: u64,
+}
+
+/// A verification that has ended. It has no verifier if the log has closed the file.
+pub(crate) type VerifiedRead = (UnverifiedRead, Option<Box<Verifier>>);
+
+/// The verifications in progress.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VerifiedReads {
+    /// By log directory, so that a slow disk delays only its own readers.
+    waiting: BTreeMap<usize, VecDeque<(UnverifiedRead, Box<Verifier>)>>,
+    /// By the number of the operation. A job owns its verifier.
+    running: BTreeMap<u64, VerifiedRead>,
+}
+
+impl VerifiedReads {
+    pub fn add(&mut self, read: UnverifiedRead, verifier: Box<Verifier>) {
+        let waiting = self.waiting.entry(read.dir).or_default();
+        waiting.push_back((read, verifier));
+    }
+
+    /// Starts reads in a log directory until a verification ends or no more may start.
+    pub fn advance(
+        &mut self,
+        dir: usize,
+        is_usable: bool,
+        partitions: &Partitions,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) -> Option<VerifiedRead> {
+        while self.running.values().filter(|it| it.0.dir == dir).count() < limits::VERIFIED_READS {
+            let Some((read, verifier)) = self.waiting.get_mut(&dir)?.pop_front() else {
+                self.waiting.remove(&dir);
+                break;
+            };
+            let file = read.file;
+            let log = partitions.get(read.slot).and_then(|it| it.open_log());
+            if !is_usable || log.is_none_or(|it| it.segment_of(file).is_none()) {
+                return Some((read, None));
+            }
+            let Some((at, len)) = verifier.next_read() else {
+                return Some((read, Some(verifier)));
+            };
+            let op = DiskOp::Read { file, at, len };
+            let number = operations.disk(OpKind::VerifiedRead(dir), op, fx);
+            self.running.insert(number, (read, Some(verifier)));
+        }
+        None
+    }
+
+    /// Handles a completed read. Returns the query if it has to start again.
+    pub fn on_read(
+        &mut self,
+        number: u64,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut ShardEffects,
+    ) -> Option<VerifiedRead> {
+        let running = self.running.remove(&number);
+        let (read, verifier) = running.expect("an operation completes once");
+        let mut verifier = verifier.expect("no job owns the verifier during a read");
+        match result {
+            Ok(DiskOutput::Read(bytes)) => {
+                let op = OpKind::VerifiedRead(read.dir).owner().op(number);
+                fx.work(op, LogJob::Verify(verifier, bytes));
+                self.running.insert(number, (read, None));
+            }
+            // The driver reopens a file by its name, which may be missing by now.
+            Err(Fault::Broken | Fault::Gone) => {
+                verifier.on_unreadable();
+                self.resume(read, verifier);
+            }
+            _ => return Some((read, None)),
+        }
+        None
+    }
+
+    /// Handles a verified chunk.
+    pub fn on_product(&mut self, number: u64, verifier: Box<Verifier>) {
+        let (read, _) = self.running.remove(&number).expect("a job completes once");
+        self.resume(read, verifier);
+    }
+
+    fn resume(&mut self, read: UnverifiedRead, verifier: Box<Verifier>) {
+        let waiting = self.waiting.entry(read.dir).or_default();
+        waiting.push_front((read, verifier));
+    }
+}

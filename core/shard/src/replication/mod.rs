@@ -1,0 +1,5 @@
+//! Replication between brokers: the follower's fetches and truncations, and the leader's ISR.
+
+pub(crate) mod fetchers;
+pub(crate) mod isr;
+pub(crate) mod truncations;

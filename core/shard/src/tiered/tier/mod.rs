@@ -1,0 +1,460 @@
+//! The remote state of one replica, and its requests for the manifest. It has one call in flight.
+//!
+//! | role | state | event | next |
+//! |---|---|---|---|
+//! | leader | unclaimed | the manifest is read, reconciled, and written with this epoch | claimed |
+//! | leader | unclaimed | the manifest has a later epoch | unclaimed, after a backoff |
+//! | leader | claimed | an upload has finished, or records have expired | claimed, once the manifest is written |
+//! | leader | claimed | a write of the manifest fails | unclaimed, after a backoff |
+//! | follower | | a reader or local retention needs the manifest | it is read |
+//! | follower | | its leader has deleted the next record locally | the log restarts after the manifest |
+//!
+//! Invariants
+//! - Conditional writes: the manifest is only ever written on the condition that it is unchanged.
+//! - Fenced retries: a failed write may still take effect. The leader therefore deletes nothing
+//!   until another write has succeeded, which invalidates the failed one's condition.
+//! - Objects last: the log start offset advances, then the manifest, and then objects are deleted.
+
+mod leader;
+
+use bytes::Bytes;
+use ottla_log::remote::{Manifest, RemoteSegment, SegmentIndex, manifest_key};
+use ottla_log::{Log, RemoteState};
+use ottla_machine::{
+    LeaderEpoch, Now, Offset, Rng, StoreOp, StoreOutput, Time, Version, sometimes,
+};
+use ottla_metadata::Image;
+use ottla_metadata::config::TieringConfig;
+
+use super::requests::{Backoff, Caller, Requests, TaskSettings};
+use super::sweep::Sweep;
+use super::upload::Upload;
+use crate::partition::Partition;
+use crate::partition::query::PendingQuery;
+use crate::state::throttle::Throttle;
+use crate::{PartitionId, ShardEffects, limits};
+
+/// A step that the shard takes for a tiered replica.
+#[derive(Clone, Debug)]
+pub(crate) enum TierAction {
+    /// Execute this read of the local log.
+    Read(PendingQuery),
+    /// Retry the readers that wait for the manifest.
+    WakeReaders,
+    /// Run local retention, because more records are uploaded.
+    Retain,
+    /// Announce and checkpoint a higher log start offset.
+    StartAdvanced,
+    /// Empty the log, give it this start offset, and continue after its remote records.
+    Restart(Offset, Option<RemoteState>),
+    /// Start leading a restored partition.
+    Lead,
+}
+
+/// The state that a tier borrows for one visit. The partition's log is open.
+pub(super) struct Visit<'a> {
+    pub now: Now,
+    pub partition: &'a mut Partition,
+    pub config: &'a TieringConfig,
+    pub image: &'a Image,
+    pub settings: &'a TaskSettings,
+    pub requests: &'a mut Requests,
+    pub quota: &'a mut Throttle,
+    pub rng: &'a mut Rng,
+    pub may_upload: bool,
+    pub fx: &'a mut ShardEffects,
+    pub actions: Vec<TierAction>,
+    /// The time of the next visit, unless an operation completes earlier.
+    pub wake_at: Time,
+    pub blocker: Option<Blocker>,
+}
+
+impl Visit<'_> {
+    fn log(&self) -> &Log {
+        let replica = self.partition.replica();
+        replica.expect("a visited partition has a log").log()
+    }
+
+    fn log_mut(&mut self) -> &mut Log {
+        let replica = self.partition.replica_mut();
+        replica.expect("a visited partition has a log").log_mut()
+    }
+
+    fn wake_by(&mut self, at: Time) {
+        self.wake_at = self.wake_at.min(at);
+    }
+
+    /// The time between two periodic visits.
+    fn interval_ms(&self) -> i64 {
+        let for_uploads = (self.config.max_wait_ms / 4).max(limits::MIN_TIER_INTERVAL_MS);
+        self.settings.interval_ms.min(for_uploads)
+    }
+}
+
+/// The shared resource that a tier waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Blocker {
+    Requests,
+    Uploads,
+}
+
+/// The purpose of the call in flight.
+#[derive(Clone, Debug)]
+enum Call {
+    Manifest,
+    /// The manifest in this directory, from which the topic is restored from this epoch on.
+    Source(String, LeaderEpoch),
+    /// A write of this manifest, which no longer lists these segments.
+    Commit(Box<Manifest>, Vec<RemoteSegment>),
+    /// The index of the last segment, for its producer state.
+    Producers(RemoteSegment, Purpose),
+    List,
+    Delete,
+}
+
+/// The use of the producer state at the end of the manifest.
+#[derive(Clone, Copy, Debug)]
+enum Purpose {
+    Restart,
+    /// An upload up to this offset.
+    Upload(Offset),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Tier {
+    id: PartitionId,
+    pub dir: String,
+    /// The epoch in which this node leads, and whether tiering is enabled.
+    term: (Option<LeaderEpoch>, bool),
+    pub manifest: Option<Manifest>,
+    /// The manifest's version, while this leader has claimed it.
+    version: Option<Version>,
+    call: Option<(u64, Call)>,
+    result: Option<Result<StoreOutput, String>>,
+    pub upload: Option<Upload>,
+    sweep: Sweep,
+    pub backoff: Backoff,
+    pub failure: Option<String>,
+    /// The number of consecutive reads that found no valid index.
+    bad_indexes: u8,
+    pub wants_manifest: bool,
+    pub wants_restart: bool,
+    /// The earliest time at which the manifest is read again without a reader that needs it.
+    refresh_at: Time,
+    /// Since when committed records wait for their upload.
+    pending_since: Option<Time>,
+    /// Since when an upload is due without one completing.
+    due_since: Option<Time>,
+}
+
+impl Tier {
+    pub fn new(id: PartitionId, dir: String) -> Tier {
+        Tier {
+            id,
+            dir,
+            term: (None, false),
+            manifest: None,
+            version: None,
+            call: None,
+            result: None,
+            upload: None,
+            sweep: Sweep::default(),
+            backoff: Backoff::default(),
+            failure: None,
+            bad_indexes: 0,
+            wants_manifest: false,
+            wants_restart: false,
+            refresh_at: Time::ZERO,
+            pending_since: None,
+            due_since: None,
+        }
+    }
+
+    /// Starts from scratch if the role has changed, or tiering was turned on or off.
+    pub fn on_role(&mut self, partition: &Partition, config: &TieringConfig) {
+        let metadata = &partition.metadata;
+        let epoch = partition
+            .may_write_manifest()
+            .then_some(metadata.leader_epoch);
+        if self.term != (epoch, config.is_enabled) {
+            let is_valid = config.is_enabled && self.term.1;
+            *self = Tier {
+                term: (epoch, config.is_enabled),
+                manifest: self.manifest.take().filter(|_| is_valid),
+                wants_manifest: self.wants_manifest && is_valid,
+                ..Tier::new(self.id, std::mem::take(&mut self.dir))
+            };
+        }
+    }
+
+    /// A new leader counts from its election, but has no lag if the manifest lists all records.
+    pub fn upload_lag_ms(&self, now: Time, log: &Log) -> i64 {
+        let is_pending = || (self.manifest.as_ref()).is_none_or(|it| it.end() < log.assigned());
+        let since = self.due_since.filter(|_| is_pending());
+        since.map_or(0, |since| now.since(since).as_millis() as i64)
+    }
+
+    /// Whether it counts toward the limit of concurrent uploads. A finished upload whose manifest
+    /// cannot be written does not, so that it cannot stall other partitions.
+    pub fn is_uploading(&self) -> bool {
+        let is_stuck = |it: &Upload| self.failure.is_some() && it.finished().is_some();
+        self.upload.as_ref().is_some_and(|it| !is_stuck(it))
+            || matches!(self.call, Some((_, Call::Producers(_, Purpose::Upload(_)))))
+    }
+
+    /// Stores the result of a call for the next visit, unless the role has changed since.
+    pub fn on_done(&mut self, number: u64, result: Result<StoreOutput, String>) {
+        if self.call.as_ref().is_some_and(|it| it.0 == number) {
+            self.result = Some(result);
+        }
+    }
+
+    /// Handles the result of the last call, and starts whatever is due.
+    pub fn visit(&mut self, v: &mut Visit<'_>) {
+        v.wake_by(v.now.mono.after_ms(v.interval_ms()));
+        if let Some(result) = self.result.take()
+            && let Some((_, call)) = self.call.take()
+            && let Err(why) = self.on_result(call, result, v)
+        {
+            self.fail(why, v);
+        }
+        if v.actions
+            .iter()
+            .any(|it| matches!(it, TierAction::Restart(..)))
+        {
+            return;
+        }
+        self.continue_upload(v);
+        if v.now.mono < self.backoff.until {
+            return v.wake_by(self.backoff.until);
+        }
+        if self.call.is_some() {
+            return;
+        }
+        match self.term.0 {
+            Some(epoch) => self.lead(epoch, v),
+            None => {
+                let is_stale = v.log().awaits_upload() && self.refresh_at <= v.now.mono;
+                if is_stale || self.wants_manifest || self.wants_restart {
+                    self.read_manifest(v);
+                }
+            }
+        }
+    }
+
+    fn fail(&mut self, why: String, v: &mut Visit<'_>) {
+        let text = format!("{}: {why}", v.partition.dir_name);
+        v.requests.report(v.now.mono, text, v.fx);
+        self.backoff.extend(v.now.mono, v.settings);
+        if self.failure.replace(why).is_none() && self.manifest.is_none() {
+            v.actions.push(TierAction::WakeReaders);
+        }
+    }
+
+    fn on_progress(&mut self) {
+        self.backoff.reset();
+        self.failure = None;
+    }
+
+    /// Whether a new sequence of calls may start. If not, the tier is visited when one may.
+    fn may_call(v: &mut Visit<'_>) -> bool {
+        if !v.requests.has_capacity() {
+            v.blocker = Some(Blocker::Requests);
+        }
+        v.requests.has_capacity()
+    }
+
+    fn call(&mut self, call: Call, what: StoreOp, v: &mut Visit<'_>) {
+        self.call = Some((v.requests.store(Caller::Tier(self.id), what, v.fx), call));
+    }
+
+    fn read_manifest(&mut self, v: &mut Visit<'_>) {
+        if Tier::may_call(v) {
+            self.refresh_at = v.now.mono.after_ms(v.settings.interval_ms);
+            self.call(Call::Manifest, StoreOp::Get(manifest_key(&self.dir)), v);
+        }
+    }
+
+    fn on_result(
+        &mut self,
+        call: Call,
+        result: Result<StoreOutput, String>,
+        v: &mut Visit<'_>,
+    ) -> Result<(), String> {
+        match (call, self.term.0) {
+            (Call::Manifest, Some(epoch)) => self.claim(epoch, parse(&self.dir, result?)?, v),
+            (Call::Manifest, None) => self.follow(parse(&self.dir, result?)?.map(|it| it.0), v),
+            (Call::Source(dir, epoch), _) => {
+                let source = parse(&dir, result?)?.map(|it| it.0);
+                self.on_source(source, dir, epoch, v);
+                Ok(())
+            }
+            (Call::Commit(manifest, expired), _) => {
+                self.on_committed(*manifest, &expired, result, v)
+            }
+            (Call::Producers(segment, purpose), _) => {
+                let producers = self.producers_in(&segment, result?, v)?;
+                self.on_producers(producers, purpose, v);
+                Ok(())
+            }
+            (Call::List | Call::Delete, _) => {
+                self.on_swept(result?, v);
+                Ok(())
+            }
+        }
+    }
+
+    fn missing_manifest(&self) -> String {
+        format!(
+            "{} is missing in the object store, although records of this partition were deleted \
+             from the disks. Check remote.log.storage.url, restore the object, or give up the \
+             remote records (ottla topic trim)",
+            manifest_key(&self.dir)
+        )
+    }
+
+    /// Handles the manifest that a follower has read.
+    fn follow(&mut self, manifest: Option<Manifest>, v: &mut Visit<'_>) -> Result<(), String> {
+        let wants_restart = std::mem::take(&mut self.wants_restart);
+        let Some(manifest) = manifest else {
+            self.wants_manifest &= v.log().has_remote();
+            let is_needed = wants_restart || v.log().has_remote();
+            return if is_needed {
+                Err(self.missing_manifest())
+            } else {
+                Ok(())
+            };
+        };
+        let end = manifest.end();
+        self.publish(manifest, v);
+        if wants_restart && end <= v.log().assigned() {
+            return Err(format!(
+                "cannot replicate: the leader has moved records to tiered storage that {} does \
+                 not list. Check that all brokers have the same remote.log.storage.url",
+                manifest_key(&self.dir)
+            ));
+        }
+        match wants_restart {
+            true => self.read_producers(Purpose::Restart, v),
+            false => self.on_progress(),
+        }
+        Ok(())
+    }
+
+    /// Makes a manifest that the store has just confirmed available to readers and to retention.
+    fn publish(&mut self, manifest: Manifest, v: &mut Visit<'_>) {
+        let uploaded = v.log().shared_end(&manifest, false);
+        v.log_mut().set_uploaded(uploaded);
+        v.actions.push(TierAction::Retain);
+        self.show(manifest, v);
+    }
+
+    fn show(&mut self, manifest: Manifest, v: &mut Visit<'_>) {
+        self.wants_manifest = false;
+        if self.manifest.replace(manifest).is_none() {
+            v.actions.push(TierAction::WakeReaders);
+        }
+    }
+
+    /// Gets the producer state at the end of the manifest. That of a restored segment is ignored,
+    /// because this cluster assigns the same producer ids again.
+    fn read_producers(&mut self, purpose: Purpose, v: &mut Visit<'_>) {
+        let manifest = self.manifest.as_ref().expect("the manifest was read");
+        match (manifest.segments.last()).filter(|it| manifest.origin_of(it).is_none()) {
+            Some(last) => {
+                let get = StoreOp::Get(SegmentIndex::key(&manifest.dir_of(&self.dir, last)));
+                self.call(Call::Producers(*last, purpose), get, v);
+            }
+            None => self.on_producers(Bytes::new(), purpose, v),
+        }
+    }
+
+    /// The producer state in an index. A lost index must not stop uploads or replication for good.
+    fn producers_in(
+        &mut self,
+        segment: &RemoteSegment,
+        output: StoreOutput,
+        v: &mut Visit<'_>,
+    ) -> Result<Bytes, String> {
+        let index = match output {
+            StoreOutput::Object(object, _) => {
+                SegmentIndex::parse(&object, segment.id).map_err(|why| why.0)
+            }
+            _ => Err("it is missing"),
+        };
+        let why = match index {
+            Ok(index) => {
+                self.bad_indexes = 0;
+                // An unclean election may have shortened the segment.
+                let is_at_end = index.end() == segment.end;
+                return Ok(if is_at_end {
+                    index.producers
+                } else {
+                    Bytes::new()
+                });
+            }
+            Err(why) => format!(
+                "cannot use {}/{}/index in the object store: {why}",
+                self.dir,
+                segment.name()
+            ),
+        };
+        self.bad_indexes += 1;
+        if self.bad_indexes < limits::INDEX_ATTEMPTS {
+            return Err(why);
+        }
+        self.bad_indexes = 0;
+        let name = &v.partition.dir_name;
+        let text =
+            format!("{name}: {why}. New replicas will not know the producers of earlier records");
+        v.requests.report(v.now.mono, text, v.fx);
+        Ok(Bytes::new())
+    }
+
+    fn on_producers(&mut self, producers: Bytes, purpose: Purpose, v: &mut Visit<'_>) {
+        let manifest = self.manifest.as_ref().expect("the manifest was read");
+        if let Purpose::Upload(target) = purpose {
+            return self.start_upload(target, producers, v);
+        }
+        let (log, end) = (v.log(), manifest.end());
+        // A leader may have accepted records meanwhile. Its next claim then detaches the others.
+        let (start, may_restart) = match self.term.0 {
+            Some(_) => (
+                manifest.start.max(log.start_offset()),
+                super::revision::is_adoptable(manifest, log),
+            ),
+            None => (manifest.start, log.assigned() < end),
+        };
+        let leader = v.partition.replica().and_then(|it| it.leader());
+        if leader.is_some_and(|it| it.has_proposal()) {
+            // The reopened log would not know the ISR proposal.
+            return self.backoff.extend(v.now.mono, v.settings);
+        }
+        if may_restart {
+            sometimes!(v.fx, "a replica continued after its remote records");
+            let epochs = manifest.epochs.clone();
+            let state = (start < end).then_some(RemoteState {
+                end,
+                epochs,
+                producers,
+            });
+            v.actions.push(TierAction::Restart(start, state));
+            self.wants_restart = false;
+            self.on_progress();
+        }
+    }
+}
+
+/// The manifest that a read of directory `dir` has returned, if there is one.
+fn parse(dir: &str, output: StoreOutput) -> Result<Option<(Manifest, Version)>, String> {
+    let StoreOutput::Object(object, version) = output else {
+        return Ok(None);
+    };
+    match Manifest::parse(&object) {
+        Ok(manifest) => Ok(Some((manifest, version))),
+        Err(why) => Err(format!(
+            "cannot use {} in the object store: {why}. Restore the object",
+            manifest_key(dir)
+        )),
+    }
+}
