@@ -2,6 +2,22 @@
 //! ([`ottla_shard::Shard`]) and the metadata node (quorum and controller). This layer only routes
 //! messages between them and never accesses a log.
 //!
+//! | Subsystem | Purpose | May import |
+//! |---|---|---|
+//! | `limits`, `log_throttle` | The bounds of queues, and of log messages that clients can trigger. | nothing |
+//! | `log_dirs` | Checks the log directories at startup, and detects stalled disks. | `limits` |
+//! | `request` | A request's caller, pending results, forwarding and counters. | `limits` |
+//! | `security` | Security settings, authorization and the audit log. | `limits`, `request` |
+//! | `config` | The typed settings of the client-facing side. | `limits`, `security` |
+//! | `health` | Failure detection, this broker's lease, and the wall clock. | `limits`, `security` |
+//! | `network` | Accepted connections, their memory, and quotas. | `limits`, `log_throttle`, `request`, `security`, `config`, `health` |
+//! | `peers` | This node's requests to other nodes. | `limits`, `log_throttle`, `log_dirs`, `request`, `security`, `health` |
+//! | `metadata_node` | The quorum, the controller, metadata images and registration. | `limits`, `log_dirs`, `security`, `config`, `health`, `peers` |
+//! | `state` | The state that APIs share, such as fetch sessions and share partitions. | all above |
+//! | `api` | One handler per API, grouped by subject. | all above |
+//! | `front` | Authenticates connections, and runs their requests through the APIs. | all above |
+//! | `node` | [`Broker`]: routing, startup, shutdown and metrics. | all above |
+//!
 //! Connection events go to the front, completions are routed by the part of their operation, and
 //! the owner's commands drive startup and shutdown. A turn ends by settling the front (expired
 //! fetches), the shard (group commit), and the front again to send the responses.
@@ -9,6 +25,7 @@
 //! - Immediate delivery: after a step or a settle, no message between the front and the shard is
 //!   undelivered, in either direction.
 #![forbid(unsafe_code)]
+#![deny(clippy::self_named_module_files)]
 
 mod api;
 pub mod config;

@@ -1,13 +1,26 @@
 //! The partitions of one CPU core as one machine: their logs, roles, waiters and flushing.
 //!
 //! The inputs are [`ShardCommand`]s from the owner and completions of disk operations and jobs. The
-//! outputs are [`ShardReply`]s and effects. The crate has three levels:
+//! outputs are [`ShardReply`]s and effects.
 //!
-//! | level | modules | access |
+//! | Subsystem | Purpose | May import |
 //! |---|---|---|
-//! | routing | this file, `routing` | [`Shard`] passes each event to the subsystems that it concerns, in order |
-//! | subsystems | `coordinators`, `fetchers`, `isr`, `journals`, `checkpointer`, `relocation`, `cleaner`, `retention`, `scrubber`, `repair`, `tiered`, `opener`, `shutdown`, ... | their own state, and the shared state that they borrow for one call |
-//! | shared state | `partition`, `log_dir`, `metadata_cache`, `tickets`, `operations`, `timers` | their own state |
+//! | `limits`, `messages` | Bounds and backoffs, and the messages between a shard and its owner. | nothing |
+//! | `state` | Metadata, tickets, operations in flight and timers. | `limits` |
+//! | `log_dirs` | Log directories: checkpoints, inventories, journals and disk space. | `limits`, `state` |
+//! | `partition` | One replica: its role, appends, syncs, reads and coordinator. | `limits`, `state`, `log_dirs` |
+//! | `reads` | Reads that wait for the disk or a job, and the budget for recent batches. | `limits`, `state`, `partition` |
+//! | `coordinator_host` | Loads the coordinators, and delivers their requests. | `limits`, `state`, `partition` |
+//! | `replication` | Replica fetchers, ISR changes and truncations. | `limits`, `state`, `log_dirs`, `partition` |
+//! | `lifecycle` | Opens replicas, and closes them at shutdown. | `limits`, `state`, `log_dirs`, `partition` |
+//! | `maintenance` | Retention, compaction, checkpointing and moves between directories. | `limits`, `state`, `log_dirs`, `partition` |
+//! | `integrity` | Scrubs replicas, compares them with others, and repairs them. | `limits`, `state`, `log_dirs`, `partition`, `lifecycle` |
+//! | `monitoring` | Metrics, memory use and read-only views. | `limits`, `state`, `log_dirs`, `partition` |
+//! | `tiered` | Uploads segments to the object store, and deletes them. | `limits`, `state`, `log_dirs`, `partition`, `monitoring` |
+//! | `routing` | With this file, passes each event to the subsystems that it concerns, in order. | all above |
+//!
+//! `state`, `log_dirs` and `partition` hold the shared state. The other subsystems own their state,
+//! and borrow the shared state for one call.
 //!
 //! A subsystem never calls the shard. If another subsystem has to act, it returns a value that the
 //! shard routes. To follow a produce request, read `append`, `sync` and `read` in `partition`.
@@ -36,6 +49,7 @@
 //! - A file is closed only when no pending response uses a read that started before the log
 //!   released the file (`files_to_close`).
 #![forbid(unsafe_code)]
+#![deny(clippy::self_named_module_files)]
 
 mod coordinator_host;
 mod integrity;
