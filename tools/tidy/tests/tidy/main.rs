@@ -5,8 +5,10 @@ mod dependencies;
 mod documents;
 mod layout;
 mod links;
+mod modules;
 mod planted;
 mod purity;
+mod subsystems;
 mod tokens;
 
 /// Fails with the rule and one line per violation, if there are any.
