@@ -1,55 +1,33 @@
 //! The deterministic simulator. It runs one to five production brokers on one thread, in virtual
 //! time and without entropy, so a script gives the same run on every machine.
 
-pub mod agenda;
 pub mod application;
-pub mod atlas;
-mod batch;
-pub mod chance;
 pub mod client;
-pub mod clock;
-pub mod corruption;
-pub mod damage;
-pub mod determinism;
+mod commands;
 pub mod draw;
-pub mod export;
-pub mod failing;
-pub mod flaws;
-pub mod group_log;
-pub mod groups;
+mod environment;
+mod faults;
 pub mod history;
 pub mod host;
-pub mod hunt;
-mod journal;
-pub mod ledger;
-pub mod liveness;
-mod messages;
-pub mod modern;
-pub mod mutants;
+pub mod ids;
 mod nanos;
-pub mod net;
-pub mod node_config;
-pub mod observer;
-pub mod on_disk;
 pub mod oracle;
-pub mod panics;
-pub mod places;
-pub mod planted;
-mod power_loss;
+mod readers;
 pub mod script;
-pub mod security;
-pub mod share;
-pub mod share_log;
-pub mod shrink;
-pub mod sites;
-pub mod storage;
 pub mod swarm;
-pub mod tally;
-pub mod text;
-pub mod topology;
-pub mod trace;
-pub mod transaction_log;
-pub mod transactions;
-mod visit;
-pub mod visited;
 pub mod world;
+
+// The paths for the binary and the integration tests. The library imports through the subsystems.
+pub use client::security;
+pub use commands::{determinism, failing, hunt, mutants, shrink, sites};
+pub use environment::{agenda, chance, clock, flaws, net, node_config, storage};
+pub use faults::{corruption, damage, planted};
+pub use history::{
+    consumer_and_streams as modern, groups, injected_faults as atlas,
+    kafka_transactions as visited, ledger, share, tally, transactions,
+};
+pub use ids as places;
+pub use oracle::{liveness, panics};
+pub use readers::{group_log, observer, on_disk, share_log, transaction_log};
+pub use script::{text, topology};
+pub use world::{export, trace};

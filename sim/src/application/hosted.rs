@@ -20,10 +20,10 @@ use ottla_protocol::ApiKey;
 use super::oracle::Oracles;
 use super::socket::{Notable, Socket, notable};
 use crate::draw::{Domain, Draw, Stream};
-use crate::net::{ClientSocketEvent, LISTENERS, Link, LinkSelector, Net, NetContext};
+use crate::environment::net::{ClientSocketEvent, LISTENERS, Link, LinkSelector, Net, NetContext};
 use crate::script::applications::Application;
+use crate::script::topology::host;
 use crate::script::{Nanos, SECOND, Script};
-use crate::topology::host;
 
 /// The requests and connections per second that need no work of the application to justify them.
 const BASE_RATE: u64 = 500;
@@ -90,7 +90,7 @@ impl Hosted {
         let mut random = Draw::new(run.seed).stream(Domain::ClientThink, key);
         let rng = Rng::new(std::array::from_fn(|_| random.bits() as u8));
         let mut fx = Effects::new();
-        crate::planted::plant(&mut fx, run);
+        crate::faults::planted::plant(&mut fx, run);
         let hosted = Hosted {
             client: Client::new(role, config.clone(), rng),
             is_woken: false,

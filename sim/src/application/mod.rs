@@ -28,14 +28,14 @@ use std::sync::Arc;
 
 use ottla_client_core::TopicPartition;
 
-use crate::agenda::ScheduledEvent;
-use crate::net::ClientSocketEvent;
-use crate::observer::{ClusterEvent, Observer};
+use crate::environment::agenda::ScheduledEvent;
+use crate::environment::net::ClientSocketEvent;
+use crate::environment::storage::Storage;
 use crate::oracle::Violation;
+use crate::readers::observer::{ClusterEvent, Observer};
+use crate::readers::share_log;
 use crate::script::applications::Program;
 use crate::script::{Nanos, SECOND, Script};
-use crate::share_log;
-use crate::storage::Storage;
 pub use hosted::Wire;
 use oracle::Oracles;
 use process::Process;

@@ -19,7 +19,7 @@ use super::hosted::{Delays, Wire};
 use super::oracle::Oracles;
 use super::{consumer, operator, pool, processor, producer, worker};
 use crate::draw::{Domain, Draw};
-use crate::net::ClientSocketEvent;
+use crate::environment::net::ClientSocketEvent;
 use crate::script::applications::{Action, Application, Program};
 use crate::script::{MS, Nanos, Script};
 

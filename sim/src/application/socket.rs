@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, DecodeError, Reader, RequestHeader, ResponseHeader};
 
 use super::oracle::consumers::Joined;
-use crate::net::Link;
+use crate::environment::net::Link;
 use crate::script::applications::Offered;
 
 /// The newest versions in Kafka 3.0 and 3.9, of the APIs in which the client uses later ones.

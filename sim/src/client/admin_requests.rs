@@ -25,11 +25,11 @@ use ottla_protocol::messages::{
 use super::encode::Frame;
 use super::task::Task;
 use super::{Client, Sent};
+use crate::environment::net::NodeId;
+use crate::environment::storage::DIR_NAMES;
 use crate::history::Ask;
-use crate::net::NodeId;
 use crate::script::share::share_group_name;
 use crate::script::{ConfigResource, Operation, Place};
-use crate::storage::DIR_NAMES;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

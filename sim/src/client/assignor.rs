@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::groups::{Owned, Subscription};
+use crate::history::groups::{Owned, Subscription};
 use crate::script::Assignor;
 
 impl Assignor {

@@ -14,10 +14,10 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::encode::Frame;
 use super::task::Task;
+use crate::client::security::login::PipelinedLogin;
+use crate::environment::net::{Link, NodeId};
 use crate::history::SentRequest;
-use crate::net::{Link, NodeId};
 use crate::script::Nanos;
-use crate::security::login::PipelinedLogin;
 
 /// Exceeds the size of any valid response.
 const MAX_FRAME_BYTES: i32 = 256 << 20;
@@ -187,7 +187,7 @@ mod tests {
             sent.extend_from_slice(frame);
         }
         for piece in [1, 2, 3, 5, 11, 200, sent.len()] {
-            let mut connection = Connection::new(crate::net::NODE);
+            let mut connection = Connection::new(crate::environment::net::NODE);
             connection.up(Link(1));
             let mut seen = Vec::new();
             for bytes in sent.chunks(piece) {
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn negative_frame_length_is_an_error() {
-        let mut connection = Connection::new(crate::net::NODE);
+        let mut connection = Connection::new(crate::environment::net::NODE);
         connection.feed(Bytes::from_static(&[0xff, 0, 0, 0, 1]));
         assert!(connection.frame().is_err());
     }

@@ -16,11 +16,11 @@ use super::sending::Places;
 use super::task::{INTERNAL, PendingCommit, Task, TaskKind};
 use super::topics::{self, Found};
 use super::{Client, Sent, is_retriable};
-use crate::groups::{
+use crate::history::consumer_and_streams;
+use crate::history::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, NO_GENERATION, Subscription, Who,
 };
 use crate::history::{Ask, Named};
-use crate::modern;
 use crate::script::{Assignor, MS, Nanos, Operation, Place};
 
 /// The first OffsetFetch version with `require_stable`.
@@ -280,7 +280,7 @@ impl Client {
         let least = if who.instance.is_some() { 3 } else { 0 };
         let frame = self.frame_since(ApiKey::SyncGroup, least, &mut task);
         // A group whose assignments have user data cannot be upgraded.
-        let mark = match modern::group_number(&who.group) {
+        let mark = match consumer_and_streams::group_number(&who.group) {
             Some(_) => Bytes::new(),
             None => Bytes::from(format!("{}.{}", self.id(), task.order)),
         };
@@ -328,7 +328,7 @@ impl Client {
         if !self.select_coordinator(&who.group) {
             return Sent::Blocked(task);
         }
-        let least = match modern::group_number(&who.group) {
+        let least = match consumer_and_streams::group_number(&who.group) {
             _ if self.is_modern(&who) => MEMBER_EPOCH_SINCE,
             _ if who.instance.is_some() => 7,
             // Version 0 names no member.

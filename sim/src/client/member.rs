@@ -20,7 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::groups::{
+use crate::history::groups::{
     Assignment, GroupResponse, MemberDescription, NO_GENERATION, Owned, Subscription, Who,
 };
 use crate::script::{Assignor, MS, Nanos, Place};

@@ -13,8 +13,10 @@
 
 use ottla_protocol::ErrorCode;
 
-use crate::groups::Who;
-use crate::modern::{Heartbeat, Held, LiveMember, ModernResponse, Protocol, SHUTDOWN};
+use crate::history::consumer_and_streams::{
+    Heartbeat, Held, LiveMember, ModernResponse, Protocol, SHUTDOWN,
+};
+use crate::history::groups::Who;
 use crate::script::{FOREVER, MS, Nanos, Subscribed};
 
 /// The maximum number of attempts to leave.

@@ -11,9 +11,9 @@ use super::member::State;
 use super::modern_member::ModernMember;
 use super::task::{INTERNAL, Task, TaskKind};
 use super::{Client, Sent, topics};
-use crate::groups::{GroupResponse, Who};
+use crate::history::consumer_and_streams::{self, Held, LiveMember, ModernRequest, Protocol};
+use crate::history::groups::{GroupResponse, Who};
 use crate::history::{Ask, Reply};
-use crate::modern::{self, Held, LiveMember, ModernRequest, Protocol};
 use crate::script::{Nanos, Operation, Place, Subscribed};
 
 impl Client {
@@ -38,8 +38,8 @@ impl Client {
                     instance: instance.map(|number| format!("i{number}").into()),
                 };
                 let leave_epoch = match instance.is_none() || self.stream(number).one_in(4) {
-                    true => modern::LEAVE,
-                    false => modern::LEAVE_STATIC,
+                    true => consumer_and_streams::LEAVE,
+                    false => consumer_and_streams::LEAVE_STATIC,
                 };
                 let times = (*rebalance_ms, *revocation);
                 let member = ModernMember::new(who, subscribed.clone(), times, leave_epoch);
@@ -55,14 +55,14 @@ impl Client {
         }
     }
 
-    /// Its membership in one of [`modern::GROUPS`], under any protocol.
+    /// Its membership in one of [`consumer_and_streams::GROUPS`], under any protocol.
     pub fn live_member(&self) -> Option<LiveMember> {
         if let Some(member) = &self.modern {
             return Some(member.live.clone());
         }
         let (who, config) = (self.member.who()?, self.member.config.as_ref()?);
         let topics = config.topics.iter().filter_map(|it| topics::number(it));
-        modern::group_number(&who.group).map(|_| LiveMember {
+        consumer_and_streams::group_number(&who.group).map(|_| LiveMember {
             who,
             subscribed: Subscribed::Topics {
                 topics: topics.collect(),
@@ -85,7 +85,9 @@ impl Client {
         for (key, partition) in live.held.active.iter().copied() {
             let topics = match &live.subscribed {
                 Subscribed::Topology { sources, .. } if key == 0 => sources.clone(),
-                Subscribed::Topology { .. } => vec![modern::internal_topics(&live.who.group)[0]],
+                Subscribed::Topology { .. } => {
+                    vec![consumer_and_streams::internal_topics(&live.who.group)[0]]
+                }
                 Subscribed::Topics {
                     topics, matched, ..
                 } => {

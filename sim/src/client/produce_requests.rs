@@ -19,8 +19,8 @@ use super::sending::Places;
 use super::task::{Intent, Produce, Task, TaskKind};
 use super::topics::{self, NO_ID};
 use super::{Client, Sent, is_retriable};
-use crate::batch::{self, Recipe};
 use crate::draw::Stream;
+use crate::history::batch::{self, Recipe};
 use crate::history::{Ask, Batch, Named, Produced, Producer, SentRequest, Wrong};
 use crate::script::{Fault, Operation, Place};
 

@@ -9,10 +9,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::history::ledger::same;
 use crate::history::{Fetched, Named};
-use crate::ledger::same;
 use crate::script::Place;
-use crate::topology::MAX_NODES;
+use crate::script::topology::MAX_NODES;
 
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 

@@ -6,9 +6,9 @@
 use super::connection::State;
 use super::task::Task;
 use super::{Client, Sent};
-use crate::groups::{GroupRequest, GroupResponse};
+use crate::environment::net::NodeId;
+use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::{Ask, Reply};
-use crate::net::NodeId;
 use crate::script::Place;
 
 impl Client {

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use crate::draw::{Stream, mix};
 use crate::history::Partition;
+use crate::history::share::{Acknowledge, Delivery, OPEN};
 use crate::script::share::{RecordOutcome, ShareConsumerScript};
+use crate::script::topology::MAX_NODES;
 use crate::script::{MS, Nanos, SECOND};
-use crate::share::{Acknowledge, Delivery, OPEN};
-use crate::topology::MAX_NODES;
 
 /// How long a consumer tries to close in order.
 const CLOSE_TIMEOUT: Nanos = 2 * SECOND;

@@ -10,12 +10,12 @@ use super::share_consumer::{ShareConsumer, ShareMember};
 use super::task::{INTERNAL, Task, TaskKind};
 use super::topics::Found;
 use super::{Client, Sent, is_retriable};
+use crate::history::share::{
+    self, CLOSE, Delivery, OPEN, SessionRequest, ShareFetch, ShareRequest, ShareResponse,
+};
 use crate::history::{Ask, Named, Partition, Reply, SentRequest};
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{MS, Nanos, Operation, Place};
-use crate::share::{
-    self, CLOSE, Delivery, OPEN, SessionRequest, ShareFetch, ShareRequest, ShareResponse,
-};
 
 /// The backoff after an error, and the shortest interval between fetches that return nothing.
 const BACKOFF: Nanos = 100 * MS;

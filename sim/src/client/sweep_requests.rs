@@ -8,9 +8,9 @@ use super::producer::EncodedBatch;
 use super::reader::FetchTarget;
 use super::sweep::{Step, Sweep};
 use super::task::{INTERNAL, Task, TaskKind};
-use crate::batch::{self, Recipe};
+use crate::environment::net::NodeId;
+use crate::history::batch::{self, Recipe};
 use crate::history::{Partition, Producer, Reply};
-use crate::net::NodeId;
 use crate::script::{Nanos, Place};
 
 /// The corrupted data, which a broker may permanently refuse to serve.

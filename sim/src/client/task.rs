@@ -6,7 +6,7 @@ use super::producer::EncodedBatch;
 use super::sweep::Step;
 use super::transactor;
 use crate::draw::Stream;
-use crate::groups::Who;
+use crate::history::groups::Who;
 use crate::script::{Nanos, Place};
 
 /// The operation number of tasks that the script did not request.

@@ -7,7 +7,7 @@ use ottla_protocol::{ApiKey, response};
 
 use super::{Act, Client};
 use crate::draw::Draw;
-use crate::net::{ClientSocketEvent, Link, NODE};
+use crate::environment::net::{ClientSocketEvent, Link, NODE};
 use crate::oracle::rig;
 use crate::script::SECOND;
 

@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::environment::net::NodeId;
+use crate::history::consumer_and_streams;
 use crate::history::{Named, TopicId, TopicMetadata};
-use crate::modern;
-use crate::net::NodeId;
 use crate::script::{MS, Nanos, Place, Script, is_compacted};
 
 /// An unknown topic id.
@@ -85,7 +85,7 @@ impl Topics {
             name: Place::topic_name(number).into(),
             id: NO_ID,
             state: TopicState::Unknown,
-            scripted: modern::TOPICS.contains(&number),
+            scripted: consumer_and_streams::TOPICS.contains(&number),
             compacted: false,
         })
     }

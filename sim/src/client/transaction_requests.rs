@@ -12,11 +12,11 @@ use super::task::{INTERNAL, Task, TaskKind};
 use super::topics;
 use super::transactor::{Outcome, Step, TxnSpec};
 use super::{Client, is_retriable};
-use crate::batch::{self, Recipe};
-use crate::groups::{Commit, GroupResponse};
+use crate::history::batch::{self, Recipe};
+use crate::history::groups::{Commit, GroupResponse};
+use crate::history::transactions::{Of, TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Named, Produced, Producer, Reply, SentRequest};
 use crate::script::{Nanos, Operation, Place};
-use crate::transactions::{Of, TransactionRequest, TransactionResponse};
 
 /// The last versions before KIP-890. Older clients use at most these, and newer ones later ones.
 const OLDER_PRODUCE: i16 = 11;

@@ -19,10 +19,10 @@ use ottla_record::sequence_after;
 
 use super::is_retriable;
 use super::producer::EncodedBatch;
-use crate::groups::Who;
-use crate::net::NodeId;
+use crate::environment::net::NodeId;
+use crate::history::groups::Who;
+use crate::history::transactions::{Epoch, Of};
 use crate::script::{Nanos, Place};
-use crate::transactions::{Epoch, Of};
 
 const INVALID_TXN_TIMEOUT: i16 = 50;
 

@@ -10,9 +10,9 @@ use ottla_conformance::{
 use ottla_machine::Endpoint;
 
 use super::rig::Rig;
-use crate::net::{ClientSocketEvent, Link, LinkSelector, NODE};
+use crate::environment::net::{ClientSocketEvent, Link, LinkSelector, NODE};
+use crate::script::topology;
 use crate::script::{Arm, BreakHow, Chance, SECOND};
-use crate::topology;
 
 const SEEDS: Range<u64> = 0..40;
 

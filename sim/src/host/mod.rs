@@ -16,15 +16,15 @@ use ottla_broker::Broker;
 use ottla_machine::{Effect, Endpoint, Event, NodeId};
 use ottla_media::{Media, Node};
 
-pub use crate::agenda::HostEvent;
-use crate::agenda::{Agenda, ScheduledEvent};
-use crate::chance::Dice;
 use crate::draw::Draw;
-use crate::flaws::Flaws;
-use crate::net::{Link, Net, NetContext, SocketEvent};
+pub use crate::environment::agenda::HostEvent;
+use crate::environment::agenda::{Agenda, ScheduledEvent};
+use crate::environment::chance::Dice;
+use crate::environment::flaws::Flaws;
+use crate::environment::net::{Link, Net, NetContext, SocketEvent};
+use crate::environment::storage::{self, MAX_DIRS, Storage, Uses};
+use crate::script::topology::{index, node_of};
 use crate::script::{Chance, Chances, MS, Nanos, Topology, Weather};
-use crate::storage::{self, MAX_DIRS, Storage, Uses};
-use crate::topology::{index, node_of};
 
 /// The faults of the disk of one log directory. Each lasts until the given time.
 #[derive(Clone, Copy, Debug, Default)]

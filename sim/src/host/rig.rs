@@ -13,13 +13,13 @@ use ottla_machine::{
 };
 use ottla_media::Fate;
 
-use crate::agenda::ScheduledEvent;
-use crate::chance::Dice;
 use crate::draw::Draw;
+use crate::environment::agenda::ScheduledEvent;
+use crate::environment::chance::Dice;
+use crate::environment::net::{ClientSocketEvent, Link, NODE, Net, NetContext, Notification};
 use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, Outside, Surroundings};
-use crate::net::{ClientSocketEvent, Link, NODE, Net, NetContext, Notification};
 use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, Topology, US, Weather};
 
 pub(super) const CLIENT: u32 = 1;
@@ -299,7 +299,7 @@ impl Rig {
 
     /// The content of a file.
     pub(super) fn bytes(&self, path: &str) -> Option<Bytes> {
-        crate::on_disk::file(&self.around.nodes[0].media, path)
+        crate::readers::on_disk::file(&self.around.nodes[0].media, path)
     }
 }
 
@@ -319,7 +319,7 @@ impl Disk for Rig {
 
     fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>> {
         let durable = self.around.nodes[0].media.durable_image();
-        crate::on_disk::file(&durable, path).map(|bytes| bytes.to_vec())
+        crate::readers::on_disk::file(&durable, path).map(|bytes| bytes.to_vec())
     }
 }
 

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{Oracle, Scene, Verdict, fetch_offset, fired, require};
+use crate::history::ledger::{Acked, Book};
 use crate::history::{Fetched, FetchedBatch, Named, Partition, RecordId, Reply, Seen, SentRequest};
-use crate::ledger::{Acked, Book};
-use crate::security::accounts::NAMESPACE;
+use crate::script::accounts::NAMESPACE;
 
 #[derive(Clone, Debug, Default)]
 pub struct AckedDurability {

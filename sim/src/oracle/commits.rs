@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use super::forgotten::Forgotten;
 use super::{Oracle, Rehearsal, Scene, Verdict, Violation, excuses, fired};
-use crate::group_log;
-use crate::groups::{Commit, GroupRequest, GroupResponse, Who};
+use crate::history::groups::{Commit, GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
+use crate::readers::group_log;
 use crate::script::Nanos;
 
 /// A group, a topic and a partition.

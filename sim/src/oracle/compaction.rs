@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::excuses::setting;
 use super::{Oracle, Rehearsal, Scene, Verdict, fired};
-use crate::batch::show;
+use crate::history::batch::show;
 use crate::history::{Ask, Partition, RecordId, Reply, Seen, TopicId};
-use crate::on_disk;
+use crate::readers::on_disk;
 use crate::script::{Fault, MS};
 
 #[derive(Clone, Debug, Default)]

@@ -26,16 +26,18 @@ use super::excuses::setting;
 use super::failover::FalseAlarms;
 use super::metadata_replay::differs;
 use super::{Oracle, Rest, Scene, Verdict, fired, require};
-use crate::atlas::Entry;
+use crate::environment::net::RpcEvent;
+use crate::environment::node_config;
+use crate::history::injected_faults::Entry;
+use crate::history::transactions;
+use crate::history::transactions::TransactionResponse;
 use crate::history::{Partition, Reply, Seen};
-use crate::net::RpcEvent;
-use crate::observer::{
+use crate::readers::group_log;
+use crate::readers::observer::{
     Assignment, ClusterEvent, MetadataCommit, ReplicaState, describe_assignment,
 };
+use crate::script::topology::{MAX_NODES, index};
 use crate::script::{Chance, MS, Nanos, Operation, Place};
-use crate::topology::{MAX_NODES, index};
-use crate::transactions::TransactionResponse;
-use crate::{group_log, node_config, transactions};
 
 const NAME: &str = "controller";
 

@@ -14,12 +14,14 @@ use ottla_protocol::Uuid;
 use ottla_record::Batch;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::environment::node_config;
+use crate::environment::storage::Storage;
 use crate::history::{Partition, Seen};
-use crate::node_config;
-use crate::observer::{ClusterEvent, LogCursor, PartitionTruth, ReplicaState, StoredBatch};
-use crate::on_disk::{self, DECOMPRESSED_LIMIT};
+use crate::readers::observer::{
+    ClusterEvent, LogCursor, PartitionTruth, ReplicaState, StoredBatch,
+};
+use crate::readers::on_disk::{self, DECOMPRESSED_LIMIT};
 use crate::script::{Nanos, SECOND};
-use crate::storage::Storage;
 
 const NAME: &str = "convergence";
 

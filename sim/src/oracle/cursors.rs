@@ -7,7 +7,7 @@ use ottla_broker::ReplicaView;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::Partition;
-use crate::observer::ReplicaState;
+use crate::readers::observer::ReplicaState;
 use ottla_machine::{LeaderEpoch, NodeId};
 
 #[derive(Clone, Debug, Default)]

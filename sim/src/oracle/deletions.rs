@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
-use crate::on_disk;
-use crate::topology::index;
+use crate::readers::on_disk;
+use crate::script::topology::index;
 
 #[derive(Clone, Debug, Default)]
 pub struct Deletions {
@@ -79,7 +79,9 @@ impl Deletions {
             let Some(partition) = scene.ledger.sure(named) else {
                 continue;
             };
-            let wanted = parts.iter().find(|(of, _)| crate::ledger::same(of, named));
+            let wanted = parts
+                .iter()
+                .find(|(of, _)| crate::history::ledger::same(of, named));
             if wanted.is_some_and(|(_, before)| start < before) {
                 return fired!(
                     "{}: DeleteRecords for {wanted:?} returned low watermark {start}",

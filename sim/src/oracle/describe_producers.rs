@@ -8,7 +8,7 @@ use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Reply, Seen};
-use crate::observer::ReplicaState;
+use crate::readers::observer::ReplicaState;
 use crate::script::{Operation, Place};
 
 const NAME: &str = "describe-producers";

@@ -2,8 +2,8 @@
 //! They are checked at the end of the run, when the remaining log is known.
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::history::ledger::{Book, Shown, requested};
 use crate::history::{Ask, Partition, Reply, Seen};
-use crate::ledger::{Book, Shown, requested};
 use crate::script::Nanos;
 
 /// The epoch information in one response.

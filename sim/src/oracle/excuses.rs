@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ottla_coordinator::partition_of;
 
 use super::Scene;
-use crate::atlas::{Entry, Slow};
-use crate::group_log::TOPIC;
-use crate::groups::GroupResponse;
+use crate::history::groups::GroupResponse;
+use crate::history::injected_faults::{Entry, Slow};
 use crate::history::{Ask, Death, Reply, Seen, SentRequest};
+use crate::readers::group_log::TOPIC;
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation};
 
@@ -314,7 +314,7 @@ mod tests {
     use super::super::Oracle;
     use super::super::rig::{self, Rig, topic};
     use super::*;
-    use crate::groups::Commit;
+    use crate::history::groups::Commit;
 
     #[derive(Default)]
     struct NoRules;

@@ -10,10 +10,10 @@ use ottla_machine::NodeId;
 
 use super::excuses::setting;
 use super::{Oracle, Scene, Verdict, require};
-use crate::atlas::{Entry, Slow};
 use crate::history::Seen;
+use crate::history::injected_faults::{Entry, Slow};
+use crate::script::topology::{MAX_NODES, index};
 use crate::script::{Chance, MS, Nanos, SECOND, Script};
-use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "failover";
 

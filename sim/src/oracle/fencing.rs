@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::history::ledger::same;
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
-use crate::ledger::same;
 
 /// The epoch in a request, and the highest epoch that clients had seen when it was sent.
 #[derive(Clone, Debug)]

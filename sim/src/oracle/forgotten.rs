@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Scene, excuses};
-use crate::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::groups::{GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::{MS, Nanos};
 

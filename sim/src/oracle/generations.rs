@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::forgotten::Forgotten;
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::groups::{GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::Nanos;
 

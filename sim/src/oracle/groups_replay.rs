@@ -7,8 +7,8 @@ use std::sync::Arc;
 use ottla_coordinator::{CommittedOffset, Groups, StoredGroup};
 
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::group_log::{self, Group};
-use crate::observer::ReplicaState;
+use crate::readers::group_log::{self, Group};
+use crate::readers::observer::ReplicaState;
 use ottla_machine::NodeId;
 
 #[derive(Clone, Debug, Default)]

@@ -20,10 +20,10 @@ use ottla_machine::NodeId;
 
 use super::excuses::{has_small_memory_pool, setting, turns};
 use super::{Oracle, Scene, Verdict, require};
-use crate::groups::{Commit, GroupRequest};
+use crate::history::groups::{Commit, GroupRequest};
+use crate::history::transactions::TransactionRequest;
 use crate::history::{Ask, Named, Seen, SentRequest};
 use crate::script::{MS, Nanos};
-use crate::transactions::TransactionRequest;
 
 #[derive(Clone, Debug, Default)]
 pub struct HangUps {
@@ -188,8 +188,8 @@ mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::super::rig_groups::{commit, who};
     use super::*;
-    use crate::atlas::{Entry, Slow};
     use crate::history::Death;
+    use crate::history::injected_faults::{Entry, Slow};
     use crate::script::SECOND;
 
     fn close(rig: &mut Rig<HangUps>, open: &[Arc<SentRequest>]) -> Verdict {

@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, require};
+use crate::history::ledger::same;
 use crate::history::{Ask, Named, Partition, Reply, Seen, SentRequest};
-use crate::ledger::same;
-use crate::observer::Guarantee;
+use crate::readers::observer::Guarantee;
 use crate::script::Nanos;
 
 /// The latest offsets that were returned for one partition.

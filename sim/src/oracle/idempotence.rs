@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
-use crate::atlas::Entry;
+use crate::history::injected_faults::Entry;
+use crate::history::ledger::{Sent, requested};
 use crate::history::{Ask, Batch, Named, Partition, Producer, Reply, Seen, SentRequest, Wrong};
-use crate::ledger::{Sent, requested};
-use crate::observer::ClusterEvent;
+use crate::readers::observer::ClusterEvent;
 use crate::script::Nanos;
 
 #[derive(Clone, Debug, Default)]

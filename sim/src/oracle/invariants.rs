@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use ottla_broker::Broker;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::observer::ReplicaState;
+use crate::readers::observer::ReplicaState;
 
 #[derive(Clone, Debug, Default)]
 pub struct Invariants {
@@ -47,7 +47,7 @@ fn broker_to_check<'a>(scene: &Scene<'a>) -> Option<&'a Broker> {
 fn holds(check: impl FnOnce()) -> Verdict {
     match catch_unwind(AssertUnwindSafe(check)) {
         Ok(()) => Ok(()),
-        Err(payload) => fired(NAME, crate::panics::message(&*payload)),
+        Err(payload) => fired(NAME, crate::oracle::panics::message(&*payload)),
     }
 }
 

@@ -13,9 +13,9 @@ use ottla_machine::NodeId;
 use ottla_metadata::Image;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::environment::net::{IsrBasis, RpcEvent};
 use crate::history::{Partition, Seen};
-use crate::net::{IsrBasis, RpcEvent};
-use crate::observer::{Assignment, ClusterEvent};
+use crate::readers::observer::{Assignment, ClusterEvent};
 
 const NAME: &str = "isr-changes";
 

@@ -16,13 +16,13 @@ use ottla_machine::NodeId;
 use ottla_metadata::Image;
 
 use super::{Oracle, Rest, Scene, Verdict, fired, require};
-use crate::atlas::Entry;
+use crate::environment::storage::DIR_NAMES;
+use crate::history::injected_faults::Entry;
 use crate::history::{Ask, Partition, Reply, Seen, SentRequest};
-use crate::observer::ClusterEvent;
-use crate::on_disk;
+use crate::readers::observer::ClusterEvent;
+use crate::readers::on_disk;
+use crate::script::topology::index;
 use crate::script::{Nanos, Operation, Place};
-use crate::storage::DIR_NAMES;
-use crate::topology::index;
 
 const NAME: &str = "log-dirs";
 

@@ -17,14 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_record::end_transaction_epoch;
 
 use super::{Oracle, Scene, Verdict, Violation, excuses, fired};
+use crate::environment::net::{Link, Marker, Rpc, RpcEvent};
+use crate::history::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Partition, Reply, Seen};
-use crate::net::{Link, Marker, Rpc, RpcEvent};
-use crate::observer::{ClusterEvent, StoredBatch};
-use crate::transaction_log::{
+use crate::readers::observer::{ClusterEvent, StoredBatch};
+use crate::readers::transaction_log::{
     self, COMPLETE_ABORT, COMPLETE_COMMIT, LoggedTransaction, ONGOING, PREPARE_ABORT,
     PREPARE_COMMIT, TransactionLog,
 };
-use crate::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 
 const NAME: &str = "markers";
 

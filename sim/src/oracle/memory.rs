@@ -13,7 +13,7 @@ use ottla_machine::{Inspect, Machine};
 use super::hang_ups::payload_bytes;
 use super::{Oracle, Rest, Scene, Verdict, excuses, require};
 use crate::history::Seen;
-use crate::observer::ReplicaState;
+use crate::readers::observer::ReplicaState;
 use crate::script::{Aim, Fault, Hog};
 
 const NAME: &str = "memory";

@@ -10,8 +10,8 @@ use ottla_record::{Batches, SNAPSHOT_FOOTER, control_kind};
 
 use super::{Oracle, Scene, Verdict, Violation, fired, require, security};
 use crate::history::Seen;
-use crate::observer;
-use crate::on_disk::{self, METADATA_DIR as DIR};
+use crate::readers::observer;
+use crate::readers::on_disk::{self, METADATA_DIR as DIR};
 
 #[derive(Clone, Debug, Default)]
 pub struct MetadataReplay {
@@ -212,7 +212,7 @@ mod tests {
 
     use super::super::rig::{Rig, create, fires, node, passes, script};
     use super::{DIR, MetadataReplay, differs};
-    use crate::on_disk::{self, made::put};
+    use crate::readers::on_disk::{self, made::put};
     use crate::script::{Operation, Script};
 
     #[test]

@@ -9,6 +9,7 @@ mod acks_zero;
 mod bounds;
 mod commits;
 mod compaction;
+mod consumer_and_streams;
 mod controller;
 mod convergence;
 mod cursors;
@@ -29,16 +30,17 @@ mod invariants;
 mod isolation;
 mod isr_changes;
 mod known_errors;
+pub mod liveness;
 mod log_dirs;
 mod log_truth;
 mod markers;
 mod membership;
 mod memory;
 mod metadata_replay;
-mod modern;
 mod monitoring;
 mod offsets;
 mod ownership;
+pub mod panics;
 mod periodic_work;
 mod polls;
 mod preservation;
@@ -73,22 +75,22 @@ use ottla_broker::{Broker, MetadataLogView, ReplicaView};
 use ottla_coordinator::partition_of;
 use ottla_machine::NodeId;
 
-use crate::atlas::Atlas;
-use crate::clock::Clock;
-use crate::group_log;
-use crate::groups::{GroupRequest, GroupResponse};
+use crate::environment::clock::Clock;
+use crate::environment::storage::Storage;
+use crate::history::consumer_and_streams::LiveMember;
+use crate::history::groups::{GroupRequest, GroupResponse};
+use crate::history::injected_faults::Atlas;
+use crate::history::ledger::{Ledger, same};
 use crate::history::{
     Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest, TopicId,
 };
-use crate::ledger::{Ledger, same};
-use crate::modern::LiveMember;
-use crate::observer::{
+use crate::readers::group_log;
+use crate::readers::observer::{
     Assignment, ClusterEvent, Guarantee, NodeView, Observer, PartitionTruth, ReplicaState,
 };
-use crate::on_disk::{self, LogOnDisk};
+use crate::readers::on_disk::{self, LogOnDisk};
+use crate::script::topology::index;
 use crate::script::{Nanos, Script};
-use crate::storage::Storage;
-use crate::topology::index;
 pub use bounds::step_budget;
 pub use periodic_work::Rest;
 #[cfg(test)]
@@ -398,7 +400,7 @@ pub struct Oracles {
     /// Rules about what the members of classic groups see. They skip the groups that may migrate.
     of_classic_groups: Vec<Box<dyn Oracle>>,
     /// Rules about consumer and streams groups. They hold while `of_nodes` do.
-    modern: modern::ModernGroups,
+    modern: consumer_and_streams::ModernGroups,
     commits: commits::Commits,
     known_errors: known_errors::KnownErrors,
     cursors: cursors::Cursors,
@@ -502,7 +504,7 @@ impl Oracles {
             Seen::Answered(asked, reply) if scene.is_stale(asked, reply) => &Seen::Lost(asked),
             seen => seen,
         };
-        let is_classic = modern::group_of(seen).is_none();
+        let is_classic = consumer_and_streams::group_of(seen).is_none();
         self.of_clients
             .iter_mut()
             .chain(self.of_classic_groups.iter_mut().filter(|_| is_classic))

@@ -15,11 +15,11 @@ use ottla_metadata::{Image, Resource};
 use ottla_protocol::Uuid;
 
 use super::{Oracle, Rest, Scene, Verdict, fired};
+use crate::environment::node_config;
 use crate::history::{Ask, Partition, Reply, Seen, TopicMetadata};
-use crate::node_config;
-use crate::observer::NodeView;
+use crate::readers::observer::NodeView;
+use crate::script::topology::{MAX_NODES, index};
 use crate::script::{Nanos, SECOND};
-use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "monitoring";
 /// The first version of Metadata with topic ids. All such versions have offline replicas.

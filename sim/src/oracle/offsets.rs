@@ -5,9 +5,9 @@
 use std::ops::Range;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::history::ledger::{Book, requested};
 use crate::history::{Ask, Death, Listed, Partition, Reply, Seen};
-use crate::ledger::{Book, requested};
-use crate::on_disk;
+use crate::readers::on_disk;
 use crate::script::Nanos;
 
 /// One partition's response.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::forgotten::Forgotten;
 use super::{Oracle, Scene, Verdict, excuses, fired};
-use crate::groups::{Assignment, GroupRequest, GroupResponse, Owned, Who};
+use crate::history::groups::{Assignment, GroupRequest, GroupResponse, Owned, Who};
 use crate::history::{Ask, Reply, Seen};
 use crate::script::Nanos;
 

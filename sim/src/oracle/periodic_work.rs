@@ -18,13 +18,14 @@ use ottla_metadata::config::{Layers, StaticConfig};
 use ottla_record::Batches;
 
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
-use crate::atlas::Entry;
-use crate::group_log;
+use crate::environment::node_config;
 use crate::history::Partition;
-use crate::observer::ReplicaState;
-use crate::on_disk;
+use crate::history::injected_faults::Entry;
+use crate::readers::group_log;
+use crate::readers::observer;
+use crate::readers::observer::ReplicaState;
+use crate::readers::on_disk;
 use crate::script::{MS, Nanos};
-use crate::{node_config, observer};
 
 type Changes = BTreeMap<(NodeId, Partition), (i64, Nanos)>;
 
@@ -92,7 +93,7 @@ impl Oracle for PeriodicWork {
         let statics = node_config::settings(scene.script, scene.node);
         let durable = scene.media.durable_image();
         let starts = on_disk::checkpoint(&durable, "log-start-offset-checkpoint");
-        let durable = scene.logs(&crate::journal::replayed(&durable).unwrap_or(durable));
+        let durable = scene.logs(&crate::readers::journal::replayed(&durable).unwrap_or(durable));
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
         for held in broker.logs() {
             let partition = Partition::of(&held);

@@ -9,11 +9,11 @@
 
 use super::excuses::{Pipelines, has_small_memory_pool, is_throttled, setting, shortly, turns};
 use super::{Oracle, Scene, Verdict, fired, require};
+use crate::history::ledger::same;
 use crate::history::{Ask, Fetched, Named, Reply, Seen, SentRequest};
-use crate::ledger::same;
-use crate::on_disk;
+use crate::readers::on_disk;
+use crate::script::accounts::APP;
 use crate::script::{MS, Nanos, Operation, SECOND};
-use crate::security::accounts::APP;
 
 #[derive(Clone, Debug, Default)]
 pub struct Polls {
@@ -239,8 +239,8 @@ mod tests {
 
     use super::super::rig::{self, Rig, fires, passes};
     use super::*;
-    use crate::atlas::{Entry, Slow};
     use crate::history::Death;
+    use crate::history::injected_faults::{Entry, Slow};
 
     /// A node that is ready.
     fn serving() -> Rig<Polls> {

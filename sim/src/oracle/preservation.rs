@@ -17,13 +17,13 @@ use ottla_protocol::Uuid;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
-use crate::observer::{
+use crate::readers::observer::{
     CommittedLog, Guarantee, LogCursor, NodeView, ReplicaState, Requirement, snapshot_end,
     snapshot_ends,
 };
-use crate::on_disk::{self, METADATA_DIR};
+use crate::readers::on_disk::{self, METADATA_DIR};
 use crate::script::Operation;
-use crate::topology::index;
+use crate::script::topology::index;
 
 const NAME: &str = "preservation";
 

@@ -30,13 +30,14 @@ use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::atlas::{Entry, Slow};
+use crate::environment::node_config;
+use crate::history::injected_faults::{Entry, Slow};
+use crate::history::transactions;
 use crate::history::{Partition, Reply, Seen};
-use crate::node_config;
-use crate::observer::{Assignment, describe_assignment};
+use crate::readers::observer::{Assignment, describe_assignment};
+use crate::readers::{group_log, on_disk, share_log};
+use crate::script::topology::index;
 use crate::script::{Chance, MS, Nanos, SECOND};
-use crate::topology::index;
-use crate::{group_log, on_disk, share_log, transactions};
 
 const NAME: &str = "progress";
 
@@ -199,7 +200,7 @@ fn healthy_majority(scene: &Scene<'_>) -> Option<Nodes> {
             && observer.losses[index(*id)].is_none_or(|it| it.of_metadata.is_none())
             && (observer.controller.is_none() || !on_disk::is_catching_up(scene.view(*id).media))
     };
-    let is_majority = |voters: &crate::observer::Voters| {
+    let is_majority = |voters: &crate::readers::observer::Voters| {
         2 * voters.iter().filter(|(id, _)| can_vote(id)).count() > voters.len()
     };
     let has_quorum = match observer.controller {

@@ -22,14 +22,14 @@ use ottla_machine::NodeId;
 use ottla_metadata::{Delta, Resource};
 
 use super::{Oracle, Scene, Verdict, Violation, fired, require};
+use crate::environment::net::{Promise, RpcEvent};
+use crate::history::transactions;
 use crate::history::{Ask, Partition, Reply, Seen};
-use crate::net::{Promise, RpcEvent};
-use crate::observer::{
+use crate::readers::observer::{
     Assignment, ClusterEvent, MetadataCommit, ReplicaState, StoredBatch, describe_assignment,
 };
+use crate::readers::transaction_log::{self, ONGOING, TransactionLog};
 use crate::script::{ConfigResource, Nanos, Operation, Place};
-use crate::transaction_log::{self, ONGOING, TransactionLog};
-use crate::transactions;
 
 const NAME: &str = "promises";
 

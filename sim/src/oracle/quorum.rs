@@ -23,16 +23,16 @@ use ottla_machine::NodeId;
 
 use super::excuses::setting;
 use super::{Oracle, Rest, Scene, Verdict, fired, require};
+use crate::environment::net::{Rpc, RpcEvent, Vote};
+use crate::environment::storage::Storage;
 use crate::history::Seen;
-use crate::net::{Rpc, RpcEvent, Vote};
-use crate::observer::{
+use crate::readers::observer::{
     ClusterEvent, LogCursor, MetadataCommit, NodeView, ReplicaState, Requirement, StoredBatch,
     Voters, snapshot_end,
 };
-use crate::on_disk::{self, METADATA_DIR};
+use crate::readers::on_disk::{self, METADATA_DIR};
+use crate::script::topology::{MAX_NODES, index};
 use crate::script::{MS, Nanos, SECOND};
-use crate::storage::Storage;
-use crate::topology::{MAX_NODES, index};
 
 const NAME: &str = "quorum";
 

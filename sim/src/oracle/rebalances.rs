@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use super::excuses::{Pipelines, has_small_memory_pool, turns};
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
-use crate::groups::{GroupRequest, GroupResponse, MemberDescription};
+use crate::history::groups::{GroupRequest, GroupResponse, MemberDescription};
 use crate::history::{Ask, Reply, Seen, SentRequest};
-use crate::on_disk;
+use crate::readers::on_disk;
 use crate::script::{MS, Nanos, Operation, SECOND};
 
 /// The size of a member's subscription or assignment with its framing, in bytes.

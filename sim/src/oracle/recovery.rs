@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use ottla_record::NO_SEQUENCE;
 
 use super::{Oracle, Rehearsal, Scene, Verdict, excuses, fired, require};
+use crate::environment::storage::Storage;
 use crate::history::{Partition, Producer};
-use crate::on_disk::{self, BatchOnDisk, LogOnDisk};
-use crate::storage::Storage;
+use crate::readers::on_disk::{self, BatchOnDisk, LogOnDisk};
 
 #[derive(Clone, Debug, Default)]
 pub struct Recovery;
@@ -229,7 +229,7 @@ mod tests {
 
     use super::super::rig::{self, Rig, batch, create, fires, node, passes, script, topic, write};
     use super::{Producer, Recovery, acknowledged, producers};
-    use crate::on_disk;
+    use crate::readers::on_disk;
     use crate::script::Operation;
 
     fn restarted(lived: Vec<Operation>, left: Vec<Operation>) -> super::Verdict {

@@ -4,10 +4,10 @@
 //! This covers changed bytes only. A node cannot detect a truncated or deleted file.
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::atlas::Entry;
+use crate::history::injected_faults::Entry;
+use crate::history::ledger::requested;
 use crate::history::{Ask, Death, Named, Partition, Reply, Seen, SentRequest};
-use crate::ledger::requested;
-use crate::on_disk;
+use crate::readers::on_disk;
 use crate::script::{DamageKind, Nanos, Target};
 
 /// A partition with corruption below its recovery point.
@@ -157,9 +157,9 @@ impl Refusal {
 mod tests {
     use super::super::rig::{self, Rig, fetched, fires, passes, topic};
     use super::{LATEST, Refusal, Verdict};
-    use crate::atlas::Entry;
+    use crate::history::injected_faults::Entry;
     use crate::history::{Death, Partition, Reply};
-    use crate::on_disk::made::put;
+    use crate::readers::on_disk::made::put;
     use crate::script::{Damage, DamageKind, Target};
 
     /// Corrupts a log with recovery point 20 at offset `from`, and restarts the node.

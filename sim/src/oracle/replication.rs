@@ -16,8 +16,10 @@ use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
-use crate::observer::{ClusterEvent, LogCursor, ReplicaState, Requirement, describe_assignment};
-use crate::topology::index;
+use crate::readers::observer::{
+    ClusterEvent, LogCursor, ReplicaState, Requirement, describe_assignment,
+};
+use crate::script::topology::index;
 
 const NAME: &str = "replication";
 

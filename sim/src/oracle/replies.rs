@@ -5,8 +5,8 @@
 use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Scene, Verdict, fired, require};
+use crate::history::ledger::same;
 use crate::history::{Ask, Named, Reply, Seen};
-use crate::ledger::same;
 
 #[derive(Clone, Debug, Default)]
 pub struct Replies;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Ask, Listed, Named, Partition, Produced, Reply, Seen, SentRequest};
-use crate::observer::PartitionTruth;
+use crate::readers::observer::PartitionTruth;
 
 const NAME: &str = "responses";
 const LATEST: i64 = -1;

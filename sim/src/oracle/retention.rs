@@ -17,11 +17,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::atlas::Entry;
+use crate::history::injected_faults::Entry;
 use crate::history::{Ask, Death, Partition, Reply, Seen, TopicId};
-use crate::on_disk::{self, LogOnDisk};
+use crate::readers::on_disk::{self, LogOnDisk};
+use crate::readers::share_log;
 use crate::script::{Chance, Fault, Nanos, Operation, Script};
-use crate::share_log;
 use ottla_machine::NodeId;
 
 #[derive(Clone, Debug, Default)]
@@ -243,9 +243,9 @@ mod tests {
 
     use super::super::rig::{Rig, fetched, fires, passes, topic};
     use super::{Retention, Verdict};
+    use crate::environment::storage::Storage;
     use crate::history::{Death, Seen};
-    use crate::on_disk::made::{put, segment};
-    use crate::storage::Storage;
+    use crate::readers::on_disk::made::{put, segment};
 
     /// Writes a partition with segments of thirty records.
     fn put_log(media: &mut Storage, bases: &[i64]) {

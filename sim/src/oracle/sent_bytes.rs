@@ -4,7 +4,7 @@
 //! Exception: recovery may repair a file that a fault has corrupted.
 
 use super::Violation;
-use crate::storage::Storage;
+use crate::environment::storage::Storage;
 
 const NAME: &str = "sent-bytes";
 

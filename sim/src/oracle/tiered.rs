@@ -18,9 +18,9 @@ use ottla_protocol::Uuid;
 use ottla_record::{Batches, Header};
 
 use super::{Oracle, Rest, Scene, Verdict, Violation, fired, require};
+use crate::environment::node_config;
 use crate::history::{Partition, Seen};
-use crate::node_config;
-use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
+use crate::readers::observer::{ClusterEvent, LogCursor, ReplicaState};
 use crate::script::{Nanos, Operation, SECOND};
 
 const NAME: &str = "tiered";

@@ -130,7 +130,7 @@ impl Topics {
 mod tests {
     use super::super::rig::{self, Rig, fires, listed, passes, topic};
     use super::{Ask, Reply, TOPIC_ALREADY_EXISTS, Topics, UNKNOWN_TOPIC_OR_PARTITION};
-    use crate::atlas::Entry;
+    use crate::history::injected_faults::Entry;
     use crate::history::{Death, Named};
     use crate::script::MS;
 

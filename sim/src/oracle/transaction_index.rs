@@ -16,8 +16,8 @@ use ottla_machine::Offset;
 
 use super::{Oracle, Scene, Verdict, fired};
 use crate::history::{Partition, Seen};
-use crate::observer::{ClusterEvent, LogCursor, ReplicaState};
-use crate::topology::MAX_NODES;
+use crate::readers::observer::{ClusterEvent, LogCursor, ReplicaState};
+use crate::script::topology::MAX_NODES;
 
 const NAME: &str = "transaction-index";
 
@@ -93,8 +93,10 @@ impl Oracle for TransactionIndex {
         {
             let state = (scene.life, replica.high_watermark);
             if let Some(log) = self.logs.get_mut(&replica.partition)
-                && std::mem::replace(&mut log.checked[crate::topology::index(scene.node)], state)
-                    != state
+                && std::mem::replace(
+                    &mut log.checked[crate::script::topology::index(scene.node)],
+                    state,
+                ) != state
             {
                 check(scene, replica, &log.spans)?;
             }

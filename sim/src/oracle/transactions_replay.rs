@@ -10,10 +10,10 @@ use ottla_coordinator::transaction::{Transaction, TransactionStatus};
 use ottla_machine::NodeId;
 
 use super::{Oracle, Scene, Verdict, fired};
+use crate::history::transactions;
 use crate::history::{Partition, Seen};
-use crate::observer::{ClusterEvent, ReplicaState};
-use crate::transaction_log::{self, LoggedTransaction, TransactionLog};
-use crate::transactions;
+use crate::readers::observer::{ClusterEvent, ReplicaState};
+use crate::readers::transaction_log::{self, LoggedTransaction, TransactionLog};
 
 const NAME: &str = "transactions-replay";
 

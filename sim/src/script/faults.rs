@@ -222,7 +222,7 @@ pub enum Fault {
         power: bool,
     },
     /// The node is asked to stop. If it does, a simulated Apache Kafka broker writes transactions
-    /// to its directory and is killed ([`crate::visit`]).
+    /// to its directory and is killed ([`crate::faults::kafka_writes`]).
     Visit {
         /// The shutdown timeout.
         #[serde(with = "crate::nanos")]

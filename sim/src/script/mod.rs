@@ -4,12 +4,15 @@
 //! Choices made during the run (latencies, turn sizes, which unsynced sectors survive) are keyed by
 //! where they are used, so removing a fault, an operation or a client changes no other choice.
 
+pub mod accounts;
 pub mod applications;
 mod faults;
 mod operations;
 pub mod security;
 pub mod share;
 mod store;
+pub mod text;
+pub mod topology;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::draw::{Domain, Draw};
 pub use crate::nanos::{MS, Nanos, SECOND, TICK, US};
-pub use crate::topology::{NodeScript, Role, Topology};
+pub use crate::script::topology::{NodeScript, Role, Topology};
 pub use faults::{
     Aim, BreakHow, Chance, Chances, Damage, DamageKind, DirFault, Direction, Fault, Fired, Hog,
     Target, TimedFault, Trigger,

@@ -9,7 +9,7 @@ use ottla_protocol::ApiKey;
 use super::cluster::{Focus, STARTUP, add_steady_writer};
 use super::{Profile, corruption, faults};
 use crate::draw::Stream;
-use crate::node_config;
+use crate::environment::node_config;
 use crate::script::{
     Aim, BreakHow, Chance, DirFault, Direction, Fault, MS, Nanos, SECOND, Script, Target,
     TimedFault, Trigger, US, is_compacted,

@@ -4,10 +4,10 @@
 use super::Profile;
 use super::cluster::{STARTUP, add_client, partitions};
 use crate::draw::Stream;
+use crate::environment::storage::MAX_DIRS;
 use crate::script::{
     Aim, DirFault, Fault, MS, Nanos, Operation, Place, SECOND, Script, TimedFault, Trigger, US,
 };
-use crate::storage::MAX_DIRS;
 
 pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
     let nodes = script.topology.nodes.iter_mut();

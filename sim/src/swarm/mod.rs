@@ -6,12 +6,12 @@ mod application_steps;
 mod applications;
 mod cluster;
 mod cluster_faults;
+mod consumer_and_streams;
 mod corruption;
 mod divergence;
 mod faults;
 mod log_dirs;
 mod members;
-mod modern;
 mod operations;
 mod operator;
 mod ordinary;
@@ -159,7 +159,7 @@ fn generate(seed: u64, profile: Profile) -> Script {
     let may_have_groups = matches!(focus, Focus::Everything | Focus::Coordinators) && !is_secured;
     let has_groups = is_groups || may_have_groups && stream(30).one_in(6);
     if has_groups {
-        modern::add(&mut stream(31), &mut script, is_groups);
+        consumer_and_streams::add(&mut stream(31), &mut script, is_groups);
     }
     add_faults(draw, profile, &mut script);
     if is_ordinary {
@@ -180,7 +180,7 @@ fn generate(seed: u64, profile: Profile) -> Script {
         sizes::enlarge(&mut stream(20), focus, &mut script);
     }
     if has_groups {
-        modern::finish(&mut stream(32), profile != Profile::Calm, &mut script);
+        consumer_and_streams::finish(&mut stream(32), profile != Profile::Calm, &mut script);
     }
     if script.is_cluster() && !is_secured && stream(25).one_in(12) {
         operator::add_inspector(&mut stream(26), &mut script);

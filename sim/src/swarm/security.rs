@@ -5,12 +5,12 @@ use ottla_protocol::ApiKey;
 
 use super::cluster::STARTUP;
 use crate::draw::{Stream, mix};
+use crate::script::accounts::{self, ADMIN, APP, CLUSTER, NAMESPACE, NODE, RESTRICTED};
 use crate::script::security::{
     AclOperation, Action, FetchKind, Login, Mechanism, QuotaTarget, ResourceKind, Rule, Security,
     Step, UserScript,
 };
 use crate::script::{Fault, MS, Nanos, Operation, Script};
-use crate::security::accounts::{self, ADMIN, APP, CLUSTER, NAMESPACE, NODE, RESTRICTED};
 
 /// The topics, groups and transactional ids.
 const NAMES: [&str; 3] = ["sa", "sab", "sb"];

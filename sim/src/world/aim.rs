@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use ottla_machine::NodeId;
 
 use super::{Phase, World};
-use crate::agenda::{Occasion, ScheduledEvent};
-use crate::atlas::{Entry, Slow};
 use crate::draw::Domain;
+use crate::environment::agenda::{Occasion, ScheduledEvent};
+use crate::environment::net::RpcEvent;
 use crate::history::Seen;
-use crate::net::RpcEvent;
-use crate::observer::{Assignment, ClusterEvent, LogCursor};
-use crate::on_disk::METADATA_DIR;
+use crate::history::injected_faults::{Entry, Slow};
+use crate::readers::observer::{Assignment, ClusterEvent, LogCursor};
+use crate::readers::on_disk::METADATA_DIR;
 use crate::script::{Aim, Nanos, SECOND, Trigger};
-use crate::trace::Lane;
+use crate::world::trace::Lane;
 
 /// How long a follower waits before it fetches messages of an old format again.
 const OLD_FORMAT_BACKOFF: Nanos = 5 * SECOND;

@@ -2,12 +2,12 @@
 //! applications has no model clients, and ends when the applications have finished.
 
 use super::{Phase, World};
-use crate::agenda::{Occasion, ScheduledEvent};
 use crate::application::{Applications, Wire};
+use crate::environment::agenda::{Occasion, ScheduledEvent};
+use crate::environment::net::{ClientSocketEvent, NodeId};
 use crate::history::Seen;
-use crate::net::{ClientSocketEvent, NodeId};
 use crate::script::{Nanos, Trigger};
-use crate::trace::Lane;
+use crate::world::trace::Lane;
 
 impl World {
     pub(super) fn start_applications(&mut self, is_traced: bool) {

@@ -6,11 +6,12 @@ use ottla_broker::Broker;
 use super::World;
 use super::rehearsal::{PATIENCE, has_died};
 use crate::draw::Domain;
-use crate::net::NODE;
+use crate::environment::net::NODE;
+use crate::faults::damage;
+use crate::history::transactions;
 use crate::oracle::{Verdict, fired, require};
 use crate::script::Role;
-use crate::trace::Lines;
-use crate::{damage, transactions};
+use crate::world::trace::Lines;
 
 const NAME: &str = "bad-starts";
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::World;
-use crate::agenda::ScheduledEvent;
-use crate::atlas::{Entry, Slow};
 use crate::client::{Act, Client};
+use crate::environment::agenda::ScheduledEvent;
+use crate::environment::net::ClientSocketEvent;
 use crate::history::Seen;
-use crate::net::ClientSocketEvent;
+use crate::history::injected_faults::{Entry, Slow};
 use crate::script::Script;
-use crate::trace::Lane;
+use crate::world::trace::Lane;
 
 impl World {
     /// Adds the client at this position of a script.

@@ -5,13 +5,13 @@ use ottla_machine::NodeId;
 
 use super::World;
 use super::disks::Extent;
-use crate::atlas::Entry;
-use crate::corruption::{metadata, replica};
 use crate::draw::Domain;
+use crate::faults::corruption::{metadata, replica};
+use crate::history::injected_faults::Entry;
 use crate::history::{Partition, Seen};
-use crate::observer::Assignment;
-use crate::topology::index;
-use crate::trace::Lane;
+use crate::readers::observer::Assignment;
+use crate::script::topology::index;
+use crate::world::trace::Lane;
 
 /// Corruption that a restart need not reveal, or that has not restarted the node.
 #[derive(Clone, Debug)]

@@ -13,15 +13,18 @@ use ottla_protocol::Uuid;
 
 use super::World;
 use super::process::Crash;
-use crate::agenda::Over;
-use crate::atlas::{Entry, Slow};
+use crate::environment::agenda::Over;
+use crate::environment::storage::Storage;
+use crate::faults::damage;
+use crate::history::injected_faults::{Entry, Slow};
 use crate::history::{Death, Partition, Seen};
-use crate::observer::{Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement};
+use crate::readers::observer::{
+    Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement,
+};
+use crate::readers::{journal, on_disk};
+use crate::script::topology::index;
 use crate::script::{ConfigResource, Damage, Fault, Nanos, Operation, SECOND, Script, Target};
-use crate::storage::Storage;
-use crate::topology::index;
-use crate::trace::Lane;
-use crate::{damage, journal, on_disk};
+use crate::world::trace::Lane;
 
 /// The longest time for which a new leader compares its log with the other replicas'.
 const COMPARISON: Nanos = 15 * SECOND;

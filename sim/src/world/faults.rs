@@ -5,13 +5,13 @@ use ottla_protocol::ApiKey;
 
 use super::process::{Crash, StopOpening};
 use super::{Phase, World};
-use crate::agenda::{Occasion, Over, ScheduledEvent};
-use crate::atlas::{Entry, Slow};
 use crate::draw::Domain;
-use crate::net::{Link, LinkSelector};
+use crate::environment::agenda::{Occasion, Over, ScheduledEvent};
+use crate::environment::net::{Link, LinkSelector};
+use crate::history::injected_faults::{Entry, Slow};
+use crate::script::topology::index;
 use crate::script::{Aim, BreakHow, Direction, Fault, Nanos};
-use crate::topology::index;
-use crate::trace::Lane;
+use crate::world::trace::Lane;
 
 impl World {
     /// Injects the fault at this position of the script.

@@ -9,7 +9,7 @@ use ottla_protocol::messages::describe_configs_request::{
 use ottla_protocol::{ApiKey, request};
 
 use super::World;
-use crate::net::ClientSocketEvent;
+use crate::environment::net::ClientSocketEvent;
 use crate::script::Hog;
 
 /// Their id on the network.

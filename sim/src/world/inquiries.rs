@@ -30,8 +30,8 @@ use ottla_protocol::messages::{
 };
 
 use crate::draw::Stream;
-use crate::net::CONTROLLER_PORT;
-use crate::topology::{Topology, host};
+use crate::environment::net::CONTROLLER_PORT;
+use crate::script::topology::{Topology, host};
 
 /// Encodes a request, given its API, version and body.
 macro_rules! frame {

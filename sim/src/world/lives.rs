@@ -5,18 +5,20 @@ use ottla_machine::{NodeId, Time};
 
 use super::process::{Crash, Process, StopOpening};
 use super::{Phase, World, add};
-use crate::agenda::{Occasion, ScheduledEvent};
-use crate::atlas::Entry;
 use crate::draw::Domain;
+use crate::environment::agenda::{Occasion, ScheduledEvent};
+use crate::environment::node_config;
+use crate::environment::storage::Storage;
+use crate::faults::kafka_writes::visit;
+use crate::history::injected_faults::Entry;
 use crate::history::{Death, Seen};
 use crate::host::Surroundings;
-use crate::observer::NodeView;
+use crate::oracle::liveness;
+use crate::readers::journal;
+use crate::readers::observer::NodeView;
+use crate::script::topology::{self, index};
 use crate::script::{MS, Nanos, SECOND, Trigger};
-use crate::storage::Storage;
-use crate::topology::{self, index};
-use crate::trace::Lane;
-use crate::visit::visit;
-use crate::{journal, liveness, node_config};
+use crate::world::trace::Lane;
 
 const CLEAN: Death = Death::Stopped { clean: true };
 
@@ -264,7 +266,7 @@ impl World {
         let mut n = 0;
         self.around.node(id).media.power_cut(|unsynced| {
             n += 1;
-            crate::power_loss::fate(draw, cut, n, keep, unsynced)
+            crate::faults::power_loss::fate(draw, cut, n, keep, unsynced)
         });
     }
 

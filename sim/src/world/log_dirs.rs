@@ -4,12 +4,12 @@
 use ottla_machine::{Level, NodeId, Note};
 
 use super::World;
-use crate::agenda::Over;
-use crate::atlas::{Entry, Slow};
 use crate::draw::Domain;
+use crate::environment::agenda::Over;
+use crate::history::injected_faults::{Entry, Slow};
 use crate::oracle::Violation;
+use crate::script::topology::{index, node_of};
 use crate::script::{DirFault, MS, Nanos, SECOND};
-use crate::topology::{index, node_of};
 
 /// The shutdown timeout of a restart after a repair.
 const RESTART_TIMEOUT: Nanos = 30 * SECOND;

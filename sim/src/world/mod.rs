@@ -10,16 +10,19 @@ mod bad_starts;
 mod clients;
 mod corruption;
 mod disks;
+pub mod export;
 mod faults;
 mod hogs;
 mod inquiries;
 mod lives;
 mod log_dirs;
+mod messages;
 mod phases;
 mod process;
 mod rehearsal;
 pub mod scale;
 mod store;
+pub mod trace;
 mod turns;
 mod users;
 mod voters;
@@ -32,27 +35,28 @@ use bytes::Bytes;
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
-use crate::agenda::ScheduledEvent;
 use crate::application::Applications;
-use crate::atlas::{Atlas, Entry, Slow};
 use crate::client::Client;
-use crate::clock::Clock;
+use crate::client::security::login::PipelinedLogin;
+use crate::client::security::user::User;
 use crate::draw::Draw;
-use crate::export::Export;
+use crate::environment::agenda::ScheduledEvent;
+use crate::environment::clock::Clock;
+use crate::environment::net::{Link, Net, NetContext, Notification};
+use crate::environment::node_config;
+pub use crate::environment::node_config::ROOT;
+use crate::history::injected_faults::{Atlas, Entry, Slow};
+use crate::history::tally::Tally;
 use crate::history::{Death, Seen};
 use crate::host::{Outside, Surroundings};
-pub use crate::liveness::Phase;
-use crate::net::{Link, Net, NetContext, Notification};
-pub use crate::node_config::ROOT;
-use crate::observer::{Guarantee, NodeView, Observer};
+use crate::oracle::liveness;
+pub use crate::oracle::liveness::Phase;
 use crate::oracle::{Oracles, Stage, Verdict, Violation};
+use crate::readers::observer::{Guarantee, NodeView, Observer};
+use crate::script::topology::{MAX_NODES, index, node_of};
 use crate::script::{Fired, Nanos, Script};
-use crate::security::login::PipelinedLogin;
-use crate::security::user::User;
-use crate::tally::Tally;
-use crate::topology::{MAX_NODES, index, node_of};
-use crate::trace::{Hash, Lane, Lines};
-use crate::{liveness, node_config};
+use crate::world::export::Export;
+use crate::world::trace::{Hash, Lane, Lines};
 use lives::Node;
 use process::Process;
 
@@ -287,7 +291,7 @@ impl World {
 
     fn guarded(&mut self, act: impl FnOnce(&mut World)) {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| act(self))) {
-            let what = format!("a panic: {}", crate::panics::message(&*payload));
+            let what = format!("a panic: {}", crate::oracle::panics::message(&*payload));
             self.fail(Violation::new("panic", what));
         }
     }
@@ -396,7 +400,7 @@ impl World {
             Seen::Cluster(event) => self.lines.say(self.now, lane, || {
                 format!("node {node} {}", self.observer.describe(event))
             }),
-            seen => self.say(lane, || crate::messages::say(seen)),
+            seen => self.say(lane, || crate::world::messages::say(seen)),
         }
         self.show_applications(node, seen);
         if let Some(export) = &mut self.export {

@@ -13,14 +13,15 @@ use std::sync::Arc;
 use ottla_machine::{Machine, Time};
 
 use super::{Phase, World};
-use crate::agenda::{Over, ScheduledEvent};
 use crate::client::{Client, Hurt};
+use crate::environment::agenda::{Over, ScheduledEvent};
+use crate::environment::net::NODE;
 use crate::history::{Death, Seen};
-use crate::net::NODE;
-use crate::observer::{Assignment, describe_assignment};
 use crate::oracle::Rest;
-use crate::trace::Lane;
-use crate::{group_log, liveness};
+use crate::oracle::liveness;
+use crate::readers::group_log;
+use crate::readers::observer::{Assignment, describe_assignment};
+use crate::world::trace::Lane;
 
 impl World {
     /// Ends all faults.

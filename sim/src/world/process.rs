@@ -15,16 +15,16 @@ use ottla_machine::{
 };
 use ottla_record::Header;
 
+use crate::client::security::tls::Tls;
 use crate::draw::Domain;
+use crate::environment::net::SocketEvent;
+use crate::environment::node_config::ROOT;
+use crate::faults::planted::plant;
 use crate::history::Death;
 use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, HostEvent, Outside};
-use crate::net::SocketEvent;
-use crate::node_config::ROOT;
-use crate::planted::plant;
 use crate::script::{Arm, Nanos, Script, Trigger};
-use crate::security::tls::Tls;
 
 /// The host that performs the broker's effects.
 #[derive(Clone)]
@@ -338,7 +338,7 @@ impl Process {
         match catch_unwind(AssertUnwindSafe(|| act(self))) {
             Ok(()) => true,
             Err(payload) => {
-                turned.panicked = Some(crate::panics::message(&*payload));
+                turned.panicked = Some(crate::oracle::panics::message(&*payload));
                 false
             }
         }

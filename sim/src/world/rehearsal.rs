@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::World;
 use crate::draw::Domain;
 use crate::oracle::{Rehearsal, Stage, Verdict, fired};
+use crate::script::topology::index;
 use crate::script::{Arm, Chances, Nanos, SECOND, Script, StoreScript, Topology};
-use crate::topology::index;
 
 const NAME: &str = "recovery";
 
@@ -87,7 +87,7 @@ impl World {
         copy.oracles = None;
         copy.users.clear();
         copy.observer.store = self.observer.store.clone();
-        copy.observer.guarantee = crate::observer::Guarantee::None;
+        copy.observer.guarantee = crate::readers::observer::Guarantee::None;
         for (own, original) in copy.around.nodes.iter_mut().zip(&self.around.nodes) {
             own.media = original.media.clone();
         }
@@ -99,7 +99,7 @@ impl World {
         let is_ready = |world: &World| world.nodes.iter().all(|node| node.ready);
         self.run_until(|world| is_ready(world) || has_died(world) || world.now > PATIENCE);
         let (since, started) = (self.now, is_ready(&self));
-        self.over_at(since + REST, crate::agenda::Over::Rest);
+        self.over_at(since + REST, crate::environment::agenda::Over::Rest);
         self.run_until(|world| {
             !started
                 || has_died(world)

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use ottla_machine::{Op, StoreFault, StoreOp, StoreResult};
 
 use super::World;
-use crate::agenda::ScheduledEvent;
 use crate::draw::Domain;
+use crate::environment::agenda::ScheduledEvent;
+use crate::script::topology::node_of;
 use crate::script::{MS, SECOND};
-use crate::topology::node_of;
-use crate::trace::Lane;
+use crate::world::trace::Lane;
 
 /// A message between a process and the store.
 enum Message {

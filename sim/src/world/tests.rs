@@ -9,13 +9,13 @@ use ottla_media::Opening;
 use super::process::{Crash, Process, TurnOutcome};
 use super::turns::{REQUEST_RATE, RESTLESS};
 use super::{Phase, World};
-use crate::agenda::Agenda;
+use crate::environment::agenda::Agenda;
+use crate::environment::net::NODE;
+use crate::environment::node_config;
+use crate::environment::storage::Storage;
 use crate::history::Death;
-use crate::net::NODE;
-use crate::node_config;
 use crate::oracle::rig::{create, script, write};
 use crate::script::{Arm, Damage, DamageKind, Fault, Nanos, SECOND, Target, TimedFault};
-use crate::storage::Storage;
 
 impl World {
     #[track_caller]
@@ -158,7 +158,11 @@ fn hanging_node_is_a_violation_in_every_phase() {
         let mut world = calm(Arm::Contract);
         world.reach(|world| world.phase == phase);
         world.node(NODE).paused = 1_000_000 * SECOND;
-        assert_fails(world, "liveness", &crate::liveness::late(phase, "").what);
+        assert_fails(
+            world,
+            "liveness",
+            &crate::oracle::liveness::late(phase, "").what,
+        );
     }
 }
 
@@ -166,7 +170,7 @@ fn hanging_node_is_a_violation_in_every_phase() {
 fn empty_agenda_is_a_violation() {
     let mut world = calm(Arm::Contract);
     world.around.agenda = Agenda::new(world.around.draw);
-    let stuck = crate::liveness::stuck(Phase::Faulty);
+    let stuck = crate::oracle::liveness::stuck(Phase::Faulty);
     assert_fails(world, "liveness", &stuck.what);
 }
 

@@ -6,18 +6,19 @@ use ottla_protocol::ApiKey;
 
 use super::process::{Process, TurnOutcome, Watch};
 use super::{Counts, World};
-use crate::agenda::{Occasion, ScheduledEvent};
-use crate::atlas::Entry;
 use crate::draw::Domain;
+use crate::environment::agenda::{Occasion, ScheduledEvent};
+use crate::environment::net::IsrBasis;
+use crate::environment::node_config;
+use crate::history::injected_faults::Entry;
 use crate::history::{Death, Seen};
-use crate::net::IsrBasis;
-use crate::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
+use crate::ids::Partition;
 use crate::oracle::{Verdict, Violation, sent_bytes, step_budget};
-use crate::places::Partition;
+use crate::readers::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
+use crate::readers::on_disk;
+use crate::script::topology::{index, node_of};
 use crate::script::{Nanos, SECOND};
-use crate::topology::{index, node_of};
-use crate::trace::{Hash, Lane, Lines};
-use crate::{node_config, on_disk};
+use crate::world::trace::{Hash, Lane, Lines};
 
 /// The number of turns between full checks of a node's state.
 const SWEEP: u64 = 1_500;

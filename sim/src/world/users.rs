@@ -4,15 +4,15 @@
 //! every running node has them.
 
 use super::World;
-use crate::agenda::ScheduledEvent;
 use crate::client::Client;
+use crate::client::security::user::{User, UserContext};
+use crate::environment::agenda::ScheduledEvent;
+use crate::environment::net::ClientSocketEvent;
 use crate::history::Seen;
-use crate::net::ClientSocketEvent;
 use crate::script::MS;
+use crate::script::accounts::{self, ADMIN, APP};
 use crate::script::security::{Action, Login, Step, UserScript};
-use crate::security::accounts::{self, ADMIN, APP};
-use crate::security::user::{User, UserContext};
-use crate::trace::Lane;
+use crate::world::trace::Lane;
 
 impl World {
     pub(super) fn start_users(&mut self) {

@@ -13,14 +13,14 @@ use ottla_protocol::messages::{UnregisterBrokerRequest, UpdateFeaturesRequest};
 
 use super::inquiries::{add_voter, frame, inquiry, remove_voter};
 use super::{Phase, World};
-use crate::atlas::Slow;
+use crate::client::security::login::PipelinedLogin;
 use crate::draw::{Domain, Draw};
-use crate::net::{ClientSocketEvent, LISTENERS};
-use crate::on_disk;
+use crate::environment::net::{ClientSocketEvent, LISTENERS};
+use crate::history::injected_faults::Slow;
+use crate::readers::on_disk;
 use crate::script::SECOND;
-use crate::security::accounts;
-use crate::security::login::PipelinedLogin;
-use crate::topology::index;
+use crate::script::accounts;
+use crate::script::topology::index;
 
 /// The operator's id on the network.
 pub(super) const OPERATOR: u32 = 1 << 22;
@@ -64,7 +64,7 @@ impl World {
             self.late(
                 id,
                 Slow::Node,
-                crate::node_config::recovery_time(&self.script),
+                crate::environment::node_config::recovery_time(&self.script),
             );
             let request = UnregisterBrokerRequest { broker_id: id.0 };
             self.send_to_controller(frame!(UnregisterBroker, 0, request));

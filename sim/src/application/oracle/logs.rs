@@ -8,8 +8,8 @@ use ottla_protocol::messages::GroupRecord;
 use ottla_protocol::{DecodeError, Reader};
 use ottla_record::{Batch, COMMIT, control_kind};
 
-use crate::group_log;
-use crate::on_disk::DECOMPRESSED_LIMIT;
+use crate::readers::group_log;
+use crate::readers::on_disk::DECOMPRESSED_LIMIT;
 use crate::script::Nanos;
 use crate::script::applications::Topic;
 

@@ -12,8 +12,8 @@ use ottla_client_core::{Batch, TopicPartition};
 use super::logs::{Log, Logs};
 use crate::history::Partition;
 use crate::oracle::{Verdict, fired};
+use crate::readers::share_log::{self, Change, State};
 use crate::script::applications::DELIVERY_LIMIT;
-use crate::share_log::{self, Change, State};
 
 const ACKNOWLEDGEMENTS: &str = "client-acknowledgements";
 

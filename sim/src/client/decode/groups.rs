@@ -11,8 +11,8 @@ use ottla_protocol::messages::{
 };
 
 use super::{Decoded, Parts, invalid};
-use crate::groups::{Commit, GroupRequest, GroupResponse, MemberDescription};
 use crate::history::Named;
+use crate::history::groups::{Commit, GroupRequest, GroupResponse, MemberDescription};
 
 pub(super) fn response(
     reader: &mut Reader<'_>,

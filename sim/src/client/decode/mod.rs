@@ -3,8 +3,8 @@
 //! A valid response has the correlation id of the oldest in-flight request and no trailing bytes.
 //! It lists each requested partition exactly once; only an incremental fetch may omit partitions.
 
+mod consumer_and_streams;
 mod groups;
-mod modern;
 mod share;
 mod transactions;
 
@@ -19,7 +19,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
 use super::encode::Frame;
-use crate::batch;
+use crate::history::batch;
 use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicMetadata};
 use crate::script::{MS, Nanos, Operation};
 
@@ -63,7 +63,7 @@ pub(crate) fn response(request: Frame, ask: &Ask, frame: &Bytes) -> Result<Reply
         } => describe_configs(reader, version, name, *documentation),
         Ask::Group(ask) => groups::response(reader, version, ask).map(Reply::Group),
         Ask::Modern(ask) => {
-            modern::response(reader, version, ask).map(|it| Reply::Modern(it.into()))
+            consumer_and_streams::response(reader, version, ask).map(|it| Reply::Modern(it.into()))
         }
         Ask::Share(_, ask) => share::response(reader, version, ask).map(Reply::Share),
         Ask::Transaction(ask) => {

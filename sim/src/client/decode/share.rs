@@ -9,10 +9,12 @@ use ottla_protocol::messages::{
 use ottla_protocol::{Reader, Records, Uuid};
 
 use super::{Decoded, Parts, invalid};
-use crate::batch;
+use crate::history::batch;
+use crate::history::share::{
+    Delivery, DescribedOffset, SessionRequest, ShareRequest, ShareResponse,
+};
 use crate::history::{Named, Partition};
-use crate::share::{Delivery, DescribedOffset, SessionRequest, ShareRequest, ShareResponse};
-use crate::share_log::MAX_IN_FLIGHT;
+use crate::readers::share_log::MAX_IN_FLIGHT;
 
 pub(super) fn response(
     reader: &mut Reader<'_>,

@@ -7,7 +7,7 @@ use ottla_protocol::messages::{
 };
 
 use super::{Decoded, Parts};
-use crate::transactions::{TransactionRequest, TransactionResponse};
+use crate::history::transactions::{TransactionRequest, TransactionResponse};
 
 /// The first EndTxn version that returns the next producer id and epoch.
 const NEXT_SINCE: i16 = 5;

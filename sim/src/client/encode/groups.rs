@@ -24,8 +24,8 @@ use ottla_protocol::messages::{
 };
 
 use super::{Frame, by_topic};
-use crate::groups::{Commit, Who};
 use crate::history::Named;
+use crate::history::groups::{Commit, Who};
 
 /// The protocol type.
 const CONSUMER: &str = "consumer";

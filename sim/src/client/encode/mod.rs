@@ -1,7 +1,7 @@
 //! Encodes client requests, in any version.
 
+mod consumer_and_streams;
 mod groups;
-mod modern;
 mod share;
 mod transactions;
 

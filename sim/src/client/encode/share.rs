@@ -19,7 +19,7 @@ use ottla_protocol::messages::{
 
 use super::Frame;
 use crate::history::Named;
-use crate::share::{Acknowledge, SessionRequest, ShareRequest};
+use crate::history::share::{Acknowledge, SessionRequest, ShareRequest};
 
 /// The topics of ShareFetch or ShareAcknowledge, whose types differ only in their names.
 macro_rules! topics {

@@ -15,9 +15,9 @@ use ottla_protocol::messages::{
 
 use super::groups::grouped;
 use super::{Frame, by_topic};
-use crate::groups::{Commit, NO_GENERATION, Who};
 use crate::history::Named;
-use crate::transactions::{Epoch, Of};
+use crate::history::groups::{Commit, NO_GENERATION, Who};
+use crate::history::transactions::{Epoch, Of};
 
 impl Frame {
     pub fn init_producer(self, id: Option<&str>, timeout_ms: i32, known: Option<Epoch>) -> Bytes {

@@ -21,8 +21,8 @@ use ottla_machine::{CloseMode, CloseReason, Conn, Fault, File, Part, Parts, Peer
 use super::disk::Disk;
 use super::ready::{Coming, Line, Ready};
 use crate::draw::{Domain, entity};
+use crate::environment::net::{Got, Link, SocketEvent, Took};
 use crate::host::{HostEvent, Outside};
-use crate::net::{Got, Link, SocketEvent, Took};
 use crate::script::Span;
 use ottla_machine::Endpoint;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{Dir, Name};
 
-use crate::storage::{DIR_NAMES, handle};
+use crate::environment::storage::{DIR_NAMES, handle};
 
 #[derive(Clone, Debug)]
 struct Place {

@@ -23,10 +23,10 @@ use super::ready::{Coming, Ready};
 use super::slots::Slots;
 use super::task::{Ending, Stage, Task, done, ends_with, fault};
 use crate::draw::entity;
+use crate::environment::storage::split;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
 use crate::script::{Chance, MS, Nanos};
-use crate::storage::split;
 
 /// The disk state of one incarnation.
 #[derive(Clone, Debug)]

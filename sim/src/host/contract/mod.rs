@@ -27,7 +27,7 @@ use self::connections::{Connections, Context};
 use self::disk::Disk;
 use self::ready::{Coming, Ready};
 use super::{Host, HostEvent, Outside};
-use crate::net::SocketEvent;
+use crate::environment::net::SocketEvent;
 
 /// The contract host of one incarnation.
 #[derive(Clone, Debug)]

@@ -6,10 +6,10 @@ use ottla_media::{CoveredNames, Media, Opening, Status};
 use super::dirs::Dirs;
 use super::files::{DiskResult, Files, OpenFile};
 use super::task::{Ending, Stage, Task, done, ends_with, fault};
+use crate::environment::storage::{list_raw, remove_all, split};
 use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Chance;
-use crate::storage::{list_raw, remove_all, split};
 
 /// The tables of open files and directories.
 pub(super) struct Names<'a> {

@@ -13,10 +13,10 @@ use ottla_machine::{DirEntry, Kind, Mode, Name};
 use ottla_media::{Covered, CoveredNames, Failed, MediaError, Node, Opening, Status};
 
 use crate::draw::{Domain, entity};
+use crate::environment::storage::{list_raw, raw_path, split};
 use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Chance;
-use crate::storage::{list_raw, raw_path, split};
 
 /// An I/O error.
 const EIO: Errno = Errno::Other(5);

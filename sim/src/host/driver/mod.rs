@@ -31,8 +31,8 @@ use self::lane::Lane;
 use self::sockets::Sockets;
 use super::{Host, HostEvent, Outside};
 use crate::draw::{Domain, entity, mix};
-use crate::net::SocketEvent;
-use crate::storage::{MAX_DIRS, handle};
+use crate::environment::net::SocketEvent;
+use crate::environment::storage::{MAX_DIRS, handle};
 
 /// The result of a call.
 type Finished = (CallId, CallDone);

@@ -11,9 +11,9 @@ use ottla_machine::{CloseReason, Conn};
 use super::Finished;
 use super::files::{Files, interrupted, short};
 use crate::draw::{Domain, entity};
+use crate::environment::net::{Got, Link, SocketEvent, Took};
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
-use crate::net::{Got, Link, SocketEvent, Took};
 use crate::script::{Chance, MS, Nanos};
 
 /// How long accepting pauses when descriptors run out.

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ottla_machine::{CloseReason, DiskOp, DiskOutput, Effect, Event, Fault, File, Mode, Want};
 
+use crate::environment::net::LinkSelector;
 use crate::host::rig::{DONE, Disk, ROOT, Rig, one_of_each, open, read, sync, write};
-use crate::net::LinkSelector;
 use crate::script::{Arm, BreakHow, Chance, MS, SECOND};
 
 const FILE: File = File(1);

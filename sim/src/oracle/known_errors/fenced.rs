@@ -8,11 +8,11 @@ use ottla_coordinator::partition_of;
 use ottla_protocol::ErrorCode;
 use ottla_record::sequence_after;
 
+use crate::history::ledger::requested;
+use crate::history::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Batch, Named, Partition, Reply, Seen, SentRequest};
-use crate::ledger::requested;
 use crate::oracle::{Scene, excuses};
 use crate::script::{MS, Nanos};
-use crate::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 
 /// The errors with which a producer is fenced or its transaction fails.
 const FENCING: [ErrorCode; 5] = [
@@ -286,11 +286,11 @@ fn batch_for<'a>(asked: &'a SentRequest, named: &Named) -> Option<&'a Batch> {
 mod tests {
     use super::*;
     use crate::history::Death;
+    use crate::history::transactions::Of;
     use crate::oracle::Verdict;
     use crate::oracle::known_errors::KnownErrors;
     use crate::oracle::rig::{self, Rig, fires, init_transactions, passes};
     use crate::script::{Fault, SECOND, TimedFault};
-    use crate::transactions::Of;
 
     type TestRig = Rig<KnownErrors>;
 

@@ -16,12 +16,12 @@ use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::atlas::Entry;
-use crate::groups::{GroupRequest, GroupResponse};
+use crate::history::groups::{GroupRequest, GroupResponse};
+use crate::history::injected_faults::Entry;
+use crate::history::transactions::{TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
-use crate::observer::ClusterEvent;
+use crate::readers::observer::ClusterEvent;
 use crate::script::{Nanos, Operation, SECOND};
-use crate::transactions::{TransactionRequest, TransactionResponse};
 
 #[derive(Clone, Debug, Default)]
 pub struct KnownErrors {
@@ -253,7 +253,7 @@ mod tests {
     use super::super::rig::{self, Rig, fires, passes};
     use super::super::rig_groups as groups;
     use super::*;
-    use crate::transactions::Of;
+    use crate::history::transactions::Of;
 
     #[test]
     fn group_apis_return_only_codes_that_consumers_handle() {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use ottla_protocol::ErrorCode as E;
 
-use crate::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::consumer_and_streams;
+use crate::history::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::transactions::TransactionRequest;
 use crate::history::{Ask, Batch, Named, Reply, SentRequest};
-use crate::modern;
 use crate::oracle::Scene;
 use crate::oracle::excuses::setting;
-use crate::transactions::TransactionRequest;
 
 /// The default of `message.max.bytes`.
 const MAX_BATCH_BYTES: u64 = 1_048_588;
@@ -30,7 +30,7 @@ pub(super) fn deserves(
         (Ask::Produce { parts, .. }, _) => {
             let mut own = parts.iter().filter(|(of, _)| {
                 // A response may name a topic only by its id.
-                named.is_none_or(|it| crate::ledger::same(it, of))
+                named.is_none_or(|it| crate::history::ledger::same(it, of))
             });
             own.any(|(of, batch)| batch_deserves(scene, asked, of, batch, error))
         }
@@ -133,7 +133,7 @@ fn batch_deserves(
 fn group_request_deserves(scene: &Scene<'_>, ask: &GroupRequest, error: E) -> bool {
     let is_modern = ask
         .group()
-        .and_then(|it| modern::group_number(it))
+        .and_then(|it| consumer_and_streams::group_number(it))
         .is_some();
     match (ask, error) {
         (_, E::FencedInstanceId) => ask.who().is_some_and(|it| it.instance.is_some()),

@@ -3,9 +3,9 @@
 
 use ottla_protocol::ErrorCode as E;
 
+use crate::history::share::{CLOSE, ShareRequest, ShareResponse};
 use crate::script::share::ShareOperation;
 use crate::script::{Operation, Script};
-use crate::share::{CLOSE, ShareRequest, ShareResponse};
 
 const HEARTBEAT: &[E] = &[
     E::NotCoordinator,

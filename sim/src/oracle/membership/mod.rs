@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Oracle, Scene, Verdict, excuses, fired, require};
-use crate::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::groups::{GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::script::{MS, Nanos};
 use shown::Shown;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::super::{Scene, excuses};
 use super::{Member, MemberKey};
-use crate::groups::MemberDescription;
 use crate::history::SentRequest;
+use crate::history::groups::MemberDescription;
 use crate::script::{MS, Nanos};
 
 #[derive(Clone, Debug)]

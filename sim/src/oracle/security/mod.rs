@@ -28,14 +28,14 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::GroupRecord;
 
 use super::{Oracle, Scene, Verdict, fired};
-use crate::group_log;
+use crate::environment::net::Link;
 use crate::history::Seen;
-use crate::net::Link;
-use crate::observer::{ClusterEvent, NodeView, StoredBatch};
+use crate::history::security::{Body, Outcome, UserRequest, tags};
+use crate::readers::group_log;
+use crate::readers::observer::{ClusterEvent, NodeView, StoredBatch};
+use crate::script::accounts::{self, QUOTA_WINDOW_SECONDS};
 use crate::script::security::{Action, FetchKind};
 use crate::script::{MS, Nanos, SECOND};
-use crate::security::accounts::{self, QUOTA_WINDOW_SECONDS};
-use crate::security::request::{Body, Outcome, UserRequest, tags};
 pub(super) use model::facts;
 use model::{Fact, Facts, Subject};
 

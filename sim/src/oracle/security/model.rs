@@ -8,11 +8,11 @@ use ottla_metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType}
 use ottla_metadata::{Image, Resource};
 use ottla_protocol::ApiKey;
 
+use crate::history::security::{CONFIG, case};
+use crate::script::accounts::{self, ADMIN, CLUSTER, NAMESPACE, RESTRICTED};
 use crate::script::security::AclOperation::{self, *};
 use crate::script::security::ResourceKind::{self, Cluster, Group, Topic, TransactionalId};
 use crate::script::security::{Action, FetchKind, QuotaTarget, Rule};
-use crate::security::accounts::{self, ADMIN, CLUSTER, NAMESPACE, RESTRICTED};
-use crate::security::request::{CONFIG, case};
 
 /// A piece of metadata that only users change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

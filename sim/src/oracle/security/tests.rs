@@ -6,12 +6,12 @@ use ottla_machine::NodeId;
 
 use super::super::rig::{Rig, fires, passes};
 use super::{Fact, Security, Verdict};
+use crate::environment::net::Link;
 use crate::history::Seen;
-use crate::net::Link;
+use crate::history::security::{Body, Outcome, UserRequest};
 use crate::script::SECOND;
+use crate::script::accounts::grant;
 use crate::script::security::{Action, QuotaTarget, ResourceKind, Rule};
-use crate::security::accounts::grant;
-use crate::security::request::{Body, Outcome, UserRequest};
 use crate::swarm::{self, Profile};
 
 const DENIED: i16 = 29;

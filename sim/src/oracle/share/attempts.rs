@@ -15,12 +15,12 @@ use std::sync::Arc;
 use ottla_machine::NodeId;
 
 use super::sources;
-use crate::atlas::Entry;
+use crate::history::injected_faults::Entry;
+use crate::history::share::{self, CLOSE, Delivery, ShareRequest, ShareResponse};
 use crate::history::{Ask, Reply, Seen, SentRequest};
 use crate::oracle::Scene;
+use crate::readers::share_log::Key;
 use crate::script::{Nanos, SECOND};
-use crate::share::{self, CLOSE, Delivery, ShareRequest, ShareResponse};
-use crate::share_log::Key;
 
 /// A share partition, an offset and a delivery count.
 pub(super) type Attempt = (Key, i64, i16);

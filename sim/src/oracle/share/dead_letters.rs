@@ -14,10 +14,11 @@ use ottla_record::Batch;
 use super::partition::Failed;
 use super::sources::{self, Source};
 use crate::history::RecordId;
+use crate::history::batch;
 use crate::oracle::Scene;
+use crate::readers::on_disk;
+use crate::readers::share_log::Key;
 use crate::script::Nanos;
-use crate::share_log::Key;
-use crate::{batch, on_disk};
 
 /// The origin of a dead letter, as its headers state it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

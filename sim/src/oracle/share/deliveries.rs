@@ -13,10 +13,10 @@
 use super::partition::SharePartition;
 use super::sources::{self, Source};
 use crate::history::SentRequest;
+use crate::history::share::{Acknowledge, Delivery};
 use crate::oracle::Scene;
+use crate::readers::share_log::AVAILABLE;
 use crate::script::Nanos;
-use crate::share::{Acknowledge, Delivery};
-use crate::share_log::AVAILABLE;
 
 /// Checks the records of a delivery.
 pub(super) fn check_records(

@@ -14,11 +14,11 @@ use ottla_protocol::messages::GroupRecord;
 
 use super::partition::SharePartition;
 use super::sources;
+use crate::history::share::{DescribedOffset, ShareRequest};
 use crate::history::{Partition, SentRequest};
 use crate::oracle::Scene;
+use crate::readers::share_log::Key;
 use crate::script::Nanos;
-use crate::share::{DescribedOffset, ShareRequest};
-use crate::share_log::Key;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Groups {

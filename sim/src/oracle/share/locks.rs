@@ -17,10 +17,10 @@ use ottla_protocol::ErrorCode;
 use super::partition::SharePartition;
 use super::sources;
 use crate::history::SentRequest;
+use crate::history::share::{self, Acknowledge, CLOSE, Delivery, OPEN, SessionRequest};
 use crate::oracle::Scene;
+use crate::readers::share_log::Key;
 use crate::script::Nanos;
-use crate::share::{self, Acknowledge, CLOSE, Delivery, OPEN, SessionRequest};
-use crate::share_log::Key;
 
 /// The errors for an acknowledgement of records that the member does not hold.
 const INVALID: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest];

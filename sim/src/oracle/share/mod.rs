@@ -21,13 +21,13 @@ use std::sync::Arc;
 use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Rest, Scene, Verdict, Violation, fired};
-use crate::group_log;
+use crate::history::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
 use crate::history::{Ask, Partition, Reply, Seen, SentRequest};
-use crate::observer::{ClusterEvent, ReplicaState, StoredBatch};
+use crate::readers::group_log;
+use crate::readers::observer::{ClusterEvent, ReplicaState, StoredBatch};
+use crate::readers::share_log::{self, Key};
 use crate::script::share::ShareOperation;
 use crate::script::{MS, Operation, Place, Script};
-use crate::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
-use crate::share_log::{self, Key};
 use attempts::Attempts;
 use dead_letters::DeadLetters;
 use groups::Groups;

@@ -15,10 +15,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::sources::{self, Source};
+use crate::history::share::Acknowledge;
 use crate::oracle::Scene;
+use crate::readers::share_log::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Change, Key, State};
 use crate::script::Nanos;
-use crate::share::Acknowledge;
-use crate::share_log::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Change, Key, State};
 
 /// A record that needs a dead letter if its group has a dead-letter topic.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use ottla_machine::NodeId;
 use super::partition::SharePartition;
 use crate::history::Partition;
 use crate::oracle::Scene;
-use crate::share_log::{Change, Key, State};
+use crate::readers::share_log::{Change, Key, State};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replay {

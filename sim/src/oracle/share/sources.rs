@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use ottla_metadata::{Image, Resource, resource_type};
 
-use crate::batch;
+use crate::history::batch;
 use crate::history::{Partition, RecordId};
-use crate::observer::PartitionTruth;
 use crate::oracle::Scene;
+use crate::readers::observer::PartitionTruth;
+use crate::readers::share_log::Key;
 use crate::script::Nanos;
-use crate::share_log::Key;
 
 /// A committed record that is not a control record.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use super::partition::SharePartition;
 use super::sources::Source;
 use crate::history::Partition;
 use crate::oracle::rig::Rig;
-use crate::share_log::{ACKNOWLEDGED, AVAILABLE, Change, Mark, State};
+use crate::readers::share_log::{ACKNOWLEDGED, AVAILABLE, Change, Mark, State};
 
 fn state(epoch: i32, start: i64, complete: i32, marks: &[(i64, Mark)]) -> State {
     let ranges = marks

@@ -11,22 +11,22 @@ use std::sync::Arc;
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
 
-use crate::atlas::{Atlas, Entry};
-use crate::clock::Clock;
+use crate::environment::clock::Clock;
+use crate::environment::storage::Storage;
+use crate::history::injected_faults::{Atlas, Entry};
+use crate::history::ledger::Ledger;
+use crate::history::transactions::TransactionRequest;
 use crate::history::{
     Ask, Batch, Death, EpochEnd, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced,
     Producer, RecordId, Reply, Seen, SentRequest, TopicMetadata,
 };
-use crate::ledger::Ledger;
-use crate::observer::{NodeView, Observer};
 use crate::oracle::{Oracle, Rehearsal, Scene, Stage, Verdict};
+use crate::readers::observer::{NodeView, Observer};
+use crate::script::topology::Topology;
 use crate::script::{
     Arm, Chances, ClientScript, Damage, DamageKind, MS, Nanos, Operation, Place, SECOND, Script,
     Span, Target, TimedOp, US, Weather,
 };
-use crate::storage::Storage;
-use crate::topology::Topology;
-use crate::transactions::TransactionRequest;
 use crate::world::World;
 
 /// When the final client starts.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::rig::topic;
-use crate::groups::{Assignment, Commit, GroupRequest, GroupResponse, MemberDescription, Who};
+use crate::history::groups::{
+    Assignment, Commit, GroupRequest, GroupResponse, MemberDescription, Who,
+};
 use crate::history::{Ask, Named, Reply};
 use crate::script::{Assignor, Operation};
 

@@ -19,10 +19,10 @@ use ottla_machine::NodeId;
 use super::super::{Scene, Verdict, excuses, fired};
 use super::log::Log;
 use super::{NAME, read};
-use crate::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Fetched, Named, Partition, Reply, Seen, SentRequest};
 use crate::script::{MS, Nanos};
-use crate::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
 
 /// A group, a topic and a partition.
 type Key = (Arc<str>, Arc<str>, i32);

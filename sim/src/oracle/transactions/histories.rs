@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::Transactions;
-use crate::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::transactions::{Epoch, Of, TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Named, Producer, Reply};
 use crate::oracle::Verdict;
 use crate::oracle::rig::{self, Rig, batch, fetch, fetched, fires, passes, shown, topic};
-use crate::transactions::{Epoch, Of, TransactionRequest, TransactionResponse};
 
 const PRODUCER: Epoch = (7, 3);
 

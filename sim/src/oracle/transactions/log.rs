@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::history::FetchedBatch;
-use crate::ledger::Book;
-use crate::transactions::Name;
+use crate::history::ledger::Book;
+use crate::history::transactions::Name;
 
 /// A batch of a transaction.
 #[derive(Clone, Debug)]

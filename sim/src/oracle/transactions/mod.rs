@@ -18,9 +18,9 @@ use decided::Decided;
 use ottla_broker::ReplicaView;
 
 use super::{Oracle, Scene, Verdict, fired, require};
+use crate::history::kafka_transactions::Transactions as Known;
+use crate::history::ledger::same;
 use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest};
-use crate::ledger::same;
-use crate::visited::Transactions as Known;
 
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {

@@ -9,14 +9,14 @@ use ottla_broker::{Broker, BrokerCommand, BrokerReply, StopReason};
 use ottla_machine::{Effect, Event, NodeId, Spent, Time};
 use ottla_media::Media;
 
-use crate::agenda::ScheduledEvent;
-use crate::clock::Clock;
 use crate::draw::Draw;
+use crate::environment::agenda::ScheduledEvent;
+use crate::environment::clock::Clock;
+use crate::environment::net::{ClientSocketEvent, Link, Notification, RpcEvent};
+use crate::environment::node_config;
 use crate::host::{Outside, Surroundings};
-use crate::net::{ClientSocketEvent, Link, Notification, RpcEvent};
-use crate::node_config;
+use crate::script::topology::{self, index, node_of};
 use crate::script::{Nanos, SECOND, Script};
-use crate::topology::{self, index, node_of};
 use crate::world::process::{Process, Watch};
 
 /// The operator's id on the network.

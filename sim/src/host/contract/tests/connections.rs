@@ -9,8 +9,8 @@ use ottla_machine::{
 };
 
 use super::{DONE, Disk, ROOT, Rig, bytes, read, remove, sync, write};
+use crate::environment::net::ClientSocketEvent;
 use crate::host::rig::CLIENT;
-use crate::net::ClientSocketEvent;
 use crate::script::Chance;
 
 const SEEDS: std::ops::Range<u64> = 0..40;

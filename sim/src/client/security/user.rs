@@ -1,0 +1,343 @@
+//! A user executes its steps one at a time: it connects, logs in, sends the request, and waits for
+//! the response. A timeout or a lost connection ends the step. It takes leaders, topic ids and its
+//! password from the committed metadata, which the node that it calls may not have yet.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use ottla_coordinator::partition_of;
+use ottla_machine::NodeId;
+use ottla_metadata::Image;
+use ottla_sasl::{
+    ClientExchange, ClientStep, Credentials, Mechanism, SaltedPasswordCache, ScramMechanism, Secret,
+};
+
+use super::wire::{self, Context, Memory};
+use crate::draw::{Domain, Stream};
+use crate::environment::net::{ClientSocketEvent, Link, Net, NetContext};
+use crate::history::security::{Body, Outcome, UserEvent, UserRequest, tagged};
+use crate::history::transactions;
+use crate::readers::group_log;
+use crate::script::accounts;
+use crate::script::security::{Action, Login, Step, UserScript};
+use crate::script::{MS, Nanos, Script};
+
+const TIMEOUT: Nanos = 1_200 * MS;
+const WRONG_PASSWORD: u8 = 2;
+/// The number of request ids of each user.
+const REQUESTS: u32 = 1_000_000;
+
+/// The surroundings of a user during one call.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
+pub struct UserContext<'a> {
+    pub net: &'a mut Net,
+    pub air: NetContext<'a>,
+    pub script: &'a Script,
+    /// The committed metadata.
+    pub image: &'a Image,
+    pub wall: i64,
+    /// Receives the events for the oracles.
+    pub events: Vec<UserEvent>,
+}
+
+struct Connection {
+    link: Link,
+    is_up: bool,
+    /// When to log in next.
+    login_at: Nanos,
+    input: BytesMut,
+}
+
+/// The step in progress.
+struct Attempt {
+    step: Step,
+    stream: Stream,
+    node: NodeId,
+    deadline: Nanos,
+    /// The login or request in flight, and its last frame.
+    sent: Option<(Arc<UserRequest>, Bytes)>,
+    /// The login in progress, and its first message.
+    exchange: Option<(ClientExchange, Bytes)>,
+}
+
+/// One user.
+pub struct User {
+    /// Its id on the network.
+    pub client: u32,
+    /// The steps that have not started.
+    pub steps: VecDeque<Step>,
+    /// When it is on the agenda.
+    pub awake: Option<Nanos>,
+    name: String,
+    reauthenticates: bool,
+    last_id: u32,
+    /// Its last known password.
+    password: u8,
+    memory: Memory,
+    salted: BTreeMap<u8, SaltedPasswordCache>,
+    connections: BTreeMap<NodeId, Connection>,
+    attempt: Option<Attempt>,
+}
+
+impl User {
+    /// A user that has not started.
+    pub fn new(script: &UserScript) -> User {
+        User {
+            client: accounts::client(script.id),
+            steps: script.steps.iter().cloned().collect(),
+            awake: None,
+            name: script.name.clone(),
+            reauthenticates: script.reauthenticates,
+            last_id: script.id * REQUESTS,
+            password: 0,
+            memory: Memory::default(),
+            salted: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            attempt: None,
+        }
+    }
+
+    /// The time of its next timer, or `None` if it has finished.
+    pub fn wake_at(&self) -> Option<Nanos> {
+        let deadline = self.attempt.as_ref().map(|it| it.deadline);
+        deadline.or(self.steps.front().map(|it| it.at))
+    }
+
+    /// Handles a network event, or else the passage of time.
+    pub fn run(&mut self, event: Option<&ClientSocketEvent>, cx: &mut UserContext<'_>) {
+        if let Some(event) = event {
+            self.on_net(event, cx);
+        }
+        if let Some(late) = self.attempt.take_if(|it| it.deadline <= cx.air.now) {
+            self.close(late.node, cx);
+        }
+        if self.attempt.is_none()
+            && let Some(step) = self.steps.pop_front_if(|it| it.at <= cx.air.now)
+        {
+            self.begin(step, cx);
+        }
+    }
+
+    fn on_net(&mut self, event: &ClientSocketEvent, cx: &mut UserContext<'_>) {
+        use ClientSocketEvent::{Connected, Gone, HungUp, Received};
+        let (Connected(link) | Received(link, _) | HungUp(link) | Gone(link)) = event;
+        let mut connections = self.connections.iter_mut();
+        let Some((&node, connection)) = connections.find(|(_, it)| it.link == *link) else {
+            return;
+        };
+        let mut frame = None;
+        match event {
+            Connected(_) => connection.is_up = true,
+            Received(_, bytes) => {
+                connection.input.extend_from_slice(bytes);
+                frame = wire::take_frame(&mut connection.input);
+            }
+            HungUp(_) | Gone(_) => self.close(node, cx),
+        }
+        let attempt = self.attempt.take_if(|it| it.node == node);
+        match (event, attempt, frame) {
+            (Connected(_), Some(attempt), _) => self.log_in(attempt, cx),
+            (Received(..), Some(attempt), Some(frame)) => self.on_frame(attempt, &frame, cx),
+            (Received(..), Some(attempt), None) => self.attempt = Some(attempt),
+            (.., frame) => assert!(frame.is_none(), "a response has no request"),
+        }
+    }
+
+    fn close(&mut self, node: NodeId, cx: &mut UserContext<'_>) {
+        if let Some(connection) = self.connections.remove(&node) {
+            cx.net.client_close(connection.link, &mut cx.air);
+        }
+    }
+
+    fn begin(&mut self, step: Step, cx: &mut UserContext<'_>) {
+        let entity = u64::from(self.client) << 32 | u64::from(step.number);
+        let mut stream = cx.air.draw.stream(Domain::ClientThink, entity);
+        let brokers: Vec<NodeId> = cx.script.topology.brokers().collect();
+        let any = *stream.pick(&brokers);
+        let node = leader(&step.action, cx.image)
+            .filter(|_| !stream.one_in(8))
+            .unwrap_or(any);
+        if step.login == Login::Skipped {
+            self.close(node, cx);
+        }
+        let connection = self.connections.entry(node).or_insert_with(|| Connection {
+            link: cx
+                .net
+                .connect(self.client, node, accounts::LISTENER, &mut cx.air),
+            is_up: false,
+            login_at: 0,
+            input: BytesMut::new(),
+        });
+        let attempt = Attempt {
+            step,
+            stream,
+            node,
+            deadline: cx.air.now + TIMEOUT,
+            sent: None,
+            exchange: None,
+        };
+        match connection.is_up {
+            true => self.log_in(attempt, cx),
+            false => self.attempt = Some(attempt),
+        }
+    }
+
+    fn log_in(&mut self, mut attempt: Attempt, cx: &mut UserContext<'_>) {
+        let stored = |user| accounts::stored_password(cx.image, user);
+        self.password = stored(&self.name).unwrap_or(self.password);
+        let other = accounts::other_user(&self.name);
+        let is_due = self.connections[&attempt.node].login_at <= cx.air.now;
+        let (user, password) = match attempt.step.login {
+            Login::Own if is_due => (&*self.name, self.password),
+            Login::Own | Login::Skipped => return self.request(attempt, cx),
+            Login::WrongPassword => (&*self.name, WRONG_PASSWORD),
+            Login::OtherUser => (other, stored(other).unwrap_or(0)),
+        };
+        let mechanism = match accounts::uses_scram(user) {
+            true => Mechanism::Scram(ScramMechanism::Sha256),
+            false => Mechanism::Plain,
+        };
+        let secret = Secret::new(accounts::password(password));
+        let credentials = Credentials::password(mechanism, user, secret);
+        let nonce = u128::from(attempt.stream.bits()).to_le_bytes();
+        let started = credentials
+            .ok()
+            .and_then(|it| ClientExchange::start(&it, nonce));
+        let (exchange, first) = started.expect("the mechanism takes a password");
+        attempt.exchange = Some((exchange, wire::authenticate(first.expose())));
+        let request = self.announce(&attempt, Body::Login(user.to_owned(), password), cx);
+        self.send(attempt, request, wire::handshake(mechanism.name()), cx);
+    }
+
+    fn request(&mut self, mut attempt: Attempt, cx: &mut UserContext<'_>) {
+        let action = tagged(attempt.step.action.clone(), self.last_id + 1);
+        let request = self.announce(&attempt, Body::Action(action.clone()), cx);
+        let context = Context {
+            id: request.id,
+            image: cx.image,
+            wall: cx.wall,
+            by_id: attempt.stream.coin(),
+        };
+        let frame = wire::encode(&action, &context, &mut self.memory);
+        self.send(attempt, request, frame, cx);
+    }
+
+    fn connection(&mut self, attempt: &Attempt) -> &mut Connection {
+        let connection = self.connections.get_mut(&attempt.node);
+        connection.expect("a step ends with its connection")
+    }
+
+    fn announce(
+        &mut self,
+        attempt: &Attempt,
+        body: Body,
+        cx: &mut UserContext<'_>,
+    ) -> Arc<UserRequest> {
+        self.last_id += 1;
+        let request = Arc::new(UserRequest {
+            id: self.last_id,
+            client: self.client,
+            node: attempt.node,
+            link: self.connection(attempt).link,
+            at: cx.air.now,
+            body,
+        });
+        cx.events.push((Arc::clone(&request), None));
+        request
+    }
+
+    fn send(
+        &mut self,
+        mut attempt: Attempt,
+        request: Arc<UserRequest>,
+        frame: Bytes,
+        cx: &mut UserContext<'_>,
+    ) {
+        cx.net.client_send(request.link, frame.clone(), &mut cx.air);
+        attempt.sent = Some((request, frame));
+        self.attempt = Some(attempt);
+    }
+
+    fn on_frame(&mut self, mut attempt: Attempt, frame: &[u8], cx: &mut UserContext<'_>) {
+        let (request, sent) = attempt.sent.take().expect("a response follows its request");
+        if let Body::Login(_, password) = request.body {
+            let response = wire::decode_sasl(&sent, frame).expect("a valid SASL response");
+            return match self.next_message(&mut attempt, password, &response) {
+                Some(frame) => self.send(attempt, request, frame, cx),
+                None => self.on_login(attempt, request, response.0, cx),
+            };
+        }
+        let outcome = match request.body {
+            Body::Action(Action::Call(..)) => wire::decode_call(&sent, frame),
+            _ => wire::decode(&sent, frame, &mut self.memory),
+        };
+        let outcome = outcome.expect("a valid response");
+        cx.events.push((request, Some(outcome)));
+        attempt.step.times -= 1;
+        if attempt.step.login != Login::Own {
+            self.close(attempt.node, cx);
+        } else if attempt.step.times > 0 && outcome.error == 0 {
+            self.log_in(attempt, cx);
+        }
+    }
+
+    /// The next frame of the login, unless it has ended.
+    fn next_message(
+        &mut self,
+        attempt: &mut Attempt,
+        password: u8,
+        response: &(i16, Option<Vec<u8>>),
+    ) -> Option<Bytes> {
+        let (exchange, first) = attempt.exchange.as_mut()?;
+        match response {
+            (0, None) => Some(first.clone()),
+            // Like a malicious client, it goes on if the server's signature is wrong.
+            (0, Some(message)) => {
+                match exchange.step(message, self.salted.entry(password).or_default()) {
+                    Ok(ClientStep::Send(message)) => Some(wire::authenticate(message.expose())),
+                    Ok(ClientStep::Authenticated) | Err(_) => None,
+                }
+            }
+            _ => None,
+        }
+    }
+
+    fn on_login(
+        &mut self,
+        attempt: Attempt,
+        login: Arc<UserRequest>,
+        error: i16,
+        cx: &mut UserContext<'_>,
+    ) {
+        let session = cx
+            .script
+            .security
+            .as_ref()
+            .map_or(0, |it| it.session_ms * MS);
+        self.connection(&attempt).login_at = match self.reauthenticates {
+            true => cx.air.now + session * 3 / 4,
+            false => Nanos::MAX,
+        };
+        cx.events.push((login, Some(Outcome::of(error))));
+        self.request(attempt, cx);
+    }
+}
+
+/// The leader or coordinator for a request, if it needs one and there is one.
+fn leader(action: &Action, image: &Image) -> Option<NodeId> {
+    let (topic, key) = match action {
+        Action::Produce(topic, ..) | Action::Fetch(topic, _) | Action::ListOffsets(topic) => {
+            (&**topic, None)
+        }
+        Action::OffsetCommit(id, _) | Action::JoinGroup(id) | Action::Subscribe(id) => {
+            (group_log::TOPIC, Some(id))
+        }
+        Action::InitProducerId(id) => (transactions::TOPIC, Some(id)),
+        _ => return None,
+    };
+    let partitions = &image.topic_named(topic)?.partitions;
+    let index = key.map_or(0, |key| partition_of(key, partitions.len() as i32));
+    let partition = partitions.get(index as usize)?;
+    partition.has_leader().then_some(partition.leader)
+}

@@ -1,0 +1,517 @@
+//! Encodes the users' requests, each API in one or two versions, and decodes their responses.
+
+use bytes::{Buf, Bytes, BytesMut};
+use ottla_metadata::Image;
+use ottla_protocol::messages::*;
+use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader, Uuid};
+use ottla_record::{Builder, BuilderSettings};
+
+use crate::history::security::{CONFIG, Outcome, case, tag};
+use crate::script::accounts::{self, CLIENT_ID, ITERATIONS, SHA_256};
+use crate::script::security::{Action, FetchKind, QuotaTarget, ResourceKind, Rule};
+
+const TIMEOUT_MS: i32 = 1_000;
+const FETCH_BYTES: i32 = 4_000;
+/// The id of no node, so that a user who may fetch as a replica does not change an ISR.
+const REPLICA: i32 = 99;
+/// Matches every value in an ACL filter.
+const ANY: i8 = 1;
+
+/// A message with defaults for the other fields.
+macro_rules! message {
+    ($($name:ident)::+ { $($fields:tt)* }) => {{
+        #[allow(clippy::needless_update)]
+        let message = $($name)::+ { $($fields)*, ..Default::default() };
+        message
+    }};
+}
+
+/// The frame of a request.
+macro_rules! frame {
+    ($key:ident, $version:expr, $($message:tt)*) => {{
+        let (body, version) = (message!($($message)*), $version);
+        let encode = |writer: &mut _| body.encode(writer, version);
+        let frame = ottla_protocol::request(ApiKey::$key, version, 0, Some(CLIENT_ID), encode);
+        frame.expect("the request is encodable").bytes
+    }};
+}
+
+/// The state that a user's requests take from earlier responses.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Memory {
+    /// The last producer id and epoch.
+    producer: (i64, i16),
+    /// The topic, the id and the next epoch of the fetch session.
+    session: (String, i32, i32),
+}
+
+/// The circumstances of a request.
+pub(super) struct Context<'a> {
+    pub id: u32,
+    /// The committed metadata, from which users take topic ids.
+    pub image: &'a Image,
+    pub wall: i64,
+    /// Whether to use a version with topic ids.
+    pub by_id: bool,
+}
+
+impl Context<'_> {
+    fn topic_id(&self, name: &str) -> Uuid {
+        self.image
+            .topic_named(name)
+            .map_or(Uuid([1; 16]), |it| it.id)
+    }
+}
+
+/// Removes the first frame, if it is complete, and returns it without its length.
+pub(super) fn take_frame(input: &mut BytesMut) -> Option<Bytes> {
+    let length = u32::from_be_bytes(*input.first_chunk()?) as usize;
+    let mut frame = (input.len() >= 4 + length).then(|| input.split_to(4 + length))?;
+    frame.advance(4);
+    Some(frame.freeze())
+}
+
+fn subscribe(group: &str) -> Bytes {
+    frame!(
+        ConsumerGroupHeartbeat,
+        1,
+        ConsumerGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "member".into(),
+            rebalance_timeout_ms: TIMEOUT_MS,
+            subscribed_topic_regex: Some("[a-z0-9]+".into()),
+            topic_partitions: Some(Vec::new())
+        }
+    )
+}
+
+fn call(key: i16, version: i16) -> Bytes {
+    let (body, key) = (
+        case(key, version).body,
+        ApiKey::from_i16(key).expect("it has a case"),
+    );
+    let frame = ottla_protocol::request(key, version, 0, Some(CLIENT_ID), |writer| {
+        writer.raw(&body);
+        Ok(())
+    });
+    frame.expect("the request is encodable").bytes
+}
+
+/// Decodes the response to an [`Action::Call`]. A denial of any part takes precedence.
+pub(super) fn decode_call(request: &[u8], frame: &[u8]) -> Result<Outcome, DecodeError> {
+    let (key, version, mut body) = open(request, frame)?;
+    let response = (case(key.code(), version).show)(body.rest(), version);
+    let errors = ottla_api_cases::error_codes(&response)
+        .filter(|it| *it != 0)
+        .map(Outcome::of);
+    Ok(errors.min_by_key(|it| !it.is_denial()).unwrap_or_default())
+}
+
+pub(super) fn handshake(mechanism: &str) -> Bytes {
+    frame!(
+        SaslHandshake,
+        1,
+        SaslHandshakeRequest {
+            mechanism: mechanism.into()
+        }
+    )
+}
+
+pub(super) fn authenticate(message: &[u8]) -> Bytes {
+    frame!(
+        SaslAuthenticate,
+        2,
+        SaslAuthenticateRequest {
+            auth_bytes: message.into()
+        }
+    )
+}
+
+pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory) -> Bytes {
+    match action {
+        Action::Produce(topic, bytes, id) => produce(topic, *bytes, id.as_deref(), context, memory),
+        Action::Fetch(topic, kind) => fetch(topic, *kind, context, memory),
+        Action::ListOffsets(topic) => frame!(
+            ListOffsets,
+            7,
+            ListOffsetsRequest {
+                replica_id: -1,
+                topics: vec![list_offsets_request::ListOffsetsTopic {
+                    name: topic.into(),
+                    partitions: vec![message!(list_offsets_request::ListOffsetsPartition {
+                        timestamp: -1
+                    })],
+                }]
+            }
+        ),
+        Action::Metadata(topic, creates) => frame!(
+            Metadata,
+            12,
+            MetadataRequest {
+                topics: Some(vec![message!(metadata_request::MetadataRequestTopic {
+                    name: Some(topic.into())
+                })]),
+                allow_auto_topic_creation: *creates
+            }
+        ),
+        Action::FindCoordinator(kind, key) => frame!(
+            FindCoordinator,
+            3,
+            FindCoordinatorRequest {
+                key: key.into(),
+                key_type: i8::from(*kind != ResourceKind::Group)
+            }
+        ),
+        Action::OffsetCommit(group, topic) => frame!(
+            OffsetCommit,
+            8,
+            OffsetCommitRequest {
+                group_id: group.into(),
+                topics: vec![message!(offset_commit_request::OffsetCommitRequestTopic {
+                    name: topic.into(),
+                    partitions: vec![message!(
+                        offset_commit_request::OffsetCommitRequestPartition {
+                            committed_metadata: Some(tag(context.id).into())
+                        }
+                    )]
+                })]
+            }
+        ),
+        // In this version, a member joins with its first request.
+        Action::JoinGroup(group) => frame!(
+            JoinGroup,
+            3,
+            JoinGroupRequest {
+                group_id: group.into(),
+                session_timeout_ms: 6_000,
+                rebalance_timeout_ms: 100,
+                protocol_type: "connect".into(),
+                protocols: vec![message!(join_group_request::JoinGroupRequestProtocol {
+                    name: "default".into()
+                })]
+            }
+        ),
+        Action::InitProducerId(id) => frame!(
+            InitProducerId,
+            4,
+            InitProducerIdRequest {
+                transactional_id: Some(id.into()),
+                transaction_timeout_ms: TIMEOUT_MS
+            }
+        ),
+        Action::Subscribe(group) => subscribe(group),
+        Action::Call(key, version) => call(*key, *version),
+        _ => encode_change(action, context),
+    }
+}
+
+fn encode_change(action: &Action, context: &Context<'_>) -> Bytes {
+    match action {
+        Action::CreateTopic(topic) => frame!(
+            CreateTopics,
+            7,
+            CreateTopicsRequest {
+                topics: vec![message!(create_topics_request::CreatableTopic {
+                    name: topic.into(),
+                    num_partitions: 1,
+                    replication_factor: -1
+                })],
+                timeout_ms: TIMEOUT_MS
+            }
+        ),
+        Action::DeleteTopic(topic, by_id) => frame!(
+            DeleteTopics,
+            6,
+            DeleteTopicsRequest {
+                topics: vec![delete_topics_request::DeleteTopicState {
+                    name: (!by_id).then(|| topic.into()),
+                    topic_id: if *by_id {
+                        context.topic_id(topic)
+                    } else {
+                        Uuid::ZERO
+                    },
+                }],
+                timeout_ms: TIMEOUT_MS
+            }
+        ),
+        Action::AlterConfig(topic) => {
+            use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+            let resources = vec![AlterConfigsResource {
+                resource_type: ResourceKind::Topic as i8,
+                resource_name: topic.into(),
+                configs: vec![message!(AlterableConfig {
+                    name: CONFIG.into(),
+                    value: Some(context.id.to_string().into())
+                })],
+            }];
+            frame!(
+                IncrementalAlterConfigs,
+                1,
+                IncrementalAlterConfigsRequest { resources }
+            )
+        }
+        Action::CreateAcls(rules) => frame!(
+            CreateAcls,
+            3,
+            CreateAclsRequest {
+                creations: rules.iter().map(creation).collect()
+            }
+        ),
+        Action::DeleteAcls(rule, is_broad) => frame!(
+            DeleteAcls,
+            3,
+            DeleteAclsRequest {
+                filters: vec![filter(rule, *is_broad)]
+            }
+        ),
+        Action::AlterUser(user, password) => alter_user(user, *password),
+        Action::AlterQuota(target, rate) => alter_quota(target, *rate),
+        _ => unreachable!("`encode` handles the other actions"),
+    }
+}
+
+fn produce(
+    topic: &str,
+    bytes: u32,
+    transactional_id: Option<&str>,
+    context: &Context<'_>,
+    memory: &Memory,
+) -> Bytes {
+    let mut settings = BuilderSettings::default();
+    if transactional_id.is_some() {
+        (settings.producer_id, settings.producer_epoch) = memory.producer;
+        (settings.base_sequence, settings.transactional) = (0, true);
+    }
+    let (mut builder, value) = (Builder::new(settings), vec![b'v'; bytes as usize]);
+    builder.append(
+        context.wall,
+        Some(tag(context.id).as_bytes()),
+        Some(&value),
+        &[],
+    );
+    let batch = builder.finish();
+    frame!(
+        Produce,
+        12 + i16::from(context.by_id),
+        ProduceRequest {
+            transactional_id: transactional_id.map(Into::into),
+            acks: 1,
+            timeout_ms: TIMEOUT_MS,
+            topic_data: vec![produce_request::TopicProduceData {
+                name: topic.into(),
+                topic_id: context.topic_id(topic),
+                partition_data: [message!(produce_request::PartitionProduceData {
+                    records: Some(Records::Bytes(&batch))
+                })]
+                .into(),
+            }]
+        }
+    )
+}
+
+fn fetch(topic: &str, kind: FetchKind, context: &Context<'_>, memory: &mut Memory) -> Bytes {
+    if kind == FetchKind::Session && memory.session.0 != topic {
+        memory.session = (topic.to_owned(), 0, 0);
+    }
+    let (session_id, session_epoch) = match kind {
+        FetchKind::Session => (memory.session.1, memory.session.2),
+        FetchKind::Full | FetchKind::Replica => (0, -1),
+    };
+    let target = (session_id == 0).then(|| fetch_request::FetchTopic {
+        topic: topic.into(),
+        topic_id: context.topic_id(topic),
+        partitions: [message!(fetch_request::FetchPartition {
+            partition_max_bytes: FETCH_BYTES
+        })]
+        .into(),
+    });
+    let version = if context.by_id && kind == FetchKind::Full {
+        17
+    } else {
+        12
+    };
+    frame!(
+        Fetch,
+        version,
+        FetchRequest {
+            replica_id: if kind == FetchKind::Replica {
+                REPLICA
+            } else {
+                -1
+            },
+            session_id,
+            session_epoch,
+            topics: target.into_iter().collect()
+        }
+    )
+}
+
+fn creation(rule: &Rule) -> create_acls_request::AclCreation<'_> {
+    create_acls_request::AclCreation {
+        resource_type: rule.kind as i8,
+        resource_name: (&rule.name).into(),
+        resource_pattern_type: 3 + i8::from(rule.is_prefix),
+        principal: format!("User:{}", rule.user).into(),
+        host: (&rule.host).into(),
+        operation: rule.operation as i8,
+        permission_type: 2 + i8::from(rule.allows),
+    }
+}
+
+fn filter(rule: &Rule, is_broad: bool) -> delete_acls_request::DeleteAclsFilter<'_> {
+    let (acl, code) = (creation(rule), |code| if is_broad { ANY } else { code });
+    delete_acls_request::DeleteAclsFilter {
+        resource_type_filter: acl.resource_type,
+        resource_name_filter: (!is_broad).then_some(acl.resource_name),
+        pattern_type_filter: code(acl.resource_pattern_type),
+        principal_filter: Some(acl.principal),
+        host_filter: (!is_broad).then_some(acl.host),
+        operation: code(acl.operation),
+        permission_type: code(acl.permission_type),
+    }
+}
+
+fn alter_user(user: &str, password: Option<u8>) -> Bytes {
+    use alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+    let deletion = password.is_none().then(|| ScramCredentialDeletion {
+        name: user.into(),
+        mechanism: SHA_256,
+    });
+    let upsertion = password.map(|number| ScramCredentialUpsertion {
+        name: user.into(),
+        mechanism: SHA_256,
+        iterations: ITERATIONS as i32,
+        salt: accounts::salt(number).to_vec().into(),
+        salted_password: accounts::salted_password(number).into(),
+    });
+    frame!(
+        AlterUserScramCredentials,
+        0,
+        AlterUserScramCredentialsRequest {
+            deletions: deletion.into_iter().collect(),
+            upsertions: upsertion.into_iter().collect()
+        }
+    )
+}
+
+fn alter_quota(target: &QuotaTarget, rate: Option<u32>) -> Bytes {
+    use alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let parts = [("user", &*target.user), ("client-id", CLIENT_ID)].into_iter();
+    let entity = parts.take(1 + usize::from(target.with_client_id));
+    let entity = entity.map(|(kind, name)| EntityData {
+        entity_type: kind.into(),
+        entity_name: Some(name.into()),
+    });
+    let key = if target.is_fetch {
+        "consumer_byte_rate"
+    } else {
+        "producer_byte_rate"
+    };
+    let (value, remove) = (rate.unwrap_or(0).into(), rate.is_none());
+    let ops = vec![OpData {
+        key: key.into(),
+        value,
+        remove,
+    }];
+    frame!(
+        AlterClientQuotas,
+        1,
+        AlterClientQuotasRequest {
+            entries: vec![EntryData {
+                entity: entity.collect(),
+                ops
+            }]
+        }
+    )
+}
+
+/// The API, the version and the body of the response to a request.
+fn open<'a>(request: &[u8], frame: &'a [u8]) -> Result<(ApiKey, i16, Reader<'a>), DecodeError> {
+    let (mut header, mut body) = (Reader::new(&request[4..]), Reader::new(frame));
+    let key = ApiKey::from_i16(header.i16()?).expect("a user sends known APIs");
+    let version = header.i16()?;
+    ResponseHeader::decode(&mut body, key.response_header_version(version))?;
+    Ok((key, version, body))
+}
+
+/// The error of a SASL response, and the server's message unless it is the handshake's response.
+pub(super) fn decode_sasl(
+    request: &[u8],
+    frame: &[u8],
+) -> Result<(i16, Option<Vec<u8>>), DecodeError> {
+    let (key, version, mut body) = open(request, frame)?;
+    if key == ApiKey::SaslHandshake {
+        return Ok((
+            SaslHandshakeResponse::decode(&mut body, version)?.error_code,
+            None,
+        ));
+    }
+    let response = SaslAuthenticateResponse::decode(&mut body, version)?;
+    Ok((response.error_code, Some(response.auth_bytes.into_owned())))
+}
+
+/// Decodes a response. It panics if the response lacks the entry for the request's resource.
+pub(super) fn decode(
+    request: &[u8],
+    frame: &[u8],
+    memory: &mut Memory,
+) -> Result<Outcome, DecodeError> {
+    let (key, v, mut body) = open(request, frame)?;
+    let r = &mut body;
+    let error = match key {
+        ApiKey::Fetch => return Ok(fetched(&FetchResponse::decode(r, v)?, memory)),
+        ApiKey::InitProducerId => {
+            let response = InitProducerIdResponse::decode(r, v)?;
+            if response.error_code == 0 {
+                memory.producer = (response.producer_id, response.producer_epoch);
+            }
+            response.error_code
+        }
+        ApiKey::Produce => {
+            ProduceResponse::decode(r, v)?.responses[0].partition_responses[0].error_code
+        }
+        ApiKey::ListOffsets => {
+            ListOffsetsResponse::decode(r, v)?.topics[0].partitions[0].error_code
+        }
+        ApiKey::Metadata => MetadataResponse::decode(r, v)?.topics[0].error_code,
+        ApiKey::FindCoordinator => FindCoordinatorResponse::decode(r, v)?.error_code,
+        ApiKey::OffsetCommit => {
+            OffsetCommitResponse::decode(r, v)?.topics[0].partitions[0].error_code
+        }
+        ApiKey::JoinGroup => JoinGroupResponse::decode(r, v)?.error_code,
+        ApiKey::ConsumerGroupHeartbeat => ConsumerGroupHeartbeatResponse::decode(r, v)?.error_code,
+        ApiKey::CreateTopics => CreateTopicsResponse::decode(r, v)?.topics[0].error_code,
+        ApiKey::DeleteTopics => DeleteTopicsResponse::decode(r, v)?.responses[0].error_code,
+        ApiKey::IncrementalAlterConfigs => {
+            IncrementalAlterConfigsResponse::decode(r, v)?.responses[0].error_code
+        }
+        ApiKey::CreateAcls => CreateAclsResponse::decode(r, v)?.results[0].error_code,
+        ApiKey::DeleteAcls => DeleteAclsResponse::decode(r, v)?.filter_results[0].error_code,
+        ApiKey::AlterUserScramCredentials => {
+            AlterUserScramCredentialsResponse::decode(r, v)?.results[0].error_code
+        }
+        ApiKey::AlterClientQuotas => AlterClientQuotasResponse::decode(r, v)?.entries[0].error_code,
+        _ => unreachable!("no user sends {key}"),
+    };
+    Ok(Outcome::of(error))
+}
+
+fn fetched(response: &FetchResponse<'_>, memory: &mut Memory) -> Outcome {
+    let (_, id, epoch) = &mut memory.session;
+    if response.error_code != 0 {
+        (*id, *epoch) = (0, 0);
+    } else if response.session_id != 0 {
+        (*id, *epoch) = (response.session_id, *epoch + 1);
+    }
+    let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    let partition = partitions.next();
+    let error = partition.map(|it| it.error_code).filter(|it| *it != 0);
+    Outcome {
+        error: error.unwrap_or(response.error_code),
+        is_withheld: partition.is_none() && response.throttle_time_ms > 0,
+        records: match partition.and_then(|it| it.records) {
+            Some(Records::Bytes(bytes)) => bytes.len(),
+            _ => 0,
+        },
+    }
+}

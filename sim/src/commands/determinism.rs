@@ -1,0 +1,73 @@
+//! Checks determinism: runs each seed in two processes and compares the trace hashes.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+use crate::commands::hunt::script;
+use crate::script::{Fault, Script};
+use crate::swarm::Profile;
+use crate::world::World;
+
+/// One line with the hash of each seed. `shipped` forces the production limits, for comparison with
+/// a build that has no others.
+pub fn hashes(
+    seeds: impl Iterator<Item = u64>,
+    profile: Profile,
+    shipped: bool,
+) -> impl Iterator<Item = String> {
+    seeds.map(move |seed| {
+        let mut script = Script::clone(&script(seed, profile, None));
+        if shipped {
+            (script.limits, script.aged) = (None, false);
+            script
+                .faults
+                .retain(|fault| !matches!(fault.what, Fault::Age));
+        }
+        let report = World::new(Arc::new(script), false).run();
+        format!("{seed} {} {}", report.counts.steps, report.hash)
+    })
+}
+
+/// Runs the seeds in this program and in `other`, or twice in this one. Returns the differences.
+pub fn compare(
+    first: u64,
+    last: u64,
+    profile: &str,
+    other: Option<&Path>,
+) -> Result<Vec<String>, String> {
+    let shipped = other.is_some();
+    let me = env::current_exe().map_err(|why| why.to_string())?;
+    let other = other.map_or_else(|| me.clone(), PathBuf::from);
+    let run = |program: &Path, number: &str| {
+        Command::new(program)
+            .args(["hashes", "--seeds", &format!("{first}..{last}")])
+            .args(["--profile", profile])
+            .args(shipped.then_some("--shipped"))
+            // The size of the environment moves the stack, which must not matter.
+            .env("SURROUNDINGS", "x".repeat(number.len() * 997))
+            .output()
+            .map_err(|why| format!("cannot run {}: {why}", program.display()))
+    };
+    let (one, two) = (run(&me, "1")?, run(&other, "seven")?);
+    let lines = |output: &std::process::Output| -> Vec<String> {
+        let text = String::from_utf8_lossy(&output.stdout);
+        text.lines().map(str::to_owned).collect()
+    };
+    let (one, two) = (lines(&one), lines(&two));
+    if one.len() as u64 != last - first + 1 {
+        return Err(format!(
+            "the child process ran only {} of {} seeds",
+            one.len(),
+            last - first + 1
+        ));
+    }
+    let pairs = one
+        .iter()
+        .zip(two.iter().map(Some).chain(std::iter::repeat(None)));
+    Ok(pairs
+        .filter(|(one, two)| Some(*one) != *two)
+        .map(|(one, two)| format!("{one} and {}", two.map_or("nothing", |two| two)))
+        .collect())
+}

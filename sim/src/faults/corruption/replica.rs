@@ -1,0 +1,164 @@
+//! Corrupts or removes any file of one replica, or a file that describes all of a node's replicas.
+
+use ottla_broker::clean_shutdown;
+use ottla_log::checkpoint::RECOVERY_POINTS;
+use ottla_log::inventory::{self, Inventory, InventoryFile};
+use ottla_record::Batches;
+
+use super::{Harm, LONGEST_RANGE, batch_ends, paths};
+use crate::draw::Stream;
+use crate::environment::storage::Storage;
+use crate::readers::on_disk;
+
+/// A fault that was injected.
+#[derive(Clone, Debug)]
+pub struct Corruption {
+    /// Its description.
+    pub what: String,
+    /// Whether it may have destroyed records that the inventory does not list yet. Only other
+    /// replicas can reveal their loss.
+    pub is_unlisted: bool,
+    /// Whether it has hit a producer snapshot, which may be the only record of deleted batches.
+    pub is_producer_state: bool,
+    /// The segment, if it still exists and has bad bytes.
+    pub flawed: Option<FlawedSegment>,
+}
+
+/// A segment with bad bytes.
+#[derive(Clone, Debug)]
+pub struct FlawedSegment {
+    path: String,
+    file: ottla_media::Node,
+    /// The offset after the last corrupt batch.
+    end: i64,
+}
+
+impl FlawedSegment {
+    /// Whether the node no longer has the bad bytes, or only below this log start offset.
+    pub fn is_repaired(&self, media: &Storage, log_start: i64) -> bool {
+        let status = media.status(&self.path);
+        let exists = status.is_ok_and(|it| it.node == self.file);
+        !exists || !media.flaws.affects(self.file) || self.end <= log_start
+    }
+}
+
+/// Applies any fault to the files of a stopped node. Returns `None` if it has no suitable file.
+pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> Option<Corruption> {
+    let segments = paths(media, dir, ".log");
+    let paths = match stream.below(12) {
+        0 => return remove_directory(media, dir),
+        1 => shared_files(media),
+        2..=4 => paths(media, dir, ""),
+        5 | 6 => segments.into_iter().next_back().into_iter().collect(),
+        _ => segments,
+    };
+    let path = (!paths.is_empty()).then(|| stream.pick(&paths))?;
+    let content = on_disk::file(media, path).filter(|it| !it.is_empty())?;
+    let at = stream.below(content.len() as u64);
+    let harm = Harm::any(&content, at, stream);
+    let is_segment = path.ends_with(".log");
+    let is_unlisted = is_segment && listed_bytes(media, dir, path) <= harm.start();
+    let mut flawed = None;
+    match &harm {
+        Harm::Overwrite { at, bytes } if is_segment => {
+            let bytes = bytes.iter().copied().map(Some);
+            flawed = Some(add_flaws(media, path, *at, bytes)?);
+        }
+        _ => harm.apply(media, path),
+    }
+    Some(Corruption {
+        what: format!("{path} {harm}"),
+        is_unlisted,
+        is_producer_state: path.ends_with(".snapshot"),
+        flawed,
+    })
+}
+
+/// Makes a range of a running node's segment unreadable, below offset `committed`.
+pub fn corrupt_running(
+    media: &mut Storage,
+    dir: &str,
+    committed: i64,
+    stream: &mut Stream,
+) -> Option<Corruption> {
+    let paths = paths(media, dir, ".log");
+    let path = (!paths.is_empty()).then(|| stream.pick(&paths))?;
+    let end = batch_ends(&on_disk::file(media, path)?, committed).pop()?;
+    let at = stream.below(end);
+    let len = stream.size(1, LONGEST_RANGE).min(end - at);
+    let flawed = add_flaws(media, path, at, (0..len).map(|_| None))?;
+    Some(Corruption {
+        what: format!("{path} has {len} unreadable bytes at {at}"),
+        is_unlisted: listed_bytes(media, dir, path) <= at,
+        is_producer_state: false,
+        flawed: Some(flawed),
+    })
+}
+
+fn remove_directory(media: &mut Storage, dir: &str) -> Option<Corruption> {
+    media.status(dir).ok()?;
+    let segments = paths(media, dir, ".log");
+    let is_unlisted = segments.iter().all(|it| listed_bytes(media, dir, it) == 0);
+    media.erase(media.dir_of(dir), Some(dir));
+    Some(Corruption {
+        what: format!("{dir} is removed"),
+        is_unlisted,
+        is_producer_state: false,
+        flawed: None,
+    })
+}
+
+/// The checkpoints and markers. Without its `meta.properties`, a node needs an operator.
+fn shared_files(media: &Storage) -> Vec<String> {
+    let markers = [
+        inventory::FILE,
+        clean_shutdown::FILE,
+        clean_shutdown::DURABLE_EPOCH_FILE,
+    ];
+    let mut names = on_disk::names(media, "");
+    names.retain(|name| name.ends_with("-checkpoint") || markers.contains(&name.as_str()));
+    names
+}
+
+/// Returns `None` if no batch changes, or if the node has several log directories: a move between
+/// them copies the bad bytes to where the oracles would see them.
+fn add_flaws(
+    media: &mut Storage,
+    path: &str,
+    at: u64,
+    bytes: impl Iterator<Item = Option<u8>>,
+) -> Option<FlawedSegment> {
+    let content = on_disk::file(media, path).filter(|_| media.dirs().len() == 1)?;
+    let file = media.status(path).ok()?.node;
+    let differs = |(at, byte): &(u64, Option<u8>)| *byte != Some(content[*at as usize]);
+    let changes: Vec<_> = (at..).zip(bytes).filter(differs).collect();
+    let (last, _) = *changes.last()?;
+    let batches = Batches::new(&content).map_while(Result::ok);
+    let mut ends = batch_ends(&content, i64::MAX).into_iter().zip(batches);
+    let (_, batch) = ends.find(|(end, _)| last < *end)?;
+    for (at, byte) in changes {
+        media.flaws.add(file, at, byte);
+    }
+    Some(FlawedSegment {
+        path: path.to_owned(),
+        file,
+        end: batch.header().next_offset(),
+    })
+}
+
+/// The number of a segment's bytes that the durable inventory lists.
+fn listed_bytes(media: &Storage, dir: &str, path: &str) -> u64 {
+    let listed = stored_inventory(&media.durable_image(), dir).unwrap_or_default();
+    let mut segments = listed.segments.iter();
+    let segment = segments.find(|it| *path == format!("{dir}/{:020}.log", it.base.0));
+    segment.map_or(0, |it| it.bytes)
+}
+
+fn stored_inventory(media: &Storage, dir: &str) -> Option<Inventory> {
+    let read = |name| on_disk::file_in(media, media.dir_of(dir), name);
+    let file = InventoryFile::parse(&read(inventory::FILE)?).ok()?;
+    let recovery_points = read(RECOVERY_POINTS).unwrap_or_default();
+    let (topic, index) = dir.rsplit_once('-')?;
+    let entry = file.entries.get(&(topic.to_owned(), index.parse().ok()?))?;
+    file.is_current(&recovery_points).then(|| entry.log.clone())
+}

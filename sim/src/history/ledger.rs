@@ -1,0 +1,670 @@
+//! The results that clients have seen, which several oracles share. The ledger records an event
+//! after the oracles have checked it, and checks nothing itself.
+//!
+//! It forgets an acknowledged or fetched batch only for a fault in the atlas: a wiped disk, a
+//! corrupt segment, or a power loss or disk failure before a sync (`log.flush.on.ack=false` or
+//! acks=1). It ignores requests that address a topic by a name that was ever deleted, because the
+//! name may now belong to another topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::environment::storage::Storage;
+use crate::history::injected_faults::Atlas;
+use crate::history::kafka_transactions::Transactions;
+use crate::history::transactions::{self, TransactionRequest};
+use crate::history::{
+    Appended, Ask, Batch, Death, Fetched, FetchedBatch, Key, Named, Partition, Produced, RecordId,
+    Reply, Seen, SentRequest, TopicId, What,
+};
+use crate::readers::group_log;
+use crate::readers::observer::ClusterEvent;
+use crate::readers::on_disk;
+use crate::readers::share_log;
+use crate::script::accounts::NAMESPACE;
+use crate::script::{NEVER, Nanos, Place, Script, is_compacted};
+
+/// A batch that a consumer has fetched.
+#[derive(Clone, Debug)]
+pub struct Shown {
+    /// The batch.
+    pub batch: Arc<FetchedBatch>,
+    /// When it was last fetched.
+    pub last: Nanos,
+}
+
+impl Book {
+    /// The highest log start offset and high watermark that clients had seen before `at`. A
+    /// response may be delayed, so oracles compare it with the state when its request was sent.
+    pub fn offsets_seen_before(&self, at: Nanos) -> (i64, i64) {
+        let known = self.told.partition_point(|(told, ..)| *told < at);
+        let last = known.checked_sub(1).map(|last| self.told[last]);
+        last.map_or((0, 0), |(_, start, high)| (start, high))
+    }
+
+    fn record_offsets(&mut self, at: Nanos, log_start: i64, high_watermark: i64) {
+        let more = log_start > self.log_start || high_watermark > self.high_watermark;
+        self.log_start = self.log_start.max(log_start);
+        self.high_watermark = self.high_watermark.max(high_watermark);
+        if more {
+            let start = self.told.last().map_or(0, |(_, start, _)| *start);
+            self.told
+                .push((at, start.max(log_start), self.high_watermark));
+        }
+    }
+}
+
+/// A batch that was acknowledged.
+#[derive(Clone, Debug)]
+pub struct Acked {
+    /// The batch.
+    pub batch: Arc<Batch>,
+    /// When it was acknowledged.
+    pub at: Nanos,
+    /// The request's `acks`: 1 or -1.
+    pub acks: i16,
+}
+
+/// The results that clients have seen for one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Book {
+    /// The fetched batches, by base offset.
+    pub shown: BTreeMap<i64, Shown>,
+    /// The acknowledged batches, by base offset.
+    pub acked: BTreeMap<i64, Acked>,
+    /// The highest log start offset in any response.
+    pub log_start: i64,
+    /// The highest high watermark in any response.
+    pub high_watermark: i64,
+    /// The history of those two: time, log start offset and high watermark.
+    pub told: Vec<(Nanos, i64, i64)>,
+    /// When a fault last removed entries.
+    pub struck: Option<Nanos>,
+}
+
+/// A topic that clients have seen.
+#[derive(Clone, Debug)]
+pub struct Topic {
+    /// Its name.
+    pub name: Arc<str>,
+    /// When its deletion was first requested.
+    pub delete_asked: Option<Nanos>,
+    /// When a client first saw it.
+    pub since: Nanos,
+}
+
+/// A batch that a client has sent at least once.
+#[derive(Clone, Debug)]
+pub struct Sent {
+    /// The batch.
+    pub batch: Arc<Batch>,
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The topic ids that it was sent to. Unless `by_name` is set, only these may contain it.
+    pub ids: BTreeSet<TopicId>,
+    /// Whether it was sent by name.
+    pub by_name: bool,
+    /// The partition.
+    pub index: i32,
+    /// How many times it was sent.
+    pub times: u32,
+}
+
+/// The results that clients have seen.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    /// Topics by id.
+    pub topics: BTreeMap<TopicId, Topic>,
+    /// The names of topics whose deletion was requested, or that were lost with a wiped disk.
+    pub unsure: BTreeSet<Arc<str>>,
+    /// Partitions.
+    pub books: BTreeMap<Partition, Book>,
+    /// When a process last died, or a partition last changed its leader epoch.
+    died: Option<Nanos>,
+    /// Whether there is more than one node.
+    is_cluster: bool,
+    /// When a process last ended in a way that may have lost unsynced data.
+    pub lossy: Option<Nanos>,
+    /// Whether a replica in a cluster may have gone back to an earlier state.
+    pub rolled_back: bool,
+    /// Whether the nodes acknowledge records that are not synced.
+    is_lossy: bool,
+    /// All batches that were sent.
+    pub sent: BTreeMap<BatchId, Sent>,
+    /// The batches of open or aborted transactions.
+    void: BTreeSet<BatchId>,
+    /// The transactions that another broker has written to the disk.
+    pub transactions: BTreeMap<Partition, Transactions>,
+    /// The partitions that clients have written in transactions. `transacted` has the groups whose
+    /// offsets they have committed in transactions.
+    pub written_in_transactions: BTreeSet<(Arc<str>, i32)>,
+    /// The partitions of AddPartitionsToTxn requests. They get a marker even without a write.
+    added_to_transactions: BTreeSet<(Arc<str>, i32)>,
+    transacted: BTreeSet<Arc<str>>,
+    /// Topics whose logs may be compacted.
+    pub compacted: BTreeSet<Arc<str>>,
+    /// The highest offset of a DeleteRecords request, by topic and partition.
+    given_up: BTreeMap<(Arc<str>, i32), i64>,
+    /// The records sent to compacted topics, by topic, partition and key.
+    keyed: BTreeMap<(Arc<str>, i32, u64), Keyed>,
+}
+
+/// Client, operation and batch.
+type BatchId = (u32, u32, u16);
+
+/// The records of one key.
+#[derive(Clone, Debug)]
+struct Keyed {
+    /// The highest known offset.
+    newest: i64,
+    /// The records whose offsets are unknown.
+    anywhere: BTreeSet<RecordId>,
+}
+
+impl Default for Keyed {
+    fn default() -> Keyed {
+        Keyed {
+            newest: -1,
+            anywhere: BTreeSet::new(),
+        }
+    }
+}
+
+fn batch_of(record: RecordId) -> BatchId {
+    (record.client, record.op, record.batch)
+}
+
+impl Ledger {
+    /// An empty ledger that knows which topics of the script are compacted.
+    pub fn new(script: &Script) -> Ledger {
+        let mut ledger = Ledger {
+            is_cluster: script.is_cluster(),
+            is_lossy: script.is_lossy(),
+            ..Ledger::default()
+        };
+        let setting = |name: &str| script.settings.get(name).map(String::as_str);
+        if setting("log.cleaner.enable") == Some("false") {
+            return ledger;
+        }
+        ledger.compacted.insert(group_log::TOPIC.into());
+        ledger.compacted.insert(transactions::TOPIC.into());
+        for (topic, settings) in script.created_topics() {
+            if is_compacted(settings) {
+                ledger.compacted.insert(format!("t{topic}").into());
+            }
+        }
+        ledger
+    }
+
+    /// Whether the log of this partition may be compacted.
+    pub fn is_compacted(&self, partition: Partition) -> bool {
+        let topic = self.topics.get(&partition.topic);
+        topic.is_some_and(|topic| self.compacted.contains(&topic.name))
+    }
+
+    /// Whether compaction may have removed the record at `offset`: it is a tombstone, or a later
+    /// record may have the same key.
+    pub fn may_be_compacted_away(&self, record: RecordId, offset: i64) -> bool {
+        let Some((key, sent)) = self.key_of(record) else {
+            return true;
+        };
+        let keyed = key.hash.and_then(|hash| {
+            let of = (Arc::clone(&sent.topic), sent.index, hash);
+            self.keyed.get(&of)
+        });
+        key.tombstone
+            || keyed.is_none_or(|keyed| keyed.newest > offset || !keyed.anywhere.is_empty())
+    }
+
+    /// The highest offset of a DeleteRecords request for this partition.
+    pub fn given_up(&self, partition: Partition) -> i64 {
+        let topic = self.topics.get(&partition.topic);
+        let of = topic.map(|topic| (Arc::clone(&topic.name), partition.index));
+        of.and_then(|of| self.given_up.get(&of))
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// The offset of a key's newest record, if that is certain.
+    pub fn newest_of(&self, topic: &Arc<str>, index: i32, hash: u64) -> Option<i64> {
+        let keyed = self.keyed.get(&(Arc::clone(topic), index, hash))?;
+        keyed.anywhere.is_empty().then_some(keyed.newest)
+    }
+
+    /// A record's key and batch.
+    pub fn key_of(&self, record: RecordId) -> Option<(Key, &Sent)> {
+        let sent = self.sender(record)?;
+        let key = sent.batch.keys.get(usize::from(record.record))?;
+        Some((*key, sent))
+    }
+
+    /// Whether clients write to this partition in transactions.
+    pub fn is_written_in_transactions(&self, named: &Named) -> bool {
+        // This runs for every response, so avoid the clone if possible.
+        !self.written_in_transactions.is_empty()
+            && self
+                .written_in_transactions
+                .contains(&(Arc::clone(&named.topic), named.index))
+    }
+
+    /// Whether brokers append to this partition without a Produce request.
+    pub fn has_internal_writes(&self, topic: &str, index: i32) -> bool {
+        let written = &self.written_in_transactions;
+        let is_it = |(of, at): &(Arc<str>, i32)| **of == *topic && *at == index;
+        [group_log::TOPIC, transactions::TOPIC, share_log::TOPIC].contains(&topic)
+            || topic.starts_with(Place::DEAD_LETTER_PREFIX)
+            || topic.starts_with(NAMESPACE)
+            || written.iter().chain(&self.added_to_transactions).any(is_it)
+    }
+
+    /// Whether transactions commit offsets of this group.
+    pub fn is_transacted(&self, group: &Arc<str>) -> bool {
+        self.transacted.contains(group)
+    }
+
+    /// Whether the record belongs to an open or aborted transaction.
+    pub fn is_void(&self, record: RecordId) -> bool {
+        self.void.contains(&batch_of(record))
+    }
+
+    /// Records the offset of a record.
+    fn record_offset(&mut self, record: RecordId, offset: i64) {
+        if self.is_void(record) {
+            return;
+        }
+        let Some((key, sent)) = self.key_of(record) else {
+            return;
+        };
+        // A batch that was retried without idempotence may be stored twice.
+        let once = sent.times == 1 || sent.batch.producer.is_some();
+        let of = key
+            .hash
+            .map(|hash| (Arc::clone(&sent.topic), sent.index, hash));
+        if let Some(keyed) = of.and_then(|of| self.keyed.get_mut(&of)) {
+            keyed.newest = keyed.newest.max(offset);
+            if once {
+                keyed.anywhere.remove(&record);
+            }
+        }
+    }
+
+    /// The partition that `named` refers to, unless its topic name is ambiguous.
+    pub fn sure(&self, named: &Named) -> Option<Partition> {
+        let known = named.id != [0; 16];
+        let sure = known && (named.by_id || !self.unsure.contains(&named.topic));
+        sure.then_some(Partition::new(named.id, named.index))
+    }
+
+    /// That partition and its book, if it has one.
+    pub fn book(&self, named: &Named) -> Option<(Partition, &Book)> {
+        let partition = self.sure(named)?;
+        Some((partition, self.books.get(&partition)?))
+    }
+
+    /// Whether the topic may be deleted. A delayed deletion by name may even predate the topic.
+    pub fn may_be_deleted(&self, topic: &TopicId) -> bool {
+        self.topics
+            .get(topic)
+            .is_none_or(|topic| topic.delete_asked.is_some() || self.unsure.contains(&topic.name))
+    }
+
+    /// Whether a process has ended since then, or a leader has changed.
+    pub fn died_since(&self, at: Nanos) -> bool {
+        self.died.is_some_and(|died| died >= at)
+    }
+
+    /// The batch that contains a record.
+    pub fn sender(&self, record: RecordId) -> Option<&Sent> {
+        self.sent.get(&batch_of(record))
+    }
+
+    /// Records an event.
+    pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, atlas: &Atlas, media: &Storage) {
+        match seen {
+            Seen::SentRequest(asked) => self.asked(at, asked),
+            Seen::Answered(asked, reply) => self.answered(at, asked, reply, atlas),
+            Seen::Died { how, .. } => self.died(at, how, atlas, media),
+            Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
+            Seen::DiskLost => self.rolled_back |= on_disk::directory_id(media).is_some(),
+            Seen::Started { .. } => self.started(at, atlas),
+            Seen::Visited { left } => left.iter().for_each(|left| self.visited(at, left)),
+            _ => {}
+        }
+    }
+
+    fn asked(&mut self, at: Nanos, asked: &SentRequest) {
+        match &asked.ask {
+            Ask::Produce { parts, .. } => {
+                for (named, batch) in parts {
+                    self.sending(named, batch);
+                    if batch.transactional {
+                        let written = (Arc::clone(&named.topic), named.index);
+                        self.written_in_transactions.insert(written);
+                    }
+                }
+            }
+            Ask::Transaction(TransactionRequest::AddPartitions { parts, .. }) => {
+                let added = parts.iter().map(|it| (Arc::clone(&it.topic), it.index));
+                self.added_to_transactions.extend(added);
+            }
+            Ask::Transaction(TransactionRequest::Commit { group, .. })
+                if crate::history::consumer_and_streams::group_number(group).is_none() =>
+            {
+                self.transacted.insert(Arc::clone(group));
+            }
+            Ask::DeleteRecords { parts } => {
+                // The broker rejects an offset beyond the end of the log.
+                for (named, before) in parts.iter().filter(|(_, before)| *before < NEVER) {
+                    let of = (Arc::clone(&named.topic), named.index);
+                    let before = if *before < 0 { i64::MAX } else { *before };
+                    let known = self.given_up.entry(of).or_insert(before);
+                    *known = before.max(*known);
+                }
+            }
+            Ask::DeleteTopic { name, id, .. } => {
+                self.unsure.insert(Arc::clone(name));
+                for (known, topic) in &mut self.topics {
+                    if known == id || topic.name == *name {
+                        topic.delete_asked.get_or_insert(at);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn sending(&mut self, named: &Named, batch: &Arc<Batch>) {
+        let Some((first, _)) = batch.records.first() else {
+            return;
+        };
+        let sent = self.sent.entry(batch_of(*first)).or_insert_with(|| Sent {
+            batch: Arc::clone(batch),
+            topic: Arc::clone(&named.topic),
+            ids: BTreeSet::new(),
+            by_name: false,
+            index: named.index,
+            times: 0,
+        });
+        sent.times += 1;
+        if self.compacted.contains(&named.topic) {
+            for ((record, _), key) in batch.records.iter().zip(&batch.keys) {
+                let Some(hash) = key.hash else { continue };
+                let of = (Arc::clone(&named.topic), named.index, hash);
+                let keyed = self.keyed.entry(of).or_default();
+                // A retry of an idempotent batch cannot store it at a second offset.
+                if sent.times == 1 || sent.batch.producer.is_none() {
+                    keyed.anywhere.insert(*record);
+                }
+            }
+        }
+        if named.by_id {
+            sent.ids.insert(named.id);
+        } else {
+            sent.by_name = true;
+        }
+    }
+
+    fn answered(&mut self, at: Nanos, asked: &SentRequest, reply: &Reply, atlas: &Atlas) {
+        // The response may come from a process that has since lost unsynced data.
+        let late = self.lossy.is_some_and(|lossy| lossy >= asked.at);
+        match (&asked.ask, reply) {
+            (Ask::Produce { acks, parts, .. }, Reply::Produce { parts: answers }) => {
+                for (named, produced) in answers {
+                    let batch = requested(parts, named);
+                    let weak = *acks != -1 || !atlas.flush_on_ack;
+                    // A new leader may lack what only the old one had.
+                    let revocable = *acks != -1 && self.is_cluster;
+                    if let Some(batch) = batch.filter(|_| !(late && weak || revocable)) {
+                        self.produced(at, asked, *acks, named, batch, produced);
+                    }
+                }
+            }
+            (_, Reply::Fetch { parts, .. }) if atlas.flush_on_ack || !late => {
+                for (named, fetched) in parts {
+                    self.fetched(at, asked, named, fetched);
+                }
+            }
+            (_, Reply::Metadata { topics }) => {
+                for topic in topics.iter().filter(|topic| topic.error == 0) {
+                    self.known(at, topic.id, &topic.name);
+                }
+            }
+            (
+                Ask::CreateTopic { name, .. },
+                Reply::CreateTopic {
+                    error: 0,
+                    id: Some(id),
+                },
+            ) => self.known(at, *id, name),
+            _ => {}
+        }
+    }
+
+    fn known(&mut self, at: Nanos, id: TopicId, name: &Arc<str>) {
+        if id != [0; 16] {
+            self.topics.entry(id).or_insert_with(|| Topic {
+                name: Arc::clone(name),
+                delete_asked: None,
+                since: at,
+            });
+        }
+    }
+
+    fn produced(
+        &mut self,
+        at: Nanos,
+        asked: &SentRequest,
+        acks: i16,
+        named: &Named,
+        batch: &Arc<Batch>,
+        produced: &Produced,
+    ) {
+        let Some(partition) = self.sure(named) else {
+            return;
+        };
+        if produced.error != 0 || produced.base_offset < 0 {
+            return;
+        }
+        self.known(at, partition.topic, &named.topic);
+        let of_this_life = !self.died_since(asked.at);
+        let book = self.books.entry(partition).or_default();
+        book.record_offsets(at, if of_this_life { produced.log_start } else { -1 }, 0);
+        let acked = book
+            .acked
+            .entry(produced.base_offset)
+            .or_insert_with(|| Acked {
+                batch: Arc::clone(batch),
+                at,
+                acks,
+            });
+        if acks == -1 {
+            acked.acks = -1;
+        }
+        if self.compacted.contains(&named.topic) {
+            for (offset, (record, _)) in (produced.base_offset..).zip(&batch.records) {
+                self.record_offset(*record, offset);
+            }
+        }
+    }
+
+    fn fetched(&mut self, at: Nanos, asked: &SentRequest, named: &Named, fetched: &Fetched) {
+        let Some(partition) = self.sure(named).filter(|_| fetched.error == 0) else {
+            return;
+        };
+        let of_this_life = !self.died_since(asked.at);
+        let book = self.books.entry(partition).or_default();
+        let start = if of_this_life { fetched.log_start } else { -1 };
+        book.record_offsets(at, start, fetched.high_watermark);
+        // The header of a corrupt batch proves nothing.
+        for batch in fetched.batches.iter().filter(|batch| batch.crc_is_valid) {
+            let shown = book.shown.entry(batch.base_offset);
+            let shown = shown.or_insert_with(|| Shown {
+                batch: Arc::new(batch.clone()),
+                last: at,
+            });
+            shown.last = at;
+        }
+        if self.compacted.contains(&named.topic) {
+            self.fetched_compacted(partition, fetched);
+        }
+    }
+
+    /// Replaces earlier versions of the fetched batches, which compaction may have changed.
+    fn fetched_compacted(&mut self, partition: Partition, fetched: &Fetched) {
+        for batch in fetched.batches.iter().filter(|batch| batch.crc_is_valid) {
+            let book = self.books.get_mut(&partition);
+            if let Some(shown) = book.and_then(|book| book.shown.get_mut(&batch.base_offset)) {
+                shown.batch = Arc::new(batch.clone());
+            }
+            for (offset, _, record, _) in &batch.records {
+                if let Some(record) = record {
+                    self.record_offset(*record, *offset);
+                }
+            }
+        }
+    }
+
+    /// Records another broker's batch, which is durable. A compacted log only has to keep committed
+    /// ones.
+    fn visited(&mut self, at: Nanos, left: &Appended) {
+        let (topic, partition) = (&left.topic, left.partition);
+        self.known(at, partition.topic, topic);
+        let transaction = self.transactions.entry(partition).or_default().take(left);
+        let transaction = transaction.clone();
+        let compacted = self.compacted.contains(topic);
+        match &left.what {
+            What::Batch(batch) => {
+                let id = batch_of(batch.records[0].0);
+                let sent = Sent {
+                    batch: Arc::clone(batch),
+                    topic: Arc::clone(topic),
+                    ids: BTreeSet::new(),
+                    by_name: true,
+                    index: partition.index,
+                    times: 1,
+                };
+                self.sent.insert(id, sent);
+                self.void.insert(id);
+                if !compacted {
+                    self.record_durable(at, partition, left.base, batch);
+                }
+            }
+            What::End { committed: true } => {
+                for (base, batch) in &transaction.batches {
+                    self.void.remove(&batch_of(batch.records[0].0));
+                    if compacted {
+                        self.record_durable(at, partition, *base, batch);
+                        self.record_keys(topic, partition.index, *base, batch);
+                    }
+                }
+            }
+            What::End { committed: false } => {}
+        }
+    }
+
+    fn record_durable(&mut self, at: Nanos, partition: Partition, base: i64, batch: &Arc<Batch>) {
+        let acked = Acked {
+            batch: Arc::clone(batch),
+            at,
+            acks: -1,
+        };
+        let book = self.books.entry(partition).or_default();
+        book.acked.insert(base, acked);
+    }
+
+    /// Records the offsets of a committed batch's keys.
+    fn record_keys(&mut self, topic: &Arc<str>, index: i32, base: i64, batch: &Batch) {
+        for (offset, key) in (base..).zip(&batch.keys) {
+            if let Some(hash) = key.hash {
+                let keyed = self.keyed.entry((Arc::clone(topic), index, hash));
+                let keyed = keyed.or_default();
+                keyed.newest = keyed.newest.max(offset);
+            }
+        }
+    }
+
+    /// Each replica applies retention by itself, so a new leader's log may start earlier.
+    fn on_cluster(&mut self, at: Nanos, event: &ClusterEvent) {
+        let Some(partition) = event.leader_change() else {
+            return;
+        };
+        self.died = Some(at);
+        if let Some(book) = self.books.get_mut(&partition) {
+            book.told.push((at, 0, book.high_watermark));
+        }
+    }
+
+    /// Forgets the unsynced data that a single node may have lost.
+    fn died(&mut self, at: Nanos, how: &Death, atlas: &Atlas, media: &Storage) {
+        self.died = Some(at);
+        for book in self.books.values_mut() {
+            // As in Kafka, segments that retention was deleting may reappear.
+            book.told.push((at, 0, book.high_watermark));
+        }
+        let lossy = *how == Death::PowerCut || atlas.failed_in_last_life();
+        self.rolled_back |= lossy && self.is_lossy && self.is_cluster;
+        if !lossy || self.is_cluster {
+            return;
+        }
+        self.lossy = Some(at);
+        let logs = on_disk::logs(media, &self.compacted);
+        for (partition, book) in &mut self.books {
+            let end = logs.get(partition).map_or(0, |log| log.end);
+            if atlas.flush_on_ack {
+                book.acked
+                    .retain(|base, acked| acked.acks == -1 || *base < end);
+            } else {
+                forget_from(book, at, end);
+            }
+        }
+    }
+
+    fn started(&mut self, at: Nanos, atlas: &Atlas) {
+        if atlas.wiped().is_some() {
+            let names = self.topics.values().map(|topic| Arc::clone(&topic.name));
+            self.unsure.extend(names);
+        }
+        let wiped = atlas.wiped();
+        for (id, topic) in &mut self.topics {
+            if wiped.is_some_and(|wiped| topic.since <= wiped) {
+                topic.delete_asked.get_or_insert(at);
+                self.books.retain(|partition, _| partition.topic != *id);
+                self.transactions
+                    .retain(|partition, _| partition.topic != *id);
+            }
+        }
+        for (partition, book) in &mut self.books {
+            if let Some(from) = atlas.damaged_from(*partition) {
+                forget_from(book, at, from);
+            }
+        }
+    }
+}
+
+/// Forgets everything from this offset on.
+fn forget_from(book: &mut Book, at: Nanos, from: i64) {
+    let whole = |shown: &mut Shown| shown.batch.last_offset < from;
+    book.shown.retain(|_, shown| whole(shown));
+    book.acked
+        .retain(|base, acked| *base + acked.batch.records.len() as i64 <= from);
+    book.high_watermark = book.high_watermark.min(from);
+    book.log_start = book.log_start.min(from);
+    book.told = vec![(at, 0, book.high_watermark)];
+    book.struck = Some(at);
+}
+
+/// Whether a request and a response refer to the same partition.
+pub fn same(asked: &Named, answered: &Named) -> bool {
+    let topic = if asked.by_id {
+        asked.id == answered.id
+    } else {
+        asked.topic == answered.topic
+    };
+    topic && asked.index == answered.index
+}
+
+/// The value that a request has for a partition of its response.
+pub fn requested<'a, T>(parts: &'a [(Named, T)], answered: &Named) -> Option<&'a T> {
+    let found = parts.iter().find(|(asked, _)| same(asked, answered));
+    found.map(|(_, value)| value)
+}

@@ -1,0 +1,260 @@
+//! The committed batches of one replicated log, and the comparison of a disk with them.
+//!
+//! Everything here reads segment files directly, so it does not depend on what a broker believes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_record::{Batch, COMMIT, HEADER_LEN, Header, control_kind};
+
+use crate::environment::storage::Storage;
+use crate::readers::journal::JournalCursor;
+use crate::readers::on_disk;
+
+/// A batch in a segment file.
+#[derive(Clone, Copy, Debug)]
+pub struct StoredBatch {
+    /// Its header.
+    pub header: Header,
+    file: ottla_media::Node,
+    position: u64,
+}
+
+impl StoredBatch {
+    /// All of its bytes, from the disk on which it was found.
+    pub fn bytes(&self, media: &Storage) -> Bytes {
+        let bytes = media.read(self.file, self.position, self.header.size());
+        bytes.expect("the batch was found on this disk")
+    }
+
+    /// The keys and values of its records.
+    pub fn records(&self, media: &Storage) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let bytes = self.bytes(media);
+        let batch = Batch::parse(&bytes).expect("a committed batch is valid");
+        let records = batch.records(on_disk::DECOMPRESSED_LIMIT);
+        let records = records.expect("a committed batch is valid");
+        let owned = records.iter().flatten().map(|it| {
+            let key = it.key.unwrap_or_default().to_vec();
+            (key, it.value.map(<[u8]>::to_vec))
+        });
+        owned.collect()
+    }
+
+    /// Whether this marker commits its transaction.
+    pub fn commits(&self, media: &Storage) -> bool {
+        let bytes = self.bytes(media);
+        let records = Batch::parse(&bytes)
+            .ok()
+            .and_then(|it| it.records(on_disk::DECOMPRESSED_LIMIT).ok());
+        records.is_some_and(|it| {
+            it.iter()
+                .flatten()
+                .any(|it| control_kind(it.key) == Ok(COMMIT))
+        })
+    }
+
+    fn is_durable(&self, media: &Storage, dir: &str, journal: &mut JournalCursor) -> bool {
+        let end = self.position + self.header.size() as u64;
+        media.durable(self.file, self.position, end) == Ok(true)
+            || journal.covers(media, dir, self.file, self.position, end)
+    }
+}
+
+/// Reads a log in order, and resumes where it stopped if the file is unchanged.
+#[derive(Clone, Debug, Default)]
+pub struct LogCursor {
+    /// The next offset to read.
+    pub offset: i64,
+    path: String,
+    position: u64,
+    journal: JournalCursor,
+}
+
+impl LogCursor {
+    /// A cursor that reads from this offset on.
+    pub fn at(offset: i64) -> LogCursor {
+        LogCursor {
+            offset,
+            ..LogCursor::default()
+        }
+    }
+
+    /// Reads the batches up to offset `to`, as far as the disk has them.
+    pub fn read(&mut self, media: &Storage, dir: &str, to: i64) -> Vec<StoredBatch> {
+        let mut batches = Vec::new();
+        self.scan(media, to, true, &mut batches);
+        if self.offset >= to {
+            return batches;
+        }
+        let segments = on_disk::segments(media, dir);
+        let first = segments.range(..=self.offset).next_back();
+        for (base, name) in segments.range(first.map_or(i64::MIN, |(base, _)| *base)..) {
+            // Retention and compaction leave gaps before a segment.
+            self.offset = self.offset.max(to.min(*base));
+            if self.offset >= to {
+                break;
+            }
+            (self.path, self.position) = (format!("{dir}/{name}"), 0);
+            self.scan(media, to, false, &mut batches);
+        }
+        batches
+    }
+
+    /// Reads on in the current file. When `resuming`, the file may have been rewritten since, so
+    /// only a batch that starts exactly at the next offset is trusted.
+    fn scan(&mut self, media: &Storage, to: i64, resuming: bool, batches: &mut Vec<StoredBatch>) {
+        let Some(file) = media
+            .status(&self.path)
+            .ok()
+            .filter(|_| !self.path.is_empty())
+        else {
+            return;
+        };
+        while self.offset < to {
+            let bytes = media
+                .read(file.node, self.position, HEADER_LEN)
+                .unwrap_or_default();
+            let Ok(header) = Header::parse(&bytes) else {
+                return;
+            };
+            let (position, end) = (self.position, self.position + header.size() as u64);
+            if end > file.len || resuming && header.base_offset != self.offset {
+                return;
+            }
+            if header.base_offset >= to {
+                self.offset = to;
+                return;
+            }
+            self.position = end;
+            if header.next_offset() > self.offset {
+                self.offset = header.next_offset();
+                batches.push(StoredBatch {
+                    header,
+                    file: file.node,
+                    position,
+                });
+            }
+        }
+    }
+}
+
+/// What identifies a committed batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Stamp {
+    next_offset: i64,
+    leader_epoch: i32,
+    crc: u32,
+}
+
+impl Stamp {
+    fn of(header: &Header) -> Stamp {
+        Stamp {
+            next_offset: header.next_offset(),
+            leader_epoch: header.partition_leader_epoch,
+            crc: header.crc,
+        }
+    }
+}
+
+/// What a replica must have.
+#[derive(Clone, Copy, Debug)]
+pub struct Requirement {
+    /// The end of the range.
+    pub to: i64,
+    /// Whether the batches must survive a power loss.
+    pub durable: bool,
+    /// Whether compaction may have removed batches, or records from them.
+    pub compacted: bool,
+}
+
+/// The batches below the highest high watermark that any leader of a log has reached.
+#[derive(Clone, Debug, Default)]
+pub struct CommittedLog {
+    /// The name of the log's directory.
+    pub dir: String,
+    batches: BTreeMap<i64, Stamp>,
+    cursor: LogCursor,
+}
+
+impl CommittedLog {
+    /// An empty log.
+    pub fn new(dir: String) -> CommittedLog {
+        CommittedLog {
+            dir,
+            ..CommittedLog::default()
+        }
+    }
+
+    /// The offset after the last committed batch.
+    pub fn end(&self) -> i64 {
+        self.cursor.offset
+    }
+
+    /// Whether no batch is committed.
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// The end of the committed batches of epochs before this one.
+    pub fn end_before_epoch(&self, epoch: i32) -> i64 {
+        let last = self
+            .batches
+            .values()
+            .rfind(|stamp| stamp.leader_epoch < epoch);
+        last.map_or(0, |stamp| stamp.next_offset)
+    }
+
+    /// Adds and returns the batches that this disk has up to a new high watermark.
+    pub fn extend(&mut self, media: &Storage, high_watermark: i64) -> Vec<StoredBatch> {
+        let batches = self.cursor.read(media, &self.dir, high_watermark);
+        let stamps = batches
+            .iter()
+            .map(|it| (it.header.base_offset, Stamp::of(&it.header)));
+        self.batches.extend(stamps);
+        batches
+    }
+
+    /// Compares a replica's files with the committed batches, from the cursor on. The cursor moves
+    /// only if they match. An error describes the difference.
+    pub fn compare(
+        &self,
+        media: &Storage,
+        cursor: &mut LogCursor,
+        required: Requirement,
+    ) -> Result<(), String> {
+        if cursor.offset >= required.to {
+            return Ok(());
+        }
+        let mut moved = cursor.clone();
+        for batch in moved.read(media, &self.dir, required.to) {
+            let (base, found) = (batch.header.base_offset, Stamp::of(&batch.header));
+            let matches = |it: &Stamp| {
+                (it.next_offset, it.leader_epoch) == (found.next_offset, found.leader_epoch)
+                    && (required.compacted || it.crc == found.crc)
+            };
+            let committed = self.batches.get(&base);
+            if !committed.is_some_and(matches) {
+                return Err(format!(
+                    "has {found:?} at offset {base}, where {committed:?} is committed"
+                ));
+            }
+            if required.durable && !batch.is_durable(media, &self.dir, &mut moved.journal) {
+                return Err(format!(
+                    "has not synced the committed batch at offset {base}"
+                ));
+            }
+        }
+        if moved.offset < required.to && on_disk::segments(media, &self.dir).is_empty() {
+            // A log without segments starts and ends at its checkpointed log start offset.
+            moved.offset = moved.offset.max(on_disk::log_start(media, &self.dir));
+        }
+        if moved.offset < required.to {
+            let (has, to) = (moved.offset, required.to);
+            return Err(format!(
+                "ends at offset {has}, but records up to {to} are committed"
+            ));
+        }
+        *cursor = moved;
+        Ok(())
+    }
+}

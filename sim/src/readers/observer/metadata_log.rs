@@ -1,0 +1,164 @@
+//! The committed metadata log, replayed by the simulator itself.
+
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
+use ottla_metadata::{Image, ImageBuilder};
+use ottla_protocol::messages::{MetadataRecord, VotersRecord};
+use ottla_protocol::{Reader, Uuid};
+use ottla_record::{Batch, KRAFT_VOTERS, control_kind};
+
+use super::committed_log::{CommittedLog, LogCursor};
+use super::metadata_model::MetadataModel;
+use crate::environment::storage::Storage;
+use crate::readers::on_disk::{self, DECOMPRESSED_LIMIT, METADATA_DIR};
+
+/// The voters, each with its directory id if the quorum is dynamic.
+pub type Voters = Vec<(NodeId, Option<Uuid>)>;
+
+/// One committed batch of metadata.
+#[derive(Clone)]
+pub struct MetadataCommit {
+    /// The offset after the batch.
+    pub end: i64,
+    /// The epoch of the controller that wrote it.
+    pub epoch: i32,
+    /// The metadata before the batch.
+    pub before: Image,
+    /// The metadata after it.
+    pub after: Image,
+}
+
+/// The committed metadata.
+#[derive(Clone)]
+pub struct MetadataLog {
+    /// Its batches.
+    pub log: CommittedLog,
+    /// The committed voters. Empty until a dynamic quorum is founded.
+    pub voters: Voters,
+    builder: ImageBuilder,
+    model: MetadataModel,
+    /// The image after each batch, by the offset of its last record.
+    images: Vec<Image>,
+}
+
+impl MetadataLog {
+    pub(super) fn new(voters: Voters) -> MetadataLog {
+        MetadataLog {
+            log: CommittedLog::new(METADATA_DIR.to_owned()),
+            voters,
+            builder: ImageBuilder::new(),
+            model: MetadataModel::default(),
+            images: Vec::new(),
+        }
+    }
+
+    /// The newest committed image.
+    pub fn image(&self) -> &Image {
+        self.builder.image()
+    }
+
+    /// The committed image whose last record has this offset, if a batch ends there.
+    pub fn image_at(&self, offset: Offset) -> Option<&Image> {
+        let found = self
+            .images
+            .binary_search_by_key(&offset, |image| image.offset);
+        found.ok().map(|at| &self.images[at])
+    }
+
+    /// Replays the batches that this disk has up to a new high watermark.
+    pub(super) fn extend(
+        &mut self,
+        media: &Storage,
+        high_watermark: i64,
+    ) -> Result<Vec<MetadataCommit>, String> {
+        let mut commits = Vec::new();
+        for stored in self.log.extend(media, high_watermark) {
+            let before = self.image().clone();
+            let bytes = stored.bytes(media);
+            let batch = Batch::parse(&bytes).map_err(|why| format!("{why:?}"))?;
+            replay(&mut self.builder, &batch)?;
+            if !stored.header.is_control() {
+                on_disk::each_record(&batch, |record| {
+                    let decoded = MetadataRecord::decode(record.value.unwrap_or_default());
+                    self.model.apply(decoded.map_err(|why| why.to_string())?);
+                    Ok(())
+                })?;
+                self.model.compare(self.builder.image())?;
+            }
+            if let Some(voters) = voters_in(&batch) {
+                self.voters = voters;
+            }
+            self.images.push(self.image().clone());
+            commits.push(MetadataCommit {
+                end: stored.header.next_offset(),
+                epoch: stored.header.partition_leader_epoch,
+                before,
+                after: self.image().clone(),
+            });
+        }
+        Ok(commits)
+    }
+
+    /// The committed voters, followed by each uncommitted set on this disk. A voter set takes
+    /// effect when it is appended.
+    pub fn voter_sets(&self, media: &Storage) -> Vec<Voters> {
+        let mut sets = vec![self.voters.clone()];
+        if self.voters.iter().all(|(_, directory)| directory.is_some()) {
+            let tail = LogCursor::at(self.log.end()).read(media, METADATA_DIR, i64::MAX);
+            let control = tail.iter().filter(|stored| stored.header.is_control());
+            sets.extend(control.filter_map(|it| voters_in(&Batch::parse(&it.bytes(media)).ok()?)));
+        }
+        sets.retain(|voters| !voters.is_empty());
+        sets
+    }
+}
+
+/// The end offset of the newest metadata snapshot on a disk.
+pub fn snapshot_end(media: &Storage) -> i64 {
+    snapshot_ends(media).pop().unwrap_or(0)
+}
+
+/// The end offsets of the metadata snapshots on a disk, in ascending order.
+pub fn snapshot_ends(media: &Storage) -> Vec<i64> {
+    let names = on_disk::names(media, METADATA_DIR);
+    let ends = names.iter().filter_map(|name| {
+        let (end, _) = name.strip_suffix(".checkpoint")?.split_once('-')?;
+        end.parse().ok()
+    });
+    let mut ends: Vec<i64> = ends.collect();
+    ends.sort_unstable();
+    ends
+}
+
+/// Applies a batch of the metadata log.
+pub fn replay(builder: &mut ImageBuilder, batch: &Batch<'_>) -> Result<(), String> {
+    let header = batch.header();
+    let epoch = LeaderEpoch(header.partition_leader_epoch);
+    if header.is_control() {
+        builder.advance_to(Offset(header.last_offset()), epoch);
+        return Ok(());
+    }
+    on_disk::each_record(batch, |record| {
+        let offset = Offset(header.offset_of(&record));
+        let value = record.value.ok_or("a metadata record has no value")?;
+        let applied = builder.apply(offset, epoch, value);
+        applied.map_err(|why| format!("offset {offset}: {why:?}"))
+    })
+}
+
+fn voters_in(batch: &Batch<'_>) -> Option<Voters> {
+    let records = batch
+        .records(DECOMPRESSED_LIMIT)
+        .ok()
+        .filter(|_| batch.header().is_control())?;
+    let record = records
+        .iter()
+        .flatten()
+        .find(|it| control_kind(it.key) == Ok(KRAFT_VOTERS))?;
+    let record = VotersRecord::decode(&mut Reader::new(record.value?), 0).ok()?;
+    let voters = record.voters.iter();
+    Some(
+        voters
+            .map(|it| (NodeId(it.voter_id), Some(it.voter_directory_id)))
+            .collect(),
+    )
+}

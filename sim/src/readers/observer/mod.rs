@@ -1,0 +1,490 @@
+//! The ground truth of a run: what is committed, which node leads what, and which disks have lost
+//! data.
+//!
+//! No node has this view. After each turn the observer reads that node's offsets and files, and
+//! reports each decision as a [`ClusterEvent`]. Oracles check those events, and faults use the
+//! observer to find their targets. It never changes a run by itself.
+
+mod committed_log;
+mod metadata_log;
+mod metadata_model;
+mod store;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_broker::{Broker, MetadataLogView, ReplicaView};
+use ottla_machine::NodeId;
+use ottla_metadata::{Delta, Image, Topic, TopicChange};
+use ottla_protocol::Uuid;
+
+use crate::environment::net::IsrBasis;
+use crate::environment::storage::Storage;
+use crate::ids::Partition;
+use crate::script::topology::{MAX_NODES, index};
+use crate::script::{Nanos, Script};
+pub use committed_log::{CommittedLog, LogCursor, Requirement, StoredBatch};
+pub use metadata_log::{MetadataCommit, MetadataLog, Voters, replay, snapshot_end, snapshot_ends};
+pub use store::StoreTruth;
+
+/// A partition's state in the metadata.
+pub type Assignment = Arc<ottla_metadata::Partition>;
+
+/// One node, as the observer and the oracles see it.
+#[derive(Clone, Copy)]
+pub struct NodeView<'a> {
+    /// Its id.
+    pub id: NodeId,
+    /// Its process, if one is running.
+    pub broker: Option<&'a Broker>,
+    /// Its disk.
+    pub media: &'a Storage,
+    /// Its current or last process.
+    pub life: u32,
+    /// Whether that process has finished starting.
+    pub ready: bool,
+    /// Whether it exists and is not paused.
+    pub is_running: bool,
+}
+
+impl NodeView<'_> {
+    /// Its metadata log, if a process has opened it.
+    pub fn metadata_log(&self) -> Option<MetadataLogView> {
+        self.broker?.metadata_log()
+    }
+
+    /// Whether it acts as the active controller.
+    pub fn is_controller(&self) -> bool {
+        self.metadata_log().is_some_and(|log| log.leads)
+    }
+}
+
+/// The offsets of an open replica after a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields are those of `ReplicaView`")]
+pub struct ReplicaState {
+    pub partition: Partition,
+    pub leader_epoch: Option<i32>,
+    pub log_start: i64,
+    pub local_start: i64,
+    pub high_watermark: i64,
+    pub last_stable: i64,
+    pub written: i64,
+    pub assigned: i64,
+}
+
+impl ReplicaState {
+    /// The state of a replica, unless it is not open or is being deleted.
+    pub fn of(replica: &ReplicaView<'_>) -> Option<ReplicaState> {
+        (replica.is_open() && !replica.leaving).then(|| ReplicaState {
+            partition: Partition::of(replica),
+            leader_epoch: replica.leader_epoch.map(|epoch| epoch.0),
+            log_start: replica.log_start.0,
+            local_start: replica.local_start.0,
+            high_watermark: replica.high_watermark.0,
+            last_stable: replica.last_stable_offset.0,
+            written: replica.written.0,
+            assigned: replica.assigned.0,
+        })
+    }
+}
+
+/// A replica that does not lead after a turn, but may have led during it.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerState {
+    /// Its partition.
+    pub partition: Partition,
+    /// Its high watermark.
+    pub high_watermark: i64,
+    /// Whether its log is closing. The final flush may then commit more.
+    pub is_closing: bool,
+}
+
+/// A decision that the observer has seen.
+#[derive(Clone)]
+pub enum ClusterEvent {
+    /// The node has become the active controller.
+    Elected {
+        /// Its quorum epoch.
+        epoch: i32,
+        /// The previous controller.
+        previous: Option<NodeId>,
+    },
+    /// The node has committed a batch of metadata.
+    MetadataCommitted(Box<MetadataCommit>),
+    /// That batch has created or changed a partition.
+    PartitionChanged {
+        /// The partition.
+        partition: Partition,
+        /// Its previous state.
+        before: Option<Assignment>,
+        /// Its new state.
+        after: Assignment,
+    },
+    /// The node has proposed this ISR, with each member's broker epoch.
+    IsrProposed(IsrBasis, Vec<(NodeId, i64)>),
+    /// The node has started to lead the partition in its current leader epoch.
+    LeaderEstablished(Partition),
+    /// The node has advanced the partition's high watermark past these batches of its disk.
+    Committed(Partition, Vec<StoredBatch>),
+}
+
+impl ClusterEvent {
+    /// The partition whose leader epoch has changed, or whose leader has started to lead.
+    pub fn leader_change(&self) -> Option<Partition> {
+        match self {
+            ClusterEvent::LeaderEstablished(partition) => Some(*partition),
+            ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            } if before.leader_epoch != after.leader_epoch => Some(*partition),
+            _ => None,
+        }
+    }
+}
+
+/// How much a run still guarantees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guarantee {
+    /// The faults are within what the nodes tolerate: nothing committed may be lost.
+    Full,
+    /// Too many disks are lost. The nodes may stop, but must not destroy what is left.
+    Preservation,
+    /// Data may legitimately be lost or replaced, so the observer has stopped.
+    None,
+}
+
+/// A node whose disk may lack data that it had acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    /// The last process before the loss.
+    pub life: u32,
+    /// Whether data is really missing. Otherwise the cluster only has to assume so.
+    pub of_data: bool,
+    /// Whether the disk still claims to have everything, so that not even the node knows better.
+    pub is_silent: bool,
+    /// If the metadata log is affected, the offset up to which the node must catch up.
+    pub of_metadata: Option<i64>,
+    /// A replica that is corrupt. The node has to find that out before it leads the partition.
+    pub of_replica: Option<Partition>,
+    /// Whether only the other replicas can reveal that, because the inventory lags.
+    pub is_unlisted: bool,
+    /// Whether that replica has since led while no other one was eligible.
+    pub has_led_alone: bool,
+}
+
+/// What is known about one partition.
+#[derive(Clone, Debug, Default)]
+pub struct PartitionTruth {
+    /// Its topic's name.
+    pub topic: Arc<str>,
+    /// Its committed batches.
+    pub log: CommittedLog,
+    /// The node that acts as its leader in the current epoch, and since when.
+    pub established: Option<(NodeId, Nanos)>,
+    /// Since when that leader's high watermark has covered everything committed. As in Kafka, a
+    /// new leader's fetch responses may report a lower one until its followers have fetched.
+    /// A deposed leader that commits more makes the new one lag again.
+    pub current_since: Option<Nanos>,
+    /// The nodes that acted as its leader, in any epoch, after their last turn.
+    acting: [bool; MAX_NODES],
+    /// The highest high watermark that a leader has had. It exceeds the end of `log` if the leader
+    /// deleted its replica in the same turn, so that the observer could not read the batches.
+    pub highest_watermark: i64,
+    /// The highest log start offset that a leader has had.
+    pub highest_start: i64,
+    /// Whether an unclean election, which its settings allow, may have replaced committed data.
+    pub unclean: bool,
+    /// The committed end when the ISR last had all replicas. No later tombstone has expired.
+    pub expirable_below: i64,
+    /// The offset below which a new replica may have missed expired tombstones and markers.
+    pub missed_below: i64,
+}
+
+impl PartitionTruth {
+    /// Records a high watermark that the current leader, or a deposed one, has reached.
+    fn commit(
+        &mut self,
+        partition: Partition,
+        leader: &NodeView<'_>,
+        high_watermark: i64,
+        is_current: bool,
+    ) -> Option<ClusterEvent> {
+        self.highest_watermark = self.highest_watermark.max(high_watermark);
+        if high_watermark <= self.log.end() || self.unclean {
+            return None;
+        }
+        let batches = self.log.extend(leader.media, high_watermark);
+        if !is_current {
+            self.current_since = None;
+        }
+        (!batches.is_empty()).then_some(ClusterEvent::Committed(partition, batches))
+    }
+}
+
+/// The ground truth of a run.
+#[derive(Clone)]
+pub struct Observer {
+    /// What the run guarantees.
+    pub guarantee: Guarantee,
+    /// The committed metadata.
+    pub metadata: MetadataLog,
+    /// The newest active controller, its epoch, and when it was elected.
+    pub controller: Option<(NodeId, i32, Nanos)>,
+    /// The partitions in the committed metadata.
+    pub partitions: BTreeMap<Partition, PartitionTruth>,
+    /// The loss of each node, until the node has caught up.
+    pub losses: [Option<Loss>; MAX_NODES],
+    /// The object store.
+    pub store: StoreTruth,
+    /// The last epoch in which each node was seen as the active controller.
+    led: [i32; MAX_NODES],
+}
+
+impl Observer {
+    /// An observer of a run that has not started.
+    pub fn new(script: &Script) -> Observer {
+        let topology = &script.topology;
+        let voters = topology.controllers().filter(|_| !topology.dynamic_quorum);
+        Observer {
+            guarantee: Guarantee::Full,
+            metadata: MetadataLog::new(voters.map(|id| (id, None)).collect()),
+            controller: None,
+            partitions: BTreeMap::new(),
+            losses: [None; MAX_NODES],
+            store: StoreTruth::default(),
+            led: [-1; MAX_NODES],
+        }
+    }
+
+    /// The newest committed metadata.
+    pub fn image(&self) -> &Image {
+        self.metadata.image()
+    }
+
+    /// The committed state of a partition.
+    pub fn assignment(&self, partition: Partition) -> Option<&Assignment> {
+        self.image()
+            .partition(Uuid(partition.topic), partition.index)
+    }
+
+    /// Every partition with its topic and committed state.
+    pub fn assignments(&self) -> impl Iterator<Item = (Partition, &Topic, &Assignment)> {
+        self.image().topics().flat_map(|topic| {
+            let numbered = (0..).zip(&topic.partitions);
+            numbered.map(|(index, it)| (Partition::new(topic.id.0, index), &**topic, it))
+        })
+    }
+
+    /// As [`Observer::assignments`], without the internal topics.
+    pub fn user_assignments(&self) -> impl Iterator<Item = (Partition, &Topic, &Assignment)> {
+        self.assignments().filter(|it| !it.1.name.starts_with("__"))
+    }
+
+    /// Whether any node has lost data and not caught up.
+    pub fn has_lost_data(&self) -> bool {
+        self.losses.iter().flatten().any(|loss| loss.of_data)
+    }
+
+    /// Whether this node has lost metadata and not caught up.
+    pub fn has_lost_metadata(&self, node: NodeId) -> bool {
+        self.losses[index(node)].is_some_and(|loss| loss.of_metadata.is_some())
+    }
+
+    /// Whether the node has been the partition's leader, in its current epoch, since then.
+    pub fn has_led_since(&self, node: NodeId, partition: Partition, since: Nanos) -> bool {
+        let established = self
+            .partitions
+            .get(&partition)
+            .and_then(|it| it.established);
+        established.is_some_and(|(leader, from)| leader == node && from <= since)
+    }
+
+    /// Whether the node has lost data and the controller cannot know that yet.
+    pub fn hides_loss(&self, node: &NodeView<'_>) -> bool {
+        let loss = self.losses[index(node.id)].filter(|loss| loss.of_data);
+        loss.is_some_and(|loss| loss.is_silent || !node.ready || node.life == loss.life)
+    }
+
+    /// Observes a node after a turn in which these replicas changed. An error means that the
+    /// committed metadata cannot be replayed.
+    pub fn observe(
+        &mut self,
+        now: Nanos,
+        node: &NodeView<'_>,
+        replicas: &[ReplicaState],
+        events: &mut Vec<ClusterEvent>,
+    ) -> Result<(), String> {
+        let Some(view) = node.metadata_log() else {
+            return Ok(());
+        };
+        let epoch = view.epoch.0;
+        if view.leads && std::mem::replace(&mut self.led[index(node.id)], epoch) != epoch {
+            let previous = self.controller.map(|(id, ..)| id);
+            if self.controller.is_none_or(|(_, newest, _)| newest < epoch) {
+                self.controller = Some((node.id, epoch, now));
+            }
+            events.push(ClusterEvent::Elected { epoch, previous });
+        }
+        if view.high_watermark.0 > self.metadata.log.end() {
+            for commit in self.metadata.extend(node.media, view.high_watermark.0)? {
+                let delta = Delta::between(&commit.before, &commit.after);
+                events.push(ClusterEvent::MetadataCommitted(Box::new(commit)));
+                delta
+                    .topics
+                    .iter()
+                    .for_each(|change| self.on_topic(change, events));
+            }
+        }
+        for replica in replicas.iter().filter(|it| it.leader_epoch.is_some()) {
+            self.on_leader(now, node, replica, events);
+        }
+        Ok(())
+    }
+
+    /// Observes the high watermark of a replica that does not lead. A leader can advance it and
+    /// then resign, or lose the replica, within one turn.
+    pub fn observe_follower(
+        &mut self,
+        node: &NodeView<'_>,
+        replica: FollowerState,
+        events: &mut Vec<ClusterEvent>,
+    ) {
+        // During a shutdown, a log can also open, lead and start to close within one turn.
+        let assignment = self.assignment(replica.partition);
+        let has_led = replica.is_closing && assignment.is_some_and(|it| it.leader == node.id);
+        if let Some(truth) = self.partitions.get_mut(&replica.partition)
+            && (truth.acting[index(node.id)] || has_led)
+        {
+            truth.acting[index(node.id)] = replica.is_closing;
+            events.extend(truth.commit(replica.partition, node, replica.high_watermark, false));
+        }
+    }
+
+    /// The node's process has ended.
+    pub fn on_death(&mut self, node: NodeId) {
+        for partition in self.partitions.values_mut() {
+            partition.established.take_if(|(leader, _)| *leader == node);
+            partition.acting[index(node)] = false;
+        }
+    }
+
+    fn on_topic(&mut self, change: &TopicChange, events: &mut Vec<ClusterEvent>) {
+        let (old, topic) = match change {
+            TopicChange::Created(topic) => (&[][..], topic),
+            TopicChange::Changed { from, to } => (&from.partitions[..], to),
+            TopicChange::Deleted(topic) => {
+                return self
+                    .partitions
+                    .retain(|partition, _| partition.topic != topic.id.0);
+            }
+        };
+        for (index, after) in (0..).zip(&topic.partitions) {
+            let before = old.get(index as usize);
+            if before == Some(after) {
+                continue;
+            }
+            let partition = Partition::new(topic.id.0, index);
+            let truth = self
+                .partitions
+                .entry(partition)
+                .or_insert_with(|| PartitionTruth {
+                    topic: Arc::clone(&topic.name),
+                    log: CommittedLog::new(format!("{}-{index}", topic.name)),
+                    ..PartitionTruth::default()
+                });
+            if before.is_some_and(|before| before.leader_epoch != after.leader_epoch) {
+                truth.established = None;
+            }
+            let (before, after) = (before.cloned(), Arc::clone(after));
+            events.push(ClusterEvent::PartitionChanged {
+                partition,
+                before,
+                after,
+            });
+        }
+    }
+
+    fn on_leader(
+        &mut self,
+        now: Nanos,
+        node: &NodeView<'_>,
+        replica: &ReplicaState,
+        events: &mut Vec<ClusterEvent>,
+    ) {
+        let partition = replica.partition;
+        let current = self.assignment(partition).map(|it| it.leader_epoch.0);
+        let Some(truth) = self.partitions.get_mut(&partition) else {
+            return;
+        };
+        truth.highest_start = truth.highest_start.max(replica.log_start);
+        if truth.established.is_none() && replica.leader_epoch == current {
+            (truth.established, truth.current_since) = (Some((node.id, now)), None);
+            events.push(ClusterEvent::LeaderEstablished(partition));
+        }
+        if replica.leader_epoch == current && replica.high_watermark >= truth.log.end() {
+            truth.current_since.get_or_insert(now);
+        }
+        truth.acting[index(node.id)] = true;
+        let is_current = replica.leader_epoch == current;
+        events.extend(truth.commit(partition, node, replica.high_watermark, is_current));
+    }
+
+    /// One line about an event, for the trace.
+    pub fn describe(&self, event: &ClusterEvent) -> String {
+        let name = |partition| {
+            self.partitions
+                .get(partition)
+                .map_or("a deleted partition", |it| &it.log.dir)
+        };
+        match event {
+            ClusterEvent::Elected { epoch, .. } => format!("is the controller in epoch {epoch}"),
+            ClusterEvent::MetadataCommitted(commit) => {
+                let changed = Delta::between(&commit.before, &commit.after).brokers;
+                let brokers = changed.iter().filter_map(|id| commit.after.broker(*id));
+                let brokers = brokers.map(|it| {
+                    format!(
+                        "; broker {}: epoch {}, fenced {}",
+                        it.id, it.epoch, it.fenced
+                    )
+                });
+                format!(
+                    "commits metadata up to {}{}",
+                    commit.end,
+                    brokers.collect::<String>()
+                )
+            }
+            ClusterEvent::PartitionChanged {
+                partition, after, ..
+            } => {
+                format!(
+                    "changes {}: {}",
+                    name(partition),
+                    describe_assignment(after)
+                )
+            }
+            ClusterEvent::IsrProposed(basis, members) => {
+                format!("proposes {members:?} for {}", name(&basis.partition))
+            }
+            ClusterEvent::LeaderEstablished(partition) => format!("leads {}", name(partition)),
+            ClusterEvent::Committed(partition, batches) => {
+                let end = batches.last().map_or(0, |it| it.header.next_offset());
+                format!("commits {} up to {end}", name(partition))
+            }
+        }
+    }
+}
+
+/// A partition's state in one line.
+pub fn describe_assignment(it: &Assignment) -> String {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|id| id.0).collect::<Vec<_>>();
+    format!(
+        "leader {} in epoch {}, replicas {:?}, ISR {:?}, ELR {:?}",
+        it.leader.0,
+        it.leader_epoch.0,
+        ids(&it.replicas),
+        ids(&it.isr),
+        ids(&it.elr)
+    )
+}

@@ -1,0 +1,202 @@
+//! Records a run as a history for `jepsen/check`, whose checkers are independent of the oracles.
+//!
+//! The history has what their promises cover: the acknowledged writes of idempotent and
+//! transactional producers to topics that keep everything, the outcomes of transactions, what the
+//! last client read, and the deaths of nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_machine::NodeId;
+use serde_json::{Value, json};
+
+use crate::history::ledger::requested;
+use crate::history::transactions::{Name, TransactionRequest, TransactionResponse};
+use crate::history::{Ask, Death, Fetched, Named, Produced, RecordId, Reply, Seen, SentRequest};
+use crate::oracle::read_committed;
+use crate::script::{Nanos, Operation, Script};
+
+/// The history so far.
+#[derive(Clone, Debug, Default)]
+pub struct Export {
+    /// The topics that never lose a record.
+    lasting: BTreeSet<String>,
+    /// Clients with a higher id read everything at the end.
+    last_client: u32,
+    writes: BTreeMap<RecordId, Value>,
+    transactions: BTreeMap<Name, Value>,
+    reads: BTreeMap<(String, i64), RecordId>,
+    first_sequences: BTreeMap<(i64, i16, String), i32>,
+    faults: Vec<Value>,
+    down: BTreeMap<NodeId, (Nanos, &'static str)>,
+    now: Nanos,
+}
+
+impl Export {
+    /// An empty history.
+    pub fn new(script: &Script) -> Export {
+        let shortens = |name: &str| {
+            name.contains("retention.") && !name.contains("check")
+                || name.contains("cleanup.policy")
+                || name.starts_with("unclean")
+        };
+        let (mut created, mut shortened) = (BTreeSet::new(), BTreeSet::new());
+        for op in script.operations() {
+            match op {
+                Operation::CreateTopic {
+                    topic, settings, ..
+                } => {
+                    let is_default = settings.iter().all(|(name, _)| name != "retention.ms");
+                    let inherits = is_default
+                        && script
+                            .settings
+                            .keys()
+                            .any(|name| name.starts_with("log.ret") && shortens(name));
+                    let is_short = inherits
+                        || settings
+                            .iter()
+                            .any(|(name, value)| shortens(name) && value != "-1");
+                    if is_short {
+                        &mut shortened
+                    } else {
+                        &mut created
+                    }
+                    .insert(*topic);
+                }
+                Operation::DeleteTopic { topic, .. } => _ = shortened.insert(*topic),
+                Operation::DeleteRecords { place, .. } => _ = shortened.insert(place.topic),
+                _ => {}
+            }
+        }
+        Export {
+            lasting: created
+                .difference(&shortened)
+                .map(|topic| format!("t{topic}"))
+                .collect(),
+            last_client: script
+                .clients
+                .iter()
+                .map(|client| client.id)
+                .max()
+                .unwrap_or(0),
+            ..Export::default()
+        }
+    }
+
+    /// Records an event that concerns this node.
+    pub fn see(&mut self, at: Nanos, node: NodeId, seen: &Seen<'_>) {
+        self.now = at;
+        match seen {
+            Seen::Answered(asked, Reply::Produce { parts }) => parts.iter().for_each(|(named, it)| self.on_produced(asked, named, it)),
+            Seen::Answered(asked, Reply::Fetch { parts, .. }) if asked.client > self.last_client => {
+                parts.iter().for_each(|(named, it)| self.on_fetched(asked, named, it));
+            }
+            Seen::Answered(asked, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
+                if let Ask::Transaction(TransactionRequest::End { of, commit }) = &asked.ask
+                    && let Some(transaction) = self.transactions.get_mut(&of.name)
+                {
+                    transaction["outcome"] = json!(if *commit { "committed" } else { "aborted" });
+                    transaction["ended"] = seconds(at);
+                }
+            }
+            Seen::Died { how, .. } => {
+                let kind = match how {
+                    Death::PowerCut => "power",
+                    Death::Stopped { .. } => "restart",
+                    _ => "kill",
+                };
+                self.down.insert(node, (at, kind));
+            }
+            Seen::Started { .. } => self.faults.extend(self.down.remove(&node).map(|(since, kind)| {
+                json!({"op": "fault", "kind": kind, "nodes": [node.0], "began": seconds(since), "ended": seconds(at)})
+            })),
+            _ => {}
+        }
+    }
+
+    fn on_produced(&mut self, asked: &SentRequest, named: &Named, produced: &Produced) {
+        let Ask::Produce { parts, .. } = &asked.ask else {
+            return;
+        };
+        let batch = requested(parts, named);
+        let batch = batch.filter(|_| produced.error == 0 && self.lasting.contains(&*named.topic));
+        let Some((batch, producer)) = batch.and_then(|it| Some((it, it.producer?))) else {
+            return;
+        };
+        let (began, ended) = (seconds(asked.at), seconds(self.now));
+        for (offset, (id, _)) in (produced.base_offset..).zip(&batch.records) {
+            let (who, transaction) = match batch.transactional {
+                true => (format!("client-{}", id.client), i64::from(id.op)),
+                false => (format!("producer-{}-{}", producer.id, producer.epoch), -1),
+            };
+            if batch.transactional {
+                let unknown = json!({"op": "transaction", "who": who, "number": transaction, "began": began, "ended": ended, "outcome": "unknown"});
+                self.transactions
+                    .entry((id.client, id.op))
+                    .or_insert(unknown);
+            }
+            // Sequences start anywhere and wrap around, so count from the producer's first.
+            let first = *self
+                .first_sequences
+                .entry((producer.id, producer.epoch, named.to_string()))
+                .or_insert(producer.sequence);
+            let number = if batch.transactional {
+                transaction
+            } else {
+                i64::from((producer.sequence.wrapping_sub(first) << 1) >> 1) + (1 << 30)
+            };
+            self.writes.entry(*id).or_insert_with(|| json!({
+                "op": "write", "who": who, "number": number, "partition": named.to_string(), "value": value(*id),
+                "began": began, "ended": ended, "offset": offset, "transaction": transaction,
+            }));
+        }
+    }
+
+    fn on_fetched(&mut self, asked: &SentRequest, named: &Named, fetched: &Fetched) {
+        let is_committed = matches!(
+            asked.ask,
+            Ask::Fetch {
+                committed: true,
+                ..
+            }
+        );
+        // `read_committed` returns only transactional batches.
+        let plain = fetched.batches.iter().filter(|it| !it.is_transactional());
+        let plain = plain.map(|batch| (batch, false));
+        for (batch, is_hidden) in read_committed(fetched, &fetched.batches).chain(plain) {
+            if !is_hidden && (is_committed || !batch.is_transactional()) {
+                let records = batch
+                    .records
+                    .iter()
+                    .filter_map(|(offset, _, id, _)| Some(((named.to_string(), *offset), (*id)?)));
+                self.reads.extend(records);
+            }
+        }
+    }
+
+    /// The history, as lines of JSON.
+    pub fn lines(self) -> Vec<String> {
+        let records = self
+            .reads
+            .iter()
+            .filter(|(_, id)| self.writes.contains_key(id));
+        let records: Vec<Value> = records
+            .map(|((partition, offset), id)| json!([partition, offset, value(*id)]))
+            .collect();
+        let read = json!({"op": "read", "who": "final", "ended": seconds(self.now), "records": records, "final": true});
+        let all = self
+            .writes
+            .into_values()
+            .chain(self.transactions.into_values())
+            .chain(self.faults)
+            .chain([read]);
+        all.map(|line| line.to_string()).collect()
+    }
+}
+
+fn seconds(at: Nanos) -> Value {
+    json!(at as f64 / 1e9)
+}
+
+fn value(id: RecordId) -> String {
+    format!("{}.{}.{}.{}", id.client, id.op, id.batch, id.record)
+}
