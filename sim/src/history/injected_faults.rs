@@ -1,5 +1,5 @@
-//! The record of all injected faults. An oracle may excuse a loss or a delay only with an entry in
-//! this record.
+//! The [`Atlas`], a record of all injected faults. An oracle may excuse a loss or a delay only with
+//! an entry in this record.
 //!
 //! - With `log.flush.on.ack=true`, no crash excuses the loss of data that was acknowledged with
 //!   acks=all or fetched.
