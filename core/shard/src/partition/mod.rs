@@ -434,7 +434,7 @@ impl Partition {
             true => (
                 Level::Warn,
                 "a replica is unusable, and will be fetched again once another node leads its \
-                 partition",
+                 partition. You need to act only if no other replica is intact",
             ),
             false => (Level::Error, "a partition is offline and is not served"),
         };

@@ -77,6 +77,12 @@ impl Partition {
         }
     }
 
+    /// Whether another node leads, and this replica's earlier promises no longer count.
+    pub fn has_successor(&self) -> bool {
+        let has_other_leader = self.metadata.has_leader() && self.metadata.leader != self.node;
+        has_other_leader && !self.is_in_isr_or_elr()
+    }
+
     /// Whether the replica may be elected, or producers wait for it.
     pub fn is_in_isr_or_elr(&self) -> bool {
         self.metadata.isr.contains(&self.node) || self.metadata.elr.contains(&self.node)

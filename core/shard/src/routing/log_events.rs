@@ -221,8 +221,14 @@ impl Shard {
         let is_lost = |it: &&Partition| self.is_running() && it.is_lost(&self.dirs);
         match self.partitions.get(slot).filter(is_lost) {
             Some(partition) if partition.is_marked_lost() => {
-                self.opener
-                    .replace_lost(now, slot, &mut self.partitions, &mut self.dirs, fx);
+                if !partition.has_successor() {
+                    self.partitions[slot].report_irreplaceable(fx);
+                } else if self.opener.has_lost_files(partition) {
+                    // Its comparison starts when it settles.
+                    self.partitions.mark_dirty(slot);
+                } else {
+                    self.replace_lost(now, slot, fx);
+                }
             }
             Some(partition) => {
                 self.assignments.check(slot, partition, &self.dirs);
@@ -233,6 +239,11 @@ impl Shard {
             }
             None => {}
         }
+    }
+
+    pub(super) fn replace_lost(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        self.opener
+            .replace_lost(now, slot, &mut self.partitions, &mut self.dirs, fx);
     }
 
     /// Handles the rollback of the appends from `from` on, after the disk filled up.

@@ -95,6 +95,7 @@ impl Shard {
                 self.assume_role(now, slot, fx);
             }
             Some(Verdict::Incomplete(why)) => self.abandon_log(now, slot, &why, fx),
+            Some(Verdict::Replaceable) => self.replace_lost(now, slot, fx),
         }
     }
 

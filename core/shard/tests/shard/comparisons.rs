@@ -38,6 +38,12 @@ fn ends_at(offset: i64) -> impl FnOnce(&mut Fetched) {
     move |it| it.diverging = Some((LeaderEpoch(1), Offset(offset)))
 }
 
+/// Responds as the leader to the probe of a lost replica.
+pub fn show_open_log(world: &mut World) {
+    assert_eq!(world.rounds[0].wanted[0].last_epoch, LOG_END_PROBE);
+    give(world, 0, ends_at(1));
+}
+
 #[test]
 fn elected_replica_fetches_its_lost_tail_before_it_leads() {
     let mut world = elected_after_a_loss(false);
@@ -149,5 +155,34 @@ fn lost_replica_nominates_only_a_replica_with_all_committed_records() {
         let nominees: Vec<NodeId> = nominees.map(|it| it.node).collect();
         let expected = Vec::from_iter(is_nominated.then_some(NodeId(2)));
         assert_eq!(nominees, expected, "{isr:?}, {is_clean}, {other_end}");
+    }
+}
+
+#[test]
+fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
+    // The second response is that of a leader which does not support probes, such as Kafka.
+    let responses: [fn(&mut Fetched); 2] = [
+        |it| ends_at(2)(it),
+        |it| it.error = Some(ErrorCode::OffsetOutOfRange),
+    ];
+    for respond in responses {
+        let mut world = with_records();
+        save_inventory(&mut world);
+        let (mut disk, mut cluster) = end(world, true);
+        edit(&mut disk, "t-0", &segment(0), Vec::clear);
+        cluster.lose(1, 0);
+        cluster.isr(1, 0, &[2]);
+        let mut world = start(disk, cluster, true);
+        let is_set_aside = |world: &World| {
+            let names = world.disk.names("");
+            names.iter().any(|it| it.ends_with("-stray"))
+        };
+        for error in [ErrorCode::KafkaStorageError, ErrorCode::NotLeaderOrFollower] {
+            give(&mut world, 0, |it| it.error = Some(error));
+            world.pass(limits::REPLICATION_BACKOFF_MS);
+            assert!(!is_set_aside(&world), "{error:?}");
+        }
+        give(&mut world, 0, respond);
+        assert!(is_set_aside(&world));
     }
 }

@@ -10,6 +10,7 @@ use ottla_record::Batches;
 use ottla_shard::ShardCommand;
 
 use crate::cluster::Cluster;
+use crate::comparisons::show_open_log;
 use crate::health::Shown;
 use crate::world::{Setting, World, read_at};
 
@@ -270,6 +271,7 @@ fn replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
     world.cluster.elect(1, 0, 2);
     world.follow();
     world.run();
+    show_open_log(&mut world);
     let foreign = format!("t-0.{}-stray", "01".repeat(16));
     world
         .disk
@@ -365,6 +367,7 @@ fn removed_directory_makes_its_replica_lost() {
     world.cluster.elect(1, 0, 2);
     world.follow();
     world.run();
+    show_open_log(&mut world);
     assert_eq!(world.rounds.last().expect("a fetch").wanted[0].from.0, 0);
     world.assert_other_topic_works();
 }

@@ -312,8 +312,10 @@ fn corrupt_commit_is_fetched_again_if_another_replica_has_it() {
     assert_eq!(world.moved(), lost, "the controller is notified");
     world.cluster.isr(OFFSETS, 0, &[2]);
     world.cluster.lose(OFFSETS, 0);
+    world.cluster.broker(2, "rack");
     world.follow();
     world.run();
+    crate::comparisons::show_open_log(&mut world);
     let round = world.rounds.last().expect("it fetches");
     assert_eq!(round.wanted[0].from.0, 0);
 }

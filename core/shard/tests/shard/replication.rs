@@ -882,8 +882,10 @@ fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
     assert!(world.rounds.is_empty(), "it is in sync for others still");
     world.cluster.isr(1, 0, &[2]);
     world.cluster.lose(1, 0);
+    world.cluster.broker(2, "rack");
     world.follow();
     world.run();
+    crate::comparisons::show_open_log(&mut world);
     give(&mut world, 0, |it| {
         it.records = led(0, 1, &["kept by the other one"])
     });

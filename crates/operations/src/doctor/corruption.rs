@@ -14,8 +14,8 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
                 "are corrupt and cannot be repaired",
             ],
             "Start the other replicas' brokers if they are down. Otherwise restore the files from a \
-             backup, or give up the records as the brokers' logs describe. An unclean election can \
-             empty the partition: see docs/durability.md.",
+             backup, or give up the records as the brokers' logs describe; see \
+             docs/durability.md.",
         ),
         (
             "repairing",

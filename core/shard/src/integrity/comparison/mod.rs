@@ -1,16 +1,18 @@
-//! Compares a replica's log with those of the other replicas, in the two cases in which its own disk
+//! Compares a replica's log with those of the other replicas, in the three cases in which its own disk
 //! cannot show what is committed:
 //!
 //! - `completion`: it is elected before it has caught up with any leader since its node started.
 //! - `nomination`: it is lost, and was the last leader of a partition that has none now.
+//! - `replacement`: it is lost, and its files may still be the best copy.
 //!
-//! Both probe the other replicas for the ends of their logs, with a Fetch that any replica serves
+//! All probe the other replicas for the ends of their logs, with a Fetch that any replica serves
 //! ([`LOG_END_PROBE`]). This file sends those fetches, one at a time to each node. A comparison
 //! advances when its partition settles, and starts again in each leader epoch.
 
 mod completion;
 mod nomination;
 mod peer;
+mod replacement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,13 +50,33 @@ struct Request {
     broker_epoch: i64,
 }
 
+/// The case for which a comparison runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Completion,
+    Nomination,
+    Replacement,
+}
+
+impl Purpose {
+    fn of(view: &ComparisonView<'_>) -> Option<Purpose> {
+        if nomination::is_needed(view) {
+            Some(Purpose::Nomination)
+        } else if replacement::is_needed(view) {
+            Some(Purpose::Replacement)
+        } else {
+            completion::is_needed(view).then_some(Purpose::Completion)
+        }
+    }
+}
+
 /// The state of one replica's comparison.
 #[derive(Clone, Debug)]
 struct Comparison {
     number: u64,
     generation: u32,
     leader_epoch: LeaderEpoch,
-    is_nomination: bool,
+    purpose: Purpose,
     since: Time,
     /// The end of the backoff after a request that has failed.
     retry_at: Time,
@@ -72,12 +94,14 @@ pub(crate) struct ComparisonView<'a> {
     pub image: &'a Image,
 }
 
-/// The result for an elected replica.
+/// The result of a comparison.
 pub(crate) enum Verdict {
     /// No replica that responded has more, so it may lead.
     Complete,
     /// It lacks committed records that it cannot fetch, as this message explains.
     Incomplete(String),
+    /// It is lost, and the leader has a log from which it can be fetched again.
+    Replaceable,
 }
 
 impl Comparisons {
@@ -89,20 +113,20 @@ impl Comparisons {
         fx: &mut ShardEffects,
     ) -> Option<Verdict> {
         let slot = view.slot;
-        let is_nomination = nomination::is_needed(&view);
-        if !is_nomination && !completion::is_needed(&view) {
+        let Some(purpose) = Purpose::of(&view) else {
             self.end(slot, timers);
             return None;
-        }
-        let mut comparison = self.take_current(&view, is_nomination);
+        };
+        let mut comparison = self.take_current(&view, purpose);
         let mut requests = Vec::new();
         comparison.probe(&view, &mut requests);
-        let verdict = match is_nomination {
-            true => {
+        let verdict = match purpose {
+            Purpose::Completion => comparison.complete(&mut view, &mut requests, fx),
+            Purpose::Replacement => comparison.check_leader(&view),
+            Purpose::Nomination => {
                 comparison.nominate(&view, fx);
                 None
             }
-            false => comparison.complete(&mut view, &mut requests, fx),
         };
         if verdict.is_some() {
             self.end(slot, timers);
@@ -127,24 +151,28 @@ impl Comparisons {
     }
 
     /// Takes the replica's comparison, or starts one if its log or its leader epoch has changed.
-    fn take_current(&mut self, view: &ComparisonView<'_>, is_nomination: bool) -> Comparison {
+    fn take_current(&mut self, view: &ComparisonView<'_>, purpose: Purpose) -> Comparison {
         let leader_epoch = view.partition.metadata.leader_epoch;
         let current = self.by_slot.remove(&view.slot).filter(|it| {
             it.generation == view.generation
                 && it.leader_epoch == leader_epoch
-                && it.is_nomination == is_nomination
+                && it.purpose == purpose
         });
         current.unwrap_or_else(|| {
             self.started += 1;
-            let replicas = view.partition.metadata.replicas.iter().copied();
-            let others = replicas.filter(|it| *it != view.partition.node);
+            let metadata = &view.partition.metadata;
+            let is_probed = |node: &NodeId| match purpose {
+                Purpose::Replacement => *node == metadata.leader,
+                Purpose::Completion | Purpose::Nomination => *node != view.partition.node,
+            };
+            let others = metadata.replicas.iter().copied().filter(is_probed);
             let mut peers = BTreeMap::new();
             peers.extend(others.map(|node| (node, PeerLog::Unknown)));
             Comparison {
                 number: self.started,
                 generation: view.generation,
                 leader_epoch,
-                is_nomination,
+                purpose,
                 since: view.now.mono,
                 retry_at: Time::ZERO,
                 peers,

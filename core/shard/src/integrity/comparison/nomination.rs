@@ -37,7 +37,8 @@ impl Comparison {
                 PeerLog::Ends(end) if is_complete(entry, view, *node, end) => {
                     complete.push((*node, end));
                 }
-                PeerLog::Ends(_) | PeerLog::Reading(_) | PeerLog::Useless => {}
+                PeerLog::Ends(_) | PeerLog::Reading(_) => {}
+                PeerLog::Unavailable | PeerLog::Useless => {}
             }
             *peer = PeerLog::Unknown;
             self.retry_at = view.now.mono.after_ms(limits::NOMINATION_INTERVAL_MS);

@@ -16,7 +16,9 @@ pub(super) enum PeerLog {
     Ends(LogEnd),
     /// A fetch of its records is in flight.
     Reading(LogEnd),
-    /// It has nothing to contribute: it is lost, has diverged, or does not support comparisons.
+    /// It has no open log, or is a follower that does not support comparisons.
+    Unavailable,
+    /// It has a log that has diverged, or is a leader that does not support comparisons.
     Useless,
 }
 
@@ -53,6 +55,7 @@ impl PeerLog {
         match error {
             // One of the two nodes has older metadata.
             Some(ErrorCode::UnknownLeaderEpoch | ErrorCode::FencedLeaderEpoch) => PeerLog::Unknown,
+            Some(error) if error.is_retriable() => PeerLog::Unavailable,
             _ => PeerLog::Useless,
         }
     }

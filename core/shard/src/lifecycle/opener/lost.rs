@@ -5,7 +5,8 @@
 //! | replica | event | next |
 //! |---|---|---|
 //! | Unusable, Corrupt | detected | the same; the controller is notified that it is lost (`directory_assignments`) |
-//! | Unusable, Corrupt | the metadata marks it lost, it is in no ISR or ELR, and another node leads | Checking (its directory is renamed), then AwaitingName |
+//! | Unusable, Corrupt | the metadata marks it lost, it is in no ISR or ELR, and another node leads | AwaitingName, if it has no files |
+//! | Unusable, Corrupt | that leader has shown an open log (`comparison`) | Checking (its directory is renamed), then AwaitingName |
 //! | Unusable, Corrupt | no other replica can lead | unchanged |
 //!
 //! A replica is reset only while it is in neither the ISR nor the ELR.
@@ -33,7 +34,13 @@ impl Partition {
 }
 
 impl Opener {
-    /// Restarts a replica that the metadata marks as lost, if another node leads its partition.
+    /// Whether a lost replica has a directory that its replacement would set aside.
+    pub fn has_lost_files(&self, partition: &Partition) -> bool {
+        matches!(partition.stage, PartitionStage::Corrupt(_))
+            || self.found.contains_key(&partition.dir_name)
+    }
+
+    /// Restarts a replica that the metadata marks as lost, and that has a successor.
     pub fn replace_lost(
         &mut self,
         now: Now,
@@ -42,12 +49,12 @@ impl Opener {
         dirs: &mut LogDirs,
         fx: &mut ShardEffects,
     ) {
-        let partition = &mut partitions[slot];
-        let has_other_leader =
-            partition.metadata.has_leader() && partition.metadata.leader != partition.node;
-        if !has_other_leader || partition.is_in_isr_or_elr() {
-            return partition.report_irreplaceable(fx);
-        }
+        let partition = &partitions[slot];
+        assert!(
+            partition.has_successor(),
+            "a replica that may lead is never reset"
+        );
+        let has_files = self.has_lost_files(partition);
         sometimes!(fx, "a lost replica restarted empty");
         partitions.renew(slot);
         let owner = partitions.log_owner(slot);
@@ -63,7 +70,7 @@ impl Opener {
         partition.is_unrepairable = false;
         let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
         dir.checkpoints.forget(&partition.key());
-        if matches!(partition.stage, PartitionStage::Corrupt(_)) || self.found.contains_key(&name) {
+        if has_files {
             let mut id = partition.id.topic_id.0;
             // The replica may be lost again, so the new name includes the time.
             id[8..].copy_from_slice(&now.wall.0.to_be_bytes());

@@ -58,10 +58,12 @@ impl Opener {
                 DirectoryCheck::begin(owner, dir.dir, name, topic_id, &mut partition.names, fx);
             partition.stage = PartitionStage::Checking(check);
         } else if self.is_missing(partition, dirs) {
-            let why = format!(
-                "{name} is missing, but the log directory's checkpoints show that it had records; \
-                 restore the directory from a backup, or delete the topic"
+            let mut why = format!(
+                "{name} is missing, but the log directory's checkpoints show that it had records"
             );
+            if !partition.is_replicated() {
+                why += "; restore the directory from a backup, or delete the topic";
+            }
             return Err((slot, OpenFailure::Unusable(why)));
         } else if partition.is_elsewhere(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
