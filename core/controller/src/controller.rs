@@ -118,7 +118,7 @@ impl Controller {
                 Response::AlterPartition(altered)
             }
             Request::AllocateProducerIds { broker, epoch } => {
-                let leased = allocate_producer_ids::decide(draft, ctx, broker, epoch);
+                let leased = allocate_producer_ids::decide(draft, soft, ctx, broker, epoch);
                 Response::AllocateProducerIds(leased)
             }
             other => unreachable!("{other:?} is an admin request"),
@@ -219,6 +219,7 @@ impl Replicated for Controller {
             sessions,
             heartbeats: Default::default(),
             demotions: Default::default(),
+            least_producer_id: allocate_producer_ids::least_id(self.image(), now),
             balances_leaders: false,
         };
         if self.image().brokers().any(|broker| broker.id != view.node) {

@@ -15,6 +15,8 @@ pub struct ControllerSoftState {
     /// When each broker's last heartbeat arrived.
     pub(crate) heartbeats: BTreeMap<NodeId, Time>,
     pub(crate) demotions: Demotions,
+    /// No producer id below this one is leased; see `allocate_producer_ids`.
+    pub(crate) least_producer_id: i64,
     /// Whether the periodic leader elections have started.
     pub(crate) balances_leaders: bool,
 }

@@ -7,7 +7,7 @@ use ottla_metadata::config::StaticConfig;
 use ottla_protocol::messages::MetadataRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::world::{DIR, ONE, TWO, World, code};
+use crate::world::{DIR, ONE, TWO, World, at, code};
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic {
@@ -415,6 +415,29 @@ fn producer_ids_are_leased_in_blocks() {
     assert_eq!(code(&lease(TWO, epoch)), ErrorCode::StaleBrokerEpoch);
     assert_eq!(lease(ONE, epoch), Ok(2000..3000));
     assert_eq!(world.image().next_producer_id(), 3000);
+}
+
+#[test]
+fn producer_ids_are_not_leased_again_after_the_log_has_lost_their_lease() {
+    let lease = |world: &mut World| {
+        let broker = ONE;
+        let epoch = world.image().broker(broker).unwrap().epoch;
+        match world.send(Request::AllocateProducerIds { broker, epoch }) {
+            Response::AllocateProducerIds(block) => block.unwrap(),
+            other => panic!("{other:?}"),
+        }
+    };
+    let mut world = World::one_broker(&[]);
+    let backup = world.runtime.state().clone();
+    let mut forgotten = lease(&mut world);
+    for _ in 0..2 {
+        let mut restored = World::over(backup.clone(), backup.image().offset.0 + 1, &[]);
+        restored.now = at(world.now.wall.0 + 60_000);
+        restored.begin();
+        let block = lease(&mut restored);
+        assert!(forgotten.end <= block.start, "{forgotten:?}, {block:?}");
+        (world, forgotten) = (restored, block);
+    }
 }
 
 #[test]
