@@ -551,8 +551,10 @@ impl Machine for Broker {
             let elsewhere = !metadata_node.leads();
             self.quorum_contact.settle(now.mono, !elsewhere);
             let moved = metadata_node.quorum_moved(now);
+            let repairs = metadata_node.repairs();
             let context = &mut self.front_mut().context;
             context.controller_is_elsewhere = elsewhere;
+            context.metadata_repairs = repairs;
             if let Some(view) = moved {
                 let has_other_voters = context.quorum.nodes != view.nodes;
                 context.quorum = view;

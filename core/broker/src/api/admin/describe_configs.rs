@@ -99,6 +99,15 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     ))
 }
 
+/// The shard's report, and a line of the same form for the metadata log.
+fn corruption_lines(context: &RequestContext) -> String {
+    let mut lines = Vec::from_iter(context.corruption.lines());
+    if context.metadata_repairs > 0 {
+        lines.push("repaired __cluster_metadata-0 its files were corrupt or missing");
+    }
+    lines.join("\n")
+}
+
 fn corruption_report(
     context: &RequestContext,
     resource: &DescribeConfigsResource<'_>,
@@ -108,7 +117,7 @@ fn corruption_report(
     (is_this_broker && keys.any(|it| it == CORRUPTION_REPORT)).then(|| {
         DescribeConfigsResourceResult {
             name: CORRUPTION_REPORT.into(),
-            value: Some(context.corruption.clone().into()),
+            value: Some(corruption_lines(context).into()),
             read_only: true,
             config_source: ConfigSource::Default.code(),
             ..DescribeConfigsResourceResult::default()

@@ -86,6 +86,8 @@ pub(crate) struct RequestContext {
     pub end_offset_requests: VecDeque<EndOffsetsRequest>,
     /// The shard's latest report of its corrupt and lost replicas.
     pub corruption: String,
+    /// The number of repairs of this node's metadata log since the start.
+    pub metadata_repairs: u64,
     /// Client requests for a remote controller, forwarded in this step.
     pub forwarded: Forwarding,
     /// Changes of this node's stores, which wait for the owner.
@@ -156,6 +158,7 @@ impl RequestContext {
             raft: VecDeque::new(),
             end_offset_requests: VecDeque::new(),
             corruption: String::new(),
+            metadata_repairs: 0,
             forwarded: Forwarding::default(),
             store_checks: StoreChecks::default(),
             controller_is_elsewhere: false,
