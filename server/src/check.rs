@@ -116,6 +116,7 @@ fn check_all(dirs: &[(&Path, Vec<String>)], out: &mut impl Write) -> io::Result<
     Ok(is_intact)
 }
 
+const REPAIRED_BY_PEERS: &str = "In a cluster, start the node before you use a backup: it fetches corrupt and missing replicas and metadata from the other nodes.";
 const UNKNOWN_DIRECTORY: &str =
     "not a partition directory, so Kafka cannot start with it; move it elsewhere";
 const FUTURE_REPLICA: &str = "future replica of an unfinished move between log directories; the next start restarts the move";
@@ -182,6 +183,10 @@ fn check_dir(
         }
     }
     findings.print(out)?;
+    let may_have_peers = image.is_none_or(|it| it.brokers().count() > 1);
+    if findings.error_count() > 0 && may_have_peers {
+        writeln!(out, "{REPAIRED_BY_PEERS}")?;
+    }
     let word = ["partitions", "partition"][usize::from(partitions == 1)];
     match findings.error_count() {
         0 => writeln!(out, "{partitions} {word}, no errors")?,

@@ -2,8 +2,8 @@
 //! the metadata image against which the partition directories are checked.
 //!
 //! The log is read up to the first invalid batch. That batch is an error if it had been durable:
-//! after a clean shutdown, below a snapshot's end offset, or before batches of a later epoch.
-//! Otherwise it is a crash leftover.
+//! after a clean shutdown, below a snapshot's end offset or the committed offset, or before batches
+//! of a later epoch. Otherwise it is a crash leftover.
 
 use std::fs;
 use std::path::Path;
@@ -36,6 +36,8 @@ struct MetadataCheck<'a> {
     order: OffsetOrder,
     /// A lower bound of the log end offset, from the names of the snapshots.
     reached: i64,
+    /// The committed offset in `quorum-state`.
+    committed: i64,
     /// `Some` after a clean shutdown, with the log end offset at that time if it is known.
     stopped: Option<Option<i64>>,
     /// The position of the first invalid batch, and the reason.
@@ -61,7 +63,7 @@ pub fn check(
         findings.error(DIR, None, text);
         return None;
     };
-    check_quorum_state(&dir, findings);
+    let committed = check_quorum_state(&dir, findings);
     let (newest, snapshot) = check_snapshots(&dir, &names, findings);
     let covered = newest.map_or(Offset(0), |id| id.end);
     let begun = match newest.filter(|id| id.end.0 > 0) {
@@ -75,6 +77,7 @@ pub fn check(
         covered,
         order: OffsetOrder::new(0, true),
         reached: ids(&names).max().map_or(0, |id| id.end.0),
+        committed: committed.unwrap_or_default().0,
         stopped: clean.then(|| newest_snapshot(&names)),
         bad: None,
         finished: false,
@@ -93,11 +96,15 @@ pub fn check(
     checker.fold.map(|fold| fold.image().clone())
 }
 
-fn check_quorum_state(dir: &Path, findings: &mut Findings) {
-    if let Ok(bytes) = fs::read(dir.join("quorum-state"))
-        && let Err(why) = QuorumState::parse(&bytes)
-    {
-        findings.error(format!("{DIR}/quorum-state"), None, why);
+/// Returns the committed offset, if the file is intact.
+fn check_quorum_state(dir: &Path, findings: &mut Findings) -> Option<Offset> {
+    let bytes = fs::read(dir.join("quorum-state")).ok()?;
+    match QuorumState::parse(&bytes) {
+        Ok(state) => Some(state.committed),
+        Err(why) => {
+            findings.error(format!("{DIR}/quorum-state"), None, why);
+            None
+        }
     }
 }
 
@@ -201,7 +208,7 @@ impl MetadataCheck<'_> {
             let text = format!("{what}; later batches show that this data had been durable");
             return self.report_loss(file, Some(at), &text);
         }
-        if was_longer || end < self.reached {
+        if was_longer || end < self.reached.max(self.committed) {
             return self.report_loss(
                 file,
                 Some(at),
