@@ -8,9 +8,10 @@
 //! a batch of a leader epoch that has not started.
 //!
 //! A node that has lost data is exempt until it has registered again. A corrupt replica is exempt
-//! until its node has caught up, unless it leads.
+//! until its node has caught up, unless it leads. It must not open with a gap or a late start that
+//! its inventory reveals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::NodeId;
 
@@ -32,6 +33,8 @@ pub struct Replication {
     written: BTreeMap<(NodeId, Partition), i64>,
     /// The log directory of each replica that was compared last.
     dirs: BTreeMap<(NodeId, Partition), usize>,
+    /// The nodes whose corrupt replica has been checked for gaps since their start.
+    gapless: BTreeSet<NodeId>,
 }
 
 impl Oracle for Replication {
@@ -58,6 +61,7 @@ impl Oracle for Replication {
             ),
             Seen::Started { .. } | Seen::DiskLost => {
                 self.matching.retain(|(node, _), _| *node != scene.node);
+                self.gapless.remove(&scene.node);
                 Ok(())
             }
             Seen::Ready { .. } => {
@@ -109,6 +113,7 @@ impl Replication {
             );
             return violation(scene, node, partition, &why);
         }
+        self.check_gaps(scene, replica)?;
         let cursor = self.matching.entry((node, partition)).or_default();
         cursor.offset = cursor.offset.min(written).max(replica.local_start);
         if self.written.insert((node, partition), written) != Some(written)
@@ -133,6 +138,33 @@ impl Replication {
         self.compare(scene, node, partition, to, false)
             .map_err(|why| format!("below its high watermark, this replica {why}"))
             .or_else(|why| violation(scene, node, partition, &why))
+    }
+
+    /// Checks a corrupt replica when it is first seen open.
+    fn check_gaps(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
+        let (node, partition) = (scene.node, replica.partition);
+        let truth = &scene.observer.partitions[&partition];
+        let loss = scene.observer.losses[index(node)];
+        let is_listed = loss.is_some_and(|it| it.of_replica == Some(partition) && !it.is_unlisted);
+        let is_compacted = scene.ledger.compacted.contains(&truth.topic);
+        if !is_listed || is_compacted || !self.gapless.insert(node) {
+            return Ok(());
+        }
+        if replica.log_start > truth.highest_start {
+            let why = format!(
+                "this replica starts at offset {}, but no leader has deleted beyond {}",
+                replica.log_start, truth.highest_start
+            );
+            return violation(scene, node, partition, &why);
+        }
+        let committed = replica.local_start..replica.high_watermark.min(replica.written);
+        match truth.log.first_missing(scene.media, committed) {
+            Some(offset) => {
+                let why = format!("this replica has opened without the batch at offset {offset}");
+                violation(scene, node, partition, &why)
+            }
+            None => Ok(()),
+        }
     }
 
     fn compare(

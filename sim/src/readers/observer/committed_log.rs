@@ -2,7 +2,8 @@
 //!
 //! Everything here reads segment files directly, so it does not depend on what a broker believes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_record::{Batch, COMMIT, HEADER_LEN, Header, control_kind};
@@ -212,6 +213,15 @@ impl CommittedLog {
             .map(|it| (it.header.base_offset, Stamp::of(&it.header)));
         self.batches.extend(stamps);
         batches
+    }
+
+    /// The first committed batch in this range that a replica's files lack. Unlike
+    /// [`CommittedLog::compare`], it allows no gap.
+    pub fn first_missing(&self, media: &Storage, range: Range<i64>) -> Option<i64> {
+        let stored = LogCursor::at(range.start).read(media, &self.dir, range.end);
+        let stored = BTreeSet::from_iter(stored.iter().map(|it| it.header.base_offset));
+        let mut committed = self.batches.keys().copied();
+        committed.find(|base| range.contains(base) && !stored.contains(base))
     }
 
     /// Compares a replica's files with the committed batches, from the cursor on. The cursor moves
