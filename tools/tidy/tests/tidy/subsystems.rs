@@ -107,7 +107,7 @@ fn imports_follow_the_map() {
         }
     }
     // A typo in a table's header would otherwise turn the rule off.
-    for src in ["core/broker/src/", "core/shard/src/"] {
+    for src in ["core/broker/src/", "core/shard/src/", "sim/src/"] {
         assert!(mapped.iter().any(|it| it == src), "{src}lib.rs has no map");
     }
     report("imports follow the map in the crate's lib.rs", violations);
