@@ -65,6 +65,8 @@ macro_rules! operations {
         impl Admin {
             /// Runs an operation by its name in snake case, with its fields as a JSON object, and
             /// returns its output as JSON. The other languages use this.
+            // Only the language packages call it, so other programs need not compile every operation's JSON.
+            #[inline]
             pub fn run_json(&self, name: &str, arguments: &str) -> Result<JsonFuture, Error> {
                 match name {
                     $($name => self.run_parsed::<$operation>(name, arguments),)*
