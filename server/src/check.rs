@@ -182,6 +182,17 @@ fn check_dir(
             report_unlisted_dirs(&missing, ids, &mut findings);
         }
     }
+    print_result(&findings, partitions, image, out)?;
+    Ok(findings.error_count() == 0)
+}
+
+/// Prints the findings and the last line.
+fn print_result(
+    findings: &Findings,
+    partitions: usize,
+    image: Option<&Image>,
+    out: &mut impl Write,
+) -> io::Result<()> {
     findings.print(out)?;
     let may_have_peers = image.is_none_or(|it| it.brokers().count() > 1);
     if findings.error_count() > 0 && may_have_peers {
@@ -193,8 +204,7 @@ fn check_dir(
         1 => writeln!(out, "{partitions} {word}, 1 error")?,
         many => writeln!(out, "{partitions} {word}, {many} errors")?,
     }
-    out.flush()?;
-    Ok(findings.error_count() == 0)
+    out.flush()
 }
 
 /// The first line: the directory's node and cluster, and how the node stopped.

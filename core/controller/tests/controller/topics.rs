@@ -7,7 +7,7 @@ use ottla_metadata::config::StaticConfig;
 use ottla_protocol::messages::MetadataRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::world::{DIR, ONE, TWO, World, at, code};
+use crate::world::{DIR, ONE, TWO, World, code};
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic {
@@ -431,12 +431,11 @@ fn producer_ids_are_not_leased_again_after_the_log_has_lost_their_lease() {
     let backup = world.runtime.state().clone();
     let mut forgotten = lease(&mut world);
     for _ in 0..2 {
-        let mut restored = World::over(backup.clone(), backup.image().offset.0 + 1, &[]);
-        restored.now = at(world.now.wall.0 + 60_000);
-        restored.begin();
-        let block = lease(&mut restored);
+        world.wait(60_000);
+        world.restore(backup.clone());
+        let block = lease(&mut world);
         assert!(forgotten.end <= block.start, "{forgotten:?}, {block:?}");
-        (world, forgotten) = (restored, block);
+        forgotten = block;
     }
 }
 

@@ -110,6 +110,17 @@ impl World {
         world
     }
 
+    /// Replaces the log with an older copy, and starts a leader term.
+    pub fn restore(&mut self, backup: Controller) {
+        let next = backup.image().offset.plus(1);
+        self.runtime = Runtime::new(backup, next);
+        self.log = Log {
+            start: next.0,
+            ..Log::default()
+        };
+        self.begin();
+    }
+
     pub fn begin(&mut self) {
         let passed = self.runtime.begin(self.now, &self.view);
         assert!(passed.replies.is_empty());
