@@ -22,6 +22,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
     let command = definition();
     ottla_cli::move_leading_flags(&command, &mut arguments);
     let matches = command.try_get_matches_from(&arguments);
+    let is_bench = matches.as_ref().ok().and_then(|it| it.subcommand_name()) == Some("bench");
     let parsed = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
         Ok(parsed) => parsed,
         Err(usage) => {
@@ -30,6 +31,9 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             return u8::try_from(usage.exit_code()).unwrap_or(2);
         }
     };
+    if is_bench {
+        warn_if_unoptimized();
+    }
     let result = match parsed.command {
         Command::Serve(flags) => serve(&flags).map(|()| true),
         Command::Demo => crate::demo::run(),
@@ -65,4 +69,11 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
         let _ = writeln!(errors, "ottla: {line}");
     }
     code
+}
+
+fn warn_if_unoptimized() {
+    if let Some(notice) = crate::optimization::NOTICE {
+        // The command does not need standard error.
+        let _ = writeln!(io::stderr(), "warning: {notice}");
+    }
 }

@@ -67,6 +67,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         let dirs = dirs.collect::<Vec<_>>().join(", ");
         let location = if dirs.is_empty() { "memory" } else { &dirs };
         lines.push(format!("data in {location}"));
+        lines.extend(crate::optimization::NOTICE.map(str::to_owned));
         lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
         lines.extend(
             console

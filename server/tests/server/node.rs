@@ -34,7 +34,9 @@ fn node_responds_and_stops_on_a_signal() {
         let dir = TempDir::new().unwrap();
         let node = in_memory(&dir);
         assert_eq!(node.printed[0], "data in memory");
-        assert_eq!(node.printed.len(), 2, "{:?}", node.printed);
+        let notices = node.said("this build is not optimized").len();
+        assert_eq!(notices, usize::from(cfg!(debug_assertions)));
+        assert_eq!(node.printed.len(), 2 + notices, "{:?}", node.printed);
         let keys = api_keys(node.said("listening on ")[0]);
         assert!(
             keys.contains(&PRODUCE) && keys.contains(&API_VERSIONS),
