@@ -2,6 +2,7 @@
 
 import os
 import re
+import resource
 import select
 import subprocess
 import sys
@@ -21,12 +22,21 @@ class Failed(Exception):
         self.output = output
 
 
+def cpu_seconds() -> float:
+    """The CPU time of all child processes that have ended, and of theirs."""
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return used.ru_utime + used.ru_stime
+
+
 def run(*command: object, cwd: Path = ROOT, attempts: int = 1, **environment: str) -> None:
     """Runs a command and shows its output. Only downloads may have several attempts."""
     words = [str(word) for word in command]
     print("$", *words, flush=True)
     for attempt in range(attempts):
+        start, cpu_start = time.monotonic(), cpu_seconds()
         code, output = _stream(words, cwd, {**os.environ, **environment})
+        if (seconds := time.monotonic() - start) >= 30:
+            print(f"took {seconds:.0f} s, and {cpu_seconds() - cpu_start:.0f} s of CPU time", flush=True)
         if code == 0:
             return
         if attempt + 1 < attempts:

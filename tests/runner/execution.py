@@ -2,7 +2,6 @@
 
 import multiprocessing
 import os
-import resource
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
@@ -23,15 +22,9 @@ class Result(NamedTuple):
     output: str
 
 
-def _cpu_seconds() -> float:
-    """The CPU time of all child processes that have ended, and of theirs."""
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return used.ru_utime + used.ru_stime
-
-
 def execute(name: str) -> Result:
     print(f"\n=== {name}: {STAGES[name].run.__doc__}", flush=True)
-    start, cpu, passed = time.monotonic(), _cpu_seconds(), commands.passed_tests
+    start, cpu, passed = time.monotonic(), commands.cpu_seconds(), commands.passed_tests
     failure, output = None, ""
     try:
         STAGES[name].run()
@@ -41,7 +34,7 @@ def execute(name: str) -> Result:
         failure = f"{error.filename} is not installed"
     if failure:
         print(f"--- {name} FAILED: {failure}", flush=True)
-    return Result(name, time.monotonic() - start, _cpu_seconds() - cpu, commands.passed_tests - passed, failure, output)
+    return Result(name, time.monotonic() - start, commands.cpu_seconds() - cpu, commands.passed_tests - passed, failure, output)
 
 
 class Background:
@@ -49,7 +42,7 @@ class Background:
 
     def __init__(self, names: list[str]) -> None:
         print(f"in parallel with the other stages, with their output at the end: {', '.join(names)}", flush=True)
-        self.pool = ProcessPoolExecutor(len(names), multiprocessing.get_context("fork"), initializer=os.nice, initargs=(10,))
+        self.pool = ProcessPoolExecutor(len(names), multiprocessing.get_context("fork"), initializer=os.nice, initargs=(5,))
         logs = {name: CACHE / f"{name}.log" for name in names}
         self.results = {log: self.pool.submit(self._execute, name, log) for name, log in logs.items()}
 

@@ -2,10 +2,11 @@
 
 import argparse
 import json
+import os
 import sys
 import time
 
-from . import changed, options, stages  # noqa: F401
+from . import builds, changed, options, stages  # noqa: F401
 from .execution import Background, Result, execute
 from .paths import CACHE, SKIPPED
 from .report import report
@@ -41,6 +42,8 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser.add_argument("stages", nargs="*", metavar="STAGE",
                         help="a stage, `quick`, `nightly`, or `changed` for the stages that your changes since main can affect")
     parser.add_argument("--debug", action="store_true", help="test the debug build, which compiles faster and runs much more slowly")
+    parser.add_argument("--one-build", action="store_true",
+                        help="like --debug, and clippy runs inside that build, so that each crate is compiled once; CI uses this")
     parser.add_argument("--stop", action="store_true", help="stop at the first stage that fails")
     parser.add_argument("--list", action="store_true", help="print the selected stages as JSON, and run nothing")
     if "--" in words:
@@ -55,11 +58,17 @@ def parse(words: list[str]) -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse(sys.argv[1:])
-    options.profile = "dev" if arguments.debug else "release"
+    options.profile = "dev" if arguments.debug or arguments.one_build else "release"
+    options.lints_in_builds = arguments.one_build
+    if options.lints_in_builds:
+        # The tests that run cargo themselves inherit it too, and so reuse the same build.
+        os.environ.update(builds.LINTING)
     expanded = (affected_stages() if name == "changed" else GROUPS.get(name, [name]) for name in arguments.stages)
     selected = list(dict.fromkeys(name for group in expanded for name in group)) if arguments.stages else names("default")
     if arguments.list:
         return print(json.dumps(selected))
+    # Many containers set it. Each of the tests' Python processes would then compile its modules, for seconds.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     CACHE.mkdir(exist_ok=True)
     SKIPPED.unlink(missing_ok=True)
     start, results = time.monotonic(), list[Result]()

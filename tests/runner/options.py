@@ -5,3 +5,5 @@ profile = "release"
 # The crates whose Rust tests run. Empty means all.
 crates: list[str] = []
 pytest_arguments: list[str] = []
+# Whether every build runs clippy.
+lints_in_builds = False

@@ -27,7 +27,7 @@ def pytest(folder: str, *arguments: str, marked: str = "not nightly", workers: i
     if "OTTLA_BIN" not in environment:
         environment["OTTLA_BIN"] = builds.server(options.profile)
     run(PYTHON, "-m", "pytest", "--quiet", f"--numprocesses={workers}", "--dist=worksteal", "--durations=3", "-m", marked,
-        *arguments, *options.pytest_arguments, E2E / folder, PYTHONDONTWRITEBYTECODE="1", OTTLA_SKIPPED=str(SKIPPED), **environment)
+        *arguments, *options.pytest_arguments, E2E / folder, OTTLA_SKIPPED=str(SKIPPED), **environment)
 
 
 def count_api_versions(name: str) -> dict[str, Any]:

@@ -5,7 +5,6 @@ import re
 import subprocess
 import time
 from pathlib import Path
-from typing import Any
 
 from .. import builds
 from ..commands import Failed, output_of, run
@@ -15,9 +14,6 @@ from ..stage import stage
 SIM = ROOT / "sim"
 SIM_TARGET = Path(os.environ.get("CARGO_TARGET_DIR", SIM / "target"))
 SIMULATOR = SIM_TARGET / "release" / "ottla-sim"
-
-# .ci/run lowers the level for the server. Here, the seeds would lose more time than the build saves.
-BUILD: dict[str, Any] = {**builds.LINTING, "CARGO_PROFILE_RELEASE_OPT_LEVEL": "2"}
 
 # The planted bugs that CI searches for, by profile, with the most seeds that a search may take.
 PLANTED = {
@@ -33,7 +29,7 @@ PLANTED = {
 
 
 def build() -> None:
-    run("cargo", "build", "--locked", "--release", cwd=SIM, **BUILD)
+    run("cargo", "build", "--locked", "--release", cwd=SIM, **builds.LINTING)
 
 
 def search(command: str, *arguments: object, **environment: str) -> None:
@@ -69,9 +65,9 @@ def sim() -> None:
     features = ("cargo", "tree", "--locked", "--workspace", "--edges", "features", "--invert", "ottla-machine")
     if "planted" in output_of(*features):
         raise Failed("the product is compiled with planted bugs: " + " ".join(features))
-    run("cargo", "test", "--locked", "--release", "--quiet", "--test=*", cwd=SIM, **BUILD)
+    run("cargo", "test", "--locked", "--release", "--quiet", "--test=*", cwd=SIM, **builds.LINTING)
     # These take two seconds, and optimizing them takes a minute.
-    run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM, **BUILD)
+    run("cargo", "test", "--locked", "--release", "--quiet", "--lib", "--config=profile.release.package.ottla-sim.opt-level=0", cwd=SIM, **builds.LINTING)
     check_readme(SIMULATOR, (ROOT / "README.md").read_text())
     once, again = CACHE / "hashes", CACHE / "hashes-again"
     search("coverage", "--seeds", "1..500", "--also", "security=80", "--also", "groups=60", "--also", "tiered=60",

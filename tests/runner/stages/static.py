@@ -1,11 +1,22 @@
 """Checks of the source code."""
 
+from .. import options
 from ..changed import UNTESTED_CRATES
 from ..commands import Failed, output_of, run
 from ..import_cycles import find_cycle
-from ..paths import CACHE, PYTHON, ROOT, TESTS
+from ..paths import CACHE, PYTHON, ROOT, TARGET, TESTS
 from ..prerequisites import conda_packages, node_modules, python_environment
 from ..stage import stage
+
+# These crates share one build with the server; see `check_shared_features`.
+WITH_SERVER = ("--workspace", *(f"--exclude={name}" for name in UNTESTED_CRATES))
+# Each feature of the crate `ottla`, and the crates that it must not need.
+OPTIONAL_FEATURES = {
+    "": {"ottla-broker", "ottla-schemas", "ottla-web"},
+    "schemas": {"ottla-broker", "ottla-web"},
+    "broker": {"ottla-schemas", "ottla-web"},
+    "web": set(),
+}
 
 
 @stage("*.rs")
@@ -48,37 +59,39 @@ def check_import_cycles() -> None:
 
 @stage("*.rs", "*.toml", "*.lock", "*.spec")
 def clippy() -> None:
-    """clippy, including tests and each feature of the crate `ottla`; the fuzzer's lock file is current"""
-    run("cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings")
+    """clippy, including tests; the features of the crate `ottla` are independent; the fuzzer's lock file is current"""
+    if options.lints_in_builds:
+        # The language packages and the tools are linted when their stages build them.
+        run("cargo", "build", "--locked", *WITH_SERVER, "--all-targets")
+        run("cargo", "check", "--locked", "--package", "ottla-bench", "--all-targets")
+    else:
+        run("cargo", "clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings")
     run("cargo", "tree", "--locked", "--quiet", "--depth", "0", "--manifest-path", "tests/fuzz/Cargo.toml")
-    check_optional_features()
-
-
-def check_optional_features() -> None:
-    """The crate `ottla` compiles with each of its features alone, and then does not depend on the other parts."""
-    # This selection gives all dependencies the features that `clippy` has just used, so that only `ottla` is checked again.
-    # `--examples` adds those of the dev-dependencies. The language packages would turn the default features on.
-    workspace = ("--workspace", *(f"--exclude=ottla-{name}" for name in ("c", "node", "python")), "--lib", "--examples")
-    for features, excluded in {
-        "": {"ottla-broker", "ottla-schemas", "ottla-web"},
-        "ottla/schemas": {"ottla-broker", "ottla-web"},
-        "ottla/broker": {"ottla-schemas", "ottla-web"},
-        "ottla/web": set(),
-    }.items():
-        chosen = ("--locked", "--no-default-features", f"--features={features}")
-        run("cargo", "clippy", "--quiet", *workspace, *chosen, "--", "--deny", "warnings")
-        tree = output_of("cargo", "tree", "--package=ottla", *chosen, "--edges=normal", "--prefix=none")
+    for feature, excluded in OPTIONAL_FEATURES.items():
+        tree = output_of("cargo", "tree", *only_feature(feature), "--edges=normal", "--prefix=none")
         if found := excluded & set(tree.split()):
-            raise Failed(f"with the features [{features}], the crate ottla depends on {', '.join(sorted(found))}; "
+            raise Failed(f"with the features [{feature}], the crate ottla depends on {', '.join(sorted(found))}; "
                          "make the dependency optional in bindings/rust/Cargo.toml")
+
+
+def only_feature(feature: str) -> tuple[str, ...]:
+    """Selects only the crate `ottla`, because the server and the packages would turn its default features on."""
+    return ("--locked", "--package=ottla", "--no-default-features", f"--features={feature}")
+
+
+@stage("bindings/rust/*", kind="nightly")
+def features() -> None:
+    """the crate `ottla` compiles with each of its features alone"""
+    for feature in OPTIONAL_FEATURES:
+        run("cargo", "clippy", "--quiet", *only_feature(feature), "--", "--deny", "warnings")
 
 
 @stage("*.rs", "*.toml")
 def rustdoc() -> None:
     """the API documentation builds without warnings"""
-    # `--examples` enables the features of dev-dependencies, so that cargo reuses what clippy has checked.
-    run("cargo", "doc", "--locked", "--workspace", *(f"--exclude=ottla-{name}" for name in ("c", "node", "python")),
-        "--lib", "--bin=ottla-kafka-replay", "--examples", "--no-deps", "--quiet", RUSTDOCFLAGS="--deny warnings")
+    # `cargo doc` would check every dependency again, whereas `cargo test --doc` passes the built ones to rustdoc.
+    run("cargo", "test", "--locked", "--quiet", "--doc", "--no-fail-fast", *WITH_SERVER,
+        RUSTDOC=str(TESTS / "runner" / "rustdoc"), RUSTDOCFLAGS="--deny warnings", OTTLA_DOCS=str(TARGET / "doc"))
 
 
 @stage("*")
@@ -100,7 +113,7 @@ def check_shared_features() -> None:
 
     server = crates("normal,build", "--package=ottla-server")
     for name, built in {
-        "rust": crates("normal,build,dev", "--workspace", *(f"--exclude={name}" for name in UNTESTED_CRATES)),
+        "rust": crates("normal,build,dev", *WITH_SERVER),
         "c": crates("normal,build", "--package=ottla-c", "--package=ottla-server"),
         "python": crates("normal,build", "--package=ottla-python"),
         "node": crates("normal,build", "--package=ottla-node"),
