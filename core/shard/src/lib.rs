@@ -6,7 +6,7 @@
 //! | Subsystem | Purpose | May import |
 //! |---|---|---|
 //! | `limits`, `messages` | Bounds and backoffs, and the messages between a shard and its owner. | nothing |
-//! | `state` | Metadata, tickets, operations in flight and timers. | `limits` |
+//! | `state` | Metadata, tickets, operations in flight, timers and throttles. | `limits` |
 //! | `log_dirs` | Log directories: checkpoints, inventories, journals and disk space. | `limits`, `state` |
 //! | `partition` | One replica: its role, appends, syncs, reads and coordinator. | `limits`, `state`, `log_dirs` |
 //! | `reads` | Reads that wait for the disk or a job, and the budget for recent batches. | `limits`, `state`, `partition` |

@@ -177,7 +177,11 @@ fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
             let names = world.disk.names("");
             names.iter().any(|it| it.ends_with("-stray"))
         };
-        for error in [ErrorCode::KafkaStorageError, ErrorCode::NotLeaderOrFollower] {
+        for error in [
+            ErrorCode::KafkaStorageError,
+            ErrorCode::NotLeaderOrFollower,
+            ErrorCode::TopicAuthorizationFailed,
+        ] {
             give(&mut world, 0, |it| it.error = Some(error));
             world.pass(limits::REPLICATION_BACKOFF_MS);
             assert!(!is_set_aside(&world), "{error:?}");

@@ -16,7 +16,7 @@ pub(super) enum PeerLog {
     Ends(LogEnd),
     /// A fetch of its records is in flight.
     Reading(LogEnd),
-    /// It has no open log, or is a follower that does not support comparisons.
+    /// It has shown no open log. A follower that does not support comparisons never does.
     Unavailable,
     /// It has a log that has diverged, or is a leader that does not support comparisons.
     Useless,
@@ -55,8 +55,11 @@ impl PeerLog {
         match error {
             // One of the two nodes has older metadata.
             Some(ErrorCode::UnknownLeaderEpoch | ErrorCode::FencedLeaderEpoch) => PeerLog::Unknown,
-            Some(error) if error.is_retriable() => PeerLog::Unavailable,
-            _ => PeerLog::Useless,
+            // Only a replica with an open log can compare an offset with it.
+            None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
+                PeerLog::Useless
+            }
+            Some(_) => PeerLog::Unavailable,
         }
     }
 }
