@@ -31,7 +31,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             return u8::try_from(usage.exit_code()).unwrap_or(2);
         }
     };
-    if is_bench {
+    if is_bench || matches!(parsed.command, Command::Demo) {
         warn_if_unoptimized();
     }
     let result = match parsed.command {

@@ -44,7 +44,9 @@ class Demo:
 
     def wait_until_ready(self, descriptor: int | None = None, marker: str = PROMPT) -> "Demo":
         """Sets `welcome`, `variables`, `console`, and `cli` for the commands of another terminal."""
-        self.welcome = read_until(descriptor or self.process.stdout.fileno(), marker)
+        screen = read_until(descriptor or self.process.stdout.fileno(), marker)
+        # Only the dev build prints this line.
+        self.welcome = re.sub(r"\Awarning: this build is not optimized.*\n", "", screen)
         self.variables = dict(re.findall(r"^  export (\w+)=(\S+)$", self.welcome, re.M))
         self.console = re.findall(r"^  (http://\S+)$", self.welcome, re.M)[0]
         self.cli = Cli(self.home, self.variables["OTTLA_BOOTSTRAP"], self.variables)
