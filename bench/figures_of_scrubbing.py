@@ -40,6 +40,15 @@ def megabytes_per_second(node: Broker, seconds: float) -> float:
     return sum(it["produced"]["records"] for it in measured) * RECORD / 1e6 / (measured[-1]["seconds"] - 1)
 
 
+def in_turn(node: Broker, other: Broker, seconds: float) -> float:
+    """The nodes share a disk, so the other one must neither scrub nor delete its last topic meanwhile."""
+    os.kill(other.pid, signal.SIGSTOP)
+    try:
+        return megabytes_per_second(node, seconds)
+    finally:
+        os.kill(other.pid, signal.SIGCONT)
+
+
 def idle_percent(node: Broker) -> float:
     before = processor_ns(node.pid)
     time.sleep(IDLE_SECONDS)
@@ -56,11 +65,8 @@ def measure(directory: Path, rounds: int, seconds: float) -> None:
         idle = [idle_percent(on) for _ in range(3)]
         results = []
         for _ in range(rounds):
-            # The nodes share a disk, so the scrubber must not run during the other node's turn.
-            os.kill(on.pid, signal.SIGSTOP)
-            without = megabytes_per_second(off, seconds)
-            os.kill(on.pid, signal.SIGCONT)
-            results.append((without, megabytes_per_second(on, seconds)))
+            without = in_turn(off, on, seconds)
+            results.append((without, in_turn(on, off, seconds)))
     show("processor, idle while scrubbing", idle, "% of one")
     show("produce and consume without the scrubber", [without for without, _ in results], "MB/s")
     show("produce and consume with the scrubber", [scrubbed for _, scrubbed in results], "MB/s")
