@@ -9,6 +9,7 @@ from ..commands import run
 from ..paths import CACHE, PYTHON, ROOT, TESTS
 from ..prerequisites import block_disks, kafka_jars, nftables, node_modules, python_environment
 from ..stage import stage
+from .end_to_end import cluster, crash
 
 
 def inject_faults(seconds: int, seed: int, *arguments: object) -> None:
@@ -30,6 +31,14 @@ def jepsen() -> None:
     inject_faults(17, 28, "--faults", "group-coordinator,txn-coordinator,wipe", "--rate", 50)
     inject_faults(14, 15, "--faults", "corrupt,power", "--rate", 50)
     inject_faults(60, 5, "--overload")
+
+
+@stage(kind="nightly")
+def optimized() -> None:
+    """`crash`, `cluster` and `jepsen`, which CI runs on the dev build, on the release build"""
+    crash()
+    cluster()
+    jepsen()
 
 
 @stage(kind="nightly")

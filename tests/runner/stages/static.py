@@ -92,6 +92,8 @@ def rustdoc() -> None:
     # `cargo doc` would check every dependency again, whereas `cargo test --doc` passes the built ones to rustdoc.
     run("cargo", "test", "--locked", "--quiet", "--doc", "--no-fail-fast", *WITH_SERVER,
         RUSTDOC=str(TESTS / "runner" / "rustdoc"), RUSTDOCFLAGS="--deny warnings", OTTLA_DOCS=str(TARGET / "doc"))
+    # That covers only libraries.
+    run("cargo", "doc", "--locked", "--quiet", "--no-deps", "--package=ottla-kafka-replay", RUSTDOCFLAGS="--deny warnings")
 
 
 @stage("*")
