@@ -181,6 +181,20 @@ fn close_for_truncation_writes_a_snapshot_if_the_active_segment_has_none() {
 }
 
 #[test]
+fn stop_for_a_truncation_waits_for_space_instead_of_going_offline() {
+    let mut world = World::new(LogConfig::default());
+    world.transact(7, 0, 0);
+    world.commit();
+    world.disk.write_fails = Some((0, Fault::Full));
+    world.log.stop_for_truncation(world.now, &mut world.fx);
+    world.run();
+    assert_eq!(world.log.phase(), LogPhase::Closing);
+    world.now.mono = world.now.mono.after_ms(1_000);
+    world.run();
+    assert_eq!(world.log.phase(), LogPhase::Closed);
+}
+
+#[test]
 fn verification_restores_a_missing_transaction_index() {
     let mut world = World::new(LogConfig {
         segment_bytes: 200,
