@@ -40,6 +40,19 @@ fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Follows a link, as reads do. A broken link is an error, because it may hide objects.
+fn is_directory(entry: &fs::DirEntry) -> io::Result<bool> {
+    match found(entry.file_type())? {
+        Some(kind) if kind.is_symlink() => {
+            let link = entry.path();
+            let broken = |why| format!("cannot follow {}: {why}: repair the link", link.display());
+            let target = fs::metadata(&link).map_err(|why| io::Error::other(broken(why)))?;
+            Ok(target.is_dir())
+        }
+        kind => Ok(kind.is_some_and(|it| it.is_dir())),
+    }
+}
+
 /// Records are private. The group may read them, as in a log directory.
 fn create(path: &Path) -> io::Result<File> {
     File::options()
@@ -185,8 +198,9 @@ impl DirectoryStore {
                 let mut names = Vec::new();
                 for entry in found(fs::read_dir(path))?.into_iter().flatten() {
                     let entry = entry?;
-                    let is_dir = found(entry.file_type())?.is_some_and(|it| it.is_dir());
-                    names.extend(entry.file_name().into_string().ok().filter(|_| is_dir));
+                    if is_directory(&entry)? {
+                        names.extend(entry.file_name().into_string().ok());
+                    }
                 }
                 StoreOutput::Listed(names)
             }

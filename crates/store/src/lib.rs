@@ -1,7 +1,8 @@
 //! The object stores of tiered storage: a directory, memory, and with the feature `cloud` S3, GCS
 //! and Azure. Each implements [`ObjectStore`], whose guarantees are in `core/machine/CONTRACT.md`.
 //!
-//! - No retries: an operation makes one attempt, and the caller backs off.
+//! - Bounded retries: a request to a cloud is repeated for a few seconds. Then the caller backs off.
+//! - Complete or failed: no listing is partial, and a missing bucket is not a missing object.
 //! - No secrets in errors: a message has no option value, query string or response body.
 
 #![forbid(unsafe_code)]
@@ -10,10 +11,9 @@
 mod cloud;
 mod directory;
 mod download;
-#[cfg(feature = "cloud")]
-mod http;
 mod memory;
 
+use std::fs;
 use std::sync::Arc;
 
 use ottla_machine::{ObjectStore, StoreFault};
@@ -34,6 +34,18 @@ pub trait MovingStore: ObjectStore {
 /// commas. An error says what is wrong with either.
 pub fn open(url: &str, options: &str) -> Result<Arc<dyn ObjectStore>, String> {
     Ok(open_moving(url, options)?)
+}
+
+/// Like [`open`], for a caller that only reads. A missing `file://` directory is then an error, and
+/// not a store that the first write creates.
+pub fn open_existing(url: &str, options: &str) -> Result<Arc<dyn ObjectStore>, String> {
+    let store = open(url, options)?;
+    if let Some(root) = url.strip_prefix("file://") {
+        fs::read_dir(root).map_err(|why| {
+            format!("cannot read the directory {root}: {why}: check the URL, or mount it")
+        })?;
+    }
+    Ok(store)
 }
 
 /// Like [`open`], for a caller that moves objects.

@@ -1,4 +1,14 @@
-//! The stores that need no server follow the driver contract. `tests/e2e/cluster` runs S3.
+//! The stores follow the driver contract. This file tests those that need no server. The clouds run
+//! against a mock here, and S3 runs against SeaweedFS in `tests/e2e/cluster`.
+
+#[cfg(feature = "cloud")]
+mod cloud;
+#[cfg(feature = "cloud")]
+mod credentials;
+#[cfg(feature = "cloud")]
+mod server;
+#[cfg(feature = "cloud")]
+mod services;
 
 use std::sync::Arc;
 
@@ -99,6 +109,28 @@ fn unmounted_directory_is_an_outage() {
     std::fs::remove_dir(&root).unwrap();
     std::fs::rename(&away, &root).unwrap();
     assert_eq!(get(&*store, "a/b").unwrap().0, "1");
+}
+
+#[test]
+fn reader_rejects_a_missing_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
+    assert!(ottla_store::open_existing(&url, "").is_ok());
+    let why = ottla_store::open_existing(&format!("{url}/mistyped"), "");
+    assert!(why.err().unwrap().contains("mistyped: No such file"));
+}
+
+#[test]
+fn listing_follows_links_and_fails_for_a_broken_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(&format!("file://{}", dir.path().display()), "").unwrap();
+    put(&*store, "disk/b", "1", Precondition::None).unwrap();
+    put(&*store, "a/b", "1", Precondition::None).unwrap();
+    std::os::unix::fs::symlink("../disk", dir.path().join("a/linked")).unwrap();
+    let list = || store.perform(StoreOp::List("a".into()));
+    assert_eq!(list(), Ok(StoreOutput::Listed(vec!["linked".into()])));
+    store.perform(StoreOp::Delete("disk".into())).unwrap();
+    assert!(list().unwrap_err().to_string().contains("a/linked"));
 }
 
 #[test]

@@ -1,0 +1,115 @@
+//! S3 and compatible servers, GCS and Azure, through the `object_store` crate.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`probe`] | Tests that the store enforces conditional writes |
+//! | [`clients`] | Applies the options, and follows the files of credentials |
+//! | [`client`] | Reads, writes, lists and deletes |
+//! | [`http`] | Sends a request |
+//! | [`response`] | Interprets a response |
+//! | [`failure`] | Retries |
+
+mod client;
+mod clients;
+mod failure;
+mod http;
+mod probe;
+mod response;
+
+use bytes::Bytes;
+use object_store::path::Path;
+use ottla_machine::{ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult};
+
+use self::client::{Client, ETagForm, Write};
+use self::clients::Clients;
+use self::probe::Probe;
+use crate::MovingStore;
+
+pub(crate) struct CloudStore {
+    clients: Clients,
+    prefix: String,
+    probe: Probe,
+}
+
+impl CloudStore {
+    pub(crate) fn open(
+        scheme: &str,
+        location: &str,
+        options: &[(&str, &str)],
+    ) -> Result<CloudStore, String> {
+        let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
+        if bucket.is_empty() {
+            return Err(format!(
+                "the URL has no bucket, as in {scheme}://bucket/prefix"
+            ));
+        }
+        let prefix = Path::parse(prefix).map_err(|why| why.to_string())?;
+        Ok(CloudStore {
+            clients: Clients::open(scheme, bucket, options)?,
+            prefix: prefix.to_string(),
+            probe: Probe::new()?,
+        })
+    }
+
+    fn path(&self, key: &str) -> Result<Path, StoreFault> {
+        let path = Path::parse(format!("{}/{key}", self.prefix));
+        path.map_err(|why| StoreFault::Unknown(why.to_string()))
+    }
+
+    fn put(&self, client: &Client, key: &str, bytes: Bytes, only_if: &Precondition) -> StoreResult {
+        let mut form = ETagForm::Verbatim;
+        if *only_if != Precondition::None {
+            // A cluster's permissions may end at its own directory.
+            let (cluster, _) = key.split_once('/').unwrap_or_default();
+            form = self.probe.verify(client, &self.path(cluster)?)?;
+        }
+        match client.put(&self.path(key)?, bytes, only_if, form)? {
+            Write::Accepted(version) => Ok(StoreOutput::Written(version)),
+            Write::Rejected => Err(StoreFault::Conflict),
+            Write::Superseded => Err(StoreFault::Unknown(format!(
+                "a write of `{key}` was interrupted, and another broker has changed the object"
+            ))),
+        }
+    }
+
+    fn run(&self, client: &Client, op: StoreOp) -> StoreResult {
+        match op {
+            StoreOp::Put(key, bytes, only_if) => self.put(client, &key, bytes, &only_if),
+            StoreOp::Get(key) => Ok(match client.get(&self.path(&key)?)? {
+                Some((bytes, version)) => StoreOutput::Object(bytes, version),
+                None => StoreOutput::Absent,
+            }),
+            StoreOp::List(dir) => {
+                let dirs = client.list(&self.path(&dir)?)?.directories;
+                let names = dirs.iter().filter_map(Path::filename).map(str::to_owned);
+                Ok(StoreOutput::Listed(names.collect()))
+            }
+            StoreOp::Delete(dir) => {
+                client.delete_below(&self.path(&dir)?)?;
+                Ok(StoreOutput::Deleted)
+            }
+        }
+    }
+}
+
+impl ObjectStore for CloudStore {
+    fn perform(&self, op: StoreOp) -> StoreResult {
+        self.clients.with(|client| self.run(client, op))
+    }
+}
+
+impl MovingStore for CloudStore {
+    fn move_object(&self, from: &str, to: &str) -> Result<bool, StoreFault> {
+        let from = self.path(from)?;
+        let to = self.path(to)?;
+        self.clients.with(|client| {
+            // Servers differ in the error that they return for a copy without a source.
+            if !client.exists(&from)? {
+                return Ok(client.exists(&to)?);
+            }
+            client.copy(&from, &to)?;
+            client.delete(&from)?;
+            Ok(true)
+        })
+    }
+}
