@@ -440,7 +440,10 @@ impl Front {
                         "invalid request size of {length} bytes; the size must be from 1 to \
                          {most} (socket.request.max.bytes)"
                     );
-                    return self.context.connections.malformed(conn, None, &why, fx);
+                    return self
+                        .context
+                        .connections
+                        .malformed(now, conn, None, &why, fx);
                 }
                 NextFrame::Frame(slot, frame) => self.start(now, conn, slot, frame, fx),
             }
@@ -474,7 +477,11 @@ impl Front {
                 .on_frame(context, now, (conn, slot), &frame, fx)
         } else {
             let call = request_header::read(context, conn, slot, &frame);
-            let malformed = |why: String| context.connections.malformed(conn, Some(slot), &why, fx);
+            let malformed = |why: String| {
+                context
+                    .connections
+                    .malformed(now, conn, Some(slot), &why, fx)
+            };
             call.map_err(malformed).ok()
         };
         let Some(call) = call else { return };
@@ -541,7 +548,7 @@ impl Front {
                 self.context.counters.malformed(name);
                 let why = format!("its {name} request is malformed: {error}");
                 let connections = &mut self.context.connections;
-                connections.malformed(conn, Some(slot), &why, fx);
+                connections.malformed(now, conn, Some(slot), &why, fx);
             }
         }
     }

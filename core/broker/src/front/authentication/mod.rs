@@ -234,7 +234,9 @@ impl Authenticator {
         match request_header::read(context, conn, slot, frame) {
             Ok(call) => self.on_request(context, now, at, call, fx),
             Err(why) if is_authenticated => {
-                context.connections.malformed(conn, Some(slot), &why, fx);
+                context
+                    .connections
+                    .malformed(now, conn, Some(slot), &why, fx);
                 None
             }
             Err(why) => {

@@ -352,6 +352,7 @@ impl Connections {
     /// Logs a protocol violation, and closes the connection after its earlier responses.
     pub fn malformed(
         &mut self,
+        now: Now,
         conn: Conn,
         slot: Option<u64>,
         why: &str,
@@ -360,10 +361,12 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        fx.note(
-            Level::Info,
-            format!("closed the connection from {}: {why}", connection.peer),
-        );
+        // The client sees only a closed connection, so the log has to name the cause.
+        let text = format!("closed the connection from {}: {why}", connection.peer);
+        let kind = slot.map_or("invalid request size", |_| "invalid request");
+        if let Some(text) = self.repeated.line(now.mono, kind, text) {
+            fx.note(Level::Warn, text);
+        }
         match slot {
             Some(slot) => self.complete(conn, slot, Reply::Close),
             None => self.end(conn),
