@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
 use ottla_metadata::config::{
-    BadConfig, ConfigType, Layers, Scope, check_broker, check_client_metrics, check_group,
-    check_topic, entries, lookup, normalize,
+    BadConfig, ConfigType, Layers, Scope, TieringConfig, check_address_limits, check_broker,
+    check_client_metrics, check_group, check_topic, entries, lookup, normalize,
 };
 use ottla_metadata::{Image, Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -25,6 +25,7 @@ use crate::view::DecisionContext;
 use crate::{ApiError, ConfigAlteration, ConfigChange, limits, tiering};
 
 const MIN_ISR: &str = "min.insync.replicas";
+const PER_IP: &str = "max.connections.per.ip";
 
 /// Returns the result for each resource, in request order.
 pub(crate) fn decide(
@@ -69,7 +70,12 @@ fn alter(
         changed.extend(before.keys().filter(|it| !named(it)).map(|it| (it, None)));
     }
     match scope {
-        Scope::Broker => validate_broker(draft.image(), resource, &changed)?,
+        Scope::Broker => {
+            validate_broker(draft.image(), resource, &changed)?;
+            if changed.iter().any(|it| it.0.starts_with(PER_IP)) {
+                validate_address_limits(draft.image(), ctx, resource, &values)?;
+            }
+        }
         _ => validate_resource(draft.image(), ctx, scope, &resource.name, &values)?,
     }
     if scope == Scope::Topic {
@@ -77,12 +83,10 @@ fn alter(
             topic: Some(topic),
             ..draft.image().layers(None, ctx.view.node, &ctx.view.statics)
         };
-        tiering::check_change(
-            draft.image(),
-            &resource.name,
-            &layers(&before),
-            &layers(&values),
-        )?;
+        let old = TieringConfig::resolve(&layers(&before));
+        let new = TieringConfig::resolve(&layers(&values));
+        tiering::check_change(draft.image(), &resource.name, &old, &new)?;
+        tiering::raise_leader_epochs(draft, &resource.name, &new);
     }
     let writes_unchanged = scope == Scope::Broker;
     changed.retain(|(name, value)| writes_unchanged || before.get(*name) != value.as_ref());
@@ -256,6 +260,26 @@ fn validate_broker(
         }
     }
     Ok(())
+}
+
+/// Validates the limits per address together. The static settings of other brokers are unknown, so
+/// those of this node stand in for them.
+fn validate_address_limits(
+    image: &Image,
+    ctx: &DecisionContext<'_>,
+    resource: &Resource,
+    values: &BTreeMap<String, String>,
+) -> Result<(), ApiError> {
+    let statics = &ctx.view.statics;
+    let inherited = image.config(&Resource::cluster());
+    let running = statics.running(&Layers {
+        broker: Some(values),
+        cluster: inherited.filter(|_| !resource.name.is_empty()),
+        ..Layers::of(statics)
+    });
+    let overrides = running.text("max.connections.per.ip.overrides");
+    check_address_limits(running.integer(PER_IP), overrides.unwrap_or_default())
+        .map_err(|why| (ErrorCode::InvalidRequest, why))
 }
 
 /// Maps to Kafka's error codes. They differ for broker configs, which Kafka validates on the

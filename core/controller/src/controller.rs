@@ -146,7 +146,7 @@ impl Controller {
                 Response::CreateTopics(results)
             }
             Request::DeleteTopics { topics } => {
-                Response::DeleteTopics(delete_topics::decide(draft, topics))
+                Response::DeleteTopics(delete_topics::decide(draft, ctx, topics))
             }
             Request::CreatePartitions { topics, .. } => {
                 let results = create_partitions::decide(draft, soft, ctx, &topics);

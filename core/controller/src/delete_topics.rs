@@ -7,10 +7,16 @@ use ottla_protocol::messages::{MetadataRecord, RemoveTopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
-use crate::{ApiError, DeletedTopic};
+use crate::view::DecisionContext;
+use crate::{ApiError, DeletedTopic, tiering};
 
 /// Returns the result for each item of the request.
-pub(crate) fn decide(draft: &mut Draft, topics: Vec<(Option<String>, Uuid)>) -> Vec<DeletedTopic> {
+pub(crate) fn decide(
+    draft: &mut Draft,
+    ctx: &DecisionContext<'_>,
+    topics: Vec<(Option<String>, Uuid)>,
+) -> Vec<DeletedTopic> {
+    tiering::forget_deletions(draft, ctx);
     let mut requested = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
     for topic in &topics {
@@ -27,6 +33,7 @@ pub(crate) fn decide(draft: &mut Draft, topics: Vec<(Option<String>, Uuid)>) -> 
         let (name, id) = topic;
         match find(draft, name.as_deref(), id, is_duplicate) {
             Ok((name, topic_id)) => {
+                tiering::record_deletion(draft, ctx, topic_id);
                 let removed = RemoveTopicRecord { topic_id };
                 draft.push(MetadataRecord::RemoveTopic(removed));
                 results.push((Some(name), topic_id, Ok(())));

@@ -65,3 +65,9 @@ pub const DEMOTION_MS: i64 = 15 * 60_000;
 
 /// The limit up to which that time doubles.
 pub const DEMOTION_MAX_MS: i64 = 24 * 60 * 60_000;
+
+/// How long the metadata lists a deleted tiered topic, at least: one day.
+pub const REMOTE_DELETION_MS: i64 = 86_400_000;
+
+/// The most old deletions of tiered topics that one request removes.
+pub const FORGOTTEN_DELETIONS: usize = 1000;

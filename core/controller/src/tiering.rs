@@ -4,10 +4,13 @@
 //! its local start as the log start, and hide the remote records once it became the leader.
 
 use ottla_metadata::config::{Layers, RESTORE_SOURCE, TieringConfig};
-use ottla_metadata::{FeatureRange, Image, resource_type};
-use ottla_protocol::ErrorCode;
+use ottla_metadata::{FeatureRange, Image, RemoteDeletion, resource_type};
+use ottla_protocol::messages::MetadataRecord;
+use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::{ApiError, Registration};
+use crate::draft::Draft;
+use crate::view::DecisionContext;
+use crate::{ApiError, Registration, limits};
 
 /// The supported feature that a broker with an object store registers. It is never finalized, so
 /// Kafka's controllers ignore it.
@@ -39,13 +42,9 @@ pub(crate) fn check_new(image: &Image, topic: &str, layers: &Layers<'_>) -> Resu
 pub(crate) fn check_change(
     image: &Image,
     topic: &str,
-    before: &Layers<'_>,
-    after: &Layers<'_>,
+    before: &TieringConfig,
+    after: &TieringConfig,
 ) -> Result<(), ApiError> {
-    let (before, after) = (
-        TieringConfig::resolve(before),
-        TieringConfig::resolve(after),
-    );
     if after.source.is_some() && after.source != before.source {
         return invalid(format!("{RESTORE_SOURCE} can only be set on a new topic."));
     }
@@ -57,6 +56,57 @@ pub(crate) fn check_change(
              only stop the uploads, set remote.log.copy.disable=true instead."
         )),
         _ => Ok(()),
+    }
+}
+
+/// Applies `remote.log.min.leader.epoch`. Only a complete partition record can skip epochs.
+pub(crate) fn raise_leader_epochs(draft: &mut Draft, topic: &str, config: &TieringConfig) {
+    let (Some(epoch), Some(topic)) = (config.min_leader_epoch, draft.image().topic_named(topic))
+    else {
+        return;
+    };
+    let mut records = Vec::new();
+    for (index, partition) in (0..).zip(&topic.partitions) {
+        if config.is_enabled && partition.leader_epoch < epoch {
+            let mut record = partition.record(topic.id, index);
+            record.leader_epoch = epoch.0;
+            record.partition_epoch = record.partition_epoch.saturating_add(1);
+            records.push(record);
+        }
+    }
+    for record in records {
+        draft.push(MetadataRecord::Partition(record));
+    }
+}
+
+/// Records the deletion of a topic that may have objects in the store. The topic must still exist.
+pub(crate) fn record_deletion(draft: &mut Draft, ctx: &DecisionContext<'_>, topic_id: Uuid) {
+    let image = draft.image();
+    let topic = image.topic(topic_id).expect("the topic exists");
+    let layers = image.layers(Some(&topic.name), ctx.view.node, &ctx.view.statics);
+    let has_store = image.brokers().any(|it| can_tier(&it.features));
+    if !has_store || !TieringConfig::resolve(&layers).may_have_objects() {
+        return;
+    }
+    let deletion = RemoteDeletion {
+        topic_id,
+        partitions: topic.partitions.len() as i32,
+        deleted_ms: ctx.now.timestamp(),
+    };
+    draft.push(deletion.addition());
+}
+
+/// Removes old deletions, which a running broker has long taken over.
+pub(crate) fn forget_deletions(draft: &mut Draft, ctx: &DecisionContext<'_>) {
+    let image = draft.image();
+    if !image.brokers().any(|it| it.is_active()) {
+        return;
+    }
+    let is_old = |it: &RemoteDeletion| limits::REMOTE_DELETION_MS < ctx.now.age_ms(it.deleted_ms);
+    let old = image.remote_deletions().filter(is_old);
+    let old: Vec<_> = old.take(limits::FORGOTTEN_DELETIONS).collect();
+    for deletion in old {
+        draft.push(deletion.removal());
     }
 }
 

@@ -15,6 +15,12 @@ use crate::codec::{BadObject, Decoder, Encoder, require};
 /// `CLUSTER_ID/TOPIC_ID/LEADER_EPOCH`.
 pub const RESTORE_SOURCE: &str = "remote.log.restore.source";
 
+/// The topic config that makes a restored topic copy the objects of its source.
+pub const RESTORE_COPY: &str = "remote.log.restore.copy";
+
+/// The topic config that raises the leader epochs of a topic's partitions.
+pub const MIN_LEADER_EPOCH: &str = "remote.log.min.leader.epoch";
+
 const MAGIC: &[u8; 4] = b"OTLM";
 
 /// The key of the manifest in a partition's directory.
@@ -102,8 +108,22 @@ pub struct TopicDescription {
     pub name: String,
     /// Its number of partitions.
     pub partitions: i32,
-    /// The configs that are set on it, sorted by name.
+    /// The configs that are set on it, and the retention that it inherits, sorted by name.
     pub configs: Vec<(String, String)>,
+}
+
+impl TopicDescription {
+    /// The value of a config.
+    pub fn config(&self, name: &str) -> Option<&str> {
+        let found = self.configs.iter().find(|it| it.0 == name);
+        found.map(|it| it.1.as_str())
+    }
+
+    /// The directory of the topic that this one was restored from, and its own first leader epoch.
+    pub fn source(&self) -> Option<(&str, LeaderEpoch)> {
+        let (dir, epoch) = self.config(RESTORE_SOURCE)?.rsplit_once('/')?;
+        Some((dir, LeaderEpoch(epoch.parse().ok()?)))
+    }
 }
 
 /// The remote state of one partition.
@@ -126,7 +146,8 @@ pub struct Manifest {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The segments, in offset order.
     pub segments: Vec<RemoteSegment>,
-    /// Segments that an unclean election has removed from the log. Their objects are retained.
+    /// Segments that an unclean election has removed from the log, completely or in part. Their
+    /// objects are retained.
     pub detached: Vec<RemoteSegment>,
 }
 
@@ -137,6 +158,32 @@ impl Manifest {
             owner: LeaderEpoch(i32::MAX),
             ..Manifest::default()
         }
+    }
+
+    /// The tombstone that replaces this manifest. That of a restored partition retains its source,
+    /// [`Manifest::restored_end`] and [`Manifest::first_write_ms`] for later restores.
+    pub fn to_tombstone(&self) -> Manifest {
+        let mut tombstone = Manifest::tombstone();
+        if let Some(source) = self.topic.config(RESTORE_SOURCE) {
+            tombstone.topic.configs = vec![(RESTORE_SOURCE.to_owned(), source.to_owned())];
+            tombstone.start = self.restored_end();
+            tombstone.written_ms = self.first_write_ms();
+        }
+        tombstone
+    }
+
+    /// The end of the records that a restored partition has from its source. It is too high once
+    /// retention has deleted them.
+    pub fn restored_end(&self) -> Offset {
+        let first = self.topic.source().map_or(LeaderEpoch(0), |it| it.1);
+        let own = self.epochs.iter().find(|(epoch, _)| first <= *epoch);
+        own.map_or(self.end(), |(_, start)| *start)
+    }
+
+    /// The earliest known time at which this partition's cluster wrote to the store.
+    pub fn first_write_ms(&self) -> i64 {
+        let own = (self.segments.iter()).filter(|it| self.origin_of(it).is_none());
+        own.map(|it| it.uploaded_ms).fold(self.written_ms, i64::min)
     }
 
     /// Whether the topic was deleted.
@@ -157,6 +204,35 @@ impl Manifest {
     /// The segments that have records at or after `from`.
     pub fn segments_from(&self, from: Offset) -> &[RemoteSegment] {
         &self.segments[self.segments.partition_point(|it| it.end <= from)..]
+    }
+
+    /// The log start offset after retention has deleted the oldest segments from `from` on.
+    /// `local_bytes` is the size of the log's later records. A negative limit means none.
+    pub fn retained_from(
+        &self,
+        from: Offset,
+        local_bytes: u64,
+        (retention_ms, retention_bytes): (i64, i64),
+        now: Now,
+    ) -> Offset {
+        let mut start = self.start.max(from);
+        let segments = self.segments_from(start);
+        let size = segments.iter().map(|it| it.size).sum::<u64>() + local_bytes;
+        let mut surplus = u64::try_from(retention_bytes).map_or(0, |it| size.saturating_sub(it));
+        for segment in segments {
+            if surplus < segment.size && !segment.is_expired(now, retention_ms) {
+                break;
+            }
+            surplus = surplus.saturating_sub(segment.size);
+            start = segment.end;
+        }
+        start
+    }
+
+    /// Whether the objects of the segment with this id are in use.
+    pub fn lists(&self, id: u64) -> bool {
+        let mut all = self.segments.iter().chain(&self.detached);
+        all.any(|it| it.id == id)
     }
 
     /// The directory of the partition that a restored segment belongs to.
@@ -201,14 +277,15 @@ impl Manifest {
         self.segments.drain(..expired).collect()
     }
 
-    /// Removes the records from `end` on, and returns the segments that have no others.
+    /// Removes the records from `end` on, and returns the segments that had any of them.
     pub fn truncate(&mut self, end: Offset) -> Vec<RemoteSegment> {
         let end = if self.start < end { end } else { Offset(0) };
         self.epochs.retain(|(_, start)| *start < end);
         let retained = self.segments.partition_point(|it| it.base < end);
-        let removed = self.segments.split_off(retained);
-        if let Some(last) = self.segments.last_mut() {
-            last.end = last.end.min(end);
+        let mut removed = self.segments.split_off(retained);
+        if let Some(last) = self.segments.last_mut().filter(|it| end < it.end) {
+            removed.insert(0, *last);
+            last.end = end;
         }
         removed
     }

@@ -30,6 +30,10 @@ pub struct LogConfig {
     /// Whether the topic is tiered and `remote.log.copy.disable` is not set. The retention limits
     /// above are then the local ones, and apply only to uploaded segments.
     pub uploads: bool,
+    /// A tiered topic's `retention.ms`, which also applies to segments that are not uploaded.
+    pub total_retention_ms: i64,
+    /// A tiered topic's `retention.bytes`, likewise.
+    pub total_retention_bytes: i64,
     /// `min.cleanable.dirty.ratio`, in millionths: a log is compacted when its dirty ratio exceeds
     /// this.
     pub min_cleanable_dirty_ratio: u32,
@@ -95,6 +99,8 @@ impl Default for LogConfig {
             compact: false,
             tiered: false,
             uploads: false,
+            total_retention_ms: -1,
+            total_retention_bytes: -1,
             min_cleanable_dirty_ratio: 500_000,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,

@@ -6,6 +6,8 @@
 //!   active segment is never deleted.
 //! - Leader decides: a follower deletes only below its leader's log start offset, or what the
 //!   object store has. It may lead later, and the other replicas would then adopt its start.
+//! - Limits outlast the store: the leader of a tiered log deletes a segment that is not uploaded
+//!   once it and all earlier records are beyond the limits of the whole log.
 //! - Verified age: a segment is deleted by age only if its newest timestamp was computed from its
 //!   batches or verified against the batch that has it, because the time index has no checksum.
 //! - Oldest first: a segment's file is removed only after the files of all earlier segments are
@@ -61,6 +63,8 @@ struct Expired {
     waits: bool,
     /// Whether another segment becomes eligible once it is uploaded.
     awaits_upload: bool,
+    /// The new log start offset, if an eligible segment of a tiered log is not uploaded.
+    start: Option<Offset>,
 }
 
 /// The state of a log's in-progress deletions.
@@ -105,7 +109,11 @@ impl Log {
             self.retention.waits = true;
             self.snapshot_producers();
         }
-        let mut gone = false;
+        if let Some(start) = expired.start {
+            sometimes!(fx, "retention deleted records that were not uploaded");
+            self.advance_start(start);
+        }
+        let mut gone = expired.start.is_some();
         for base in expired.bases {
             if !self.drop_segment(base, fx) {
                 self.retention.waits = true;
@@ -153,7 +161,9 @@ impl Log {
         let mut expired = Expired::default();
         let mut surplus = self.surplus();
         let last = self.active().map(|active| active.base);
+        let mut later_bytes = self.size();
         for segment in self.segments.values() {
+            later_bytes -= segment.size;
             let is_last = Some(segment.base) == last;
             let empty = segment.size == 0 && !is_last;
             let passed = segment.end <= self.start || empty;
@@ -181,7 +191,10 @@ impl Log {
                 expired.waits = true;
                 break;
             }
-            if !passed && self.lacks_upload(segment) {
+            if !passed
+                && self.lacks_upload(segment)
+                && !self.skip_upload(segment, later_bytes, now, &mut expired)
+            {
                 expired.awaits_upload = true;
                 break;
             }
@@ -202,6 +215,37 @@ impl Log {
         plant!(self.switch, "tiered-segment-deleted-before-upload" => return false);
         let end = self.next_segment_base(Offset(segment.base));
         self.offloads() && end.is_none_or(|end| self.tiered.uploaded < end)
+    }
+
+    /// Moves the log start offset past a sealed segment that is not uploaded, if the limits of the
+    /// whole log allow that. Returns whether they do.
+    fn skip_upload(
+        &self,
+        segment: &Segment,
+        later_bytes: u64,
+        now: Now,
+        expired: &mut Expired,
+    ) -> bool {
+        if self.retention.follows {
+            return false;
+        }
+        let limit = self.config.total_retention_bytes;
+        if !u64::try_from(limit).is_ok_and(|limit| limit <= later_bytes) {
+            let limit = self.config.total_retention_ms;
+            let is_old = |time: i64| 0 <= limit && limit < now.age_ms(time);
+            if 0 <= limit && segment.certainty < Certainty::Proved {
+                expired.age_unknown = Some(segment.base);
+                return false;
+            }
+            // Earlier records may have newer timestamps, but were stored before this segment.
+            let is_first = segment.base <= expired.start.unwrap_or(self.start_offset()).0;
+            let is_oldest = is_first || segment.first_seen_ms.is_some_and(is_old);
+            if !is_oldest || !newest_time(segment).is_some_and(is_old) {
+                return false;
+            }
+        }
+        expired.start = self.next_segment_base(Offset(segment.base));
+        true
     }
 
     /// Checks one slice of the producers for expiration. `settle` continues until all are checked.
@@ -346,12 +390,17 @@ impl Log {
     fn is_too_old(&self, segment: &Segment, now: Now) -> bool {
         let limit = self.config.retention_ms;
         plant!(self.switch, "segments-deleted-early" => let limit = if limit > 0 { limit / 4 } else { limit });
-        let newest = segment.newest.map(|newest| newest.timestamp);
+        let mut newest = newest_time(segment);
+        if self.config.uploads
+            && let Some((_, next)) = self.segments.range(segment.base + 1..).next()
+            && let Some(sealed_by) = next.first_seen_ms
+        {
+            // One timestamp in the future must not keep all later segments on the disk.
+            newest = newest.map(|newest| newest.min(sealed_by));
+        }
         self.applies_limits()
             && limit >= 0
-            && newest
-                .or(segment.first_seen_ms)
-                .is_some_and(|newest| now.age_ms(newest) > limit)
+            && newest.is_some_and(|newest| now.age_ms(newest) > limit)
     }
 
     fn is_rebuilt(&self, base: i64, fx: &mut impl Emit) -> bool {
@@ -501,4 +550,10 @@ impl Log {
                 .truncate_start(first.unwrap_or(self.start).min(self.start_offset()));
         }
     }
+}
+
+/// The time from which a segment's age counts.
+fn newest_time(segment: &Segment) -> Option<i64> {
+    let newest = segment.newest.map(|newest| newest.timestamp);
+    newest.or(segment.first_seen_ms)
 }

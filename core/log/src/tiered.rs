@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - Uploaded first: a segment with records at or above the log start offset is deleted only after
-//!   the owner has confirmed that the store has them.
+//!   the owner has confirmed that the store has them. Retention may raise that offset first.
 //! - Complete epochs: the leader epochs reach back to the log start offset, so that divergence is
 //!   detected below the local start too.
 
@@ -100,6 +100,14 @@ impl Log {
             end = end.min(start);
         }
         Offset(0)
+    }
+
+    /// The leader epochs of the records in a range, with their start offsets.
+    pub fn epochs_in(&self, range: Range<Offset>) -> Vec<(LeaderEpoch, Offset)> {
+        let all = self.epochs.known().entries();
+        let first = all.partition_point(|(_, start)| *start <= range.start);
+        let end = all.partition_point(|(_, start)| *start < range.end);
+        all[first.saturating_sub(1).min(end)..end].to_vec()
     }
 
     /// The producer id, first offset and marker offset of the aborted transactions that overlap a

@@ -221,6 +221,9 @@ pub const CHUNKS_PER_UPLOAD: usize = 2;
 /// How often a remote index is read before it counts as lost.
 pub const INDEX_ATTEMPTS: u8 = 5;
 
+/// How long a new leader whose log may be stale waits for the manifest before it leads without it.
+pub const MANIFEST_WAIT_MS: i64 = 5000;
+
 /// The longest interval between two listings of a partition's remote segments: one day.
 pub const MAX_SWEEP_INTERVAL_MS: i64 = 86_400_000;
 
@@ -243,7 +246,8 @@ pub const READ_AHEAD_CHUNKS: usize = 8;
 /// The downloads that wait for memory. Each reader needs one per partition.
 pub const QUEUED_DOWNLOADS: usize = 16 << 10;
 
-/// How long a partly read chunk is protected from eviction: several round trips of a consumer.
+/// The least time for which a partly read chunk is protected from eviction: several round trips of
+/// a consumer.
 pub const REMOTE_LEASE_MS: i64 = 2000;
 
 /// The time after which an unused chunk is freed, even if the cache has space.

@@ -295,7 +295,8 @@ pub struct Fetched {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// The leader's log start offset.
+    /// The leader's log start offset. After OFFSET_MOVED_TO_TIERED_STORAGE it is the local start,
+    /// or -1 if that is unknown.
     pub log_start: Offset,
     /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,

@@ -2,8 +2,7 @@
 //!
 //! - Every object that a manifest lists exists, and has exactly the committed batches.
 //! - A manifest's generation and owner never decrease, and it loses only records below the log
-//!   start offset.
-//! - A leader with records of its own keeps none in its manifest that are beyond its log.
+//!   start offset. After an unclean election, it also loses those that its owner's log replaces.
 //! - A replica lacks only records that the manifest has, or that the log start offset has passed.
 //! - The log start offset passes only records that retention or DeleteRecords may delete.
 //! - Once the store is idle, all stable records are uploaded, and no segment is left that the manifest lacks.
@@ -137,20 +136,12 @@ pub(super) fn is_tiered(scene: &Scene<'_>, partition: Partition) -> bool {
     })
 }
 
-/// Checks that a manifest ends within the log of its owner. Only an empty log may continue after it.
-fn check_end(scene: &Scene<'_>, partition: Partition, manifest: &Manifest) -> Verdict {
+/// Whether a manifest's owner may have other records after its end, from an unclean election.
+fn may_be_replaced(scene: &Scene<'_>, partition: Partition, manifest: &Manifest) -> bool {
     let nodes = scene.script.topology.ids();
     let mut replicas = nodes.filter_map(|id| scene.replica(id, partition));
     let owner = replicas.find(|it| it.is_open() && it.leader_epoch == Some(manifest.owner));
-    let Some(owner) = owner.filter(|it| it.log_start < it.assigned) else {
-        return Ok(());
-    };
-    let (name, end) = (scene.name(partition), manifest.end());
-    require!(
-        end <= owner.assigned,
-        "{name}: the manifest ends at {end}, but the log of its owner at {}",
-        owner.assigned
-    )
+    owner.is_none_or(|it| manifest.end().0 < it.assigned)
 }
 
 fn check_orphans(scene: &Scene<'_>, dir: &str, manifest: &Manifest) -> Verdict {
@@ -183,12 +174,12 @@ impl Known {
             )?;
             // As in Kafka, a new leader may still have records that retention has deleted.
             let (from, to) = (old.end(), manifest.end());
+            let is_replaced = truth.unclean && may_be_replaced(scene, partition, &manifest);
             require!(
-                from <= to || truth.unclean || old.segments.is_empty(),
+                from <= to || is_replaced || old.segments.is_empty(),
                 "{name}: the manifest's end went from {from} to {to}"
             )?;
         }
-        check_end(scene, partition, &manifest)?;
         let (start, allowed) = (manifest.start.0, truth.highest_start);
         require!(
             start <= allowed || truth.unclean,

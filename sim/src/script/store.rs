@@ -18,4 +18,7 @@ pub struct StoreScript {
     pub lands_late: u64,
     /// The periods in which every operation fails.
     pub outages: Vec<(Nanos, Nanos)>,
+    /// A key accepts one write in this time, as on GCS and R2. This rule outlasts the horizon.
+    #[serde(default)]
+    pub write_interval: Nanos,
 }

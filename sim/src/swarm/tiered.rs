@@ -55,6 +55,10 @@ pub(super) fn add(stream: &mut Stream, is_faulty: bool, script: &mut Script) {
             Fault::Damage(_) | Fault::Backup | Fault::Restore | Fault::Visit { .. }
         )
     });
+    if stream.one_in(4) {
+        let name = "follower.fetch.last.tiered.offset.enable";
+        script.settings.insert(name.into(), "true".into());
+    }
     let mut odds = || {
         if is_faulty && stream.coin() {
             stream.size(4, 60)
@@ -79,6 +83,7 @@ pub(super) fn add(stream: &mut Stream, is_faulty: bool, script: &mut Script) {
         loses_reply,
         lands_late,
         outages,
+        write_interval: stream.size(20 * MS, 120 * MS) * u64::from(stream.one_in(3)),
     });
 }
 

@@ -10,7 +10,7 @@ use super::World;
 use crate::draw::Domain;
 use crate::environment::agenda::ScheduledEvent;
 use crate::script::topology::node_of;
-use crate::script::{MS, SECOND};
+use crate::script::{MS, Nanos, SECOND};
 use crate::world::trace::Lane;
 
 /// A message between a process and the store.
@@ -34,6 +34,8 @@ enum Message {
 pub(super) struct Traffic {
     messages: BTreeMap<u64, Message>,
     sent: u64,
+    /// The last write of each key, if the store limits their rate.
+    written: BTreeMap<String, Nanos>,
 }
 
 impl World {
@@ -96,6 +98,22 @@ impl World {
         self.send_store(timeout, Message::Response { life, op, result });
     }
 
+    fn perform_in_store(&mut self, what: StoreOp, is_late: bool) -> StoreResult {
+        let store = self.script.store.as_ref().expect("the run has a store");
+        let interval = store.write_interval;
+        let (StoreOp::Put(key, ..), 1..) = (&what, interval) else {
+            return self.observer.store.apply(what, is_late);
+        };
+        let last = self.store.written.get(key);
+        if last.is_some_and(|at| self.now < at + interval) {
+            return Err(StoreFault::Unknown("429 Too Many Requests".into()));
+        }
+        let key = key.clone();
+        let output = self.observer.store.apply(what, is_late)?;
+        self.store.written.insert(key, self.now);
+        Ok(output)
+    }
+
     /// A message arrives.
     pub(super) fn on_store(&mut self, number: u64) {
         match self.store.messages.remove(&number) {
@@ -108,7 +126,7 @@ impl World {
                 self.say(Lane::Disk(node_of(life)), || {
                     format!("the store performs: {what:?}")
                 });
-                let result = self.observer.store.apply(what, is_late);
+                let result = self.perform_in_store(what, is_late);
                 if let Some(op) = op {
                     self.send_store(0, Message::Response { life, op, result });
                 }

@@ -10,7 +10,7 @@ use ottla_machine::{CollectBTree, NodeId, Offset};
 use ottla_metadata::Image;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use ottla_protocol::{EncodeError, Reader, Uuid, Writer};
+use ottla_protocol::{EncodeError, ErrorCode, Reader, Uuid, Writer};
 use ottla_shard::{Fetched, is_out_of_range};
 
 /// The versions that support the earliest local offset.
@@ -43,10 +43,13 @@ impl LogBounds {
     pub fn new(
         (leader, number): (NodeId, u64),
         replica: NodeId,
-        fetched: Vec<Fetched>,
+        mut fetched: Vec<Fetched>,
         image: &Image,
         tiers: bool,
     ) -> Result<LogBounds, Vec<Fetched>> {
+        for part in fetched.iter_mut().filter(|it| is_moved(it)) {
+            part.log_start = Offset(-1);
+        }
         let lost = fetched
             .iter()
             .filter(|it| it.error.is_some_and(is_out_of_range));
@@ -77,7 +80,10 @@ impl LogBounds {
             let partitions = lost.map(|it| ListOffsetsPartition {
                 partition_index: it.partition.index,
                 current_leader_epoch: it.leader_epoch.0,
-                timestamp: self.wanted,
+                timestamp: match self.wanted {
+                    EARLIEST if is_moved(it) => EARLIEST_LOCAL,
+                    wanted => wanted,
+                },
             });
             ListOffsetsTopic {
                 name: (&**name).into(),
@@ -130,4 +136,8 @@ impl LogBounds {
             _ => Err(self.fetched),
         }
     }
+}
+
+fn is_moved(part: &Fetched) -> bool {
+    part.error == Some(ErrorCode::OffsetMovedToTieredStorage)
 }

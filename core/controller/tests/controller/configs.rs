@@ -161,6 +161,9 @@ fn validate_only_changes_nothing() {
     assert!(world.log.batches.is_empty());
 }
 
+const PER_IP: &str = "max.connections.per.ip";
+const OVERRIDES: &str = "max.connections.per.ip.overrides";
+
 #[test]
 fn brokers_groups_and_client_metrics_have_configs_too() {
     use ErrorCode::{InvalidConfig, InvalidRequest, None};
@@ -182,6 +185,10 @@ fn brokers_groups_and_client_metrics_have_configs_too() {
             ConfigChange::Delete,
             None,
         ),
+        (Resource::broker(ONE), PER_IP, set("0"), InvalidRequest),
+        (Resource::cluster(), OVERRIDES, set("::1=5"), InvalidRequest),
+        (Resource::cluster(), OVERRIDES, set("10.0.0.1:5"), None),
+        (Resource::broker(ONE), PER_IP, set("0"), None),
         (Resource::cluster(), "min.insync.replicas", set("2"), None),
         (
             Resource::cluster(),

@@ -32,6 +32,15 @@ pub struct RemoteState {
     pub producers: Bytes,
 }
 
+impl RemoteState {
+    /// Whether the remote records replace some of this log's, instead of continuing them.
+    pub fn contradicts(&self, log: &Log) -> bool {
+        let last = log.assigned().plus(-1);
+        let remote = self.epochs.iter().rfind(|(_, start)| *start <= last);
+        remote.is_some_and(|(epoch, _)| self.end <= last || *epoch != log.epoch_at(last))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum RemoteStep {
     Metadata(Box<Rewrite>),

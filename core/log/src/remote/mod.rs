@@ -19,5 +19,7 @@ pub use chunk::Chunk;
 pub use index::{ChunkEntry, SegmentIndex};
 pub use job::{RemoteJob, RemoteProduct, record_times};
 pub use ottla_formats::codec::BadObject;
-pub use ottla_formats::manifest::{Manifest, RemoteSegment, TopicDescription, manifest_key};
+pub use ottla_formats::manifest::{
+    MIN_LEADER_EPOCH, Manifest, RemoteSegment, TopicDescription, manifest_key,
+};
 pub use scanner::{ScanOutput, Scanner};

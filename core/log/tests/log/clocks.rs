@@ -128,3 +128,58 @@ fn follower_deletes_only_below_its_leaders_start_or_what_is_uploaded() {
         assert_eq!(world.log.segment_base(first.plus(-1)), None);
     }
 }
+
+/// A tiered log with a segment for each timestamp, and no upload.
+fn tiered(total: (i64, i64), local: (i64, i64), timestamps: &[i64]) -> World {
+    let config = LogConfig {
+        segment_bytes: plain(1, 100, 0).len() as u64,
+        tiered: true,
+        uploads: true,
+        retention_ms: local.0,
+        retention_bytes: local.1,
+        total_retention_ms: total.0,
+        total_retention_bytes: total.1,
+        ..LogConfig::default()
+    };
+    written(&config, timestamps.iter().map(|it| plain(1, 100, *it)))
+}
+
+#[test]
+fn leader_applies_the_total_limits_to_segments_that_are_not_uploaded() {
+    let two = 2 * plain(1, 100, 0).len() as i64;
+    let timestamps = [TODAY - 3 * DAY, TODAY, TODAY - 3 * DAY, TODAY, TODAY];
+    for (total, follows, start) in [
+        ((-1, -1), false, 0),
+        ((-1, two), false, 3),
+        ((DAY, -1), false, 1),
+        ((DAY, two), true, 0),
+    ] {
+        let mut world = tiered(total, (total.0, 0), &timestamps);
+        world.log.set_follows(follows);
+        retain(&mut world, now_at(TODAY));
+        assert_eq!(world.log.start_offset(), Offset(start), "{total:?}");
+        assert_eq!(world.log.segment_base(Offset(start - 1)), None);
+        assert!(!world.log.has_remote());
+    }
+}
+
+#[test]
+fn old_local_records_do_not_expire_newer_remote_ones() {
+    let mut world = tiered((DAY, -1), (DAY, 0), &[TODAY, TODAY - 3 * DAY, TODAY]);
+    world.log.set_uploaded(Offset(1));
+    retain(&mut world, now_at(TODAY));
+    assert_eq!(world.log.start_offset(), Offset(0));
+    assert_eq!(world.log.local_start(), Offset(1));
+    retain(&mut world, now_at(TODAY + DAY + 1));
+    assert_eq!(world.log.start_offset(), Offset(3));
+}
+
+#[test]
+fn future_timestamp_does_not_suspend_local_retention() {
+    let mut world = tiered((-1, -1), (1000, -1), &[TODAY + 3_000_000, TODAY, TODAY]);
+    world.log.set_uploaded(Offset(2));
+    retain(&mut world, now_at(TODAY));
+    assert_eq!(world.log.local_start(), Offset(0));
+    retain(&mut world, now_at(TODAY + 1001));
+    assert_eq!(world.log.local_start(), Offset(2));
+}

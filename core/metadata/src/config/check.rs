@@ -53,6 +53,23 @@ pub fn address_limits(value: &str) -> Option<BTreeMap<IpAddr, usize>> {
     Some(limits)
 }
 
+/// Checks that a broker can use `max.connections.per.ip` with these overrides.
+pub fn check_address_limits(default: i64, overrides: &str) -> Result<(), String> {
+    match address_limits(overrides) {
+        None => Err(
+            "max.connections.per.ip.overrides must be a list of IP:COUNT, with addresses instead \
+             of host names"
+                .to_owned(),
+        ),
+        Some(overrides) if default == 0 && overrides.is_empty() => Err(
+            "max.connections.per.ip=0 would reject every client: raise it, or list the allowed \
+             addresses in max.connections.per.ip.overrides"
+                .to_owned(),
+        ),
+        Some(_) => Ok(()),
+    }
+}
+
 impl Definition {
     /// Validates `value`.
     pub fn check(&self, value: &str) -> Result<(), BadValue> {

@@ -25,7 +25,7 @@ mod tiering;
 mod topic;
 mod validate;
 
-pub use check::{BadValue, address_limits};
+pub use check::{BadValue, address_limits, check_address_limits};
 pub use definition::{ConfigType, Definition, Importance, Preset, Scope, UpdateMode, Valid};
 pub use describe::{
     ConfigEntry, Synonym, describe_broker, describe_client_metrics, describe_cluster,

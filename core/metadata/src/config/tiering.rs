@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_formats::manifest::RESTORE_SOURCE;
+use ottla_formats::manifest::{MIN_LEADER_EPOCH, RESTORE_COPY, RESTORE_SOURCE};
 use ottla_formats::properties::entries;
 use ottla_machine::LeaderEpoch;
 use ottla_protocol::Uuid;
@@ -63,10 +63,33 @@ pub struct TieringConfig {
     pub max_wait_ms: i64,
     /// [`RESTORE_SOURCE`].
     pub source: Option<RestoreSource>,
+    /// [`RESTORE_COPY`].
+    pub copies_source: bool,
+    /// [`MIN_LEADER_EPOCH`].
+    pub min_leader_epoch: Option<LeaderEpoch>,
+    /// The effective values of the configs that decide which records the topic keeps. A restore
+    /// needs them, because its cluster may have other defaults.
+    pub retention_configs: Vec<(String, String)>,
 }
 
 fn has_policy(layers: &Layers<'_>, policy: &str) -> bool {
     entries(&layers.text("cleanup.policy").unwrap_or_default()).any(|it| it == policy)
+}
+
+fn retention_configs(layers: &Layers<'_>) -> Vec<(String, String)> {
+    let mut configs = Vec::new();
+    for name in ["retention.ms", "retention.bytes"] {
+        configs.push((name.to_owned(), layers.integer(name).to_string()));
+    }
+    for name in ["local.retention.ms", "local.retention.bytes"] {
+        if layers.integer(name) != AS_TOTAL {
+            configs.push((name.to_owned(), layers.integer(name).to_string()));
+        }
+    }
+    if !has_policy(layers, "delete") {
+        configs.push(("cleanup.policy".to_owned(), String::new()));
+    }
+    configs
 }
 
 impl TieringConfig {
@@ -82,6 +105,7 @@ impl TieringConfig {
             limit if uploads && limit != AS_TOTAL => limit,
             _ => total,
         };
+        let min_leader_epoch = layers.text(MIN_LEADER_EPOCH).and_then(|it| it.parse().ok());
         TieringConfig {
             is_enabled,
             uploads,
@@ -92,7 +116,15 @@ impl TieringConfig {
             local_retention_bytes: local("local.retention.bytes", retention_bytes),
             max_wait_ms: layers.integer("remote.log.upload.max.wait.ms"),
             source: (layers.text(RESTORE_SOURCE)).and_then(|it| RestoreSource::parse(&it)),
+            copies_source: layers.is(RESTORE_COPY),
+            min_leader_epoch: min_leader_epoch.map(LeaderEpoch),
+            retention_configs: retention_configs(layers),
         }
+    }
+
+    /// Whether the object store may have records of the topic.
+    pub fn may_have_objects(&self) -> bool {
+        self.is_enabled || self.deletes_on_disable
     }
 
     /// Checks that the configs do not contradict each other.

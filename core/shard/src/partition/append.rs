@@ -113,6 +113,7 @@ impl Partition {
         // The log may have been found corrupt during the job.
         let replica = self.replica().ok_or(ErrorCode::NotLeaderOrFollower)?;
         replica.validate_append(acks(append.acks))?;
+        self.validate_against_store()?;
         plant!(replica.log().switch(), "batch-overtakes-rejected-first" => return Ok(()));
         let error = rejected.error_for(&append.records, self.id, &self.topic);
         let error = error.filter(|_| !replica.log().has_predecessor(&append.records));
@@ -240,10 +241,11 @@ impl Appender<'_> {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
+        let is_current = partition.validate_against_store();
         let replica = partition
             .replica_mut()
             .expect("an open partition has a log");
-        if let Err(error) = replica.validate_append(Acks::All) {
+        if let Err(error) = replica.validate_append(Acks::All).and(is_current) {
             return self.tickets.reject(ticket, error, fx);
         }
         let start = replica.log().start_offset();

@@ -63,7 +63,8 @@ impl Partition {
             return false;
         };
         let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
-        if log.assigned() <= end || self.remote_state.is_some() {
+        let is_continued = (self.remote_state.as_ref()).is_some_and(|it| !it.contradicts(log));
+        if log.assigned() <= end || is_continued {
             return false; // the leader has deleted or uploaded these records
         }
         let own = log.latest_epoch();

@@ -47,6 +47,7 @@ use std::sync::Arc;
 use ottla_log::{Log, LogPhase, RemoteState, UncommittedMarkers};
 use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time};
 use ottla_metadata::Partition as Metadata;
+use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, Promise, Replica};
 
 use crate::log_dirs::log_dir::LogDirs;
@@ -136,8 +137,11 @@ pub(crate) struct Partition {
     pub truncation: Option<Truncation>,
     /// The state with which the log continues after that truncation, if it has remote records.
     pub remote_state: Option<Box<RemoteState>>,
-    /// The leader epoch in which this node has compared its empty log with the object store.
-    pub restored_in: LeaderEpoch,
+    /// The last leader epoch in which this process has led, followed in sync, or compared the log
+    /// with the object store.
+    pub current_in: LeaderEpoch,
+    /// Whether the object store has records that this leader lacks. New ones would replace them.
+    pub is_behind_store: bool,
     /// The state of its closed log, until that has been reopened.
     pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
@@ -213,7 +217,8 @@ impl Partition {
             leaving: false,
             truncation: None,
             remote_state: None,
-            restored_in: LeaderEpoch::NONE,
+            current_in: LeaderEpoch::NONE,
+            is_behind_store: false,
             before_reopening: None,
             durable_start: None,
             has_opened: false,
@@ -316,7 +321,39 @@ impl Partition {
             None => log.assigned() == Offset(0) && LeaderEpoch(0) < epoch,
         };
         let candidate = self.replica().filter(|it| it.leader().is_none());
-        self.restored_in != epoch && candidate.is_some_and(|it| may_continue(it.log()))
+        self.current_in != epoch && candidate.is_some_and(|it| may_continue(it.log()))
+    }
+
+    /// Whether the replica reads the manifest before it leads, because the object store may have
+    /// records that it lacks. After a restart, its files may come from a backup.
+    pub fn awaits_manifest(&self) -> bool {
+        let is_restarted =
+            self.current_in == LeaderEpoch::NONE && LeaderEpoch(0) < self.metadata.leader_epoch;
+        let is_candidate = self.replica().is_some_and(|it| it.leader().is_none());
+        let may_be_stale = is_restarted || self.is_elected_uncleanly();
+        self.awaits_restore() || self.settings.log.tiered && is_candidate && may_be_stale
+    }
+
+    /// Whether it may stop waiting for the manifest, because its log is probably complete, or its
+    /// topic prefers availability.
+    pub fn may_lead_without_manifest(&self) -> bool {
+        let prefers_records =
+            self.is_elected_uncleanly() && !self.settings.allows_unclean_elections;
+        !self.awaits_restore() && !prefers_records
+    }
+
+    /// Whether the replica has not been current since an unclean election.
+    fn is_elected_uncleanly(&self) -> bool {
+        let written_in = self.replica().map(|it| it.log().latest_epoch());
+        self.current_in.max(written_in.unwrap_or(LeaderEpoch::NONE)) < self.metadata.unclean_epoch
+    }
+
+    /// Checks that an append would not take an offset that the object store has.
+    pub fn validate_against_store(&self) -> Result<(), ErrorCode> {
+        match self.is_behind_store && self.settings.log.tiered {
+            true => Err(ErrorCode::KafkaStorageError),
+            false => Ok(()),
+        }
     }
 
     pub fn has_unflushed_records(&self) -> bool {

@@ -89,7 +89,7 @@ impl QueryEvaluator<'_> {
             answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
             return Ok(Answer::Read(answer));
         }
-        require_local_for_follower(replica, read)?;
+        self.require_local_for_follower(replica, read)?;
         if read.last_fetched_epoch != LeaderEpoch::NONE {
             answer.diverging = self.divergence(replica, read)?;
             if answer.diverging.is_some() {
@@ -188,6 +188,23 @@ impl QueryEvaluator<'_> {
         answer.aborted = is_committed.then_some(slice.aborted);
         (answer.next, answer.records) = (slice.next, slice.records);
         Ok(Answer::Read(answer))
+    }
+
+    /// Rejects a follower's read of remote records, so that it restarts its log. It can do so only
+    /// where a remote segment starts, so the leader serves the one that contains its local start.
+    fn require_local_for_follower(&self, replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
+        let log = replica.log();
+        let is_follower = matches!(read.isolation, Isolation::Replica(_));
+        if !is_follower || !log.has_remote() || log.local_start() <= read.from {
+            return Ok(());
+        }
+        let manifest = self.remote.and_then(|it| it.manifest);
+        let joint = manifest.and_then(|it| it.segments_from(log.local_start()).first());
+        let is_in_joint = joint.is_some_and(|it| it.base <= read.from) && log.is_remote(read.from);
+        match is_in_joint && replica.leader().is_some() {
+            true => Ok(()),
+            false => Err(ErrorCode::OffsetMovedToTieredStorage),
+        }
     }
 
     /// The remote records, if there are any that the local log lacks.
@@ -540,18 +557,6 @@ fn require_known_end(
         return Err(ErrorCode::OffsetNotAvailable.into());
     }
     require_flush(replica, end, flushed_for)
-}
-
-/// Rejects a follower's read of remote records. It restarts its log at the local start instead.
-fn require_local_for_follower(replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
-    let (log, is_follower) = (
-        replica.log(),
-        matches!(read.isolation, Isolation::Replica(_)),
-    );
-    match log.has_remote() && is_follower && read.from < log.local_start() {
-        true => Err(ErrorCode::OffsetMovedToTieredStorage),
-        false => Ok(()),
-    }
 }
 
 /// The offset and leader epoch for one of the special timestamps of tiered storage.

@@ -30,7 +30,12 @@ impl Partition {
             replicas: metadata.replicas.clone(),
             min_insync_replicas: self.min_insync_replicas(),
         };
-        let leads = metadata.leader == self.node && !self.awaits_restore() && !self.is_unconfirmed;
+        let is_elected = metadata.leader == self.node;
+        let leads = is_elected && !self.awaits_manifest() && !self.is_unconfirmed;
+        if leads || !is_elected && self.is_complete_by_metadata() {
+            self.current_in = term.epoch;
+        }
+        self.is_behind_store &= is_elected && self.settings.log.tiered;
         let replica = self.replica_mut().expect("an open partition has a log");
         let unstable = replica.log().first_unstable_offset();
         sometimes!(fx, "a log was opened with an open transaction", if unstable.is_some());

@@ -91,11 +91,6 @@ impl Watches {
         self.take(|watch| matches!(watch.isolation, Isolation::Replica(_)))
     }
 
-    /// Takes the watches of consumers.
-    pub fn take_consumers(&mut self) -> Fired {
-        self.take(|watch| !matches!(watch.isolation, Isolation::Replica(_)))
-    }
-
     /// Takes all watches, after the partition's state has changed.
     pub fn take_all(&mut self) -> Fired {
         self.take(|_| true)

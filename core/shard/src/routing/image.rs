@@ -23,6 +23,7 @@ impl Shard {
         if change.topic_deleted {
             self.coordinators.on_topic_deleted();
         }
+        self.take_over_purges(change.remote_deletions_changed);
         if let Some(config) = &change.broker_config {
             self.dirs.reconfigure(config);
             self.relocations.reconfigure(now, config);

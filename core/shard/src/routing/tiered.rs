@@ -1,8 +1,10 @@
 //! Routes the events of tiered storage: visits of tiered replicas, their completions, reads that
 //! wait for the object store, and followers whose next records are only there.
 
+use std::collections::BTreeSet;
+
 use ottla_log::remote::RemoteProduct;
-use ottla_machine::{DiskOutput, Emit, Fault, Now, Op, Spend, StoreResult, sometimes};
+use ottla_machine::{DiskOutput, Emit, Fault, Now, Offset, Op, Spend, StoreResult, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::partition::Wait;
@@ -11,7 +13,7 @@ use crate::partition::remote::{Finished, Miss};
 use crate::partition::truncation::TruncationTarget;
 use crate::state::operations::OpKind;
 use crate::tiered::{Completion, TierAction, Tiering};
-use crate::{Answer, Fetched, Query, Shard, ShardEffects, ShardReply, limits};
+use crate::{Answer, Fetched, PartitionId, Query, Shard, ShardEffects, ShardReply, limits};
 
 impl Shard {
     fn tiering_mut(&mut self) -> &mut Tiering {
@@ -23,7 +25,8 @@ impl Shard {
         if self.tiering.is_none() || !self.is_running() {
             return;
         }
-        self.tiering_mut().cache.settle(now.mono, fx);
+        let waiters = self.tiering_mut().cache.settle(now.mono, fx);
+        self.wake_waiters(now, waiters, fx);
         for _ in 0..limits::TIER_VISITS.of(fx.switch()) {
             let Some(tiering) = &mut self.tiering else {
                 return;
@@ -77,6 +80,7 @@ impl Shard {
                 self.fail_queries(slot, fx);
                 let partition = &mut self.partitions[slot];
                 partition.remote_state = state.map(Box::new);
+                partition.is_behind_store = false;
                 partition.truncate(now, TruncationTarget::RestartAt(start), fx);
                 self.partitions.mark_dirty(slot);
             }
@@ -85,7 +89,7 @@ impl Shard {
     }
 
     fn wake_remote_readers(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
-        for key in self.partitions[slot].watches.take_consumers() {
+        for key in self.partitions[slot].watches.take_all() {
             fx.reply(ShardReply::Ready(key));
         }
         self.retry_parked(now, slot, |wait| wait == Wait::Remote, fx);
@@ -137,7 +141,12 @@ impl Shard {
         let Some(finished) = finished else {
             return;
         };
-        for id in self.tiering_mut().on_finished(now.mono, finished, fx) {
+        let waiters = self.tiering_mut().on_finished(now.mono, finished, fx);
+        self.wake_waiters(now, waiters, fx);
+    }
+
+    fn wake_waiters(&mut self, now: Now, waiters: BTreeSet<PartitionId>, fx: &mut ShardEffects) {
+        for id in waiters {
             if let Some(slot) = self.partitions.slot_of(id) {
                 self.wake_remote_readers(now, slot, fx);
             }
@@ -172,7 +181,7 @@ impl Shard {
     ) {
         sometimes!(fx, "a reader needed remote records");
         let id = self.partitions[slot].id;
-        if let Err(why) = self.tiering_mut().on_miss(now.mono, id, miss, fx) {
+        if let Err(why) = self.tiering_mut().on_miss(now.mono, id, miss) {
             let answer = Answer::error(ErrorCode::KafkaStorageError, Some(why));
             return self.respond(query.requester, answer, fx);
         }
@@ -223,7 +232,9 @@ impl Shard {
             && partition.is_open()
             && partition.metadata.leader_epoch == part.leader_epoch
         {
-            self.tiering_mut().on_offset_moved(part.partition);
+            if Offset(0) <= part.log_start {
+                (self.tiering_mut()).on_offset_moved(part.partition, part.log_start);
+            }
             (self.fetchers).back_off(now, slot, limits::OFFSET_MOVED_BACKOFF_MS, &mut self.timers);
         }
         true
@@ -239,6 +250,20 @@ impl Shard {
         let is_deleted = (self.metadata.image()).is_some_and(|it| it.topic(id.topic_id).is_none());
         if is_deleted && partition.settings.tiering.is_some() {
             tiering.purge(id);
+            self.dirs[0].checkpoints.set_purging(id, true);
+            self.dirs.request_checkpoint();
+        }
+    }
+
+    /// Purges the deleted topics that the metadata lists, if this is the first active broker. Their
+    /// replicas may have missed the deletion.
+    pub(super) fn take_over_purges(&mut self, has_list_changed: bool) {
+        let (Some(tiering), Some(image)) = (&mut self.tiering, self.metadata.image()) else {
+            return;
+        };
+        let first = image.brokers().find(|it| it.is_active());
+        let is_first = first.is_some_and(|it| it.id == self.metadata.node());
+        for id in tiering.take_over_deletions(image, is_first, has_list_changed) {
             self.dirs[0].checkpoints.set_purging(id, true);
             self.dirs.request_checkpoint();
         }

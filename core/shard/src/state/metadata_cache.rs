@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_machine::NodeId;
 use ottla_metadata::config::StaticConfig;
-use ottla_metadata::{Delta, Image, Topic, TopicChange, resource_type};
+use ottla_metadata::{Delta, Image, RemoteDeletion, Topic, TopicChange, resource_type};
 use ottla_protocol::Uuid;
 
 use super::settings::{self, NodeSettings, TopicSettings};
@@ -33,6 +33,7 @@ pub(crate) struct MetadataCache {
 /// The parts of a new image that concern other subsystems.
 pub(crate) struct ImageChange {
     pub topic_deleted: bool,
+    pub remote_deletions_changed: bool,
     /// The broker's effective configuration, if a dynamic broker config has changed.
     pub broker_config: Option<StaticConfig>,
 }
@@ -109,6 +110,7 @@ impl MetadataCache {
         self.image = Some(image);
         ImageChange {
             topic_deleted,
+            remote_deletions_changed: delta.configs.iter().any(RemoteDeletion::is_entry),
             broker_config,
         }
     }

@@ -97,7 +97,7 @@ impl TopicSettings {
     pub fn resolve(name: &str, layers: &Layers<'_>, node: &NodeSettings) -> TopicSettings {
         let mut topic = TopicConfig::resolve(layers);
         let tiering = node.has_store.then(|| TieringConfig::resolve(layers));
-        let tiering = tiering.filter(|it| it.is_enabled || it.deletes_on_disable);
+        let tiering = tiering.filter(TieringConfig::may_have_objects);
         let tiered = tiering.as_ref().filter(|it| it.is_enabled);
         if let Some(tiered) = tiered {
             // A broker's default policy can change after the controller has validated the topic.
@@ -122,6 +122,8 @@ impl TopicSettings {
             compact: topic.compact,
             tiered: tiered.is_some(),
             uploads: tiered.is_some_and(|it| it.uploads),
+            total_retention_ms: tiered.map_or(-1, |it| it.retention_ms),
+            total_retention_bytes: tiered.map_or(-1, |it| it.retention_bytes),
             min_cleanable_dirty_ratio: (topic.min_cleanable_dirty_ratio * 1e6) as u32,
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,

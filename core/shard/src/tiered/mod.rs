@@ -6,6 +6,7 @@
 //! | `tier` | one replica's manifest: claiming, writing and following it |
 //! | `revision` | what a leader writes into it |
 //! | `upload`, `sweep` | creating and deleting segments |
+//! | `copy` | copying a restored segment from its source |
 //! | `purge` | deleting the objects of a deleted topic |
 //! | `requests` | the operations in flight |
 //!
@@ -13,6 +14,7 @@
 //! settle visits the due partitions. Producers and readers of local records never wait for any of
 //! this.
 
+mod copy;
 mod purge;
 mod requests;
 mod revision;
@@ -27,6 +29,7 @@ use ottla_log::Log;
 use ottla_machine::{DiskOp, Emit, Inspect, Now, Offset, Part, Rng, StoreResult, Time, Timers};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
+use ottla_protocol::Uuid;
 
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::remote::{CacheSettings, Finished, Miss, RemoteCache, RemoteLog};
@@ -48,6 +51,8 @@ pub(crate) struct Tiering {
     rng: Rng,
     tiers: BTreeMap<PartitionId, Tier>,
     purges: BTreeMap<PartitionId, Purge>,
+    /// The deleted topics in the metadata that this broker has taken over, while it is responsible.
+    deletions: Option<BTreeSet<Uuid>>,
     requests: Requests,
     quota: Throttle,
     pub cache: RemoteCache,
@@ -69,6 +74,7 @@ impl Tiering {
             rng: start.rng.child(405),
             tiers: BTreeMap::new(),
             purges: BTreeMap::new(),
+            deletions: None,
             requests: Requests::default(),
             quota: Throttle::default(),
             cache: RemoteCache::default(),
@@ -85,6 +91,7 @@ impl Tiering {
     pub fn reconfigure(&mut self, now: Time, config: &StaticConfig) {
         self.settings = TaskSettings::of(config);
         (self.quota).configure(now, config, "remote.log.manager.copy.max.bytes.per.second");
+        (self.cache.quota).configure(now, config, "remote.log.manager.fetch.max.bytes.per.second");
         self.cache.settings = CacheSettings {
             bytes: usize::try_from(config.integer("remote.log.reader.cache.bytes"))
                 .unwrap_or(usize::MAX),
@@ -104,6 +111,9 @@ impl Tiering {
     /// Handles a possible change of an open replica's role or topic configs.
     pub fn on_role(&mut self, partition: &Partition) {
         let id = partition.id;
+        if self.purges.contains_key(&id) {
+            return; // the replica is about to be removed
+        }
         let Some(config) = &partition.settings.tiering else {
             return self.forget(id);
         };
@@ -123,16 +133,48 @@ impl Tiering {
 
     /// Starts deleting the objects of a deleted topic's partition.
     pub fn purge(&mut self, id: PartitionId) {
-        self.awaiting_request.set(id, None);
-        self.awaiting_upload.set(id, None);
-        self.purges.insert(id, Purge::new(self.dir_of(id)));
-        self.visit_now(id);
+        self.forget(id);
+        if !self.purges.contains_key(&id) {
+            self.awaiting_request.set(id, None);
+            self.awaiting_upload.set(id, None);
+            self.purges.insert(id, Purge::new(self.dir_of(id)));
+            self.visit_now(id);
+        }
     }
 
-    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE from a follower's leader.
-    pub fn on_offset_moved(&mut self, id: PartitionId) {
+    /// Purges the deleted topics in the metadata that are new to this broker, if it is responsible
+    /// for them. Returns their partitions.
+    pub fn take_over_deletions(
+        &mut self,
+        image: &Image,
+        is_responsible: bool,
+        has_list_changed: bool,
+    ) -> Vec<PartitionId> {
+        let mut partitions = Vec::new();
+        if !is_responsible {
+            self.deletions = None;
+        } else if has_list_changed || self.deletions.is_none() {
+            let known = self.deletions.take().unwrap_or_default();
+            let listed = self.deletions.insert(BTreeSet::new());
+            for deletion in image.remote_deletions() {
+                let topic_id = deletion.topic_id;
+                listed.insert(topic_id);
+                if !known.contains(&topic_id) && image.topic(topic_id).is_none() {
+                    let indexes = 0..deletion.partitions;
+                    partitions.extend(indexes.map(|index| PartitionId { topic_id, index }));
+                }
+            }
+        }
+        for id in &partitions {
+            self.purge(*id);
+        }
+        partitions
+    }
+
+    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE from a follower's leader, whose files start here.
+    pub fn on_offset_moved(&mut self, id: PartitionId, local_start: Offset) {
         if let Some(tier) = self.tiers.get_mut(&id) {
-            tier.wants_restart = true;
+            tier.restart_near = Some(local_start);
             self.visit_now(id);
         }
     }
@@ -321,13 +363,7 @@ impl Tiering {
     }
 
     /// Starts loading what a reader lacks. An error is the reader's.
-    pub fn on_miss(
-        &mut self,
-        now: Time,
-        id: PartitionId,
-        miss: Miss,
-        fx: &mut ShardEffects,
-    ) -> Result<(), String> {
+    pub fn on_miss(&mut self, now: Time, id: PartitionId, miss: Miss) -> Result<(), String> {
         if let Some(tier) = self.tiers.get_mut(&id).filter(|it| it.manifest.is_none())
             && !std::mem::replace(&mut tier.wants_manifest, true)
         {
@@ -336,7 +372,7 @@ impl Tiering {
         match miss {
             Miss::Manifest => Ok(()),
             Miss::Failed(why) => Err(why),
-            Miss::Entry(wanted) => match self.cache.request(now, *wanted, id, fx) {
+            Miss::Entry(wanted) => match self.cache.request(now, *wanted, id) {
                 true => Ok(()),
                 false => Err(
                     "too many remote reads are waiting; raise remote.log.reader.cache.bytes \
@@ -359,6 +395,14 @@ impl Tiering {
         let Some(plan) = self.remote_log(now, id, log).map(|it| it.plan(from, next)) else {
             return;
         };
+        if let Some(tier) = self.tiers.get_mut(&id) {
+            if let Some((_, at)) = tier.last_read.take_if(|it| it.0 == from) {
+                self.cache.lease.on_continued(now, at);
+            }
+            if from < next {
+                tier.last_read = Some((next, now));
+            }
+        }
         for (key, is_done) in plan.used {
             self.cache.touch(now, key, is_done);
         }

@@ -18,6 +18,8 @@ pub(super) struct TaskSettings {
     pub max_backoff_ms: i64,
     /// The number of partitions that upload concurrently.
     pub uploads: usize,
+    /// `follower.fetch.last.tiered.offset.enable`.
+    pub followers_skip_uploaded: bool,
 }
 
 impl TaskSettings {
@@ -28,6 +30,7 @@ impl TaskSettings {
             backoff_ms: config.integer("remote.log.manager.task.retry.backoff.ms"),
             max_backoff_ms: config.integer("remote.log.manager.task.retry.backoff.max.ms"),
             uploads: (chunks / limits::CHUNKS_PER_UPLOAD).max(1),
+            followers_skip_uploaded: config.is("follower.fetch.last.tiered.offset.enable"),
         }
     }
 }

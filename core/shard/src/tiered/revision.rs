@@ -2,15 +2,39 @@
 //! retention. They do no I/O.
 
 use ottla_log::Log;
-use ottla_log::remote::{Manifest, TopicDescription};
+use ottla_log::remote::{Manifest, RemoteSegment, TopicDescription};
 use ottla_machine::{LeaderEpoch, Now, Offset, plant};
 use ottla_metadata::config::TieringConfig;
-use ottla_metadata::{Image, Resource, Topic, resource_type};
+use ottla_metadata::{Image, Resource, Topic};
 
-/// Whether a log has no records and ends before the manifest does. It then continues after the
-/// manifest's records: the topic is being restored, or all replicas have lost their disks.
+/// Whether a manifest is more up to date than a log, which then continues after its records. That
+/// takes a restore, an unclean election, a backup, or the loss of all disks.
+///
+/// As in an election, the later epoch of the last record wins, and then the higher offset.
 pub(super) fn is_adoptable(manifest: &Manifest, log: &Log) -> bool {
-    log.assigned() == log.start_offset() && log.assigned() < manifest.end()
+    let end = manifest.end();
+    if log.assigned() == log.start_offset() {
+        return log.assigned() < end;
+    }
+    plant!(log.switch(), "tiered-stale-leader-drops-remote-records" => return false);
+    if manifest.segments_from(log.start_offset()).is_empty() {
+        return false;
+    }
+    match log.epoch_at(log.assigned().plus(-1)) {
+        LeaderEpoch::NONE => log.assigned() < end,
+        epoch => (epoch, log.assigned()) < (manifest.epoch_at(end.plus(-1)), end),
+    }
+}
+
+/// The offset at which a follower that ends at `end` restarts, if its leader's files start at
+/// `local_start`. Only the end of a segment has the producers' state. The leader serves the segment
+/// that contains its local start, unless it runs an earlier release.
+pub(super) fn restart_offset(manifest: &Manifest, end: Offset, local_start: Offset) -> Offset {
+    let Some(joint) = manifest.segments_from(local_start).first() else {
+        return manifest.end();
+    };
+    let base = joint.base.max(manifest.start);
+    if end < base { base } else { joint.end }
 }
 
 /// Whether a manifest is an old version of itself: it lacks records that have left the disk. After
@@ -25,18 +49,15 @@ pub(super) fn is_outdated(manifest: &Manifest, log: &Log) -> bool {
 pub(super) fn reconcile(manifest: &mut Manifest, log: &Log) -> Option<String> {
     let (start, end) = (manifest.start.max(log.start_offset()), manifest.end());
     let shared = log.shared_end(manifest, true);
-    plant!(log.switch(), "tiered-diverged-segments-retained" => let shared = end.max(shared));
     manifest.advance_start(start);
-    let is_usable = start < shared && log.local_start() <= shared;
-    let detached = manifest.truncate(if is_usable { shared } else { Offset(0) });
-    manifest.detached.extend(detached);
-    let lost = match is_usable {
-        true => shared..end,
-        false => {
-            manifest.start = log.local_start();
-            start..end.max(log.local_start())
-        }
-    };
+    detach(manifest, shared);
+    reattach(manifest, log);
+    let mut lost = shared.max(start)..end;
+    if manifest.segments.is_empty() || manifest.end() < log.local_start() {
+        detach(manifest, Offset(0));
+        manifest.start = log.local_start();
+        lost = start..end.max(log.local_start());
+    }
     (!lost.is_empty()).then(|| {
         format!(
             "the remote records at offsets {}..{} do not continue into this leader's log, so they \
@@ -44,6 +65,37 @@ pub(super) fn reconcile(manifest: &mut Manifest, log: &Log) -> Option<String> {
             lost.start, lost.end
         )
     })
+}
+
+/// Removes the records from `end` on, and keeps their segments.
+fn detach(manifest: &mut Manifest, end: Offset) {
+    for segment in manifest.truncate(end) {
+        // An earlier entry of the same segment ends no earlier.
+        if manifest.detached.iter().all(|it| it.id != segment.id) {
+            manifest.detached.push(segment);
+        }
+    }
+}
+
+/// Appends the detached segments that this log's history includes. A log with a record of some
+/// epoch equals the log of that epoch's leader up to there, and so has what that leader uploaded.
+fn reattach(manifest: &mut Manifest, log: &Log) {
+    let is_in_log = |it: &RemoteSegment| {
+        let (_, end) = log.epoch_end(it.epoch);
+        it.end <= end && log.epoch_at(end.plus(-1)) == it.epoch
+    };
+    loop {
+        let end = manifest.end();
+        let continues = |it: &RemoteSegment| (it.base..it.end).contains(&end) && is_in_log(it);
+        let Some(position) = manifest.detached.iter().position(continues) else {
+            return;
+        };
+        let segment = manifest.detached.remove(position);
+        manifest.segments.retain(|it| it.id != segment.id);
+        detach(manifest, segment.base);
+        manifest.segments.push(segment);
+        manifest.epochs = log.epochs_in(manifest.start..segment.end);
+    }
 }
 
 /// The manifest of a topic that continues `source`, whose directory is `dir`, from `epoch` on.
@@ -66,36 +118,22 @@ pub(super) fn retained_from(
     config: &TieringConfig,
     now: Now,
 ) -> Offset {
-    let mut start = manifest.start.max(log.start_offset());
-    let segments = manifest.segments_from(start);
-    let mut surplus = u64::try_from(config.retention_bytes).map_or(0, |limit| {
-        let local = log.size_beyond(manifest);
-        plant!(log.switch(), "tiered-bytes-counted-twice" => let local = log.size());
-        (segments.iter().map(|it| it.size).sum::<u64>() + local).saturating_sub(limit)
-    });
-    for segment in segments {
-        if surplus < segment.size && !segment.is_expired(now, config.retention_ms) {
-            break;
-        }
-        surplus = surplus.saturating_sub(segment.size);
-        start = segment.end;
-    }
-    start
+    let local = log.size_beyond(manifest);
+    plant!(log.switch(), "tiered-bytes-counted-twice" => let local = log.size());
+    let limits = (config.retention_ms, config.retention_bytes);
+    manifest.retained_from(log.start_offset(), local, limits, now)
 }
 
 /// The properties of a topic that its manifests record.
-pub(super) fn describe(image: &Image, topic: &Topic) -> TopicDescription {
-    let name = topic.name.to_string();
-    let resource = Resource {
-        kind: resource_type::TOPIC,
-        name: name.clone(),
-    };
-    let configs = image.config(&resource).into_iter().flatten();
+pub(super) fn describe(image: &Image, topic: &Topic, config: &TieringConfig) -> TopicDescription {
+    let own = image.config(&Resource::topic(&topic.name));
+    let mut configs = own.cloned().unwrap_or_default();
+    for (name, value) in &config.retention_configs {
+        configs.entry(name.clone()).or_insert_with(|| value.clone());
+    }
     TopicDescription {
-        name,
+        name: topic.name.to_string(),
         partitions: topic.partitions.len() as i32,
-        configs: configs
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect(),
+        configs: configs.into_iter().collect(),
     }
 }

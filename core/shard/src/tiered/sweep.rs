@@ -27,13 +27,13 @@ impl Sweep {
         (self.list_at, self.interval_ms) = (Some(now), interval_ms);
     }
 
-    /// Handles a listing. `uploading` is the id of the segment that is being uploaded.
+    /// Handles a listing. `uploading` has the ids of the segments that are being written.
     pub fn on_listed(
         &mut self,
         now: Time,
         mut names: Vec<String>,
         manifest: &Manifest,
-        uploading: Option<u64>,
+        uploading: impl IntoIterator<Item = u64>,
         switch: Switch,
     ) {
         let listed = manifest.segments.iter().chain(&manifest.detached);

@@ -9,7 +9,8 @@
 //! Needs Describe on each topic, whatever the replica id.
 //!
 //! Version notes: 2: isolation level. 4: leader epochs. 5: a new leader that does not know the end
-//! offset yet returns OFFSET_NOT_AVAILABLE (earlier: LEADER_NOT_AVAILABLE).
+//! offset yet returns OFFSET_NOT_AVAILABLE (earlier: LEADER_NOT_AVAILABLE). 10: a timeout for
+//! lookups in the object store.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +54,8 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let (body, version) = (call.body.clone(), call.version);
     let request = ListOffsetsRequest::decode(&mut Reader::of_request(&body), version)?;
     let guard = context.guard(&call);
-    let pending = context.pending.open(call, None);
+    let deadline = timeout_ms(context, &request).map(|it| now.mono.after_ms(it));
+    let pending = context.pending.open(call, deadline);
     let repeated = repeated(&request);
     for topic in &request.topics {
         let resource = Resource::Topic(&topic.name);
@@ -75,6 +77,19 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         }
     }
     Ok(when_complete(context, now, pending))
+}
+
+/// How long a request may wait. As in Kafka, only a broker with an object store has a limit.
+fn timeout_ms(context: &RequestContext, request: &ListOffsetsRequest<'_>) -> Option<i64> {
+    let statics = &context.config.statics;
+    if !statics.is("remote.log.storage.system.enable") {
+        return None;
+    }
+    if 0 < request.timeout_ms {
+        return Some(request.timeout_ms.into());
+    }
+    let running = statics.running(&cluster::layers(context, None));
+    Some(running.integer("remote.list.offsets.request.timeout.ms"))
 }
 
 /// The partitions that a request names more than once.

@@ -10,7 +10,7 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 
 use ottla_machine::{Inspect, Time};
-use ottla_metadata::config::{StaticConfig, address_limits};
+use ottla_metadata::config::{StaticConfig, address_limits, check_address_limits};
 use ottla_metadata::quota::Quotas;
 
 use super::bucket::{Bucket, Buckets, Policy};
@@ -87,18 +87,8 @@ pub(crate) struct ConnectionLimits {
 impl ConnectionLimits {
     /// Checks the limits per address. The node ignores unusable ones, with a warning.
     pub fn validate(settings: &StaticConfig) -> Result<(), String> {
-        if address_limits(settings.text(OVERRIDES).unwrap_or_default()).is_none() {
-            return Err(format!(
-                "{OVERRIDES} must be a list of IP:COUNT, with addresses instead of host names"
-            ));
-        }
-        if settings.integer(PER_IP) == 0 && overrides(settings).is_empty() {
-            return Err(format!(
-                "{PER_IP}=0 would reject every client: raise it, or list the allowed addresses in \
-                 {OVERRIDES}"
-            ));
-        }
-        Ok(())
+        let overrides = settings.text(OVERRIDES).unwrap_or_default();
+        check_address_limits(settings.integer(PER_IP), overrides)
     }
 
     pub fn new(config: &BrokerConfig) -> ConnectionLimits {

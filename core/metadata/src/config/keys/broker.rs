@@ -107,7 +107,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "fetch.max.bytes" Int "57671680" [1024..] Medium readonly
         => "Limits the size of the records in one fetch response.";
     "fetch.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
-    "follower.fetch.last.tiered.offset.enable" Boolean "false" any Medium cluster;
+    "follower.fetch.last.tiered.offset.enable" Boolean "false" any Medium cluster
+        => "Makes a new replica of a tiered partition skip all uploaded records, instead of \
+            copying those on the leader's disk.";
     "follower.replication.throttled.rate" Long null [0..] Medium cluster internal
         => "The bytes per second that this broker fetches for throttled replicas.";
     "group.consumer.assignment.interval.ms" Int "1000" [0..] Medium cluster
@@ -421,7 +423,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "quota.window.size.seconds" Int "1" [1..] Low readonly
         => "The length of a quota window, and the longest delay for `request_percentage`.";
     "remote.fetch.max.wait.ms" Int "500" [1..] Medium cluster;
-    "remote.list.offsets.request.timeout.ms" Long "30000" [1..] Medium cluster;
+    "remote.list.offsets.request.timeout.ms" Long "30000" [1..] Medium cluster
+        => "How long a ListOffsets request without a timeout of its own waits on a broker with \
+            tiered storage.";
     "remote.log.index.file.cache.total.size.bytes" Long "1073741824" [1..] Low cluster;
     "remote.log.index.file.cache.ttl.ms" Long "900000" [-1..] Low readonly internal;
     "remote.log.manager.copier.thread.pool.size" Int "10" [1..] Medium cluster
@@ -431,7 +435,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "remote.log.manager.copy.quota.window.num" Int "11" [1..] Medium readonly;
     "remote.log.manager.copy.quota.window.size.seconds" Int "1" [1..] Medium readonly;
     "remote.log.manager.expiration.thread.pool.size" Int "10" [1..] Medium cluster;
-    "remote.log.manager.fetch.max.bytes.per.second" Long "9223372036854775807" [1..] Medium cluster;
+    "remote.log.manager.fetch.max.bytes.per.second" Long "9223372036854775807" [1..] Medium cluster
+        => "Limits the rate at which a broker downloads records from the object store.";
     "remote.log.manager.fetch.quota.window.num" Int "11" [1..] Medium readonly;
     "remote.log.manager.fetch.quota.window.size.seconds" Int "1" [1..] Medium readonly;
     "remote.log.manager.follower.thread.pool.size" Int "2" [1..] Medium cluster;

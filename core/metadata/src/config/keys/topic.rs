@@ -70,6 +70,12 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
             expire.";
     "remote.log.delete.on.disable" Boolean "false" any Medium dynamic
         => "Allows turning `remote.storage.enable` off, which deletes the remote records.";
+    "remote.log.min.leader.epoch" Int null [0..1073741823] Low dynamic internal
+        => "Raises the leader epochs of a tiered topic to this value, so that a cluster that was \
+            restored from a backup can write its manifests. Kafka does not have this setting.";
+    "remote.log.restore.copy" Boolean "false" any Low dynamic internal
+        => "Makes a restored topic copy the objects of its source, so that it no longer depends \
+            on them. Kafka does not have this setting.";
     "remote.log.restore.source" String null [filled] Low dynamic internal
         => "Set by `ottla topic restore`: the cluster id and topic id whose remote records this \
             topic continues, and its first leader epoch. Kafka does not have this setting.";

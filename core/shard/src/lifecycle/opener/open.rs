@@ -62,7 +62,14 @@ impl Opener {
                 "{name} is missing, but the log directory's checkpoints show that it had records"
             );
             if !partition.is_replicated() {
-                why += "; restore the directory from a backup, or delete the topic";
+                why += match partition.settings.log.tiered {
+                    // Deleting the topic would delete the surviving copy.
+                    true => {
+                        "; restore the directory from a backup, or continue after the records in \
+                         the object store (docs/tiered-storage.md)"
+                    }
+                    false => "; restore the directory from a backup, or delete the topic",
+                };
             }
             return Err((slot, OpenFailure::Unusable(why)));
         } else if partition.is_elsewhere(dirs) {

@@ -7,12 +7,16 @@
 //! | Queued | there is memory and a free download | Loading (downloaded, then verified in a job) |
 //! | Loading | verified | Ready, and leased |
 //! | Loading | missing, corrupt, or the store has failed | Failed, until a backoff ends |
-//! | Ready | its lease has ended, and memory is needed or it is idle | (none) |
+//! | Queued | its readers were woken, and have not asked again | (none) |
+//! | Ready | it was read to its end and memory is needed, or it is idle | (none) |
+//! | Ready | a reader still needs memory after the entry's lease has ended | (none) |
 //!
 //! Invariants
 //! - Bounded memory: a chunk is charged before its download starts. It waits while the cache is
 //!   full, unless it would be the only chunk. Indexes never wait, because a reader needs both.
-//! - No thrashing: a chunk is not evicted until it was read to its end or its lease has ended.
+//! - No thrashing: a lease lasts twice as long as readers pause between fetches, and its end evicts
+//!   a chunk only for a reader that is waiting then. A replay of more partitions than the cache has
+//!   chunks therefore finishes some chunks before it starts others.
 //! - Readers share a download, and it continues after their fetches have timed out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,7 +26,9 @@ use ottla_log::LogJob;
 use ottla_log::remote::{ChunkEntry, RemoteJob, RemoteProduct};
 use ottla_machine::{Effect, StoreOp, StoreOutput, StoreResult, Time, Timers, sometimes};
 
+use super::lease::Lease;
 use crate::state::operations::OpKind;
+use crate::state::throttle::Throttle;
 use crate::{PartitionId, ShardEffects, limits};
 
 /// A part of the remote segment with this id.
@@ -88,6 +94,8 @@ struct Entry {
     state: State,
     charge: usize,
     waiters: BTreeSet<PartitionId>,
+    /// Whether a reader has asked for it since the waiters of the queue were last woken.
+    is_awaited: bool,
     /// The number of chunks to read ahead of this one. It doubles while a reader keeps up.
     depth: usize,
 }
@@ -113,8 +121,18 @@ pub(crate) struct RemoteCache {
     /// Indexes precede chunks.
     queue: VecDeque<Key>,
     loading: BTreeMap<u64, Key>,
-    /// The time from which each ready entry may be evicted.
-    leases: Timers<Key>,
+    pub quota: Throttle,
+    pub lease: Lease,
+    /// The last use of each ready entry that a reader has yet to finish.
+    leased: Timers<Key>,
+    /// The last use of the other ready entries.
+    finished: Timers<Key>,
+    /// When a reader last asked for an entry that the cache lacks.
+    asked_at: Time,
+    /// When the queue is next due, apart from the end of a download or of a lease.
+    start_at: Option<Time>,
+    /// The earliest time at which the waiters of the queue are woken again.
+    wake_at: Time,
     /// The time at which each ready or failed entry is removed.
     expiries: Timers<Key>,
     used: usize,
@@ -156,14 +174,9 @@ impl RemoteCache {
         self.downloaded_bytes
     }
 
-    /// Loads an entry for a partition's readers. Returns `false` if too many are queued.
-    pub fn request(
-        &mut self,
-        now: Time,
-        wanted: Wanted,
-        by: PartitionId,
-        fx: &mut ShardEffects,
-    ) -> bool {
+    /// Queues an entry for a partition's readers. Returns `false` if too many are queued. The next
+    /// settle starts it, once the other parts of the same fetch have renewed their leases.
+    pub fn request(&mut self, now: Time, wanted: Wanted, by: PartitionId) -> bool {
         let key = wanted.key;
         if !self.entries.contains_key(&key) {
             if limits::QUEUED_DOWNLOADS <= self.queue.len() {
@@ -174,8 +187,11 @@ impl RemoteCache {
                 false => self.queue.push_front(key),
             }
         }
-        self.insert(wanted, 1).waiters.insert(by);
-        self.start_queued(now, fx);
+        let entry = self.insert(wanted, 1);
+        entry.waiters.insert(by);
+        entry.is_awaited = true;
+        self.asked_at = now;
+        self.start_at = Some(now);
         true
     }
 
@@ -183,32 +199,61 @@ impl RemoteCache {
     pub fn read_ahead(&mut self, now: Time, wanted: Wanted, depth: usize, fx: &mut ShardEffects) {
         let key = wanted.key;
         let is_idle = self.queue.is_empty() && self.loading.len() < self.settings.downloads;
-        if is_idle && !self.entries.contains_key(&key) && self.make_room(now, wanted.size()) {
+        if self.entries.contains_key(&key) || !is_idle || self.quota.exceeded_until(now).is_some() {
+            return;
+        }
+        if self.evict_finished(wanted.size()) {
             self.insert(wanted, depth);
-            self.start(key, fx);
+            self.start(now, key, fx);
         }
     }
 
     /// Records a use of an entry. If the reader `is_done` with it, its lease ends.
     pub fn touch(&mut self, now: Time, key: Key, is_done: bool) {
-        if self.leases.has(key) {
-            let lease_ms = if is_done { 0 } else { limits::REMOTE_LEASE_MS };
-            self.leases.set(key, Some(now.after_ms(lease_ms)));
+        let state = self.entries.get(&key).map(|it| &it.state);
+        if let Some(State::Ready(_)) = state {
+            self.leased.set(key, (!is_done).then_some(now));
+            self.finished.set(key, is_done.then_some(now));
             (self.expiries).set(key, Some(now.after_ms(limits::REMOTE_IDLE_MS)));
+            if is_done && !self.queue.is_empty() {
+                self.start_at = Some(now);
+            }
         }
+    }
+
+    /// When the waiters of the queue are woken, so that those that still wait can end a lease.
+    fn next_wake(&self) -> Option<Time> {
+        let is_full = !self.queue.is_empty() && self.loading.len() < self.settings.downloads;
+        let oldest = self.leased.next()?;
+        is_full.then(|| self.lease.end(oldest).max(self.wake_at))
     }
 
     pub fn deadline(&self) -> Option<Time> {
-        let is_full = !self.queue.is_empty() && self.loading.len() < self.settings.downloads;
-        let lease = self.leases.next().filter(|_| is_full);
-        lease.into_iter().chain(self.expiries.next()).min()
+        let deadlines = [self.start_at, self.next_wake(), self.expiries.next()];
+        deadlines.into_iter().flatten().min()
     }
 
-    pub fn settle(&mut self, now: Time, fx: &mut ShardEffects) {
+    /// Starts the queued downloads. Returns the partitions whose readers must retry.
+    pub fn settle(&mut self, now: Time, fx: &mut ShardEffects) -> BTreeSet<PartitionId> {
         while let Some(key) = self.expiries.due(now) {
             self.remove(key);
         }
+        self.lease.settle(now);
         self.start_queued(now, fx);
+        let mut waiters = BTreeSet::new();
+        if self.next_wake().is_none_or(|at| now < at) {
+            return waiters;
+        }
+        self.wake_at = now.after_ms(limits::REMOTE_LEASE_MS);
+        for key in std::mem::take(&mut self.queue) {
+            let entry = self.entries.get_mut(&key).expect("a queued entry exists");
+            waiters.append(&mut entry.waiters);
+            match std::mem::take(&mut entry.is_awaited) {
+                true => self.queue.push_back(key),
+                false => drop(self.entries.remove(&key)),
+            }
+        }
+        waiters
     }
 
     /// Handles a downloaded object by verifying it in a job.
@@ -271,7 +316,6 @@ impl RemoteCache {
         match result {
             Ok(product) => {
                 entry.state = State::Ready(product);
-                self.leases.set(key, Some(now));
                 self.touch(now, key, false);
             }
             Err(why) => {
@@ -290,30 +334,39 @@ impl RemoteCache {
             state: State::Queued,
             charge: 0,
             waiters: BTreeSet::new(),
+            is_awaited: false,
             depth,
         })
     }
 
     fn start_queued(&mut self, now: Time, fx: &mut ShardEffects) {
+        self.start_at = None;
         while self.loading.len() < self.settings.downloads
             && let Some(&key) = self.queue.front()
         {
             let wanted = &self.entries[&key].wanted;
             let (size, is_chunk) = (wanted.size(), wanted.is_chunk());
-            if !self.make_room(now, size) && is_chunk && 0 < self.chunks {
+            if is_chunk && let Some(until) = self.quota.exceeded_until(now) {
+                self.start_at = Some(until);
+                return;
+            }
+            if !self.make_room(size) && is_chunk && 0 < self.chunks {
                 sometimes!(fx, "a remote read waited for memory");
                 return;
             }
             self.queue.pop_front();
-            self.start(key, fx);
+            self.start(now, key, fx);
         }
     }
 
-    fn start(&mut self, key: Key, fx: &mut ShardEffects) {
+    fn start(&mut self, now: Time, key: Key, fx: &mut ShardEffects) {
         let entry = self.entries.get_mut(&key).expect("it was inserted");
         (entry.state, entry.charge) = (State::Loading, entry.wanted.size());
         self.used += entry.charge;
-        self.chunks += usize::from(entry.wanted.is_chunk());
+        if entry.wanted.is_chunk() {
+            self.chunks += 1;
+            self.quota.record(now, entry.charge);
+        }
         self.operations += 1;
         self.loading.insert(self.operations, key);
         let op = OpKind::RemoteRead.owner().op(self.operations);
@@ -323,10 +376,24 @@ impl RemoteCache {
         }
     }
 
-    /// Evicts entries until `size` more bytes fit. Returns whether they do.
-    fn make_room(&mut self, now: Time, size: usize) -> bool {
+    /// Evicts finished entries until `size` more bytes fit. Returns whether they do.
+    fn evict_finished(&mut self, size: usize) -> bool {
         while self.settings.bytes < self.used + size {
-            match self.leases.due(now) {
+            match self.finished.due(Time::NEVER) {
+                Some(key) => self.remove(key),
+                None => return false,
+            }
+        }
+        true
+    }
+
+    /// Like [`RemoteCache::evict_finished`], and also evicts the entries whose lease had ended when
+    /// a reader last asked.
+    fn make_room(&mut self, size: usize) -> bool {
+        while !self.evict_finished(size) {
+            let oldest = self.leased.next();
+            let ended = oldest.filter(|used_at| self.lease.end(*used_at) <= self.asked_at);
+            match ended.and_then(|used_at| self.leased.due(used_at)) {
                 Some(key) => self.remove(key),
                 None => return false,
             }
@@ -335,7 +402,8 @@ impl RemoteCache {
     }
 
     fn remove(&mut self, key: Key) {
-        self.leases.set(key, None);
+        self.leased.set(key, None);
+        self.finished.set(key, None);
         self.expiries.set(key, None);
         if let Some(entry) = self.entries.remove(&key) {
             self.used -= entry.charge;

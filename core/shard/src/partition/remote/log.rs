@@ -259,8 +259,9 @@ impl<'a> RemoteLog<'a> {
                 Ok(index) => {
                     for number in (skipped..index.chunks.len()).take(left) {
                         left -= 1;
-                        if let Err(miss) = self.chunk(segment, index, number) {
-                            want(miss);
+                        match self.chunk(segment, index, number) {
+                            Ok(_) => plan.used.push((Key::Chunk(segment.id, number), false)),
+                            Err(miss) => want(miss),
                         }
                     }
                 }

@@ -4,6 +4,7 @@
 //! before it repeats the lookup.
 
 mod cache;
+mod lease;
 mod log;
 
 pub(crate) use cache::{CacheSettings, Finished, Miss, RemoteCache};

@@ -1,13 +1,13 @@
-//! The leader's half of a tier: it claims the manifest, uploads, applies retention and deletes
+//! The leader's half of a tier: it writes the manifest, uploads, applies retention and deletes
 //! objects. The parent module has the states and the invariants.
 
 use bytes::Bytes;
 use ottla_log::remote::{Manifest, RemoteSegment, Scanner, manifest_key};
 use ottla_machine::{
-    Emit, LeaderEpoch, Level, Offset, Precondition, StoreOp, StoreOutput, Time, Version, plant,
-    sometimes,
+    Emit, LeaderEpoch, Offset, Precondition, StoreOp, StoreOutput, plant, sometimes,
 };
 
+use super::takeover::{advance_start, start_leading};
 use super::{Blocker, Call, Purpose, Tier, TierAction, Visit};
 use crate::limits;
 use crate::tiered::revision;
@@ -23,11 +23,12 @@ impl Tier {
             return self.read_manifest(v);
         }
         if v.config.is_enabled {
-            self.expire(v);
-            if let Some(revised) = self.revised(v) {
+            if !self.is_manifest_current(v) {
                 if Tier::may_call(v) {
+                    let mut manifest = self.manifest.clone().expect("the manifest is claimed");
+                    let expired = self.revise(&mut manifest, v);
                     let version = self.version.take().expect("the manifest is claimed");
-                    self.commit(epoch, revised, Precondition::Is(version), v);
+                    self.commit(epoch, (manifest, expired), Precondition::Is(version), v);
                 }
                 return;
             }
@@ -37,109 +38,12 @@ impl Tier {
         if self.call.is_none() {
             self.sweep(v);
         }
+        if self.call.is_none() && v.config.is_enabled {
+            self.continue_copy(epoch, v);
+        }
     }
 
-    /// Handles the manifest that an unclaimed leader has read, by writing its own.
-    pub(super) fn claim(
-        &mut self,
-        epoch: LeaderEpoch,
-        found: Option<(Manifest, Version)>,
-        v: &mut Visit<'_>,
-    ) -> Result<(), String> {
-        let Some((mut manifest, version)) = found else {
-            return self.create(epoch, v);
-        };
-        let owner = manifest.owner;
-        plant!(v.fx, "tiered-deposed-leader-claims-manifest" => let owner = epoch.min(owner));
-        if epoch < owner {
-            sometimes!(v.fx, "a leader found the manifest of its successor");
-            return Err(format!(
-                "{} in the object store belongs to leader epoch {owner}, which is later than \
-                 this leader's ({epoch}). If this persists, check whether another cluster has the \
-                 same cluster id and remote.log.storage.url",
-                manifest_key(&self.dir)
-            ));
-        }
-        if !v.config.is_enabled {
-            manifest.truncate(Offset(0));
-            (manifest.start, manifest.detached) = (v.log().local_start(), Vec::new());
-        } else if revision::is_outdated(&manifest, v.log()) {
-            // Claiming it would detach its segments, and the sweep would delete the later ones.
-            self.upload = None;
-            return Err(format!(
-                "{} in the object store ends at offset {}, but the records below {} were deleted \
-                 from the disk. Restore its latest version, or give up the remote records (ottla \
-                 topic trim)",
-                manifest_key(&self.dir),
-                manifest.end(),
-                v.log().local_start()
-            ));
-        } else if !revision::is_adoptable(&manifest, v.log()) {
-            if let Some(why) = revision::reconcile(&mut manifest, v.log()) {
-                v.fx.note(Level::Warn, format!("{}: {why}", v.partition.dir_name));
-            }
-            // Readers need not wait for the write, which may keep failing.
-            self.show(manifest.clone(), v);
-        }
-        self.sweep.restart(v.now.mono, v.settings.interval_ms);
-        plant!(v.fx, "tiered-lost-write-not-fenced" => if manifest.owner == epoch { self.version = Some(version); return Ok(()) });
-        self.commit(epoch, (manifest, Vec::new()), Precondition::Is(version), v);
-        Ok(())
-    }
-
-    /// Creates the first manifest of a partition.
-    fn create(&mut self, epoch: LeaderEpoch, v: &mut Visit<'_>) -> Result<(), String> {
-        // The objects of an upload may have disappeared with the manifest.
-        self.upload = None;
-        let log = v.log();
-        if !v.config.is_enabled {
-            // The topic was never tiered. Enabling it resets the tier.
-            self.backoff.until = Time::NEVER;
-        } else if log.has_remote() {
-            self.manifest = None;
-            return Err(self.missing_manifest());
-        } else if let Some(source) = v
-            .config
-            .source
-            .as_ref()
-            // A partition that was added after the restore has earlier epochs, and no source.
-            .filter(|it| it.epoch <= epoch && log.assigned() == Offset(0))
-        {
-            let dir = format!("{}/{}/{}", source.cluster, source.topic, self.id.index);
-            let get = StoreOp::Get(manifest_key(&dir));
-            self.call(Call::Source(dir, source.epoch), get, v);
-        } else {
-            let manifest = Manifest {
-                start: log.start_offset(),
-                ..Manifest::default()
-            };
-            self.commit(epoch, (manifest, Vec::new()), Precondition::Absent, v);
-        }
-        Ok(())
-    }
-
-    /// Creates the first manifest of a restored partition. The source has none if the partition
-    /// has never had a leader, or was added later.
-    pub(super) fn on_source(
-        &mut self,
-        source: Option<Manifest>,
-        dir: String,
-        from: LeaderEpoch,
-        v: &mut Visit<'_>,
-    ) {
-        let source = source.filter(|it| !it.is_tombstone());
-        if source.is_none() {
-            let (name, key) = (&v.partition.dir_name, manifest_key(&dir));
-            let text = format!("{name}: starting empty, because the object store has no {key}");
-            v.fx.note(Level::Warn, text);
-        }
-        let manifest =
-            source.map_or_else(Manifest::default, |it| revision::restored(it, dir, from));
-        let epoch = self.term.0.expect("only a leader reads the source");
-        self.commit(epoch, (manifest, Vec::new()), Precondition::Absent, v);
-    }
-
-    fn commit(
+    pub(super) fn commit(
         &mut self,
         epoch: LeaderEpoch,
         (mut manifest, expired): (Manifest, Vec<RemoteSegment>),
@@ -150,7 +54,7 @@ impl Tier {
         let Some(topic) = v.image.topic(self.id.topic_id) else {
             return;
         };
-        manifest.topic = revision::describe(v.image, topic);
+        manifest.topic = revision::describe(v.image, topic, v.config);
         manifest.generation = manifest.generation.wrapping_add(1);
         (manifest.owner, manifest.written_ms) = (epoch, v.now.wall.0);
         plant!(v.fx, "tiered-manifest-written-unconditionally" => let only_if = Precondition::None);
@@ -174,18 +78,25 @@ impl Tier {
             true => manifest.end() <= log.assigned(),
             false => manifest.end() <= log.shared_end(&manifest, true).max(log.start_offset()),
         };
-        plant!(v.fx, "tiered-diverged-segments-retained" => let is_shared = manifest.end() <= log.assigned());
-        if !is_shared {
+        if v.partition.is_behind_store {
             // The claim has left the manifest as it was, in order to adopt it.
-            if revision::is_adoptable(&manifest, log) {
-                self.show(manifest, v);
-                self.read_producers(Purpose::Restart, v);
-            }
+            let end = manifest.end();
+            self.show(manifest, v);
+            self.read_producers(Purpose::Restart(end), v);
             return Ok(());
         }
+        if !is_shared {
+            return Ok(()); // the next claim adopts or reconciles it
+        }
         self.version = Some(version);
-        let own = expired.iter().filter(|it| manifest.origin_of(it).is_none());
-        self.sweep.garbage.extend(own.map(RemoteSegment::name));
+        let has_detached = (self.manifest.as_ref()).is_some_and(|it| !it.detached.is_empty());
+        // A shortened segment is both in the log and detached.
+        let is_garbage = |it: &&RemoteSegment| {
+            manifest.origin_of(it).is_none() && !(has_detached && manifest.lists(it.id))
+        };
+        let garbage = expired.iter().filter(is_garbage);
+        self.sweep.garbage.extend(garbage.map(RemoteSegment::name));
+        self.copying.on_committed(&manifest);
         let last = manifest.segments.last().map(|it| it.id);
         if self
             .upload
@@ -196,27 +107,33 @@ impl Tier {
             self.due_since = None;
         }
         self.publish(manifest, v);
-        if v.partition.awaits_restore() {
-            v.partition.restored_in = v.partition.metadata.leader_epoch;
-            v.actions.push(TierAction::Lead);
-        }
+        start_leading(v);
         Ok(())
     }
 
-    /// Raises the log start offset past the remote records that retention deletes.
-    fn expire(&mut self, v: &mut Visit<'_>) {
-        let manifest = self.manifest.as_ref().expect("the manifest is claimed");
-        let before = v.log().start_offset();
+    /// Raises the log start offset past the remote records that retention deletes. While the store
+    /// is unavailable, the last known manifest serves if it describes this log.
+    pub(super) fn expire(&mut self, v: &mut Visit<'_>) {
+        let (Some(manifest), true) = (&self.manifest, v.config.is_enabled) else {
+            return;
+        };
+        let is_leading = v
+            .partition
+            .replica()
+            .is_some_and(|it| it.leader().is_some());
+        let shared = v.log().shared_end(manifest, false);
+        let is_own = manifest.end() <= shared.max(v.log().start_offset());
+        if self.version.is_none() && !(is_leading && is_own) {
+            return;
+        }
         let start = revision::retained_from(manifest, v.log(), v.config, v.now);
         plant!(v.fx, "tiered-objects-deleted-before-start-advances" => {
             let expired = manifest.segments.iter().take_while(|it| it.end <= start);
             self.sweep.garbage.extend(expired.map(RemoteSegment::name));
             return
         });
-        v.log_mut().advance_start(start);
-        if before < v.log().start_offset() {
+        if advance_start(start, v) {
             sometimes!(v.fx, "retention deleted remote records");
-            v.actions.push(TierAction::StartAdvanced);
         }
         let base = manifest.end().max(v.log().start_offset());
         let is_obsolete = |it: &mut Upload| it.segment.base != base || !v.config.uploads;
@@ -225,26 +142,31 @@ impl Tier {
         }
     }
 
-    /// The next manifest and the segments that it drops, if it differs from the current one.
-    fn revised(&self, v: &Visit<'_>) -> Option<(Manifest, Vec<RemoteSegment>)> {
-        let current = self.manifest.as_ref()?;
-        let (start, topic) = (v.log().start_offset(), v.image.topic(self.id.topic_id)?);
-        let uploaded = self.upload.as_ref().and_then(Upload::finished);
+    /// Whether [`Tier::revise`] would leave the claimed manifest as it is.
+    fn is_manifest_current(&self, v: &Visit<'_>) -> bool {
+        let (Some(current), Some(topic)) = (&self.manifest, v.image.topic(self.id.topic_id)) else {
+            return true;
+        };
         let is_expired = |it: &RemoteSegment| it.is_expired(v.now, v.config.retention_ms);
-        let is_current = start <= current.start
-            && uploaded.is_none()
+        v.log().start_offset() <= current.start
+            && self.upload.as_ref().and_then(Upload::finished).is_none()
+            && !self.copying.has_finished(current)
             && !current.detached.iter().any(is_expired)
-            && current.topic == revision::describe(v.image, topic);
-        if is_current {
-            return None;
-        }
-        let mut manifest = current.clone();
-        let mut expired = manifest.advance_start(start);
-        expired.extend(manifest.detached.extract_if(.., |it| is_expired(it)));
-        if let Some((segment, epochs)) = uploaded {
+            && current.topic == revision::describe(v.image, topic, v.config)
+    }
+
+    /// Adds the finished segments to a manifest, and returns those that retention drops from it.
+    pub(super) fn revise(&self, manifest: &mut Manifest, v: &Visit<'_>) -> Vec<RemoteSegment> {
+        let is_expired = |it: &mut RemoteSegment| it.is_expired(v.now, v.config.retention_ms);
+        let mut expired = manifest.advance_start(v.log().start_offset());
+        expired.extend(manifest.detached.extract_if(.., is_expired));
+        self.copying.revise(manifest);
+        let uploaded = self.upload.as_ref().and_then(Upload::finished);
+        // A write whose response was lost may have added it already.
+        if let Some((segment, epochs)) = uploaded.filter(|it| it.0.base == manifest.end()) {
             manifest.push(segment, epochs);
         }
-        Some((manifest, expired))
+        expired
     }
 
     /// Starts an upload if a local segment is sealed and stable, or if records have waited long.
@@ -372,7 +294,8 @@ impl Tier {
     pub(super) fn on_swept(&mut self, output: StoreOutput, v: &mut Visit<'_>) {
         match (output, &self.manifest) {
             (StoreOutput::Listed(names), Some(manifest)) => {
-                let uploading = self.upload.as_ref().map(|it| it.segment.id);
+                let uploading = self.upload.iter().map(|it| it.segment.id);
+                let uploading = uploading.chain(self.copying.id());
                 (self.sweep).on_listed(v.now.mono, names, manifest, uploading, v.fx.switch());
             }
             _ => drop(self.sweep.garbage.pop()),

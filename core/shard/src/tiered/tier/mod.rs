@@ -3,19 +3,23 @@
 //! | role | state | event | next |
 //! |---|---|---|---|
 //! | leader | unclaimed | the manifest is read, reconciled, and written with this epoch | claimed |
-//! | leader | unclaimed | the manifest has a later epoch | unclaimed, after a backoff |
+//! | leader | unclaimed | the manifest is more up to date than the log | the log restarts after it |
+//! | leader | unclaimed | the manifest has a later epoch | unclaimed, after a backoff; it serves reads |
 //! | leader | claimed | an upload has finished, or records have expired | claimed, once the manifest is written |
 //! | leader | claimed | a write of the manifest fails | unclaimed, after a backoff |
 //! | follower | | a reader or local retention needs the manifest | it is read |
-//! | follower | | its leader has deleted the next record locally | the log restarts after the manifest |
+//! | follower | | its leader has deleted the next record locally | the log restarts near the leader's local start |
 //!
 //! Invariants
 //! - Conditional writes: the manifest is only ever written on the condition that it is unchanged.
 //! - Fenced retries: a failed write may still take effect. The leader therefore deletes nothing
 //!   until another write has succeeded, which invalidates the failed one's condition.
+//! - No reused offsets: a leader that knows of later remote records accepts no writes.
 //! - Objects last: the log start offset advances, then the manifest, and then objects are deleted.
 
+mod copying;
 mod leader;
+mod takeover;
 
 use bytes::Bytes;
 use ottla_log::remote::{Manifest, RemoteSegment, SegmentIndex, manifest_key};
@@ -27,12 +31,14 @@ use ottla_metadata::Image;
 use ottla_metadata::config::TieringConfig;
 
 use super::requests::{Backoff, Caller, Requests, TaskSettings};
+use super::revision;
 use super::sweep::Sweep;
 use super::upload::Upload;
 use crate::partition::Partition;
 use crate::partition::query::PendingQuery;
 use crate::state::throttle::Throttle;
 use crate::{PartitionId, ShardEffects, limits};
+use copying::Copying;
 
 /// A step that the shard takes for a tiered replica.
 #[derive(Clone, Debug)]
@@ -47,7 +53,7 @@ pub(crate) enum TierAction {
     StartAdvanced,
     /// Empty the log, give it this start offset, and continue after its remote records.
     Restart(Offset, Option<RemoteState>),
-    /// Start leading a restored partition.
+    /// Start leading, after the wait for the manifest.
     Lead,
 }
 
@@ -106,17 +112,20 @@ enum Call {
     Source(String, LeaderEpoch),
     /// A write of this manifest, which no longer lists these segments.
     Commit(Box<Manifest>, Vec<RemoteSegment>),
-    /// The index of the last segment, for its producer state.
+    /// The index of a segment, for its producer state.
     Producers(RemoteSegment, Purpose),
     List,
     Delete,
+    /// An operation of the copy of a restored segment.
+    Copy,
 }
 
-/// The use of the producer state at the end of the manifest.
+/// The use of the producer state at the end of a segment.
 #[derive(Clone, Copy, Debug)]
 enum Purpose {
-    Restart,
-    /// An upload up to this offset.
+    /// The log continues at this offset.
+    Restart(Offset),
+    /// An upload from the end of the manifest up to this offset.
     Upload(Offset),
 }
 
@@ -132,13 +141,19 @@ pub(super) struct Tier {
     call: Option<(u64, Call)>,
     result: Option<Result<StoreOutput, String>>,
     pub upload: Option<Upload>,
+    copying: Copying,
     sweep: Sweep,
     pub backoff: Backoff,
     pub failure: Option<String>,
     /// The number of consecutive reads that found no valid index.
     bad_indexes: u8,
     pub wants_manifest: bool,
-    pub wants_restart: bool,
+    /// The leader's local start, if this follower's next record is only in the store.
+    pub restart_near: Option<Offset>,
+    /// Since when this leader waits for the manifest before it leads.
+    elected_at: Option<Time>,
+    /// The end and the time of the last remote read.
+    pub last_read: Option<(Offset, Time)>,
     /// The earliest time at which the manifest is read again without a reader that needs it.
     refresh_at: Time,
     /// Since when committed records wait for their upload.
@@ -158,12 +173,15 @@ impl Tier {
             call: None,
             result: None,
             upload: None,
+            copying: Copying::default(),
             sweep: Sweep::default(),
             backoff: Backoff::default(),
             failure: None,
             bad_indexes: 0,
             wants_manifest: false,
-            wants_restart: false,
+            restart_near: None,
+            elected_at: None,
+            last_read: None,
             refresh_at: Time::ZERO,
             pending_since: None,
             due_since: None,
@@ -224,6 +242,10 @@ impl Tier {
         {
             return;
         }
+        if self.term.0.is_some() {
+            self.limit_wait_for_manifest(v);
+            self.expire(v);
+        }
         self.continue_upload(v);
         if v.now.mono < self.backoff.until {
             return v.wake_by(self.backoff.until);
@@ -235,7 +257,7 @@ impl Tier {
             Some(epoch) => self.lead(epoch, v),
             None => {
                 let is_stale = v.log().awaits_upload() && self.refresh_at <= v.now.mono;
-                if is_stale || self.wants_manifest || self.wants_restart {
+                if is_stale || self.wants_manifest || self.restart_near.is_some() {
                     self.read_manifest(v);
                 }
             }
@@ -297,6 +319,10 @@ impl Tier {
                 self.on_producers(producers, purpose, v);
                 Ok(())
             }
+            (Call::Copy, _) => {
+                self.on_copied(result, v);
+                Ok(())
+            }
             (Call::List | Call::Delete, _) => {
                 self.on_swept(result?, v);
                 Ok(())
@@ -315,28 +341,32 @@ impl Tier {
 
     /// Handles the manifest that a follower has read.
     fn follow(&mut self, manifest: Option<Manifest>, v: &mut Visit<'_>) -> Result<(), String> {
-        let wants_restart = std::mem::take(&mut self.wants_restart);
+        let assigned = v.log().assigned();
+        let restart_near = self.restart_near.take().filter(|near| assigned < *near);
         let Some(manifest) = manifest else {
             self.wants_manifest &= v.log().has_remote();
-            let is_needed = wants_restart || v.log().has_remote();
+            let is_needed = restart_near.is_some() || v.log().has_remote();
             return if is_needed {
                 Err(self.missing_manifest())
             } else {
                 Ok(())
             };
         };
-        let end = manifest.end();
+        let restart_at = restart_near.map(|near| match v.settings.followers_skip_uploaded {
+            true => manifest.end(),
+            false => revision::restart_offset(&manifest, assigned, near),
+        });
         self.publish(manifest, v);
-        if wants_restart && end <= v.log().assigned() {
+        if restart_at.is_some_and(|at| at <= assigned) {
             return Err(format!(
                 "cannot replicate: the leader has moved records to tiered storage that {} does \
                  not list. Check that all brokers have the same remote.log.storage.url",
                 manifest_key(&self.dir)
             ));
         }
-        match wants_restart {
-            true => self.read_producers(Purpose::Restart, v),
-            false => self.on_progress(),
+        match restart_at {
+            Some(at) => self.read_producers(Purpose::Restart(at), v),
+            None => self.on_progress(),
         }
         Ok(())
     }
@@ -356,11 +386,15 @@ impl Tier {
         }
     }
 
-    /// Gets the producer state at the end of the manifest. That of a restored segment is ignored,
+    /// Gets the producer state at the end of a segment. That of a restored segment is ignored,
     /// because this cluster assigns the same producer ids again.
     fn read_producers(&mut self, purpose: Purpose, v: &mut Visit<'_>) {
         let manifest = self.manifest.as_ref().expect("the manifest was read");
-        match (manifest.segments.last()).filter(|it| manifest.origin_of(it).is_none()) {
+        let last = match purpose {
+            Purpose::Restart(at) => manifest.segments.iter().rfind(|it| it.end == at),
+            Purpose::Upload(_) => manifest.segments.last(),
+        };
+        match last.filter(|it| manifest.origin_of(it).is_none()) {
             Some(last) => {
                 let get = StoreOp::Get(SegmentIndex::key(&manifest.dir_of(&self.dir, last)));
                 self.call(Call::Producers(*last, purpose), get, v);
@@ -413,15 +447,15 @@ impl Tier {
 
     fn on_producers(&mut self, producers: Bytes, purpose: Purpose, v: &mut Visit<'_>) {
         let manifest = self.manifest.as_ref().expect("the manifest was read");
-        if let Purpose::Upload(target) = purpose {
-            return self.start_upload(target, producers, v);
-        }
-        let (log, end) = (v.log(), manifest.end());
-        // A leader may have accepted records meanwhile. Its next claim then detaches the others.
+        let end = match purpose {
+            Purpose::Upload(target) => return self.start_upload(target, producers, v),
+            Purpose::Restart(end) => end,
+        };
+        let log = v.log();
         let (start, may_restart) = match self.term.0 {
             Some(_) => (
                 manifest.start.max(log.start_offset()),
-                super::revision::is_adoptable(manifest, log),
+                revision::is_adoptable(manifest, log),
             ),
             None => (manifest.start, log.assigned() < end),
         };
@@ -432,14 +466,15 @@ impl Tier {
         }
         if may_restart {
             sometimes!(v.fx, "a replica continued after its remote records");
-            let epochs = manifest.epochs.clone();
+            let mut epochs = manifest.epochs.clone();
+            epochs.retain(|(_, start)| *start < end);
             let state = (start < end).then_some(RemoteState {
                 end,
                 epochs,
                 producers,
             });
             v.actions.push(TierAction::Restart(start, state));
-            self.wants_restart = false;
+            self.restart_near = None;
             self.on_progress();
         }
     }
