@@ -8,6 +8,10 @@ use serde::Serialize;
 
 /// The topic config that enables tiered storage.
 pub const ENABLE: &str = "remote.storage.enable";
+/// The topic config that names the source of a restored topic.
+pub const RESTORE_SOURCE: &str = "remote.log.restore.source";
+/// The topic config that makes a restored topic copy the objects of its source.
+pub const RESTORE_COPY: &str = "remote.log.restore.copy";
 
 /// The state of a tiered partition, or the total of several. Unknown values are `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]

@@ -352,28 +352,151 @@ def test_a_corrupt_manifest_does_not_stall_other_partitions(own: Own, store: Pat
     await_remote(node, 100)
 
 
-def test_an_unclean_leader_does_not_serve_the_remote_records_that_it_has_replaced(tmp_path: Path, store: Path) -> None:
+@pytest.fixture
+def pair(tmp_path: Path, store: Path) -> Iterator[Cluster]:
+    """Three nodes. The tiered topic `t` is on the first two, and allows unclean elections."""
     cluster = Cluster.static(tmp_path, settings={**QUICK, "remote.log.storage.url": store.as_uri()})
     try:
         cluster.start()
-        first, second, cli = cluster.nodes[1], cluster.nodes[2], Cli(tmp_path, cluster.nodes[3].address)
         configs = {**TIERED, "min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
-        cli("topic", "create", "t", "--assignment", "1:2", *(f"-c{name}={it}" for name, it in configs.items()))
-        produce(cluster.address, range(100))
-        await_remote(first, 100)
-        second.stop()
-        produce(first.address, range(100, 300))
-        await_remote(first, 300)
-        first.kill()
-        second.start()
-        produce(second.address, range(1000, 1300))
-        await_remote(second, 400)
-        expected = [value(it) for it in (*range(100), *range(1000, 1300))]
-        assert consume(second.address) == expected
-
-        first.start()
-        wait_until(cluster.fully_replicated, "the former leader to catch up", 60, 0.1)
-        second.stop()
-        assert consume(first.address) == expected
+        Cli(tmp_path, cluster.address)("topic", "create", "t", "--assignment", "1:2", *(f"-c{name}={it}" for name, it in configs.items()))
+        yield cluster
     finally:
         cluster.kill()
+
+
+def leave_second_behind(cluster: Cluster) -> tuple[Ottla, Ottla]:
+    """Both replicas get 100 records. The first then uploads 200 more, and is stopped."""
+    first, second = cluster.nodes[1], cluster.nodes[2]
+    produce(cluster.address, range(100))
+    second.stop()
+    produce(first.address, range(100, 300))
+    await_remote(first, 300)
+    first.kill()
+    return first, second
+
+
+def test_an_unclean_leader_continues_after_the_remote_records(pair: Cluster) -> None:
+    first, second = leave_second_behind(pair)
+    second.start()
+    produce(second.address, range(1000, 1300))
+    await_remote(second, 600)
+    expected = [value(it) for it in (*range(300), *range(1000, 1300))]
+    assert consume(second.address) == expected
+
+    first.start()
+    wait_until(pair.fully_replicated, "the former leader to catch up", 60, 0.1)
+    second.stop()
+    assert consume(first.address) == expected
+
+
+def test_a_returning_leader_serves_the_remote_records_that_its_successor_had_replaced(pair: Cluster, store: Path, tmp_path: Path) -> None:
+    first, second = leave_second_behind(pair)
+    with outage(store):
+        second.start()
+        Cli(tmp_path, second.address)("topic", "alter", "t", "--yes", "-c", "remote.log.upload.max.wait.ms=3600000", "-c", "local.retention.bytes=-2")
+        produce(second.address, range(1000, 1010))
+    wait_until(lambda: "no longer served" in second.log(), "the leader to detach the records")
+    assert consume(second.address) == [value(it) for it in (*range(100), *range(1000, 1010))]
+    wait_until(lambda: offset(second, LATEST_TIERED) == 99, "the shortened manifest")
+    second.kill()
+    first.start()
+    assert consume(first.address) == [value(it) for it in range(300)]
+
+
+def test_a_new_replica_copies_the_leaders_local_records(pair: Cluster, tmp_path: Path) -> None:
+    first, second = pair.nodes[1], pair.nodes[2]
+    Cli(tmp_path, pair.address)("topic", "alter", "t", "--yes", "-c", "local.retention.bytes=1000000")
+    second.stop()
+    produce(first.address, range(3000))
+    wait_until(lambda: offset(first, LATEST_TIERED) == 2999 and offset(first, EARLIEST_LOCAL) > 0, "the first segment to leave the disk")
+    second.start()
+    wait_until(pair.fully_replicated, "the replica to catch up", 60, 0.1)
+    assert 1_000_000 <= local_bytes(second) < 2_500_000
+
+
+def test_a_topic_that_is_deleted_while_its_replicas_are_down_is_purged(pair: Cluster, store: Path, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, pair.nodes[3].address)
+    cli("topic", "create", "u", "--assignment", "2", *(f"-c{name}={it}" for name, it in TIERED.items()))
+    cli("produce", "u", "-v", "personal")
+    wait_until(lambda: list(store.rglob("*.log")), "the upload")
+    pair.nodes[2].stop()
+    cli("topic", "delete", "u", "--yes")
+    wait_until(lambda: not list(store.rglob("*.log")), "another broker to delete the objects")
+    assert {it["topic"] for it in cli.json("topic", "restore", "--from", store.as_uri(), "--dry-run")} == {"t"}
+
+
+def test_a_node_from_a_backup_serves_its_records_and_continues_after_the_store(single: Ottla, tmp_path: Path) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    single.stop()
+    backup = shutil.copytree(single.data, tmp_path / "backup")
+    single.start().stop()
+    produce(single.start().address, range(10, 20))
+    await_remote(single, 20)
+    single.stop()
+    shutil.rmtree(single.data)
+    backup.rename(single.data)
+    assert consume(single.start().address) == [value(it) for it in range(10)]
+    with single.connect() as raw:
+        assert raw.produce("t", batch([b"reuses an offset"])).error_code == KAFKA_STORAGE_ERROR
+    remedy = re.search(r"run: ottla (topic alter t -c \S+)", single.log())
+    Cli(tmp_path, single.address)(*remedy[1].split())
+    produce(single.address, range(20, 30))
+    await_remote(single, 30)
+    assert consume(single.address) == [value(it) for it in range(30)]
+
+
+def test_the_only_replica_continues_after_the_store_if_its_directory_is_lost(single: Ottla) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    single.stop()
+    shutil.rmtree(single.data / "t-0")
+    (single.data / ".ottla_inventory").unlink()
+    for checkpoint in single.data.glob("*-offset-checkpoint"):
+        lines = [it for it in checkpoint.read_text().splitlines()[2:] if not it.startswith("t 0 ")]
+        checkpoint.write_text("".join(f"{it}\n" for it in (0, len(lines), *lines)))
+    produce(single.start().address, range(10, 20))
+    assert consume(single.address) == [value(it) for it in range(20)]
+
+
+def test_a_restore_keeps_inherited_retention_and_rejects_what_would_expire(own: Own, store: Path, tmp_path: Path) -> None:
+    settings = {**QUICK, "remote.log.storage.url": store.as_uri()}
+    old = own(settings={**settings, "log.retention.ms": "-1"}).start()
+    with old.connect() as raw:
+        raw.create("t", **TIERED)
+        raw.produce("t", [Record(value=b"old", timestamp=now_ms() - 30 * 86_400_000)])
+        raw.create("short", **TIERED, **{"retention.ms": "60000"})
+        raw.produce("short", [Record(value=b"expiring", timestamp=(expires := now_ms() + 3000) - 60_000)])
+    wait_until(lambda: len(list(store.rglob("index"))) == 2, "the uploads")
+    await_remote(old, 1)
+    old.stop()
+    new = own("second", settings=settings).start()
+    cli = Cli(tmp_path, new.address)
+    wait_until(lambda: expires < now_ms(), "the record to expire")
+    assert "retention.ms=60000 immediately deletes 1 offset" in cli.error("topic", "restore", "--from", store.as_uri())
+    assert consume(new.address) == [b"old"]
+    rows = cli.json("topic", "restore", "--from", store.as_uri(), "-c", "retention.ms=-1")
+    assert [(it["topic"], it["start_offset"], it["end_offset"]) for it in rows] == [("short", 0, 1), ("t", 0, 1)]
+
+
+def test_a_copied_restore_outlives_its_source(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(1500))
+    await_remote(single, 1500)
+    originals = list(store.rglob("*.log"))
+    node = own("second", settings=single.settings).start()
+    cli, restore = Cli(tmp_path, node.address), ("topic", "restore", "--from", store.as_uri())
+    cli("topic", "create", "t")
+    assert "does not have the records" in cli.error(*restore)
+    cli("topic", "delete", "t", "--yes")
+    segment = originals[0].parent
+    away = segment.rename(tmp_path / "away")
+    assert segment.name in cli.error(*restore)
+    away.rename(segment)
+    cli(*restore)
+    assert "restore-not-copied" in [it.get("name") for it in cli.json("doctor", code=None)]
+    cli(*restore, "--copy")
+    Cli(tmp_path, single.address)("topic", "delete", "t", "--yes")
+    wait_until(lambda: not any(it.exists() for it in originals), "the source's objects to be deleted")
+    produce(node.address, range(1500, 1510))
+    assert consume(node.address) == [value(it) for it in range(1510)]

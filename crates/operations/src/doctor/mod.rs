@@ -45,6 +45,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     corruption::check(later, &mut findings);
     replicas::check(later, &mut findings);
     findings.extend(uploads::stalled(later));
+    findings.extend(uploads::uncopied(later));
     transactions::check(earlier, later, &mut findings);
     groups::check(earlier, later, &mut findings);
     settings::check(later, &mut findings);

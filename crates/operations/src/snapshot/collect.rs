@@ -26,6 +26,8 @@ const TOPIC_CONFIGS: &[&str] = &[
     "leader.replication.throttled.replicas",
     "min.insync.replicas",
     tiered::ENABLE,
+    tiered::RESTORE_COPY,
+    tiered::RESTORE_SOURCE,
     "retention.bytes",
     "retention.ms",
     "unclean.leader.election.enable",

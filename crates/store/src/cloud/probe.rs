@@ -68,7 +68,7 @@ impl Probe {
         let path = dir.clone().join(self.name.as_str());
         state.leftover = Some(path.clone());
         state.form = test(client, &path)?;
-        // Uploads do not depend on this cleanup, and the next process repeats it.
+        // Uploads must not wait for other processes' litter. The next process tries again.
         let _ = delete_abandoned(client, dir, &path);
         state.delete_leftover(client)?;
         let why = "the store does not enforce conditional writes (If-Match and If-None-Match), \

@@ -2,9 +2,9 @@
 //!
 //! | Service | Rules |
 //! |---|---|
-//! | All | A write needs a length, and here also a type, which a server would guess. Pages are short. |
+//! | All | A write needs a length and a type. A listing has short pages. |
 //! | S3 | `If-Match` for a missing object fails with 404. A bulk deletion needs `Content-MD5`. |
-//! | R2 | A key takes one write a second. As HTTP allows, reads are compressed unless declined. |
+//! | R2 | A key takes one write a second. Reads are compressed unless the client declines. |
 //! | Ceph | `Accept` selects JSON. `If-Match` takes an ETag only without quotes. |
 //! | GCS | A key takes one write a second. Conditions use generations. As in emulators, no batches. |
 //! | Azure | Creating an existing blob fails with 409. Deletions are batches. |
