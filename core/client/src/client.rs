@@ -428,7 +428,7 @@ impl Machine for Client {
         if self.stopped.is_none() {
             self.act(now, fx);
         }
-        if let Some(error) = self.cluster.fatal.take() {
+        if let Some(error) = self.cluster.network.identity().fatal.take() {
             fx.note(Level::Error, error.to_string());
             self.out.replies = self.stop(&error);
         }

@@ -1,10 +1,13 @@
-//! A producer and three scripted brokers, of which the leader falls silent.
+//! A producer and three scripted brokers, of which one falls silent or loses its address to another
+//! cluster.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_client_core::admin::ListTopics;
-use ottla_client_core::{Client, Config, Outgoing, Reply, Role};
-use ottla_machine::{Conn, Effect, Effects, Event, Machine, Now, Peer, Rng, Time, WallMs};
+use ottla_client_core::{Client, Config, Error, Outgoing, Recovery, Reply, Role};
+use ottla_machine::{
+    CloseReason, Conn, Effect, Effects, Event, Machine, Now, Peer, Rng, Time, WallMs,
+};
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, EncodeError, Reader, Writer, response};
 
@@ -21,6 +24,10 @@ struct Scene {
     silent: Option<i32>,
     /// The broker that the others no longer list. Broker 1 leads until it is fenced.
     fenced: Option<i32>,
+    /// The addresses that lead to another cluster, and the requests that have arrived there.
+    foreign: Vec<i32>,
+    strays: Vec<ApiKey>,
+    errors: Vec<Error>,
     requests: Vec<ApiKey>,
     /// When each record or call has succeeded.
     done: Vec<i64>,
@@ -28,18 +35,7 @@ struct Scene {
 
 impl Scene {
     fn new(seed: u8) -> Scene {
-        let settings = [("bootstrap.servers", "host:1,host:2,host:3")];
-        let config = Config::parse(settings).unwrap();
-        let mut scene = Scene {
-            client: Client::new(Role::Producer, config, Rng::new([seed; 32])),
-            ms: 0,
-            events: VecDeque::new(),
-            brokers: BTreeMap::new(),
-            silent: None,
-            fenced: None,
-            requests: Vec::new(),
-            done: Vec::new(),
-        };
+        let mut scene = Scene::start("host:1,host:2,host:3", seed);
         while !scene.send() {
             scene.run(1);
         }
@@ -47,6 +43,23 @@ impl Scene {
         assert_eq!(std::mem::take(&mut scene.done).len(), 1);
         scene.requests.clear();
         scene
+    }
+
+    fn start(bootstrap: &str, seed: u8) -> Scene {
+        let config = Config::parse([("bootstrap.servers", bootstrap)]).unwrap();
+        Scene {
+            client: Client::new(Role::Producer, config, Rng::new([seed; 32])),
+            ms: 0,
+            events: VecDeque::new(),
+            brokers: BTreeMap::new(),
+            silent: None,
+            fenced: None,
+            foreign: Vec::new(),
+            strays: Vec::new(),
+            errors: Vec::new(),
+            requests: Vec::new(),
+            done: Vec::new(),
+        }
     }
 
     fn send(&mut self) -> bool {
@@ -89,19 +102,31 @@ impl Scene {
                 let key = ApiKey::from_i16(header.request_api_key).unwrap();
                 let version = header.request_api_version;
                 self.requests.push(key);
+                let is_foreign = self.foreign.contains(&self.brokers[&conn]);
+                if is_foreign && !matches!(key, ApiKey::ApiVersions | ApiKey::Metadata) {
+                    self.strays.push(key);
+                }
                 if self.silent != Some(self.brokers[&conn]) {
-                    let encode = |w: &mut Writer| self.encode(w, key, version);
+                    let cluster_id = if is_foreign { "other" } else { "own" };
+                    let encode = |w: &mut Writer| self.encode(w, key, version, cluster_id);
                     let frame = response(key, version, header.correlation_id, encode).unwrap();
                     self.events.push_back(Event::Received(conn, frame.bytes));
                 }
             }
             Effect::Reply(Reply::Delivered(it)) if it.result.is_ok() => self.done.push(self.ms),
             Effect::Reply(Reply::Done(_, Ok(_))) => self.done.push(self.ms),
+            Effect::Reply(Reply::Delivered(it)) => self.errors.extend(it.result.err()),
             _ => {}
         }
     }
 
-    fn encode(&self, w: &mut Writer, key: ApiKey, version: i16) -> Result<(), EncodeError> {
+    fn encode(
+        &self,
+        w: &mut Writer,
+        key: ApiKey,
+        version: i16,
+        cluster_id: &'static str,
+    ) -> Result<(), EncodeError> {
         match key {
             ApiKey::ApiVersions => {
                 let range = |api_key| api_versions_response::ApiVersion {
@@ -115,7 +140,7 @@ impl Scene {
                 };
                 response.encode(w, version)
             }
-            ApiKey::Metadata => self.metadata().encode(w, version),
+            ApiKey::Metadata => self.metadata(cluster_id).encode(w, version),
             ApiKey::InitProducerId => {
                 let response = InitProducerIdResponse {
                     producer_id: 7,
@@ -139,7 +164,7 @@ impl Scene {
         }
     }
 
-    fn metadata(&self) -> MetadataResponse<'static> {
+    fn metadata(&self, cluster_id: &'static str) -> MetadataResponse<'static> {
         use metadata_response::*;
         let broker = |node_id| MetadataResponseBroker {
             node_id,
@@ -160,6 +185,7 @@ impl Scene {
         };
         let listed = (1..=3).filter(|id| self.fenced != Some(*id));
         MetadataResponse {
+            cluster_id: Some(cluster_id.into()),
             brokers: listed.map(broker).collect(),
             topics: vec![topic],
             ..Default::default()
@@ -175,6 +201,14 @@ impl Scene {
         self.run(10_000);
         assert_eq!(self.done.len(), 1);
         self.done[0] - since
+    }
+
+    /// Gives addresses to another cluster, which closes the connections to them.
+    fn replace(&mut self, addresses: &[i32]) {
+        self.foreign = addresses.to_vec();
+        let lost = self.brokers.iter().filter(|it| addresses.contains(it.1));
+        let closed = lost.map(|(conn, _)| Event::Closed(*conn, CloseReason::Refused));
+        self.events.extend(closed);
     }
 
     fn count(&self, key: ApiKey) -> usize {
@@ -212,4 +246,60 @@ fn producer_waits_for_a_slow_leader_that_is_still_listed() {
     assert_eq!(scene.count(ApiKey::Produce), 1);
     let checks = scene.count(ApiKey::Metadata);
     assert!(checks < 35, "{checks} Metadata requests");
+}
+
+#[test]
+fn advertised_addresses_of_another_cluster_fail_the_records() {
+    for seed in 0..6 {
+        let mut scene = Scene::start("host:4", seed);
+        scene.replace(&[1, 2, 3]);
+        while !scene.send() {
+            scene.run(1);
+        }
+        scene.run(30_000);
+        assert_eq!(scene.strays, [], "seed {seed}");
+        let [error] = &scene.errors[..] else {
+            panic!("seed {seed}: {:?}", scene.errors);
+        };
+        assert_eq!(error.recovery(), Recovery::Fatal);
+        assert!(
+            error
+                .message()
+                .contains("advertised address leads to another cluster"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn producer_outlasts_a_leader_whose_address_another_cluster_has_taken() {
+    for seed in 0..6 {
+        let mut scene = Scene::start("host:4", seed);
+        while !scene.send() {
+            scene.run(1);
+        }
+        scene.run(1_000);
+        scene.replace(&[1]);
+        scene.send();
+        scene.run(FAILOVER_MS);
+        scene.fenced = Some(1);
+        scene.run(10_000);
+        assert_eq!(scene.strays, [], "seed {seed}");
+        assert_eq!(scene.done.len(), 2, "seed {seed}: {:?}", scene.errors);
+    }
+}
+
+#[test]
+fn client_stops_if_its_bootstrap_address_leads_to_another_cluster() {
+    let mut scene = Scene::new(0);
+    scene.replace(&[1, 2, 3]);
+    scene.send();
+    scene.run(10_000);
+    assert_eq!(scene.strays, []);
+    assert!(scene.client.is_stopped());
+    let error = &scene.errors[0];
+    assert!(
+        error.message().contains("the cluster id has changed"),
+        "{error}"
+    );
 }

@@ -122,11 +122,25 @@ impl Context {
                 .hint("Start a majority of the controllers.")
         })?;
         resolved.connection.set(BOOTSTRAP, address)?;
+        // This client bootstraps from an advertised address, which can lead to another cluster.
+        let admin = admin(&resolved)?;
+        let reached = admin.run(FindActive).wait()?.cluster_id;
+        if reached != active.cluster_id {
+            let address = resolved.connection.bootstrap();
+            return Err(Error::failed(format!(
+                "the active controller of cluster {} advertises {address}, but from this host that \
+                 address leads to another cluster, {reached}",
+                active.cluster_id
+            ))
+            .hint(
+                "Run the command on a host that reaches the controllers at their own addresses.",
+            ));
+        }
         let description = ClusterDescription {
             cluster_id: active.cluster_id,
             brokers: Vec::new(),
         };
-        let cluster = Cluster::new(&resolved, admin(&resolved)?, description)?;
+        let cluster = Cluster::new(&resolved, admin, description)?;
         Ok((cluster, active.id))
     }
 

@@ -120,6 +120,19 @@ def test_new_node_is_healthy_and_doctor_changes_nothing(own: Any, tmp_path: Path
     assert "refused" in cli("ready", "--http", metrics, "--wait", "300ms", code=1)
 
 
+def test_advertised_address_of_another_cluster(own: Any, tmp_path: Path) -> None:
+    other = own("other")
+    other.start()
+    node = own(arguments=["--advertise", other.address])
+    node.start()
+    cli, other_cli = Cli(tmp_path, node.address), Cli(tmp_path, other.address)
+    other_cli("topic", "create", "orders")
+    for command in ("topic", "delete", "orders", "--yes"), ("produce", "orders", "--value", "stray"), ("profile", "set", "test", "-b", node.address, "--pin"):
+        assert "advertised address leads to another cluster" in cli.run(*command, code=1).stderr
+    assert other_cli("consume", "orders", "--until", "end") == ""
+    find(cli, "unreachable-broker", "another cluster")
+
+
 def test_wrong_advertised_address(own: Any, tmp_path: Path) -> None:
     wrong = f"127.0.0.1:{free_port()}"
     node = own(arguments=["--advertise", wrong], settings={"log.flush.on.ack": "false"})

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{DENIAL_BACKOFF_MS, MAX_DENIAL_BACKOFF_MS};
 
-/// A rejected login or TLS handshake.
+/// A rejected login or TLS handshake, or an address that leads to another cluster.
 struct Denial {
     error: Error,
     until: Time,
@@ -76,20 +76,33 @@ impl Access {
         }
         let error = self.describe(failed);
         if error.kind() == ErrorKind::Authentication && self.denial(now, failed.node).is_none() {
-            self.denials
-                .retain(|_, it| now < it.until.after_ms(MAX_DENIAL_BACKOFF_MS));
-            let last = self.denials.get(&failed.node);
-            let backoff_ms = last.map_or(DENIAL_BACKOFF_MS, |it| 2 * it.backoff_ms);
-            let backoff_ms = backoff_ms.min(MAX_DENIAL_BACKOFF_MS);
-            let denial = Denial {
-                error: error.clone(),
-                until: now.after_ms(backoff_ms),
-                backoff_ms,
-            };
-            self.denials.insert(failed.node, denial);
+            self.deny(now, failed.node, &error);
             self.is_login_rejected |= is_login;
         }
         error
+    }
+
+    /// Starts or doubles the backoff, during which the calls to a node fail with `error`.
+    pub(super) fn deny(&mut self, now: Time, node: i32, error: &Error) {
+        self.denials
+            .retain(|_, it| now < it.until.after_ms(MAX_DENIAL_BACKOFF_MS));
+        let backoff_ms = match self.denials.get(&node) {
+            None => DENIAL_BACKOFF_MS,
+            // Several connections to one node can fail together.
+            Some(last) if now < last.until => last.backoff_ms,
+            Some(last) => (2 * last.backoff_ms).min(MAX_DENIAL_BACKOFF_MS),
+        };
+        let denial = Denial {
+            error: error.clone(),
+            until: now.after_ms(backoff_ms),
+            backoff_ms,
+        };
+        self.denials.insert(node, denial);
+    }
+
+    /// Ends the backoff of a broker that has a new address.
+    pub(super) fn on_moved(&mut self, node: i32) {
+        self.denials.remove(&node);
     }
 
     fn describe(&self, failed: &Failed<'_>) -> Error {

@@ -12,6 +12,8 @@
 
 mod access;
 mod call;
+mod connection;
+mod identity;
 mod network;
 mod silence;
 mod topics;
@@ -65,11 +67,8 @@ pub(crate) struct Cluster {
     pub(crate) topics: Topics,
     /// The number of the last Metadata request that was answered. Requests are numbered from 1.
     pub(crate) version: u64,
-    /// An error after which the client cannot continue.
-    pub(crate) fatal: Option<Error>,
     /// The number of Metadata requests that have ended with a [`Cluster::denial`].
     pub(crate) denials: u64,
-    id: Option<String>,
     /// The node for requests that any broker can serve.
     any: i32,
     /// When `any` was last chosen for a Metadata request.
@@ -96,9 +95,7 @@ impl Cluster {
             network,
             topics: Topics::default(),
             version: 0,
-            fatal: None,
             denials: 0,
-            id: None,
             chosen_at: Time::ZERO,
             requested: 0,
             requested_at: Time::ZERO,
@@ -414,17 +411,10 @@ impl Cluster {
             Ok(metadata) => metadata,
             Err(error) => return self.on_metadata_failure(now, config, response.node, error, fx),
         };
-        let id = metadata.cluster_id.as_deref().unwrap_or_default();
-        let known = self.id.get_or_insert_with(|| id.to_owned());
-        if known != id {
-            let (known, id) = (quoted(known), quoted(id));
-            self.fatal = Some(Error::new(
-                ErrorKind::Broken,
-                format!(
-                    "the cluster id has changed from {known} to {id}, so offsets and producer ids are \
-                 no longer valid: check bootstrap.servers and create a new client"
-                ),
-            ));
+        // The client's first request has not passed a check of its connection.
+        if let Some(id) = metadata.cluster_id.as_deref().filter(|it| !it.is_empty())
+            && self.network.identity().check_bootstrap(id).is_err()
+        {
             return;
         }
         for broker in &metadata.brokers {

@@ -5,11 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_channel::{Channel, ChannelSettings, Completed, ConnectionIds, Failure, Versions};
-use ottla_machine::{CloseReason, CollectBTree, Conn, Effects, Endpoint, Machine, Now, Rng, Time};
+use ottla_machine::{
+    CloseReason, CollectBTree, Conn, Effects, Emit, Endpoint, Level, Machine, Now, Rng, Time,
+};
 use ottla_sasl::{BearerToken, Credentials};
 
-use super::access::{Access, Failed};
-use super::call::{Body, Call, Lane, Response};
+use super::access::Access;
+use super::call::{Call, Lane, Response};
+use super::connection::{Connection, Shared};
+use super::identity::Identity;
 use crate::config::Config;
 use crate::error::{Error, ErrorKind};
 use crate::limits::MAX_THROTTLE_MS;
@@ -18,25 +22,12 @@ use crate::metrics::RequestTimer;
 /// The node id of the first bootstrap address. The others count down from it.
 pub(crate) const FIRST_BOOTSTRAP: i32 = -1;
 
-struct Connection {
-    channel: Channel<Call>,
-    /// The last response, or the first call after an idle period.
-    active_at: Time,
-    /// Whether to close it in the next turn.
-    is_dropped: bool,
-    /// Whether the broker has accepted the current connection, or the one that has just failed.
-    was_opened: bool,
-}
-
 pub(crate) struct Network {
     client_id: Arc<str>,
-    /// Brokers by node id. Bootstrap addresses have negative ids.
-    nodes: BTreeMap<i32, Endpoint>,
+    shared: Shared,
     connections: BTreeMap<(i32, Lane), Connection>,
     /// Calls for the next poll, in order.
     queued: Vec<(i32, Lane, Call)>,
-    responses: VecDeque<Response>,
-    access: Access,
     /// Until when each throttled connection sends nothing.
     throttles: BTreeMap<(i32, Lane), Time>,
     ids: ConnectionIds,
@@ -48,16 +39,17 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn new(config: &Config, rng: Rng) -> Network {
         let bootstrap = config.bootstrap.iter().cloned();
+        let ids = (0..).map(|index| FIRST_BOOTSTRAP - index);
         Network {
             client_id: config.client_id.clone(),
-            nodes: (0..)
-                .map(|index| FIRST_BOOTSTRAP - index)
-                .zip(bootstrap)
-                .collect_btree(),
+            shared: Shared {
+                nodes: ids.zip(bootstrap).collect_btree(),
+                access: Access::new(config),
+                identity: Identity::default(),
+                responses: VecDeque::new(),
+            },
             connections: BTreeMap::new(),
             queued: Vec::new(),
-            responses: VecDeque::new(),
-            access: Access::new(config),
             throttles: BTreeMap::new(),
             ids: ConnectionIds::default(),
             last_call: 0,
@@ -66,33 +58,37 @@ impl Network {
         }
     }
 
+    pub(crate) fn identity(&mut self) -> &mut Identity {
+        &mut self.shared.identity
+    }
+
     /// The ids of the known brokers.
     pub(crate) fn brokers(&self) -> impl Iterator<Item = i32> {
-        self.nodes.range(0..).map(|(id, _)| *id)
+        self.shared.nodes.range(0..).map(|(id, _)| *id)
     }
 
     /// The number of brokers and bootstrap addresses.
     pub(crate) fn len(&self) -> usize {
-        self.nodes.len()
+        self.shared.nodes.len()
     }
 
     pub(crate) fn knows(&self, node: i32) -> bool {
-        self.nodes.contains_key(&node)
+        self.shared.nodes.contains_key(&node)
     }
 
     /// The next node in a cycle through all brokers and bootstrap addresses. Including the latter
     /// lets the client find a cluster whose brokers have all moved (KIP-899).
     pub(crate) fn node_after(&self, node: i32) -> i32 {
-        let later = self.nodes.keys().find(|id| node < **id);
+        let later = self.shared.nodes.keys().find(|id| node < **id);
         *later
-            .or(self.nodes.keys().next())
+            .or(self.shared.nodes.keys().next())
             .expect("there is a bootstrap address")
     }
 
     /// The brokers, or the bootstrap addresses if no broker is known.
     pub(super) fn candidates(&self) -> impl Iterator<Item = i32> {
         let first = self.brokers().next().unwrap_or(i32::MIN);
-        self.nodes.range(first..).map(|(id, _)| *id)
+        self.shared.nodes.range(first..).map(|(id, _)| *id)
     }
 
     /// A random broker, or a random bootstrap address if no broker is known.
@@ -114,15 +110,17 @@ impl Network {
         };
         let host = host.into();
         let endpoint = Endpoint { host, port };
-        if self.nodes.get(&node) != Some(&endpoint) {
-            self.nodes.insert(node, endpoint);
+        if self.shared.nodes.get(&node) != Some(&endpoint) {
+            self.shared.nodes.insert(node, endpoint);
+            self.shared.identity.on_moved(node);
+            self.shared.access.on_moved(node);
             self.drop_where(|id, _| id == node);
         }
     }
 
     /// Forgets the brokers that the cluster no longer lists, and fails their calls.
     pub(crate) fn retain_brokers(&mut self, is_listed: impl Fn(i32) -> bool) {
-        self.nodes.retain(|id, _| *id < 0 || is_listed(*id));
+        self.shared.nodes.retain(|id, _| *id < 0 || is_listed(*id));
         self.drop_where(|id, _| 0 <= id && !is_listed(id));
     }
 
@@ -160,7 +158,7 @@ impl Network {
     }
 
     pub(crate) fn next_response(&mut self) -> Option<Response> {
-        self.responses.pop_front()
+        self.shared.responses.pop_front()
     }
 
     /// Holds back the connection of a response for its throttle time (KIP-219). The broker mutes
@@ -191,12 +189,12 @@ impl Network {
     }
 
     pub(crate) fn awaits_token(&self) -> bool {
-        self.access.awaits_token()
+        self.shared.access.awaits_token()
     }
 
     /// Whether a broker has rejected the credentials since the last call.
     pub(crate) fn take_login_rejection(&mut self) -> bool {
-        std::mem::take(&mut self.access.is_login_rejected)
+        std::mem::take(&mut self.shared.access.is_login_rejected)
     }
 
     /// Replaces the token and the reason that there is no valid one. Returns the previous reason.
@@ -209,8 +207,8 @@ impl Network {
         for connection in self.connections.values_mut() {
             connection.channel.set_credentials(credentials.clone());
         }
-        self.access.credentials = Some(credentials);
-        std::mem::replace(&mut self.access.token_failure, failure)
+        self.shared.access.credentials = Some(credentials);
+        std::mem::replace(&mut self.shared.access.token_failure, failure)
     }
 
     pub(crate) fn on_opened(&mut self, now: Now, conn: Conn) {
@@ -245,37 +243,25 @@ impl Network {
         conn: Conn,
         handle: impl FnOnce(&mut Connection, &mut Vec<Completed<Call>>),
     ) {
-        let mut all = self.connections.iter_mut();
-        if let Some((&key, it)) = all.find(|(_, it)| it.channel.conn() == Some(conn)) {
+        let mut all = self.connections.values_mut();
+        if let Some(it) = all.find(|it| it.channel.conn() == Some(conn)) {
             let mut completed = Vec::new();
             handle(it, &mut completed);
-            it.respond(
-                now,
-                key,
-                &mut completed,
-                &mut self.access,
-                &mut self.responses,
-            );
+            it.respond(now, completed, &mut self.shared);
         }
     }
 
     /// Closes dropped connections, sends the queued calls and expires overdue ones.
     pub(crate) fn poll<M: Machine>(&mut self, now: Now, fx: &mut Effects<M>) {
-        let mut completed = Vec::new();
         self.throttles.retain(|_, until| now.mono < *until);
-        self.connections.retain(|&key, it| {
+        self.connections.retain(|_, it| {
             if it.is_dropped {
                 // The client closes it, so the failure says nothing about the listener.
                 it.was_opened = false;
+                let mut completed = Vec::new();
                 it.channel
                     .fail(now, Failure::Disconnected, fx, &mut completed);
-                it.respond(
-                    now,
-                    key,
-                    &mut completed,
-                    &mut self.access,
-                    &mut self.responses,
-                );
+                it.respond(now, completed, &mut self.shared);
             }
             !it.is_dropped
         });
@@ -283,30 +269,36 @@ impl Network {
             self.timer.on_started(now.mono, call.id);
             self.enqueue(now, node, lane, call);
         }
-        for (&key, it) in &mut self.connections {
+        for it in self.connections.values_mut() {
+            it.expire(now.mono, &mut self.shared);
+            let mut completed = Vec::new();
             let would_connect = it.channel.conn().is_none() && !it.channel.is_empty();
-            if would_connect && self.access.token_failure.is_some() {
+            if would_connect && self.shared.access.token_failure.is_some() {
                 it.channel
                     .fail(now, Failure::LoginRejected, fx, &mut completed);
             }
-            it.channel.poll(now, &mut self.ids, fx, &mut completed);
-            it.respond(
-                now,
-                key,
-                &mut completed,
-                &mut self.access,
-                &mut self.responses,
-            );
+            // The end of a check can queue further calls, which the next round sends.
+            loop {
+                it.channel.poll(now, &mut self.ids, fx, &mut completed);
+                let is_last = completed.is_empty();
+                it.respond(now, std::mem::take(&mut completed), &mut self.shared);
+                if is_last {
+                    break;
+                }
+            }
+        }
+        if let Some(warning) = self.shared.identity.warning.take() {
+            fx.note(Level::Warn, warning);
         }
     }
 
     fn enqueue(&mut self, now: Now, node: i32, lane: Lane, call: Call) {
-        let Some(to) = self.nodes.get(&node) else {
+        let Some(to) = self.shared.nodes.get(&node) else {
             let why = format!("broker {node} is not in the cluster's metadata");
             return self.reject(node, lane, &call, Error::new(ErrorKind::Network, why));
         };
         let is_in_use = |it: &Connection| it.channel.conn().is_some() || !it.channel.is_empty();
-        if let Some(error) = self.access.denial(now.mono, node)
+        if let Some(error) = self.shared.access.denial(now.mono, node)
             && !self.connections.get(&(node, lane)).is_some_and(is_in_use)
         {
             return self.reject(node, lane, &call, error.clone());
@@ -317,33 +309,18 @@ impl Network {
                 client_id: self.client_id.clone(),
                 software_version: env!("CARGO_PKG_VERSION").into(),
                 pipelined: true,
-                transport: self.access.transport,
-                login: self.access.credentials.clone(),
+                transport: self.shared.access.transport,
+                login: self.shared.access.credentials.clone(),
             };
-            Connection {
-                channel: Channel::new(settings, self.rng.child(call.id)),
-                active_at: now.mono,
-                is_dropped: false,
-                was_opened: false,
-            }
+            let channel = Channel::new(settings, self.rng.child(call.id));
+            Connection::new(node, lane, channel, now.mono)
         });
-        if it.channel.is_empty() {
-            it.active_at = it.active_at.max(now.mono);
-        }
-        let (key, mut completed) = ((node, lane), Vec::new());
-        it.channel.call(now, call, &mut completed);
-        it.respond(
-            now,
-            key,
-            &mut completed,
-            &mut self.access,
-            &mut self.responses,
-        );
+        it.call(now, call, &mut self.shared);
     }
 
     /// Fails a call without sending it.
     fn reject(&mut self, node: i32, lane: Lane, call: &Call, error: Error) {
-        self.responses.push_back(Response {
+        self.shared.responses.push_back(Response {
             id: call.id,
             node,
             lane,
@@ -354,59 +331,10 @@ impl Network {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        if !self.responses.is_empty() {
+        if !self.shared.responses.is_empty() {
             return Some(Time::ZERO);
         }
         let channels = self.connections.values();
-        channels.filter_map(|it| it.channel.deadline()).min()
-    }
-}
-
-impl Connection {
-    /// Turns completed calls into responses.
-    fn respond(
-        &mut self,
-        now: Now,
-        (node, lane): (i32, Lane),
-        completed: &mut Vec<Completed<Call>>,
-        access: &mut Access,
-        responses: &mut VecDeque<Response>,
-    ) {
-        for Completed {
-            call,
-            result,
-            was_sent,
-        } in completed.drain(..)
-        {
-            let key = call.request.key();
-            access.has_response |= result.is_ok();
-            let throttle_ms = result.as_ref().ok().and_then(|it| call.throttle_ms(&it.1));
-            let body = result.map(|(version, bytes)| Body {
-                node,
-                key,
-                version,
-                bytes,
-            });
-            let body = body.map_err(|failure| {
-                let failed = Failed {
-                    node,
-                    channel: &self.channel,
-                    call: &call,
-                    failure,
-                    was_opened: self.was_opened,
-                    was_sent,
-                };
-                access.on_failure(now.mono, &failed).unknown_if(was_sent)
-            });
-            responses.push_back(Response {
-                id: call.id,
-                node,
-                lane,
-                key,
-                body,
-                throttle_ms: throttle_ms.unwrap_or(0),
-            });
-        }
-        self.was_opened &= self.channel.conn().is_some();
+        channels.filter_map(Connection::deadline).min()
     }
 }

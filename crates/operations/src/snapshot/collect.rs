@@ -148,11 +148,6 @@ impl Snapshot {
         self.cluster_id = cluster.cluster_id;
         for it in cluster.brokers {
             let state = match probes.remove(&it.id) {
-                Some(Ok(found)) if found.cluster_id != self.cluster_id => {
-                    let (host, port, other) = (&it.host, it.port, found.cluster_id);
-                    let why = format!("{host}:{port} belongs to another cluster, {other}");
-                    BrokerState::Unreachable(Error::new(ErrorKind::Network, why))
-                }
                 Some(Err(error)) => BrokerState::Unreachable(without_repetition(error, it.id)),
                 _ => BrokerState::Up,
             };
