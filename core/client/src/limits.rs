@@ -67,6 +67,25 @@ pub const MAX_CONCURRENCY: usize = 10_000;
 /// that are not busy.
 pub const LOOKAHEAD_PER_HANDLER: usize = 8;
 
+/// It starts at most this many records of a partition after the first that is not done, or 100 per
+/// handler if that is more. They are not committed, so they bound the repeats after a restart.
+pub const MAX_AHEAD_OF_COMMIT: usize = 10_000;
+
+/// It looks further ahead behind a record that has waited for half of the drain timeout, and at least
+/// this long.
+pub const MIN_SLOW_KEY_MS: i64 = 1_000;
+
+/// It stops fetching a partition whose handlers have this many fetches waiting.
+pub const MAX_PREFETCHED_CHUNKS: usize = 64;
+
+/// How long the backlog of slow partitions may keep idle handlers from the records of others, before
+/// the consumer drops a part of it.
+pub const EVICTION_DELAY_MS: i64 = 250;
+
+/// After the drain timeout, a stop waits this long for the running handlers, or for
+/// `max.poll.interval.ms` if that is shorter.
+pub const STOP_GRACE_MS: i64 = 10_000;
+
 /// The doubling delay between the attempts of a handler stops growing here.
 pub const MAX_HANDLER_BACKOFF_MS: i64 = 30_000;
 

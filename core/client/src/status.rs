@@ -28,7 +28,8 @@ pub struct PartitionStatus {
     pub buffered_records: usize,
     /// The offset of the next record that the consumer returns.
     pub position: Option<i64>,
-    /// The number of offsets between the position and the last readable offset.
+    /// The number of offsets between the position and the last readable offset. During concurrent
+    /// processing, it counts from the first record that is not done.
     pub lag: Option<i64>,
     /// The reason the partition is waiting, if it is.
     pub waiting: Option<String>,

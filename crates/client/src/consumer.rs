@@ -1,5 +1,7 @@
 //! The consumer.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -416,7 +418,13 @@ impl Consumer {
     }
 
     pub fn end_rebalance(&self) -> Result<(), Error> {
-        self.change(core::Consumer::finish)
+        self.change(core::Consumer::finish_rebalance)
+    }
+
+    /// The offsets of the markers and aborted records that polls have passed since the last call,
+    /// after the last record of each partition.
+    pub fn take_skipped(&self) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
+        self.with(|it| Ok(it.take_skipped()))
     }
 }
 

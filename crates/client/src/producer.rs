@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ottla_client_core::{Batch, Error, ErrorKind, Metrics, Outgoing, Role, Status};
+use ottla_client_core::{Batch, Error, ErrorKind, Metrics, Outgoing, Queued, Role, Status};
 
 use crate::admin::Admin;
 use crate::builder::Builder;
@@ -129,6 +129,39 @@ impl Producer {
         })
     }
 
+    /// Like `offer`, but accepts all records or none. The broker stores those of one partition
+    /// together or not at all, so they must fit into one batch of the topic's `max.message.bytes`.
+    pub fn offer_together(
+        &self,
+        topic: &str,
+        records: &[Outgoing<'_>],
+    ) -> Result<Option<Vec<Delivery>>, Error> {
+        self.0
+            .with(|state| self.append_together(state, topic, records))
+    }
+
+    /// Like `offer_together`, but waits for up to `max.block.ms`. The records take their place in
+    /// the topic's order only when the producer accepts them.
+    pub async fn send_together(
+        &self,
+        topic: &str,
+        records: &[Outgoing<'_>],
+    ) -> Result<Vec<Delivery>, Error> {
+        let what = format!("send to topic {topic}");
+        let append = |state: &mut State| self.append_together(state, topic, records);
+        self.0.within(self.max_block(), &what, append).await
+    }
+
+    fn append_together(
+        &self,
+        state: &mut State,
+        topic: &str,
+        records: &[Outgoing<'_>],
+    ) -> Result<Option<Vec<Delivery>>, Error> {
+        let queued = state.offer_together(topic, records)?;
+        Ok(queued.map(|all| all.into_iter().map(|it| self.delivery(state, it)).collect()))
+    }
+
     /// The error for a record that [`Producer::offer`] did not accept.
     pub fn full(&self, topic: &str) -> Error {
         let cause = self
@@ -149,13 +182,13 @@ impl Producer {
         record: &Outgoing<'_>,
     ) -> Result<Option<Delivery>, Error> {
         let queued = state.offer(topic, record)?;
-        Ok(queued.map(|it| {
-            Delivery::new(
-                Arc::clone(&self.0),
-                state.completion(it.batch).clone(),
-                it.index,
-            )
-        }))
+        Ok(queued.map(|it| self.delivery(state, it)))
+    }
+
+    #[inline]
+    fn delivery(&self, state: &mut State, queued: Queued) -> Delivery {
+        let completion = state.completion(queued.batch).clone();
+        Delivery::new(Arc::clone(&self.0), completion, queued.index)
     }
 
     /// Waits until every record sent so far has its result. Fails if any record has failed whose

@@ -26,6 +26,19 @@ pub struct Slice {
     pub count: u32,
 }
 
+/// Consecutive markers and aborted records.
+#[napi(object)]
+pub struct Skipped {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The first offset.
+    pub start: i64,
+    /// The offset after the last.
+    pub end: i64,
+}
+
 /// The result of a poll.
 #[napi(object, object_from_js = false)]
 #[derive(Default)]
@@ -311,6 +324,19 @@ impl Consumer {
     #[napi]
     pub fn listen_for_generations(&self) -> napi::Result<()> {
         self.handle.client()?.listen_for_generations().map_err(js)
+    }
+
+    /// What `take` has passed after the last record of each partition.
+    #[napi]
+    pub fn take_skipped(&self) -> napi::Result<Vec<Skipped>> {
+        let all = self.handle.client()?.take_skipped().map_err(js)?;
+        let all = all.into_iter().map(|(id, offsets)| Skipped {
+            topic: id.topic.to_string(),
+            partition: id.partition,
+            start: offsets.start,
+            end: offsets.end,
+        });
+        Ok(all.collect())
     }
 
     /// Resolves to the start and the end of a partition.

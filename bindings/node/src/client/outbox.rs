@@ -48,8 +48,18 @@ struct Id {
     index: u32,
 }
 
+impl Id {
+    /// The ids of `count` records, starting with this one.
+    fn run(self, count: usize) -> impl Iterator<Item = Id> {
+        let indexes = (self.index..).take(count);
+        indexes.map(move |index| Id { index, ..self })
+    }
+}
+
+/// One record, or several that are sent together.
 struct Queued {
     id: Id,
+    count: usize,
     bytes: Box<[u8]>,
     now_ms: i64,
     since: Instant,
@@ -77,6 +87,12 @@ impl Finished {
             self.errors.push(error.clone());
         }
         self.push(id, how, (self.errors.len() - 1) as f64);
+    }
+
+    fn reject(&mut self, first: Id, count: usize, error: &Error) {
+        for id in first.run(count) {
+            self.fail(id, REJECTED, error);
+        }
     }
 
     fn push(&mut self, id: Id, partition: f64, offset: f64) {
@@ -113,6 +129,7 @@ impl Outbox {
         producer: &Producer,
         topics: &[String],
         mut rest: &[u8],
+        together: bool,
     ) -> Result<bool, Error> {
         let (now_ms, since, queues) = (Producer::now_ms(), Instant::now(), self.queues.len());
         let mut id = Id {
@@ -120,6 +137,8 @@ impl Outbox {
             index: 0,
         };
         self.buffers += 1;
+        let mut records = Vec::new();
+        let mut start = rest;
         while !rest.is_empty() {
             let record = Staged::parse(&mut rest).filter(|it| it.topic < topics.len());
             let record = record.ok_or_else(|| {
@@ -127,11 +146,16 @@ impl Outbox {
                 Error::new(ErrorKind::Broken, why).unknown_if(true)
             })?;
             let topic = &topics[record.topic];
-            if self.queues.contains_key(topic) || !self.offer(producer, topic, id, &record, now_ms)
+            records.push(record);
+            if together && !rest.is_empty() {
+                continue;
+            }
+            if self.queues.contains_key(topic) || !self.offer(producer, topic, id, &records, now_ms)
             {
                 let queued = Queued {
                     id,
-                    bytes: record.bytes.into(),
+                    count: records.len(),
+                    bytes: start[..start.len() - rest.len()].into(),
                     now_ms,
                     since,
                 };
@@ -139,30 +163,43 @@ impl Outbox {
                 let queue = self.queues.entry(topic.clone()).or_default();
                 queue.push_back(queued);
             }
-            id.index += 1;
+            id.index += records.len() as u32;
+            records.clear();
+            start = rest;
         }
         Ok(self.watch.is_none() || queues < self.queues.len())
     }
 
-    /// Returns false if the record has to wait.
+    /// Offers records together. Returns false if they have to wait.
     #[inline]
     fn offer(
         &mut self,
         producer: &Producer,
         topic: &str,
-        id: Id,
-        record: &Staged<'_>,
+        first: Id,
+        records: &[Staged<'_>],
         now_ms: i64,
     ) -> bool {
-        match producer.offer(topic, &record.outgoing(now_ms)) {
-            Ok(Some(delivery)) => {
-                let batch = self.in_flight.entry(delivery.batch()).or_default();
-                batch.push_back((id, delivery));
-            }
-            Ok(None) => return false,
-            Err(error) => self.finished.fail(id, REJECTED, &error),
+        let accepted = if let [record] = records {
+            let offered = producer.offer(topic, &record.outgoing(now_ms));
+            offered.map(|it| it.map(|delivery| self.follow(first, [delivery])))
+        } else {
+            let outgoing: Vec<_> = records.iter().map(|it| it.outgoing(now_ms)).collect();
+            let offered = producer.offer_together(topic, &outgoing);
+            offered.map(|it| it.map(|deliveries| self.follow(first, deliveries)))
+        };
+        if let Err(error) = &accepted {
+            self.finished.reject(first, records.len(), error);
         }
-        true
+        !matches!(accepted, Ok(None))
+    }
+
+    #[inline]
+    fn follow(&mut self, first: Id, deliveries: impl IntoIterator<Item = Delivery>) {
+        for (delivery, id) in deliveries.into_iter().zip(first.run(usize::MAX)) {
+            let batch = self.in_flight.entry(delivery.batch()).or_default();
+            batch.push_back((id, delivery));
+        }
     }
 
     /// Offers the queued records again and collects results. `waker` is woken when there is more.
@@ -214,13 +251,15 @@ impl Outbox {
         for (topic, mut queue) in queues {
             let mut expired = None;
             while let Some(head) = queue.front() {
-                let record = Staged::parse(&mut &*head.bytes).expect("it has been parsed before");
-                if !self.offer(producer, &topic, head.id, &record, head.now_ms) {
+                let mut rest = &*head.bytes;
+                let records: Vec<_> = std::iter::from_fn(|| Staged::parse(&mut rest)).collect();
+                assert_eq!(records.len(), head.count, "they have been parsed before");
+                if !self.offer(producer, &topic, head.id, &records, head.now_ms) {
                     if head.since.elapsed() < producer.max_block() {
                         break;
                     }
                     let error = expired.get_or_insert_with(|| timed_out(producer, &topic));
-                    self.finished.fail(head.id, REJECTED, error);
+                    self.finished.reject(head.id, head.count, error);
                 }
                 self.queued_bytes -= head.size();
                 queue.pop_front();
@@ -234,7 +273,7 @@ impl Outbox {
     /// Fails the records that the producer has not accepted.
     pub(super) fn discard_queued(&mut self, error: &Error) {
         for record in std::mem::take(&mut self.queues).into_values().flatten() {
-            self.finished.fail(record.id, REJECTED, error);
+            self.finished.reject(record.id, record.count, error);
         }
         self.queued_bytes = 0;
     }

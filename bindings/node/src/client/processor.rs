@@ -91,6 +91,21 @@ impl Processor {
         self.running()?.processor.fail(id as u64).map_err(js)
     }
 
+    /// Attempts the record of a failed job again, without using up a retry.
+    #[napi]
+    pub fn postpone(&self, id: i64) -> napi::Result<()> {
+        self.running()?.processor.postpone(id as u64).map_err(js)
+    }
+
+    /// Fails if the consumer reads the topic.
+    #[napi]
+    pub fn check_dead_letter_topic(&self, topic: String) -> napi::Result<()> {
+        self.running()?
+            .processor
+            .check_dead_letter_topic(&topic)
+            .map_err(js)
+    }
+
     /// Leaves the record of a job unfinished, and drains.
     #[napi]
     pub fn abandon(&self, id: i64) -> napi::Result<()> {

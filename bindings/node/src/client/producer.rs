@@ -56,11 +56,19 @@ impl Producer {
         Ok(Producer { handle, outbox })
     }
 
-    /// Sends the records of a buffer in the format of `staged.rs`.
+    /// Sends the records of a buffer in the format of `staged.rs`. If `together`, they have one
+    /// topic, and each partition stores all of its records or none.
     #[napi]
-    pub fn send(&self, topics: Vec<String>, staged: &[u8]) -> napi::Result<Progress> {
+    pub fn send(
+        &self,
+        topics: Vec<String>,
+        staged: &[u8],
+        together: bool,
+    ) -> napi::Result<Progress> {
         let (producer, mut outbox) = (self.handle.client()?, self.outbox.borrow_mut());
-        let is_unwatched = outbox.add(&producer, &topics, staged).map_err(js)?;
+        let is_unwatched = outbox
+            .add(&producer, &topics, staged, together)
+            .map_err(js)?;
         // A caller that sends in a loop keeps the wakeup from running, so its work is done here.
         if is_unwatched || self.handle.signal.is_pending() {
             outbox.advance(&producer, &self.handle.waker());

@@ -9,8 +9,6 @@ use ottla::client::{Outgoing, RecordHeader};
 /// A record that borrows from the buffer.
 pub(super) struct Staged<'a> {
     pub(super) topic: usize,
-    /// The encoded record.
-    pub(super) bytes: &'a [u8],
     timestamp: Option<i64>,
     partition: Option<i32>,
     key: Option<&'a [u8]>,
@@ -22,7 +20,6 @@ impl<'a> Staged<'a> {
     /// Removes the first record from `rest`. Returns `None` if it is malformed.
     #[inline]
     pub(super) fn parse(rest: &mut &'a [u8]) -> Option<Staged<'a>> {
-        let all = *rest;
         let timestamp = f64::from_le_bytes(array(rest)?) as i64;
         let (topic, partition, header_count) = (int(rest)?, int(rest)?, int(rest)?);
         let (key, value) = (field(rest)?, field(rest)?);
@@ -33,7 +30,6 @@ impl<'a> Staged<'a> {
         }
         Some(Staged {
             topic: topic.try_into().ok()?,
-            bytes: &all[..all.len() - rest.len()],
             timestamp: (0 <= timestamp).then_some(timestamp),
             partition: (0 <= partition).then_some(partition),
             key,

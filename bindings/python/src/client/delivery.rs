@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla::client;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
+use pyo3::types::PyList;
 
 use super::awaitable::{Awaitable, Step};
 use super::call::{Call, block};
@@ -16,6 +17,26 @@ use super::values::{duration, raised};
 pub struct Delivery {
     pub delivery: client::Delivery,
     pub runtime: Py<Runtime>,
+}
+
+/// Becomes a list of `Delivery` objects once the thread has the GIL.
+pub struct Deliveries {
+    pub deliveries: Vec<client::Delivery>,
+    pub runtime: Py<Runtime>,
+}
+
+impl<'py> IntoPyObject<'py> for Deliveries {
+    type Target = PyList;
+    type Output = Bound<'py, PyList>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
+        let all = self.deliveries.into_iter().map(|delivery| Delivery {
+            delivery,
+            runtime: self.runtime.clone_ref(py),
+        });
+        PyList::new(py, all)
+    }
 }
 
 impl Delivery {

@@ -56,6 +56,16 @@ impl<'a> Arguments<'a, '_> {
 }
 
 impl Record<'_> {
+    pub fn into_owned(self) -> Record<'static> {
+        Record {
+            key: self.key.map(|it| it.into_owned().into()),
+            value: self.value.map(|it| it.into_owned().into()),
+            headers: self.headers,
+            timestamp: self.timestamp,
+            partition: self.partition,
+        }
+    }
+
     /// The argument for [`Record::outgoing`].
     #[inline]
     pub fn headers(&self) -> Vec<RecordHeader<'_>> {

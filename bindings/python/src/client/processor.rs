@@ -74,6 +74,16 @@ impl Processor {
         self.processor.fail(job).map_err(raised)
     }
 
+    fn postpone(&self, job: u64) -> PyResult<()> {
+        self.processor.postpone(job).map_err(raised)
+    }
+
+    fn check_dead_letter_topic(&self, topic: &str) -> PyResult<()> {
+        self.processor
+            .check_dead_letter_topic(topic)
+            .map_err(raised)
+    }
+
     fn abandon(&self, job: u64) -> PyResult<()> {
         self.processor.abandon(job).map_err(raised)
     }

@@ -15,7 +15,7 @@ use super::arrow::ArrowRows;
 use super::awaitable::{Awaitable, RECORDS_PER_YIELD, Step};
 use super::call::{Call, block};
 use super::consumer::Consumer;
-use super::delivery::Delivery;
+use super::delivery::{Deliveries, Delivery};
 use super::outgoing::{Arguments, Record};
 use super::records::Batch;
 use super::reports::Reports;
@@ -183,6 +183,17 @@ type Fields<'py> = (
 );
 type Optional<'py> = Option<Bound<'py, PyAny>>;
 
+fn arguments<'a, 'py>(it: &'a Fields<'py>) -> Arguments<'a, 'py> {
+    Arguments {
+        topic: &it.0,
+        value: &it.1,
+        key: it.2.as_ref(),
+        headers: it.3.as_ref(),
+        timestamp: it.4.as_ref(),
+        partition: it.5.as_ref(),
+    }
+}
+
 #[pymethods]
 impl Producer {
     /// Like `send`, but raises a `KafkaError` of kind ``"full"`` instead of waiting.
@@ -218,15 +229,34 @@ impl Producer {
         it: Fields<'py>,
         waits: bool,
     ) -> PyResult<Delivery> {
-        let arguments = Arguments {
-            topic: &it.0,
-            value: &it.1,
-            key: it.2.as_ref(),
-            headers: it.3.as_ref(),
-            timestamp: it.4.as_ref(),
-            partition: it.5.as_ref(),
-        };
-        send_directly(slf, arguments, waits)
+        send_directly(slf, arguments(&it), waits)
+    }
+
+    /// Sends serialized records to one topic, so that a partition stores all of them or none.
+    fn _send_together(
+        slf: &Bound<'_, Self>,
+        topic: String,
+        all: Vec<Fields<'_>>,
+    ) -> PyResult<Call> {
+        let records = all
+            .iter()
+            .map(|it| Ok(arguments(it).record()?.into_owned()));
+        let records: Vec<Record<'static>> = records.collect::<PyResult<_>>()?;
+        let client = client_of(slf)?;
+        let runtime = with_started(slf, |it| Ok(it.runtime.clone_ref(slf.py())))?;
+        Ok(Call::new(async move {
+            let headers: Vec<_> = records.iter().map(Record::headers).collect();
+            let outgoing = records
+                .iter()
+                .zip(&headers)
+                .map(|(it, headers)| it.outgoing(headers));
+            let outgoing: Vec<_> = outgoing.collect();
+            let deliveries = client.send_together(&topic, &outgoing).await?;
+            Ok(Deliveries {
+                deliveries,
+                runtime,
+            })
+        }))
     }
 
     fn _start(

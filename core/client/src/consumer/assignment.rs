@@ -16,6 +16,7 @@ use ottla_machine::{Switch, Time, plant};
 use ottla_protocol::Uuid;
 use slab::Slab;
 
+use super::drop_in::DropIn;
 use super::records::{Chunk, Slice, Stamps};
 use crate::backoff::Backoff;
 use crate::error::{Error, ErrorKind};
@@ -66,6 +67,10 @@ pub(super) struct Partition {
     pub(super) has_error: bool,
     /// Whether it has not been fetched since its position changed or it was resumed.
     pub(super) is_new: bool,
+    /// Whether fetches leave it out, so that its backlog does not fill the buffer.
+    pub(super) is_withheld: bool,
+    /// Whether it has not been fetched since it was withheld.
+    pub(super) was_withheld: bool,
     /// The follower to fetch from, and until when (KIP-392).
     pub(super) replica: Option<(i32, Time)>,
     /// Since when the position has had a newer leader epoch than the metadata.
@@ -75,7 +80,15 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) fn is_fetchable(&self) -> bool {
-        self.start.is_none() && !self.is_paused && !self.is_revoked && !self.has_error
+        let is_stopped = self.is_paused || self.is_revoked || self.has_error || self.is_withheld;
+        self.start.is_none() && !is_stopped
+    }
+
+    /// Whether the position has moved since the assignment, and is not committed.
+    pub(super) fn has_uncommitted_position(&self) -> bool {
+        let offset = |at: Option<Offset>| at.map(|it| it.offset);
+        let position = offset(self.position);
+        position.is_some() && position != self.committed && position != offset(self.origin)
     }
 
     /// Ends the lookup.
@@ -118,6 +131,14 @@ impl Partition {
     }
 }
 
+/// The prefetched records of one partition.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    pub(super) records: usize,
+    pub(super) chunks: usize,
+    pub(super) bytes: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Assignment {
     pub(super) partitions: Slab<Partition>,
@@ -142,8 +163,8 @@ pub(super) struct Assignment {
     pub(super) switch: Switch,
     /// Whether the application marks each record as done.
     pub(super) marks_records: bool,
-    /// Whether a rebalance that assigns nothing is announced too.
-    pub(super) announces_empty: bool,
+    /// Only for the consumer of a drop-in module.
+    pub(super) drop_in: Option<DropIn>,
     /// The counters of records and partitions.
     pub(super) metrics: Metrics,
     clock: u64,
@@ -185,6 +206,8 @@ impl Assignment {
             release_after: None,
             has_error: false,
             is_new: false,
+            is_withheld: false,
+            was_withheld: false,
             replica: None,
             ahead_since: None,
             backoff: Backoff::default(),
@@ -212,6 +235,16 @@ impl Assignment {
         removed.into_iter().map(|(id, _)| id).collect()
     }
 
+    /// Removes partitions that move to another member, and returns them.
+    pub(super) fn give_up(&mut self, matches: impl Fn(&Partition) -> bool) -> Vec<TopicPartition> {
+        // A drop-in module finishes records when it returns them, so it has none in hand.
+        if self.drop_in.is_some() {
+            let mut all = self.partitions.iter().map(|(_, it)| it);
+            self.has_lost_records |= all.any(|it| matches(it) && it.has_uncommitted_position());
+        }
+        self.remove(matches)
+    }
+
     /// Stops returning the records of partitions that have to be given up.
     pub(super) fn revoke(&mut self, matches: impl Fn(&TopicPartition) -> bool) {
         let is_new = |it: &Partition| !it.is_revoked && matches(&it.id);
@@ -227,7 +260,7 @@ impl Assignment {
     /// Removes all partitions without a commit. Returns how many there were.
     pub(super) fn lose_all(&mut self) -> usize {
         self.has_lost_records |= !self.in_hand.is_empty();
-        let lost = self.remove(|_| true);
+        let lost = self.give_up(|_| true);
         let count = lost.len();
         self.metrics.partitions_lost += count as u64;
         self.announce(lost, Rebalance::Lost);
@@ -237,7 +270,7 @@ impl Assignment {
     /// Announces the result of a rebalance of the whole group.
     pub(super) fn announce_generation(&mut self, added: Vec<TopicPartition>) {
         match &mut self.events {
-            Some(events) if added.is_empty() && self.announces_empty => {
+            Some(events) if added.is_empty() && self.drop_in.is_some() => {
                 events.push_back(Rebalance::Assigned(added))
             }
             _ => self.announce(added, Rebalance::Assigned),
@@ -313,13 +346,18 @@ impl Assignment {
             .is_some_and(|events| !events.is_empty())
     }
 
-    /// The number of prefetched records, by slot.
-    pub(super) fn buffered_records(&self) -> BTreeMap<usize, usize> {
-        let mut counts = BTreeMap::new();
+    /// The prefetched records, by slot.
+    pub(super) fn backlogs(&self) -> BTreeMap<usize, Backlog> {
+        let mut backlogs = BTreeMap::<usize, Backlog>::new();
         for (slot, item) in &self.ready {
-            *counts.entry(*slot).or_default() += item.as_ref().map_or(0, |it| it.range.len());
+            let backlog = backlogs.entry(*slot).or_default();
+            if let Ok(slice) = item {
+                backlog.records += slice.range.len();
+                backlog.chunks += 1;
+                backlog.bytes += slice.weight();
+            }
         }
-        counts
+        backlogs
     }
 
     /// Marks the records in hand as processed.
@@ -341,6 +379,7 @@ impl Assignment {
     pub(super) fn take(&mut self, most: usize) -> Result<(), Error> {
         let mut left = most;
         while 0 < left
+            && self.choose_chunk(left < most)
             && let Some((slot, item)) = self.ready.front_mut()
         {
             let (slot, partition) = (*slot, &mut self.partitions[*slot]);
@@ -372,6 +411,10 @@ impl Assignment {
             }
             left -= taken.range.len();
             self.buffered_bytes -= taken.weight();
+            if let Some(drop_in) = &mut self.drop_in {
+                let from = partition.position.unwrap_or(taken.chunk.next);
+                drop_in.on_taken(slot, from.offset, &taken);
+            }
             partition.position = Some(taken.chunk.position_at(taken.range.end));
             plant!(self.switch, "client-commits-records-in-hand" => partition.finished = partition.position);
             self.has_returned_records |= left < most;
@@ -390,20 +433,55 @@ impl Assignment {
         Ok(())
     }
 
-    /// Like `take`, from the first prefetched chunk whose partition has a `quota`. Returns whether
-    /// there was one.
-    pub(super) fn take_within(
-        &mut self,
-        quota: impl Fn(&Partition) -> usize,
-    ) -> Result<bool, Error> {
-        let quota = |slot: usize| quota(&self.partitions[slot]);
-        let Some(at) = self.ready.iter().position(|(slot, _)| 0 < quota(*slot)) else {
-            return Ok(false);
+    /// Moves the chunk to take next to the front. Returns false if the poll has to end.
+    #[inline]
+    fn choose_chunk(&mut self, has_records: bool) -> bool {
+        let Some(drop_in) = &mut self.drop_in else {
+            return true;
         };
-        let (slot, item) = self.ready.remove(at).expect("the chunk was found");
-        let most = quota(slot).min(item.as_ref().map_or(0, |it| it.range.len()));
-        self.ready.push_front((slot, item));
-        self.take(most.max(1)).map(|()| true)
+        let Some(at) = self.ready.iter().position(|it| drop_in.has_turn(it.0)) else {
+            drop_in.start_round();
+            return !has_records;
+        };
+        self.move_to_front(at);
+        true
+    }
+
+    fn move_to_front(&mut self, at: usize) {
+        let item = self.ready.remove(at).expect("the chunk was found");
+        self.ready.push_front(item);
+    }
+
+    /// The first prefetched chunk or error that has a `quota`, as its index and that quota.
+    /// `quota` gets `None` for an error, and must be 0 for all of a partition's chunks or for none.
+    pub(super) fn find_within(
+        &self,
+        quota: impl Fn(&Partition, Option<&Slice>) -> usize,
+    ) -> Option<(usize, usize)> {
+        let mut all = self.ready.iter().enumerate();
+        all.find_map(|(at, (slot, item))| {
+            let most = quota(&self.partitions[*slot], item.as_ref().ok());
+            (0 < most).then_some((at, most))
+        })
+    }
+
+    /// Like `take`, for a result of `find_within`.
+    pub(super) fn take_found(&mut self, at: usize, most: usize) -> Result<(), Error> {
+        self.move_to_front(at);
+        if let Some((slot, Ok(slice))) = self.ready.front()
+            && slice.range.is_empty()
+        {
+            // `take` would continue with the next chunk, whose partition may have no quota.
+            let partition = &mut self.partitions[*slot];
+            partition.position = Some(slice.chunk.next);
+            if self.has_returned_records {
+                partition.finished = partition.position;
+            }
+            self.buffered_bytes -= slice.weight();
+            self.ready.pop_front();
+            return Ok(());
+        }
+        self.take(most)
     }
 
     /// Returns `unread`, which are the last records in hand, so that they are taken again.

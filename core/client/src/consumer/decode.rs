@@ -34,6 +34,8 @@ pub(crate) struct Decode {
     pub(super) rotation: usize,
     pub(super) read_committed: bool,
     pub(super) check_crcs: bool,
+    /// Whether a chunk may wait for much longer than the others of its response.
+    pub(super) copies: bool,
     pub(super) switch: Switch,
 }
 
@@ -125,6 +127,9 @@ impl Decode {
             &[]
         };
         let mut indexer = Indexer::new(bytes, wanted.from, self.check_crcs, self.switch);
+        if self.copies {
+            indexer.copy_records();
+        }
         if self.read_committed {
             let aborted = data.aborted_transactions.iter().flatten();
             indexer.hide(aborted.map(|it| (it.first_offset, it.producer_id)));

@@ -7,7 +7,8 @@
 //! | Fetching | the request fails, or it only waits while a new partition is ready | Idle; the next fetch is a full one |
 //! | Decoding | the job has finished | Idle |
 //!
-//! Half of `buffer.memory` is for buffered records. The brokers share the other half.
+//! Half of `buffer.memory` is for buffered records. The brokers share the other half. During
+//! concurrent processing, each gets a quarter, and the scheduler's records get the rest.
 
 use std::collections::BTreeMap;
 
@@ -54,6 +55,8 @@ struct Session {
     cached: BTreeMap<TopicPartition, (Uuid, FetchPartition)>,
     /// The size of chunks relative to their batches, which is above 1 for compressed records.
     expansion: usize,
+    /// The bytes that the response may add to the buffer.
+    share: usize,
     fetches: usize,
     backoff: Backoff,
 }
@@ -64,11 +67,21 @@ pub(super) struct Fetcher {
     jobs: Vec<Decode>,
     /// Whether fetching has stopped until the application takes records.
     pub(super) is_starved: bool,
+    /// Whether the records are for concurrent processing.
+    pub(super) feeds_handlers: bool,
+    /// Fetching stops while the buffer has this many bytes.
+    pub(super) limit: usize,
     /// The time of the last turn.
     now: Time,
 }
 
 impl Fetcher {
+    /// Divides `buffer.memory` for this turn.
+    pub(super) fn set_limit(&mut self, cx: &Context<'_>, feeds_handlers: bool) {
+        self.feeds_handlers = feeds_handlers;
+        self.limit = cx.config.buffer_memory / if feeds_handlers { 4 } else { 2 };
+    }
+
     /// The reason fetches from a broker fail, if they do.
     pub(super) fn failure(&self, node: i32) -> Option<String> {
         self.sessions.get(&node)?.backoff.reason()
@@ -87,7 +100,7 @@ impl Fetcher {
         assignment: &mut Assignment,
     ) -> Vec<Decode> {
         self.now = cx.now;
-        self.is_starved = cx.config.buffer_memory / 2 <= assignment.buffered_bytes;
+        self.is_starved = self.limit <= assignment.buffered_bytes;
         let mut plans: BTreeMap<i32, Vec<(usize, Leader)>> = BTreeMap::new();
         for (slot, partition) in assignment
             .partitions
@@ -114,6 +127,7 @@ impl Fetcher {
                 (session.state, session.epoch) = (State::Idle, 0);
             }
             if matches!(session.state, State::Idle) && cx.is_due(session.backoff.until) {
+                session.share = share(cx, self.limit);
                 session.fetch(cx, assignment, node, &plan);
             }
         }
@@ -139,7 +153,8 @@ impl Fetcher {
                 self.jobs.push(Decode {
                     body: body.clone(),
                     wanted: std::mem::take(wanted),
-                    budget: share(cx),
+                    budget: session.share,
+                    copies: self.feeds_handlers,
                     rotation: session.fetches,
                     read_committed: cx.config.consumer.read_committed,
                     check_crcs: cx.config.consumer.check_crcs,
@@ -207,6 +222,7 @@ impl Session {
                 false,
                 may_wait && it.end.is_none_or(|end| end <= it.fetch.offset),
             );
+            it.was_withheld = false;
             entries.insert(it.id.clone(), (it.topic_id, entry));
             wanted.push(Wanted {
                 id: it.id.clone(),
@@ -273,7 +289,7 @@ impl Session {
         });
         self.cached = entries;
         let config = &cx.config.consumer;
-        let max_bytes = (share(cx) / (self.expansion + 1)).clamp(1, config.fetch_max_bytes) as i32;
+        let max_bytes = (self.share / (self.expansion + 1)).clamp(1, config.fetch_max_bytes) as i32;
         FetchRequest {
             max_wait_ms: config.fetch_max_wait_ms as i32,
             min_bytes: config.fetch_min_bytes.min(max_bytes),
@@ -309,9 +325,9 @@ impl Session {
 }
 
 /// The bytes that one broker's response may add to the buffer.
-fn share(cx: &Context<'_>) -> usize {
+fn share(cx: &Context<'_>, limit: usize) -> usize {
     let brokers = cx.cluster.network.brokers().count().max(1);
-    (cx.config.buffer_memory / 2 / brokers).max(1)
+    (limit / brokers).max(1)
 }
 
 /// The broker to fetch a partition from, and the partition's leader, if it can be fetched now.

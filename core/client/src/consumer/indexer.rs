@@ -41,6 +41,11 @@ impl<'a> Indexer<'a> {
         }
     }
 
+    /// Gives the chunk a buffer of its own, so that it does not keep the whole response alive.
+    pub(super) fn copy_records(&mut self) {
+        self.copy = Some(Vec::with_capacity(self.wire.len()));
+    }
+
     /// Leaves out aborted transactions, given by their first offsets and producer ids.
     pub(super) fn hide(&mut self, aborted: impl Iterator<Item = (i64, i64)>) {
         self.upcoming = aborted.collect();

@@ -14,6 +14,7 @@ mod commits;
 mod committer;
 mod decode;
 mod discovery;
+mod drop_in;
 mod fetcher;
 mod group;
 mod heartbeats;
@@ -21,6 +22,7 @@ mod indexer;
 mod membership;
 mod modern;
 mod positions;
+mod prefetch;
 mod processing;
 mod rebalances;
 mod records;
@@ -31,8 +33,10 @@ mod survey;
 mod topic_errors;
 mod turn;
 mod unknown_topic;
+mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use ottla_machine::{CollectBTree, Rng, Time};
 
@@ -55,8 +59,10 @@ use fetcher::Fetcher;
 use group::Group;
 use membership::Subscription;
 use positions::Positions;
+use prefetch::Prefetch;
 use scheduler::Scheduler;
 use topic_errors::TopicErrors;
+use watchdog::Watchdog;
 
 /// What a poll returns.
 #[derive(Clone, Debug)]
@@ -83,6 +89,8 @@ pub struct Consumer {
     is_unsubscribing: bool,
     discovery: Discovery,
     scheduler: Scheduler,
+    prefetch: Prefetch,
+    watchdog: Watchdog,
     /// Since when revoked partitions have been waiting for marks or handlers.
     draining_since: Option<Time>,
     instance_id: Option<String>,
@@ -104,8 +112,8 @@ pub struct Consumer {
     /// Whether a turn is waiting for the application's next poll.
     awaits_poll: bool,
     topic_errors: TopicErrors,
-    /// Fetching resumes when the buffer is below this size.
-    resume_bytes: usize,
+    /// `max.partition.fetch.bytes`.
+    partition_max_bytes: usize,
     /// The error of every call, once the consumer is closing or has been fenced.
     closed: Option<Error>,
     /// The last commit before `close` leaves the group.
@@ -125,6 +133,8 @@ impl Consumer {
             is_unsubscribing: false,
             discovery: Discovery::default(),
             scheduler: Scheduler::new(config),
+            prefetch: Prefetch::default(),
+            watchdog: Watchdog::default(),
             draining_since: None,
             positions: Positions::default(),
             fetcher: Fetcher::default(),
@@ -142,7 +152,7 @@ impl Consumer {
             withholds_commits: false,
             awaits_poll: false,
             topic_errors: TopicErrors::default(),
-            resume_bytes: config.buffer_memory / 2,
+            partition_max_bytes: consumer.partition_max_bytes as usize,
             closed: None,
             closes_after: None,
             wants_turn: false,
@@ -329,7 +339,14 @@ impl Consumer {
 
     #[inline]
     fn resumes_fetching(&self) -> bool {
-        self.fetcher.is_starved && self.assignment.buffered_bytes < self.resume_bytes
+        self.fetcher.is_starved && self.assignment.buffered_bytes < self.fetcher.limit
+    }
+
+    /// Takes the markers and aborted records that the polls of a drop-in module have passed, after
+    /// the last record of each partition.
+    pub fn take_skipped(&mut self) -> BTreeMap<TopicPartition, Range<i64>> {
+        let drop_in = self.assignment.drop_in.as_mut();
+        drop_in.map_or_else(BTreeMap::new, |it| std::mem::take(&mut it.skipped))
     }
 
     /// Tells the consumer that the application is making progress with the records in hand, which

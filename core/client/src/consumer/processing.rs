@@ -12,6 +12,7 @@ use super::Consumer;
 use super::assignment::Rebalance;
 use super::records::ConsumerRecord;
 use super::scheduler::{Job, Processing};
+use super::watchdog::Watchdog;
 use crate::error::Error;
 use crate::offsets::Start;
 
@@ -22,7 +23,7 @@ pub enum Dispatch {
     Job(Job),
     /// Handle this change. A revocation comes after the handlers of its partitions have ended.
     Rebalance(Rebalance),
-    /// End the processing: it was stopped, and no handler is running.
+    /// End the processing: it was stopped, and its handlers have ended or have taken too long.
     Drained,
 }
 
@@ -47,6 +48,7 @@ impl Consumer {
             return;
         }
         self.scheduler.end();
+        self.watchdog = Watchdog::default();
         self.assignment.marks_records = self.scheduler.marks_otherwise;
         let partitions = self.assignment.partitions.iter().map(|(_, it)| it);
         let firsts: BTreeMap<_, _> = partitions
@@ -96,6 +98,20 @@ impl Consumer {
         Ok(job.or(is_drained.then_some(Dispatch::Drained)))
     }
 
+    /// Whether the processing should end without waiting for its running handlers.
+    pub fn has_overdue_handlers(&self) -> bool {
+        self.watchdog.is_overdue
+    }
+
+    /// Stops the processing and fails, once, if hung handlers keep the consumer out of its group.
+    pub fn check_handlers(&mut self) -> Result<(), Error> {
+        let Some(error) = self.watchdog.hang.take() else {
+            return Ok(());
+        };
+        self.stop_processing();
+        Err(error)
+    }
+
     /// Reports that the record of a job is done. Returns the next job for the same handler.
     pub fn complete_job(&mut self, id: u64) -> Option<Job> {
         let record = self.scheduler.complete(id)?;
@@ -124,6 +140,15 @@ impl Consumer {
         self.scheduler.fail(id)
     }
 
+    /// Reports that a job has failed because a dependency is unavailable. Its record is attempted
+    /// again after the backoff, without using up a retry.
+    pub fn postpone_job(&mut self, id: u64) {
+        self.assignment.metrics.handler_failures += 1;
+        self.has_polled = true;
+        self.wants_turn = true;
+        self.scheduler.postpone(id);
+    }
+
     /// Leaves the record of a job undone, and stops the processing.
     pub fn abandon_job(&mut self, id: u64) {
         self.wants_turn = true;
@@ -144,33 +169,61 @@ impl Consumer {
         }
     }
 
+    /// Whether a handler is free, and the consumer has nothing to give it. The consumer is then not
+    /// waiting for the application, even if the records of slow keys are.
+    pub(super) fn has_idle_handler(&self) -> bool {
+        self.scheduler.has_free_handler()
+            && !self.scheduler.can_start()
+            && !self.is_rebalancing()
+            && self.find_chunk().is_none()
+    }
+
+    fn find_chunk(&self) -> Option<(usize, usize)> {
+        (self.assignment).find_within(|it, slice| self.scheduler.quota(it.lease).of(slice))
+    }
+
+    /// Whether the application has to handle a change before it gets more records. A revocation
+    /// that waits for its handlers does not stop the other partitions.
+    fn awaits_callback(&self) -> bool {
+        let mut events = self.assignment.events.iter().flatten();
+        self.holds_event || events.any(|it| !matches!(it, Rebalance::Revoked(_)))
+    }
+
     /// Moves prefetched records to the scheduler while a handler would otherwise stay idle.
     fn feed(&mut self) {
-        let has_cut = self.scheduler.follow(&self.assignment, None);
-        self.wants_turn |= has_cut;
-        if !self.scheduler.has_running() && !self.holds_event {
+        let has_changed = self.scheduler.follow(&self.assignment, None);
+        self.wants_turn |= has_changed;
+        if self.scheduler.has_free_handler() && !self.holds_event {
             self.has_polled = true;
             self.wants_turn |= self.group.as_ref().is_some_and(|it| it.is_suspended);
         }
-        let mut result = Ok(true);
-        while result == Ok(true) && self.scheduler.wants_records() && !self.is_rebalancing() {
-            result = match self.assignment.error.take() {
-                Some(error) => Err(error),
-                None => (self.assignment).take_within(|it| self.scheduler.quota(it.lease)),
+        let buffered_bytes = self.assignment.buffered_bytes;
+        if let Err(error) = self.fill_scheduler() {
+            self.scheduler.failure = Some(error);
+            self.stop_processing();
+        }
+        let has_freed_chunk = self.assignment.buffered_bytes < buffered_bytes;
+        self.wants_turn |=
+            self.resumes_fetching() || has_freed_chunk && self.prefetch.is_withholding;
+    }
+
+    fn fill_scheduler(&mut self) -> Result<(), Error> {
+        while self.scheduler.wants_records() && !self.awaits_callback() {
+            self.assignment.error.take().map_or(Ok(()), Err)?;
+            let Some((at, most)) = self.find_chunk() else {
+                break;
             };
+            self.assignment.take_found(at, most)?;
             for (slot, slice) in self.assignment.in_hand.drain(..) {
                 let lease = self.assignment.partitions[slot].lease;
                 for index in slice.range {
                     let chunk = slice.chunk.clone();
-                    self.scheduler
-                        .add(ConsumerRecord { chunk, index }, slot, lease);
+                    // A record can wait for long, and must not keep its whole chunk in memory.
+                    let record = ConsumerRecord { chunk, index }.detached();
+                    self.scheduler.add(record, slot, lease);
                 }
             }
         }
-        self.wants_turn |= self.resumes_fetching();
-        if let Err(error) = result {
-            self.scheduler.failure = Some(error);
-            self.stop_processing();
-        }
+        Ok(())
     }
 }

@@ -7,14 +7,23 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::Consumer;
 use super::assignment::Rebalance;
+use super::drop_in::DropIn;
 use crate::error::Error;
 
 impl Consumer {
-    /// Like `listen_for_rebalances`. A rebalance of a classic group that assigns no partitions is
-    /// returned too, as other clients report it.
+    /// Like `listen_for_rebalances`, with the rules of the clients that the drop-in modules replace:
+    /// - A rebalance of a classic group that assigns no partitions is returned too.
+    /// - A poll returns about `max.partition.fetch.bytes` of a partition at most.
+    /// - Until the next poll, a commit fails if an uncommitted position has been given up.
     pub fn listen_for_generations(&mut self) {
         self.listen_for_rebalances();
-        self.assignment.announces_empty = true;
+        self.assignment.drop_in = Some(DropIn::new(self.partition_max_bytes));
+    }
+
+    /// Reports that the change from `take_rebalance` has been handled. It does not count as a poll.
+    pub fn finish_rebalance(&mut self) {
+        self.holds_event = false;
+        self.wants_turn |= std::mem::take(&mut self.awaits_poll);
     }
 
     /// Whether a change of the assignment is waiting for a poll.
@@ -23,7 +32,7 @@ impl Consumer {
         Ok(self.assignment.has_events())
     }
 
-    /// Takes the next change without polling. It is handled when the application calls `finish`.
+    /// Takes the next change without polling. `finish_rebalance` or a poll ends it.
     pub fn take_rebalance(&mut self) -> Option<Rebalance> {
         let event = self.next_event();
         self.holds_event |= event.is_some();

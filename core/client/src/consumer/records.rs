@@ -186,6 +186,29 @@ impl ConsumerRecord {
         ConsumerRecord { chunk, index: 0 }
     }
 
+    /// A copy that does not keep the buffer of its fetch alive.
+    pub(super) fn detached(&self) -> ConsumerRecord {
+        let mut entry = *self.entry();
+        let start = entry.start;
+        let rest = &self.chunk.data[start as usize..];
+        let mut records = RecordsIter::over(rest, 1);
+        let is_valid = records.next().is_some_and(|it| it.is_ok());
+        assert!(is_valid, "an indexed record can be parsed");
+        let len = rest.len() - records.remaining_bytes();
+        // A null key or value starts at 0.
+        entry.key.start = entry.key.start.saturating_sub(start);
+        entry.value.start = entry.value.start.saturating_sub(start);
+        entry.start = 0;
+        let chunk = Arc::new(Chunk {
+            partition: self.chunk.partition.clone(),
+            data: Bytes::copy_from_slice(&rest[..len]),
+            entries: vec![entry],
+            next: self.next_offset(),
+            stamps: self.chunk.stamps,
+        });
+        ConsumerRecord { chunk, index: 0 }
+    }
+
     /// The topic and partition.
     #[inline]
     pub fn topic_partition(&self) -> &TopicPartition {

@@ -8,6 +8,8 @@
 //! | running | its handler succeeds | removed |
 //! | running | its handler fails, with retries left | delayed |
 //! | delayed | its backoff has elapsed | runnable |
+//! | runnable | its partition is paused | parked |
+//! | parked | its partition is resumed | runnable |
 //! | not running | its partition's cutoff moves before it | removed, and still not done |
 //!
 //! A partition *drains* when it is revoked or processing stops. Its cutoff moves to after the last
@@ -16,19 +18,23 @@
 //! Invariants:
 //! - Lane order: a record starts only when the earlier records of its lane are done.
 //! - Suffix: a cutoff removes a record only together with all later ones that have not started.
+//! - Fair memory: a partition leaves a part of the budget to the others, and each may hold one record.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_machine::{Switch, Time, plant};
+use ottla_machine::{CollectBTree, Switch, Time, plant};
 use ottla_record::crc32c;
 use serde::Deserialize;
 
 use super::assignment::Assignment;
-use super::records::ConsumerRecord;
+use super::records::{Chunk, ConsumerRecord, Entry, Slice};
 use crate::config::Config;
 use crate::context::Context;
 use crate::error::Error;
-use crate::limits::{LOOKAHEAD_PER_HANDLER, MAX_CONCURRENCY, MAX_HANDLER_BACKOFF_MS};
+use crate::limits::{
+    LOOKAHEAD_PER_HANDLER, MAX_AHEAD_OF_COMMIT, MAX_CONCURRENCY, MAX_HANDLER_BACKOFF_MS,
+    MIN_SLOW_KEY_MS,
+};
 
 /// Which records are processed one after another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -56,7 +62,8 @@ pub struct Processing {
     /// The delay before the first retry. It doubles with each further one, up to 30 seconds.
     pub backoff_ms: u32,
     /// How long a revocation or a stop still starts the records that close the gaps between the
-    /// processed ones. After that, it waits only for the running handlers.
+    /// processed ones. After that, it waits only for the running handlers, and a stop does so for
+    /// at most 10 more seconds.
     pub drain_ms: u32,
 }
 
@@ -90,7 +97,11 @@ struct Held {
     lease: u64,
     /// A hash of what its order depends on. A collision only costs concurrency.
     lane: Option<u64>,
+    /// Its place among the records of its share.
+    number: usize,
     attempts: u32,
+    /// The attempts that do not count against the retries.
+    postponed: u32,
     is_running: bool,
 }
 
@@ -98,7 +109,13 @@ struct Held {
 #[derive(Debug, Default)]
 struct Share {
     slot: usize,
-    count: usize,
+    /// The ids of its held records.
+    ids: BTreeSet<u64>,
+    /// The number of records that it has ever held.
+    taken: usize,
+    bytes: usize,
+    /// The records that would be runnable, while the partition is paused.
+    parked: Option<BTreeSet<u64>>,
     /// The id after the last record that has started.
     started_below: u64,
     /// The id from which no record starts, once the partition drains.
@@ -121,6 +138,10 @@ pub(super) struct Scheduler {
     bytes: usize,
     budget: usize,
     next_id: u64,
+    /// The records with lower ids are slow: they have been held for half of the drain timeout.
+    slow_below: u64,
+    /// The next value of `slow_below`, and when it applies.
+    next_slow: Option<(u64, Time)>,
     /// The oldest held record, and when to warn that it is still not done.
     oldest: Option<(u64, Time)>,
     pub(super) is_stopping: bool,
@@ -131,9 +152,35 @@ pub(super) struct Scheduler {
     switch: Switch,
 }
 
+/// The memory of a held record, besides its data.
+const OVERHEAD: usize = size_of::<Held>() + size_of::<Chunk>() + size_of::<Entry>();
+
 fn weight(record: &ConsumerRecord) -> usize {
-    let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    len(record.key()) + len(record.value()) + size_of::<Held>()
+    record.chunk.data.len() + OVERHEAD
+}
+
+/// How much more a partition may hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Quota {
+    pub(super) records: usize,
+    bytes: usize,
+}
+
+impl Quota {
+    /// How many records to take from a chunk. It is 0 only if the quota has no records.
+    pub(super) fn of(self, slice: Option<&Slice>) -> usize {
+        let entries = slice.map_or(&[][..], Slice::entries);
+        let fits = |(index, it): &(usize, &Entry)| {
+            let before = (it.start - entries[0].start) as usize + index * OVERHEAD;
+            before < self.bytes
+        };
+        let fitting = entries
+            .iter()
+            .enumerate()
+            .take(self.records)
+            .take_while(fits);
+        fitting.count().max(1).min(self.records)
+    }
 }
 
 fn lane(order: Order, record: &ConsumerRecord) -> Option<u64> {
@@ -149,7 +196,7 @@ fn lane(order: Order, record: &ConsumerRecord) -> Option<u64> {
 impl Scheduler {
     pub(super) fn new(config: &Config) -> Scheduler {
         Scheduler {
-            budget: config.buffer_memory,
+            budget: config.buffer_memory / 2,
             marks_otherwise: config.consumer.marks_records,
             ..Scheduler::default()
         }
@@ -204,8 +251,26 @@ impl Scheduler {
         0 < self.running
     }
 
+    pub(super) fn has_free_handler(&self) -> bool {
+        0 < self.free_handlers()
+    }
+
+    /// The first record of a lease that is not done.
+    pub(super) fn oldest_of(&self, lease: u64) -> Option<&ConsumerRecord> {
+        let id = self.shares.get(&lease)?.ids.first()?;
+        Some(&self.held[id].record)
+    }
+
+    pub(super) fn drain_ms(&self) -> i64 {
+        self.settings.map_or(0, |it| it.drain_ms.into())
+    }
+
+    fn concurrency(&self) -> usize {
+        self.settings.map_or(0, |it| it.concurrency)
+    }
+
     fn free_handlers(&self) -> usize {
-        self.settings.map_or(0, |it| it.concurrency) - self.running
+        self.concurrency() - self.running
     }
 
     pub(super) fn can_start(&self) -> bool {
@@ -214,36 +279,76 @@ impl Scheduler {
 
     /// Whether a handler would stay idle without more records.
     pub(super) fn wants_records(&self) -> bool {
-        !self.is_stopping && self.runnable.len() < self.free_handlers() && self.bytes < self.budget
+        !self.is_stopping && self.runnable.len() < self.free_handlers()
     }
 
-    /// How many more records of a lease it may hold.
-    pub(super) fn quota(&self, lease: u64) -> usize {
-        let window = self.settings.map_or(0, |it| it.concurrency) * LOOKAHEAD_PER_HANDLER;
-        window.saturating_sub(self.shares.get(&lease).map_or(0, |it| it.count))
+    pub(super) fn quota(&self, lease: u64) -> Quota {
+        let window = self.concurrency() * LOOKAHEAD_PER_HANDLER;
+        let share = self.shares.get(&lease);
+        // A partition grows to three times the free space, so a slow one never takes all of it.
+        let free = self.budget.saturating_sub(self.bytes);
+        let bytes = (3 * free).saturating_sub(share.map_or(0, |it| it.bytes)) / 4;
+        let records = match share {
+            None => window,
+            Some(_) if bytes == 0 => 0,
+            Some(share) => {
+                let oldest = share.ids.first().expect("a share holds a record");
+                let ahead = share.taken - self.held[oldest].number;
+                let most_ahead = MAX_AHEAD_OF_COMMIT.max(100 * self.concurrency());
+                // The window keeps the gaps small enough for a drain to close them. Behind a slow
+                // key that fails anyway, so the other keys need not wait.
+                let passes_slow_key = *oldest < self.slow_below && self.bytes < self.budget / 2;
+                let most_held = match passes_slow_key {
+                    true => window.max(MAX_AHEAD_OF_COMMIT),
+                    false => window,
+                };
+                let room = most_held.saturating_sub(share.ids.len()).min(window);
+                room.min(most_ahead.saturating_sub(ahead))
+            }
+        };
+        Quota { records, bytes }
     }
 
+    /// Whether a lease can take at least half of a window of records.
+    pub(super) fn is_short(&self, lease: u64) -> bool {
+        let window = self.concurrency() * LOOKAHEAD_PER_HANDLER;
+        window / 2 <= self.quota(lease).records
+    }
+
+    /// Holds a record, which must have a buffer of its own.
     pub(super) fn add(&mut self, record: ConsumerRecord, slot: usize, lease: u64) {
         let id = self.next_id;
         self.next_id += 1;
         let lane = self.settings.and_then(|it| lane(it.order, &record));
         plant!(self.switch, "client-ignores-key-order" => let lane = None);
         let queue = lane.map(|it| self.lanes.entry(it).or_default());
-        if queue.as_ref().is_none_or(|it| it.is_empty()) {
-            self.runnable.insert(id);
-        }
+        let is_first = queue.as_ref().is_none_or(|it| it.is_empty());
         queue.into_iter().for_each(|it| it.push_back(id));
         let share = self.shares.entry(lease).or_default();
-        (share.slot, share.count) = (slot, share.count + 1);
+        share.slot = slot;
+        share.ids.insert(id);
+        share.taken += 1;
+        share.bytes += weight(&record);
         self.bytes += weight(&record);
         let held = Held {
             record,
             lease,
             lane,
+            number: share.taken - 1,
             attempts: 0,
+            postponed: 0,
             is_running: false,
         };
         self.held.insert(id, held);
+        if is_first {
+            self.make_runnable(id);
+        }
+    }
+
+    fn make_runnable(&mut self, id: u64) {
+        let share = self.shares.get_mut(&self.held[&id].lease);
+        let parked = share.expect("it has a share").parked.as_mut();
+        parked.unwrap_or(&mut self.runnable).insert(id);
     }
 
     /// Starts the oldest runnable record, which lets commits advance soonest.
@@ -253,7 +358,12 @@ impl Scheduler {
         }
         let id = self.runnable.pop_first()?;
         let held = self.held.get_mut(&id).expect("a runnable record is held");
-        (held.is_running, held.attempts) = (true, held.attempts.saturating_add(1));
+        if let Some(lane) = held.lane {
+            let first = self.lanes[&lane].front();
+            assert_eq!(first, Some(&id), "only the first record of a lane starts");
+        }
+        held.is_running = true;
+        held.attempts = held.attempts.saturating_add(1);
         self.running += 1;
         let share = self.shares.get_mut(&held.lease).expect("it has a share");
         share.started_below = share.started_below.max(id + 1);
@@ -279,17 +389,30 @@ impl Scheduler {
         let Some((held, settings)) = self.running(id).zip(self.settings) else {
             return true;
         };
-        if settings.retries < held.attempts {
+        if settings.retries < held.attempts.saturating_sub(held.postponed) {
             return false;
         }
+        self.delay(id);
+        true
+    }
+
+    fn delay(&mut self, id: u64) {
+        let held = self.held.get_mut(&id).expect("it is held");
         if self.shares[&held.lease].cutoff.is_some_and(|it| it <= id) {
             self.remove(id);
-            return true;
+            return;
         }
-        self.held.get_mut(&id).expect("it is held").is_running = false;
+        held.is_running = false;
         self.running -= 1;
         self.delayed.insert(id, None);
-        true
+    }
+
+    /// Like `fail`, without using up a retry.
+    pub(super) fn postpone(&mut self, id: u64) {
+        if let Some(held) = self.held.get_mut(&id).filter(|it| it.is_running) {
+            held.postponed = held.postponed.saturating_add(1);
+            self.delay(id);
+        }
     }
 
     /// Gives up on a running record, and on the later ones of its partition.
@@ -308,16 +431,20 @@ impl Scheduler {
         self.runnable.remove(&id);
         self.delayed.remove(&id);
         let share = self.shares.get_mut(&held.lease).expect("it has a share");
-        share.count -= 1;
-        if share.count == 0 {
+        share.ids.remove(&id);
+        share.bytes -= weight(&held.record);
+        if let Some(parked) = &mut share.parked {
+            parked.remove(&id);
+        }
+        if share.ids.is_empty() {
             self.shares.remove(&held.lease);
         }
         if let Some(lane) = held.lane {
             let queue = self.lanes.get_mut(&lane).expect("it has a lane");
             let at = queue.binary_search(&id).expect("it is in its lane");
             queue.remove(at);
-            match queue.front() {
-                Some(next) if at == 0 => _ = self.runnable.insert(*next),
+            match queue.front().copied() {
+                Some(next) if at == 0 => self.make_runnable(next),
                 Some(_) => {}
                 None => _ = self.lanes.remove(&lane),
             }
@@ -340,7 +467,25 @@ impl Scheduler {
         true
     }
 
-    /// Applies revocations, losses and a stop. Returns whether a cutoff has moved.
+    /// Parks the runnable records of paused partitions. Returns whether any partition has resumed.
+    fn follow_pauses(&mut self, assignment: &Assignment) -> bool {
+        let mut has_resumed = false;
+        for (lease, share) in &mut self.shares {
+            let partition = assignment.partitions.get(share.slot);
+            let is_paused = partition.is_some_and(|it| it.lease == *lease && it.is_paused);
+            if is_paused && share.parked.is_none() {
+                let own = self.runnable.extract_if(.., |id| share.ids.contains(id));
+                share.parked = Some(own.collect_btree());
+            } else if let Some(parked) = share.parked.take_if(|_| !is_paused) {
+                self.runnable.extend(parked);
+                has_resumed = true;
+            }
+        }
+        has_resumed
+    }
+
+    /// Applies pauses, revocations, losses and a stop. Returns whether a cutoff has moved or a
+    /// partition has resumed.
     pub(super) fn follow(&mut self, assignment: &Assignment, now: Option<Time>) -> bool {
         self.switch = assignment.switch;
         let cutoff = |(lease, share): (&u64, &Share)| {
@@ -353,12 +498,13 @@ impl Scheduler {
                 .filter(|it| it.lease == *lease)
             {
                 Some(it) if !it.is_revoked && !self.is_stopping => None,
-                Some(_) if !is_over => Some((*lease, share.started_below)),
+                Some(it) if !is_over && !it.is_paused => Some((*lease, share.started_below)),
                 _ => Some((*lease, 0)),
             }
         };
-        let mut has_moved = false;
-        for (lease, cutoff) in self.shares.iter().filter_map(cutoff).collect::<Vec<_>>() {
+        let cutoffs: Vec<_> = self.shares.iter().filter_map(cutoff).collect();
+        let mut has_moved = self.follow_pauses(assignment);
+        for (lease, cutoff) in cutoffs {
             has_moved |= self.cut(lease, cutoff);
         }
         has_moved
@@ -383,12 +529,29 @@ impl Scheduler {
         }
     }
 
+    fn find_slow_records(&mut self, cx: &mut Context<'_>) {
+        let interval_ms = (self.drain_ms() / 2).max(MIN_SLOW_KEY_MS);
+        let next = (self.next_id, cx.now.after_ms(interval_ms));
+        let (id, at) = *self.next_slow.get_or_insert(next);
+        if cx.is_due(at) {
+            self.slow_below = id;
+            self.next_slow = Some(next);
+            cx.is_due(next.1);
+            if self.held.range(..id).next().is_some() {
+                cx.notify();
+            }
+        }
+    }
+
     /// Runs the timers of retries and of draining partitions.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, assignment: &Assignment) {
         let Some(settings) = self.settings else {
             return;
         };
         self.warn_if_stuck(cx);
+        if settings.order == Order::Key {
+            self.find_slow_records(cx);
+        }
         if self.follow(assignment, Some(cx.now)) {
             cx.notify();
             cx.request_turn();
@@ -403,17 +566,19 @@ impl Scheduler {
                 cx.request_turn();
             }
         }
-        self.delayed.retain(|id, until| {
+        let due = self.delayed.extract_if(.., |id, until| {
             let first_ms = i64::from(settings.backoff_ms);
-            let doubled_ms = first_ms << (self.held[id].attempts - 1).min(20);
+            let held = &self.held[id];
+            // Without a floor, a backoff of 0 would spin for the whole outage of a dependency.
+            let first_ms = first_ms.max(held.postponed.min(1).into());
+            let doubled_ms = first_ms << (held.attempts - 1).min(20);
             let delay_ms = doubled_ms.min(MAX_HANDLER_BACKOFF_MS.max(first_ms));
-            let is_due = cx.is_due(*until.get_or_insert(cx.now.after_ms(delay_ms)));
-            if is_due {
-                self.runnable.insert(*id);
-                cx.notify();
-            }
-            !is_due
+            cx.is_due(*until.get_or_insert(cx.now.after_ms(delay_ms)))
         });
+        for (id, _) in due.collect::<Vec<_>>() {
+            self.make_runnable(id);
+            cx.notify();
+        }
     }
 }
 
@@ -425,7 +590,11 @@ mod tests {
 
     /// A scheduler with one record for each key, whose id is its offset.
     fn holding(keys: &str, settings: Processing) -> (Scheduler, Assignment) {
-        let (mut scheduler, mut assignment) = (Scheduler::default(), Assignment::default());
+        let mut scheduler = Scheduler {
+            budget: 1 << 20,
+            ..Scheduler::default()
+        };
+        let mut assignment = Assignment::default();
         let id = TopicPartition::new("t", 0);
         assignment.add(id.clone(), Start::Offset(0));
         scheduler.start(settings).unwrap();
@@ -495,6 +664,75 @@ mod tests {
         assert!(it.fail(0));
         it.complete(2);
         assert!(it.is_empty());
+    }
+
+    #[test]
+    fn paused_partition_starts_nothing_until_it_resumes() {
+        let (mut it, mut assignment) = holding("aab", Processing::default());
+        assert_eq!(it.start_next().unwrap().id, 0);
+        assignment.partitions[0].is_paused = true;
+        it.follow(&assignment, None);
+        it.complete(0);
+        assert!(start_all(&mut it).is_empty());
+        assignment.partitions[0].is_paused = false;
+        assert!(it.follow(&assignment, None));
+        assert_eq!(start_all(&mut it), [1, 2]);
+    }
+
+    #[test]
+    fn progress_past_a_slow_record_is_bounded() {
+        let (mut it, assignment) = holding("a", Processing::default());
+        let lease = assignment.partitions[0].lease;
+        let slow = it.start_next().unwrap();
+        let id = slow.record.topic_partition();
+        let mut done = 0;
+        while 0 < it.quota(lease).records && done <= MAX_AHEAD_OF_COMMIT {
+            let keyless = ConsumerRecord::new(id.clone(), 0, 0, &Outgoing::default());
+            it.add(keyless, 0, lease);
+            let job = it.start_next().unwrap();
+            it.complete(job.id);
+            done += 1;
+        }
+        assert_eq!(done, MAX_AHEAD_OF_COMMIT - 1);
+        it.complete(slow.id);
+        assert!(0 < it.quota(lease).records);
+    }
+
+    #[test]
+    fn slow_partition_with_large_records_leaves_memory_to_the_others() {
+        let (mut it, assignment) = holding("a", Processing::default());
+        let lease = assignment.partitions[0].lease;
+        let large = Outgoing {
+            key: Some(b"a"),
+            value: Some(&[0; 50_000]),
+            ..Outgoing::default()
+        };
+        while 0 < it.quota(lease).records {
+            let id = TopicPartition::new("t", 0);
+            it.add(ConsumerRecord::new(id, 0, 0, &large), 0, lease);
+        }
+        assert!(it.bytes < it.budget);
+        assert!(100_000 < it.quota(lease + 1).bytes);
+    }
+
+    #[test]
+    fn postponed_attempt_uses_up_no_retry() {
+        let settings = Processing {
+            retries: 1,
+            ..Processing::default()
+        };
+        let (mut it, _) = holding("a", settings);
+        let restart = |it: &mut Scheduler| {
+            let (id, _) = it.delayed.pop_first().unwrap();
+            it.make_runnable(id);
+            it.start_next().unwrap().attempt
+        };
+        start_all(&mut it);
+        it.postpone(0);
+        assert_eq!(restart(&mut it), 2);
+        assert!(it.fail(0));
+        assert_eq!(restart(&mut it), 3);
+        assert!(!it.fail(0));
     }
 
     #[test]

@@ -64,6 +64,18 @@ impl Consumer {
         topics
     }
 
+    /// Whether the consumer reads a topic, or would if the topic existed.
+    pub fn reads(&self, topic: &str) -> bool {
+        let pattern = self.subscribed().and_then(|it| it.pattern.as_deref());
+        // Only the coordinator can match a pattern that does not compile here.
+        let pattern = pattern.and_then(|it| compile(it).ok());
+        pattern.is_some_and(|it| it.is_match(topic))
+            || self
+                .subscribed()
+                .is_some_and(|it| it.topics.contains(topic))
+            || self.assignment.slots.keys().any(|id| &*id.topic == topic)
+    }
+
     /// The id that the consumer has in its group, once it has joined.
     pub fn member_id(&self) -> Option<&str> {
         let (_, id) = self.group.as_ref()?.identity();

@@ -4,7 +4,7 @@ use ottla_machine::plant;
 use ottla_protocol::ApiKey;
 
 use super::assignment::Partition;
-use super::{Consumer, Decode, Decoded};
+use super::{Consumer, ConsumerRecord, Decode, Decoded};
 use crate::cluster::{Cluster, Lane, Response};
 use crate::context::{Context, Outputs};
 use crate::error::Error;
@@ -70,7 +70,7 @@ impl Consumer {
             return Vec::new();
         }
         self.follow_subscription(cx);
-        self.scheduler.poll(cx, &self.assignment);
+        self.poll_processing(cx);
         let assigned = self.assignment.slots.keys().map(|id| &id.topic);
         let subscribed = self.group.iter().flat_map(|group| group.topics());
         let subscribed = subscribed.chain(self.standalone.iter().flat_map(|it| &it.topics));
@@ -81,8 +81,20 @@ impl Consumer {
         self.fetcher.poll(cx, &mut self.assignment)
     }
 
+    fn poll_processing(&mut self, cx: &mut Context<'_>) {
+        self.scheduler.poll(cx, &self.assignment);
+        let has_left = self.group.as_ref().is_some_and(|it| it.is_suspended);
+        self.watchdog.poll(cx, &self.scheduler, has_left);
+        self.fetcher.set_limit(cx, self.scheduler.is_active());
+        let limit = self.fetcher.limit;
+        self.prefetch
+            .poll(cx, &mut self.assignment, &self.scheduler, limit);
+    }
+
     /// Whether the application has just exceeded `max.poll.interval.ms`.
     fn has_stalled(&mut self, cx: &mut Context<'_>) -> bool {
+        let has_work = self.assignment.awaits_application() || self.holds_event;
+        let is_waiting = has_work && !self.has_idle_handler();
         let Some(group) = self
             .group
             .as_mut()
@@ -92,7 +104,6 @@ impl Consumer {
         };
         let has_polled = std::mem::take(&mut self.has_polled);
         group.is_suspended &= !has_polled;
-        let is_waiting = self.assignment.awaits_application() || self.holds_event;
         if has_polled || !is_waiting || group.is_suspended {
             self.waiting_since = None;
         }
@@ -175,7 +186,7 @@ impl Consumer {
                 .iter()
                 .any(|(_, it)| is_released(it))
         {
-            let released = self.assignment.remove(is_released);
+            let released = self.assignment.give_up(is_released);
             self.assignment.metrics.partitions_revoked += released.len() as u64;
             group.on_released();
         }
@@ -251,19 +262,21 @@ impl Consumer {
     }
 
     pub(crate) fn status(&self, cluster: &Cluster) -> Status {
-        let buffered = self.assignment.buffered_records();
+        let buffered = self.assignment.backlogs();
         let partitions = self.assignment.slots.values().map(|slot| {
             let it = &self.assignment.partitions[*slot];
             let position = it.position.map(|at| at.offset);
+            let oldest = self.scheduler.oldest_of(it.lease);
+            let done_until = oldest.map(ConsumerRecord::offset).or(position);
             PartitionStatus {
                 topic: it.id.topic.to_string(),
                 partition: it.id.partition,
                 leader: cluster.topics.leader(&it.id).map(|leader| leader.node),
-                buffered_records: buffered.get(slot).copied().unwrap_or_default(),
+                buffered_records: buffered.get(slot).map_or(0, |it| it.records),
                 position,
                 lag: it
                     .end
-                    .zip(position)
+                    .zip(done_until)
                     .map(|(end, at)| end.saturating_sub(at).max(0)),
                 waiting: self.waiting(cluster, it, buffered.contains_key(slot)),
             }
@@ -326,12 +339,16 @@ impl Consumer {
             .backoff
             .reason()
             .or_else(|| self.fetcher.failure(source?));
+        let oldest = self.scheduler.oldest_of(it.lease).map(|record| {
+            let offset = record.offset();
+            format!("offset {offset} is not done, and commits cannot pass it")
+        });
         Some(match failure {
             _ if it.is_revoked => "revoked; waiting for the current batch and its commit".into(),
             _ if it.is_paused => "paused".into(),
             _ if leader.is_none() => cluster.why_no_leader(&it.id.topic, Some(it.id.partition)),
             Some(failure) => failure,
-            _ if has_records => return None,
+            _ if has_records || oldest.is_some() => return oldest,
             _ if it.start.is_some() => "looking up the start offset".into(),
             _ if it.ahead_since.is_some() => "the position is newer than the known leader".into(),
             _ if self.fetcher.is_starved => "buffer.memory is used up by other partitions".into(),

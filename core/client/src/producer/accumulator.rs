@@ -2,7 +2,8 @@
 //! each record directly to the open batch of its partition.
 //!
 //! Invariants:
-//! - Bounded memory: the batches' uncompressed sizes add up to at most `buffer.memory`.
+//! - Bounded memory: the batches' uncompressed sizes add up to at most `buffer.memory`, unless
+//!   they are the records of one larger `append_together`.
 //! - Batch numbers: batches are numbered in the order of their first records.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,9 +143,49 @@ impl Accumulator {
         match topic
             .and_then(|topic| topic.choose(self.partitioner, record, size, self.sticky_bytes))
         {
-            Some(slot) => Ok(Some(self.append_to(slot, record, size))),
+            Some(slot) => {
+                self.make_room(slot, size);
+                Ok(Some(self.append_to(slot, record)))
+            }
             None => self.want(name, record.partition).map(|()| None),
         }
+    }
+
+    /// Like `append` for all records or none, with one batch for those of each partition.
+    pub(super) fn append_together(
+        &mut self,
+        name: &str,
+        records: &[Outgoing<'_>],
+    ) -> Result<Option<Vec<Queued>>, Error> {
+        let total: usize = records.iter().map(Outgoing::max_size).sum();
+        if 0 < self.used_bytes && self.budget < self.used_bytes + total + HEADER_LEN {
+            self.wants_turn |= !self.is_full;
+            self.is_full = true;
+            return Ok(None);
+        }
+        let mut by_slot = BTreeMap::<usize, Vec<usize>>::new();
+        for (index, record) in records.iter().enumerate() {
+            let size = record.max_size();
+            let topic = self.topics.get_mut(name);
+            match topic.and_then(|it| it.choose(self.partitioner, record, size, self.sticky_bytes))
+            {
+                Some(slot) => by_slot.entry(slot).or_default().push(index),
+                None => return self.want(name, record.partition).map(|()| None),
+            }
+        }
+        let mut queued = vec![Queued { batch: 0, index: 0 }; records.len()];
+        for (slot, indexes) in by_slot {
+            self.make_room(slot, indexes.iter().map(|it| records[*it].max_size()).sum());
+            let batch = self.queues[slot]
+                .batches
+                .back_mut()
+                .expect("a batch is open");
+            batch.join_next(indexes.len() as u32);
+            for index in indexes {
+                queued[index] = self.append_to(slot, &records[index]);
+            }
+        }
+        Ok(Some(queued))
     }
 
     /// The partition count of a topic, or `None` until its metadata has arrived.
@@ -197,8 +238,9 @@ impl Accumulator {
         Ok(())
     }
 
+    /// Opens a batch, unless the last one has room for `size` bytes.
     #[inline]
-    fn append_to(&mut self, slot: usize, record: &Outgoing<'_>, size: usize) -> Queued {
+    fn make_room(&mut self, slot: usize, size: usize) {
         let queue = &mut self.queues[slot];
         let limit = queue.batch_size;
         let fits =
@@ -206,6 +248,10 @@ impl Accumulator {
         if !queue.batches.back().is_some_and(fits) {
             self.open_batch(slot, size);
         }
+    }
+
+    #[inline]
+    fn append_to(&mut self, slot: usize, record: &Outgoing<'_>) -> Queued {
         let batch = self.queues[slot]
             .batches
             .back_mut()

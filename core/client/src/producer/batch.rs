@@ -64,6 +64,8 @@ pub(super) struct Batch {
     /// The uncompressed size, which counts against `buffer.memory`.
     pub(super) size: usize,
     pub(super) is_full: bool,
+    /// The runs of records that a split must not separate, by their indexes as in `records`.
+    joined: Vec<Range<u32>>,
     /// Set in the first turn after the batch was created.
     pub(super) expires_at: Option<Time>,
     /// Assigned at the first transmission.
@@ -84,6 +86,7 @@ impl Batch {
             size: builder.size(),
             body: Body::Open(Box::new(builder)),
             is_full: false,
+            joined: Vec::new(),
             expires_at: None,
             sequence: None,
             is_in_flight: false,
@@ -110,8 +113,26 @@ impl Batch {
         None
     }
 
-    /// Splits an encoded batch in half. The records keep their sequence numbers.
-    pub(super) fn split(&self, settings: BuilderSettings) -> [Batch; 2] {
+    /// Keeps the next `count` records in one batch.
+    pub(super) fn join_next(&mut self, count: u32) {
+        let first = self.records().end;
+        self.joined.push(first..first + count);
+    }
+
+    /// The number of records in the first part of a split, unless the batch cannot be split.
+    pub(super) fn split_point(&self) -> Option<u32> {
+        let all = self.records();
+        let middle = all.start + self.count / 2;
+        let run = self.joined.iter().find(|it| it.contains(&middle));
+        let points = run.map_or([middle; 2], |it| [it.start, it.end]);
+        let point = points
+            .into_iter()
+            .find(|it| all.start < *it && *it < all.end)?;
+        Some(point - all.start)
+    }
+
+    /// Splits an encoded batch after `half` records. The records keep their sequence numbers.
+    pub(super) fn split(&self, half: u32, settings: BuilderSettings) -> [Batch; 2] {
         const OWN: &str = "the producer encoded this batch";
         let Body::Encoded(bytes) = &self.body else {
             unreachable!("only a batch that was sent is split");
@@ -119,7 +140,6 @@ impl Batch {
         let batch = ottla_record::Batch::parse(bytes).expect(OWN);
         let records = batch.records(usize::MAX).expect(OWN);
         let mut records = records.iter().map(|record| record.expect(OWN));
-        let half = self.count / 2;
         let mut halves = [0..half, half..self.count].map(|range| {
             let mut builder = Builder::new(settings);
             for record in records.by_ref().take(range.len()) {
@@ -131,6 +151,7 @@ impl Batch {
             let after = |first| ottla_record::sequence_after(first, range.start as i32);
             Batch {
                 is_full: true,
+                joined: self.joined.clone(),
                 may_be_written: self.may_be_written,
                 expires_at: self.expires_at,
                 sequence: self.sequence.map(after),

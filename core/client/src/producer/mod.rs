@@ -64,6 +64,19 @@ impl Producer {
         queued
     }
 
+    /// Like `send`, but accepts all records or none. Those of one partition share a batch that is
+    /// never split between them, so the broker stores them together or not at all.
+    pub fn send_together(
+        &mut self,
+        topic: &str,
+        records: &[Outgoing<'_>],
+    ) -> Result<Option<Vec<Queued>>, Error> {
+        records.iter().try_for_each(|it| self.check(topic, it))?;
+        let queued = self.records.append_together(topic, records);
+        self.wants_turn |= self.records.wants_turn;
+        queued
+    }
+
     /// Fails if `send` would reject the record, whatever the metadata and the buffer's state.
     #[inline]
     pub fn check(&self, topic: &str, record: &Outgoing<'_>) -> Result<(), Error> {

@@ -212,8 +212,11 @@ impl Queue {
         let is_absent = !first.may_be_written;
         // The halves keep their sequences, so they cannot duplicate an earlier attempt.
         let may_split = is_absent || first.sequence.is_some();
-        if error.is_any(&SIZE_ERRORS) && may_split && 1 < first.count {
-            let halves = first.split(settings);
+        if error.is_any(&SIZE_ERRORS)
+            && may_split
+            && let Some(half) = first.split_point()
+        {
+            let halves = first.split(half, settings);
             self.batch_size = self.batch_size.min(first.size / 2);
             self.batches.pop_front();
             halves

@@ -94,6 +94,18 @@ impl State {
         }
     }
 
+    /// Like `offer`, for records that are accepted and stored together.
+    pub(crate) fn offer_together(
+        &mut self,
+        topic: &str,
+        records: &[Outgoing<'_>],
+    ) -> Result<Option<Vec<Queued>>, Error> {
+        match self.backlog.topics.contains_key(topic) {
+            true => Ok(None),
+            false => self.client.producer().send_together(topic, records),
+        }
+    }
+
     /// Queues a send, and returns its number.
     pub(crate) fn add_waiting(&mut self, waiting: Waiting) -> u64 {
         let (number, backlog) = (self.backlog.next, &mut self.backlog);

@@ -82,6 +82,33 @@ fn stuck_handler_is_reported_and_loses_its_partition() -> Outcome {
 }
 
 #[test]
+fn job_does_not_keep_its_fetch_in_memory() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    fill(&broker, 0, &numbers(100));
+    let processor = member(&broker, "t")
+        .build()?
+        .process(Processing::default())?;
+    next_job(&processor);
+    let record = next_job(&processor).record;
+    assert_eq!(record.value(), Some(&b"1"[..]));
+    assert_eq!(record.next_offset().offset, 2);
+    assert!(record.chunk().data().len() < 20);
+    Ok(())
+}
+
+#[test]
+fn handler_times_out() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let processor = member(&broker, "t")
+        .build()?
+        .process(Processing::default())?;
+    assert_eq!(processor.timeout(TIMEOUT, async { 7 }).wait()?, 7);
+    let hung = processor.timeout(Duration::from_millis(10), std::future::pending::<()>());
+    assert!(hung.wait().unwrap_err().message().contains("within 10 ms"));
+    Ok(())
+}
+
+#[test]
 fn transaction_with_explicit_offsets_aborts_after_a_loss() -> Outcome {
     let broker = Broker::builder().topic("t", 1).start()?;
     fill(&broker, 0, &numbers(2));
