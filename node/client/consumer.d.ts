@@ -72,10 +72,12 @@ export interface ProcessOptions<K = Buffer, V = Buffer> {
   retries?: number
   /** Milliseconds before the first retry, by default 100. It doubles with each further one, up to 30 seconds. */
   backoff?: number
-  /** A topic or a function for a record without retries left. Without it, the processing drains and rejects. */
+  /** A topic or a function for a record without retries left. Without it, the processing drains and rejects. With it, an error whose `recovery` is `'retry'` is retried without a limit. */
   deadLetter?: string | ((record: ConsumerRecord<K, V>, error: unknown) => unknown)
-  /** Milliseconds for which a rebalance or a stop still starts the records between the processed ones. The default is 10,000. */
+  /** Milliseconds for which a rebalance or a stop still starts the records between the processed ones. The default is 10,000. A stop then waits up to 10 more seconds for the running handlers. */
   drainTimeout?: number
+  /** Milliseconds that a handler may run before its attempt fails with a `TimeoutError`. The handler then gets `{ signal }` as its second argument, and continues unless it obeys that. */
+  timeout?: number
   /** Drains, and then rejects with the signal's reason. */
   signal?: AbortSignal
 }
@@ -99,6 +101,8 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
   poll(options?: PollOptions): Promise<Batch<K, V> | null>
   /** Calls `handler` for each record, many at once, until `stop` or `close`. Commits never pass a record whose handler has not succeeded. */
   process(handler: (record: ConsumerRecord<K, V>) => unknown, options?: ProcessOptions<K, V>): Promise<void>
+  /** With a `timeout`, the handler also gets a signal that is aborted when the time has passed. */
+  process(handler: (record: ConsumerRecord<K, V>, attempt: { signal: AbortSignal }) => unknown, options: ProcessOptions<K, V> & { timeout: number }): Promise<void>
   /** Runs `work` in a span that continues the trace of the record's producer, if `tracing` is set. */
   span<T>(record: ConsumerRecord<K, V>, work: (record: ConsumerRecord<K, V>) => T): Promise<Awaited<T>>
   /** Finishes one record, with `enableAutoOffsetStore: false`. Commits stop at the first record that is not done. */

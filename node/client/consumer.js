@@ -5,10 +5,11 @@ const { performance } = require('node:perf_hooks')
 const { object, optional, parameters, positive, string, timeout } = require('../arguments.js')
 const { closed, invalid } = require('../errors.js')
 const native = require('../native.js')
+const { DeadLetterTopic } = require('./dead-letters.js')
 const { Iteration } = require('./iteration.js')
 const { Link, disposeWith } = require('./link.js')
 const options = require('./options.js')
-const { Processing, deadLetterOf, processOptions } = require('./processing.js')
+const { Processing, processOptions } = require('./processing.js')
 const { Producer } = require('./producer.js')
 const { Reader } = require('./reader.js')
 const { DESERIALIZER_OPTIONS } = require('./serializers.js')
@@ -41,18 +42,14 @@ const CONSUMER_OPTIONS = {
   tracing: tracingOption,
 }
 
-/** A record is committed once its dead letter is acknowledged, so that must be durable. */
-const NOT_FOR_DEAD_LETTERS = ['acks', 'request.required.acks', 'transactional.id']
-
 class Consumer {
   #link
   #reader
   #isIterating = false
   #deserializers
   #tracing
-  #group
-  /** Creates a producer with this consumer's settings. */
-  #newProducer
+  /** Creates the writer of a dead-letter topic, with this consumer's settings. */
+  #newLetters
   /** The running `process`, and a promise of its end that never rejects. */
   #processing
 
@@ -78,10 +75,8 @@ class Consumer {
     this.#deserializers = { keyDeserializer, valueDeserializer }
     this.#reader = new Reader(this.#link, callbacks, this.#deserializers)
     this.#tracing = tracing && new Tracing(tracing, settings)
-    const named = settings.map(({ name, value }) => [name.replaceAll('_', '.'), value])
-    this.#group = Object.fromEntries(named)['group.id']
-    const shared = Object.fromEntries(named.filter(([name]) => !NOT_FOR_DEAD_LETTERS.includes(name)))
-    this.#newProducer = () => new Producer(servers, { ...shared, logger, tokenProvider })
+    const named = Object.fromEntries(settings.map(({ name, value }) => [name.replaceAll('_', '.'), value]))
+    this.#newLetters = (topic) => new DeadLetterTopic(topic, named, (own) => new Producer(servers, { ...own, logger, tokenProvider }))
     sources.set(this, { link: this.#link, reader: this.#reader })
   }
 
@@ -138,20 +133,14 @@ class Consumer {
   }
 
   async process(...given) {
-    const [handler, { deadLetter, signal, ...settings }] = parameters('process', given, { handler: callback, options: processOptions })
+    const [handler, { signal, ...settings }] = parameters('process', given, { handler: callback, options: processOptions })
     this.#checkIdle()
     signal?.throwIfAborted()
     this.#reader.putBack()
     this.#reader.startLoop()
-    let letters
-    const giveUp = (record, error, attempts) => {
-      if (deadLetter === undefined) throw error
-      if (typeof deadLetter === 'function') return deadLetter(record, error)
-      letters ??= this.#newProducer()
-      return letters.send(deadLetter, deadLetterOf(record, error, this.#group, attempts))
-    }
-    const parts = { link: this.#link, reader: this.#reader, deserializers: this.#deserializers }
-    const processing = new Processing(parts, this.#tracing ? (record) => this.#tracing.processing(record, handler) : handler, giveUp, settings)
+    const letters = typeof settings.deadLetter === 'string' ? this.#newLetters(settings.deadLetter) : undefined
+    const span = (record, work) => (this.#tracing ? this.#tracing.processing(record, work) : work(record))
+    const processing = new Processing({ link: this.#link, reader: this.#reader, deserializers: this.#deserializers, span, letters }, handler, settings)
     const abort = () => processing.stop(signal.reason)
     signal?.addEventListener('abort', abort)
     this.#isIterating = true

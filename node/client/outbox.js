@@ -25,6 +25,8 @@ class Outbox {
   #nativeBytes = 0
   /** Only a producer with a serializer or a partitioner has one. */
   backlog
+  /** Whether each partition stores the messages of one `sendAll` together or not at all. */
+  sendsTogether = false
   #link
   #maxQueuedBytes
   #stage = new Stage()
@@ -97,7 +99,13 @@ class Outbox {
   }
 
   #writeAll(topic, messages, delivery) {
+    const isTogether = this.sendsTogether && messages.length > 1
+    if (isTogether) {
+      this.cross()
+      this.#stage.reserve(messages.reduce((sum, { size }) => sum + size, 0))
+    }
     for (let index = 0; index < messages.length; index++) this.#write(topic, messages[index].message, messages[index].size, delivery, index)
+    if (isTogether) this.cross(true)
     // The caller has awaited the delivery while its records were in the backlog.
     if (Delivery.isAwaited(delivery)) this.onAwaited()
   }
@@ -153,14 +161,14 @@ class Outbox {
   }
 
   /** Hands the staged records to the native producer. */
-  cross() {
+  cross(isTogether = false) {
     const flight = this.#staged
     if (flight.deliveries.length === 0) return
     this.#staged = newFlight()
     flight.left = flight.deliveries.length
     this.#flights.set(this.#crossings++, flight)
     const { topics, bytes } = this.#stage.take()
-    this.#apply(this.#link.call((producer) => producer.send(topics, bytes)))
+    this.#apply(this.#link.call((producer) => producer.send(topics, bytes, isTogether)))
   }
 
   /** Settles the deliveries that have results. */

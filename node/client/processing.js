@@ -7,13 +7,16 @@ const { setImmediate } = require('node:timers/promises')
 const { count, object, optional, positive, reject } = require('../arguments.js')
 const { attempt } = require('../errors.js')
 const native = require('../native.js')
+const { isSetupFault, isTemporary } = require('./dead-letters.js')
 const { Decoding } = require('./decoding.js')
+const { Delivery } = require('./delivery.js')
 const { unpack } = require('./fetched.js')
+const { Link } = require('./link.js')
 const { signal } = require('./options.js')
 const { SLICE_MS } = require('./reader.js')
 
-/** The prefix that brokers use for the dead letters of share groups (KIP-1191). */
-const HEADER = '__dlq.errors.'
+/** How long `process` waits for the handlers whose results no longer count. */
+const LAST_WAIT_MS = 1_000
 
 const processOptions = object({
   concurrency: optional(positive),
@@ -21,15 +24,19 @@ const processOptions = object({
   retries: optional(count),
   backoff: optional(count),
   drainTimeout: optional(count),
+  timeout: optional((name, value) => (value === Number.POSITIVE_INFINITY ? undefined : positive(name, value))),
   deadLetter: optional((name, value) => (['string', 'function'].includes(typeof value) ? value : reject(name, 'a topic or a function', value))),
   signal,
 })
 
-function deadLetterOf(record, error, group, attempts) {
-  const { topic, partition, offset } = record
-  const fields = { topic, partition, offset, group: group ?? '', 'delivery.count': attempts, message: String(error).slice(0, 1000) }
-  const own = record.headerList.filter(([name]) => !name.startsWith(HEADER))
-  return { key: record.rawKey, value: record.rawValue, headers: [...own, ...Object.entries(fields).map(([name, it]) => [HEADER + name, String(it)])] }
+/** Waits for the deliveries and promises in a function's result, and then throws the first failure. */
+async function finish(result) {
+  if (!Array.isArray(result) && !(result instanceof Set)) return
+  const unfinished = [...result].flat(Number.POSITIVE_INFINITY).filter((it) => typeof it?.then === 'function')
+  // Each failure is read here, or it would be reported again by the producer or as unhandled.
+  const ended = await Promise.allSettled(unfinished.map(async (it) => finish(await it)))
+  const failed = ended.find(({ status }) => status === 'rejected')
+  if (failed !== undefined) throw failed.reason
 }
 
 class Processing {
@@ -38,23 +45,42 @@ class Processing {
   #deserializers
   #processor
   #handler
-  #giveUp
+  #timeout
+  #span
+  #deadLetter
+  #letters
   #workers = new Set()
+  /** The controllers of the running attempts that have a timeout. */
+  #timed = new Set()
   /** The reason the processing has stopped early, in an array because anything can be thrown. */
   #failure
   #hasEnded = false
   /** Since when handlers have ended without a turn of the event loop, and a promise of its next turn. */
   #slice
 
-  /** `giveUp(record, error, attempts)` gets a record without retries left. */
-  constructor({ link, reader, deserializers }, handler, giveUp, { concurrency, order, retries, backoff, drainTimeout }) {
+  /** `span(record, work)` surrounds an attempt. `letters` is the `DeadLetterTopic`, if `deadLetter` is a topic. */
+  constructor({ link, reader, deserializers, span, letters }, handler, { concurrency, order, retries, backoff, drainTimeout, timeout, deadLetter }) {
     this.#link = link
     this.#reader = reader
     this.#deserializers = deserializers
+    this.#span = span
+    this.#letters = letters
     this.#handler = handler
-    this.#giveUp = giveUp
+    this.#timeout = timeout
+    this.#deadLetter = deadLetter
     const settings = JSON.stringify({ concurrency, order, retries, backoff_ms: backoff, drain_ms: drainTimeout })
     this.#processor = link.call((consumer) => new native.Processor(consumer, settings))
+    try {
+      this.#checkDeadLetterTopic()
+    } catch (error) {
+      this.#processor.end()
+      throw error
+    }
+  }
+
+  /** It is called again for each dead letter, because the subscription can change. */
+  #checkDeadLetterTopic() {
+    if (this.#letters !== undefined) attempt(() => this.#processor.checkDeadLetterTopic(this.#deadLetter))
   }
 
   /** Drains. `run` then throws the first `failure`. */
@@ -70,8 +96,9 @@ class Processing {
     } finally {
       this.#hasEnded = true
       this.#processor.end()
+      for (const controller of this.#timed) controller.abort()
     }
-    await Promise.all(this.#workers)
+    await Link.within(Promise.all(this.#workers), LAST_WAIT_MS)
     if (this.#failure !== undefined) throw this.#failure[0]
   }
 
@@ -100,18 +127,14 @@ class Processing {
 
   async #work(first) {
     for (let taken = first; taken !== null; ) {
-      const [id, attempts] = taken.job
+      const [id] = taken.job
       try {
-        const decoding = Decoding.of(this.#deserializers)
-        const records = unpack(taken, decoding)
-        // An outage of the Schema Registry is no reason for a dead letter.
-        const request = decoding?.load(records)
-        if (request !== undefined) await request
-        if (!(await this.#attempt(records[0], id, attempts)) || this.#hasEnded) return
+        if (!(await this.#attempt(taken)) || this.#hasEnded) return
         taken = attempt(() => this.#processor.complete(id))
       } catch (error) {
+        if (this.#hasEnded) return
         this.stop(error)
-        if (!this.#hasEnded) this.#processor.abandon(id)
+        this.#processor.abandon(id)
         return
       }
       // Handlers that never wait must not starve timers and signals.
@@ -128,16 +151,55 @@ class Processing {
   }
 
   /** Resolves to whether the record is done. */
-  async #attempt(record, id, attempts) {
+  async #attempt(taken) {
+    const [id, attempts] = taken.job
+    const decoding = Decoding.of(this.#deserializers)
+    const records = unpack(taken, decoding)
+    const [record] = records
     try {
-      await this.#handler(record)
+      // The time for this does not count against the handler.
+      const request = decoding?.load(records)
+      if (request !== undefined) await request
+      await this.#span(record, this.#call)
     } catch (error) {
       this.#link.log('warn', `attempt ${attempts} to process ${record.topic}-${record.partition} at offset ${record.offset} has failed: ${error}`)
-      if (this.#hasEnded || this.#processor.fail(id)) return false
-      await this.#giveUp(record, error, attempts)
+      if (this.#hasEnded || this.#isRetried(id, error)) return false
+      this.#checkDeadLetterTopic()
+      await finish(await (this.#letters?.send(record, error, attempts) ?? this.#deadLetter.call(undefined, record, error)))
     }
     return true
   }
+
+  /** Reports a failed attempt. Returns false if the record becomes a dead letter, and throws if it can be neither retried nor given up. */
+  #isRetried(id, error) {
+    if (this.#deadLetter !== undefined && isTemporary(error)) {
+      this.#processor.postpone(id)
+      return true
+    }
+    if (this.#processor.fail(id)) return true
+    if (this.#deadLetter === undefined || isSetupFault(error)) throw error
+    return false
+  }
+
+  #call = async (record) => {
+    const handler = this.#handler
+    const result = await (this.#timeout === undefined ? handler(record) : this.#callWithin(record))
+    if (result !== undefined) await finish(result)
+  }
+
+  async #callWithin(record) {
+    const handler = this.#handler
+    const controller = new AbortController()
+    const result = handler(record, { signal: controller.signal })
+    // A delivery has a timeout of its own, after which the failure counts as temporary.
+    if (result instanceof Delivery) return result
+    const running = Promise.resolve(result)
+    this.#timed.add(controller)
+    const hasEnded = await Link.within(running, this.#timeout, controller.signal).finally(() => this.#timed.delete(controller))
+    if (hasEnded) return running
+    controller.abort(new DOMException(`the handler has not ended within ${this.#timeout} ms`, 'TimeoutError'))
+    throw controller.signal.reason
+  }
 }
 
-module.exports = { Processing, deadLetterOf, processOptions }
+module.exports = { Processing, processOptions }

@@ -122,6 +122,12 @@ class Producer {
     return producer.#link
   }
 
+  /** For the drop-in module: each partition then stores the messages of one `sendAll` together or not at all. */
+  static sendingTogether(producer) {
+    producer.#outbox.sendsTogether = true
+    return producer
+  }
+
   async partitionCount(...given) {
     const [topic, { signal }] = parameters('partitionCount', given, { topic: string, options: signalOptions })
     return this.#link.run((producer) => producer.partitionCount(topic), signal)

@@ -91,9 +91,14 @@ class Stage {
     return this.#length === 0 || this.#length + size <= this.#bytes.length
   }
 
+  /** Makes messages of this total size fit into the empty stage. */
+  reserve(size) {
+    if (size > this.#bytes.length) this.#allocate(size)
+  }
+
   /** Appends a message that fits. `size` is the result of `measure`. */
   write(topic, { key, value, headers, timestamp, partition }, size) {
-    if (size > this.#bytes.length) this.#allocate(size)
+    this.reserve(size)
     const [start, view, topics] = [this.#length, this.#view, this.#topics]
     let index = topics.length - 1
     if (index < 0 || topics[index] !== topic) index = topics.indexOf(topic)

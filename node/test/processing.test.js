@@ -93,9 +93,50 @@ test('a stuck handler holds the commit, and close does not wait for it', async (
   const running = c.process(({ offset }) => (offset === 10 ? stuck : ++count === 99 && others.resolve()))
   await others
   await c.close({ timeout: 1_000 })
-  stuck.resolve()
   await running
   assert.deepEqual(await committed(), [10])
+})
+
+test('a handler that times out is aborted and has failed', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(1)
+  const [c, signals, errors] = [consumer(), [], []]
+  const hang = (_, attempt) => signals.push(attempt.signal) && signal()
+  await c.process(hang, { timeout: 20, retries: 1, backoff: 0, deadLetter: (_, error) => errors.push(error.name) && c.stop() })
+  await c.close()
+  assert.deepEqual([signals.map(({ aborted }) => aborted), errors, await committed()], [[true, true], ['TimeoutError'], [1]])
+})
+
+test('a temporary failure makes no dead letter', async (t) => {
+  const { consumer, fill, committed } = await setup(t)
+  await fill(1)
+  const c = consumer()
+  let attempts = 0
+  const handle = () => (++attempts < 4 ? Promise.reject(new Error('no customer', { cause: { recovery: 'retry' } })) : c.stop())
+  await c.process(handle, { backoff: 0, deadLetter: () => assert.fail('a dead letter') })
+  await c.close()
+  assert.deepEqual(await committed(), [1])
+})
+
+test('a record is not done until all returned deliveries succeed', async (t) => {
+  const { kafka, consumer, producer, fill, committed } = await setup(t, ['t', 'out', 'denied'])
+  await fill(1)
+  await kafka.refuse('Produce', 'TOPIC_AUTHORIZATION_FAILED', { topic: 'denied' })
+  const [c, p] = [consumer(), producer()]
+  await assert.rejects(c.process(() => c.stop() ?? [p.send('out', 'v'), p.send('denied', 'v')]), { code: 'TOPIC_AUTHORIZATION_FAILED' })
+  await c.close()
+  assert.deepEqual((await committed()).filter(Boolean), [])
+})
+
+test('a dead-letter topic takes a large compressed record, and must not be subscribed', async (t) => {
+  const { kafka, consumer, producer } = await setup(t, ['t', 'dead'])
+  const looping = consumer({ group: 'other', topics: undefined, pattern: '.*' })
+  looping.stop()
+  await assert.rejects(looping.process(() => {}, { deadLetter: 'dead' }), /its own dead-letter topic/)
+  await producer({ compressionType: 'zstd', maxRequestSize: 2_000_000 }).send('t', Buffer.alloc(1_200_000))
+  const c = consumer()
+  await c.process(() => c.stop() ?? assert.fail('bad'), { deadLetter: 'dead' })
+  assert.deepEqual((await kafka.records('dead')).map(({ value }) => value.length), [1_200_000])
 })
 
 for (const groupProtocol of ['classic', 'consumer']) {

@@ -18,6 +18,7 @@ from ottla import _operations, _ottla, _processing, _runtime
 from ottla._backlog import Backlog
 from ottla._callbacks import Callbacks
 from ottla._event_loop import run
+from ottla._handler_tasks import Handlers, foreign_cancellation_as_error
 from ottla._loops import AsyncLoop
 from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError
 from ottla._processing import DeadLetter, Order
@@ -37,9 +38,6 @@ __all__ = ["Admin", "Consumer", "Producer", "ShareConsumer", "Transaction"]
 P = ParamSpec("P")
 T = TypeVar("T")
 Taken = TypeVar("Taken", bound=ConsumerRecord[Any, Any] | Batch[Any, Any])
-
-_JOBS_PER_YIELD = 64
-"""A handler that never waits lets other tasks run after this many records."""
 
 
 def _coroutine_function(function: T) -> T:
@@ -310,65 +308,36 @@ class Consumer(_ottla.AsyncConsumer[K, V], BaseConsumer[K, V]):
         backoff: Duration = 0.1,
         dead_letter: DeadLetter | None = None,
         drain_timeout: Duration = 10,
+        timeout: Duration | None = None,
     ) -> None:
-        """See `ottla.Consumer.process`. The handlers are tasks. Cancelling this call cancels them, and their records are read again."""
+        """See `ottla.Consumer.process`. The handlers are tasks, which `timeout` cancels. Cancelling this call cancels them too, and their records are read again."""
         _processing.check_functions(handler, dead_letter)
         settings = _processing.settings(concurrency, order, retries, backoff, drain_timeout)
-        async with contextlib.AsyncExitStack() as cleanup:
-            cleanup.enter_context(self._polling())
-            letters = await cleanup.enter_async_context(Producer(_processing.letter_settings(self._settings))) if isinstance(dead_letter, str) else None
-
-            async def give_up(job: "_Job", error: Exception) -> None:
-                if letters is not None:
-                    headers = _processing.letter_headers(job, error, self._settings.get("group.id"))
-                    await (await letters.send(str(dead_letter), job[1].raw_value, key=job[1].raw_key, headers=headers))
-                elif not callable(dead_letter):
-                    raise error
-                elif inspect.isawaitable(result := dead_letter(job[1], error)) and isinstance(sent := await result, Delivery):
-                    await sent
-
-            state = _processing.Run(self, settings)
-            async with asyncio.TaskGroup() as tasks:
-                try:
-                    while (step := state.next())[0] != "drained":
-                        if step[1] is not None:
-                            tasks.create_task(self._work(state, step[1], handler, give_up))
-                        elif rebalance := self._rebalance():
-                            try:
-                                with self._handling_rebalance():
-                                    await self._run_callback(*rebalance)
-                            except Exception as error:
-                                state.stop(error)
-                        else:
-                            await run(state.processor.ready())
-                finally:
-                    # A handler that ignores its cancellation must not finish its record, or get another.
-                    state.processor.end()
+        seconds = _processing.handler_timeout(timeout)
+        load = functools.partial(_load, self._deserializers)
+        with self._polling():
+            state = _processing.Run(self, settings, dead_letter)
+            handlers = Handlers(state, handler, timeout=seconds, settings=self._settings, load_schemas=load, span=self.span, new_producer=Producer)
+            try:
+                await self._dispatch(state, handlers.start)
+            except BaseException:
+                await handlers.close(_processing.GRACE_SECONDS)
+                raise
+            await handlers.close(_processing.LAST_WAIT_SECONDS)
         state.raise_error()
 
-    async def _work(
-        self, state: _processing.Run, job: "_Job | None", handler: _processing.Handler, give_up: Callable[["_Job", Exception], Coroutine[Any, Any, None]]
-    ) -> None:
-        count = 0
-        while job is not None:
-            record, count = job[1], count + 1
-            try:
-                if count % _JOBS_PER_YIELD == 0:
-                    await asyncio.sleep(0)
-                # An outage of the Schema Registry is no reason for a dead letter.
-                await _load(self._deserializers, record._missing_schemas())
+    async def _dispatch(self, state: _processing.Run, start: Callable[["_Job"], None]) -> None:
+        while (step := state.next())[0] != "drained":
+            if step[1] is not None:
+                start(step[1])
+            elif rebalance := self._rebalance():
                 try:
-                    with self.span(record):
-                        if inspect.isawaitable(result := handler(record)) and isinstance(sent := await result, Delivery):
-                            await sent
+                    with self._handling_rebalance(), foreign_cancellation_as_error():
+                        await self._run_callback(*rebalance)
                 except Exception as error:
-                    if state.is_retried(job, error):
-                        return
-                    await give_up(job, error)
-                job = state.processor.complete(job[0])
-            except BaseException as error:
-                assert job is not None
-                return state.abandon(job, error)
+                    state.stop(error)
+            else:
+                await run(state.processor.ready())
 
     async def ready(self, timeout: Duration = 60) -> None:
         """See `ottla.Consumer.ready`."""

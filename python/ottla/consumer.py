@@ -4,7 +4,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, Self
 
 from ottla import _arguments as check
@@ -14,7 +14,6 @@ from ottla._ottla import Batch, ConsumerRecord
 from ottla._processing import DeadLetter, Order
 from ottla._settings import Settings
 from ottla._tracing_loader import load_tracing
-from ottla.producer import Producer
 from ottla.schemas import Deserializer, native_deserializers
 from ottla.values import (
     Assignment,
@@ -239,65 +238,46 @@ class Consumer(_ottla.BlockingConsumer[K, V], BaseConsumer[K, V]):
         backoff: Duration = 0.1,
         dead_letter: DeadLetter | None = None,
         drain_timeout: Duration = 10,
+        timeout: Duration | None = None,
     ) -> None:
         """Calls `handler` for each record on a pool of threads, until `stop`. Commits never pass a record whose handler has not returned.
 
         :param order: which records wait for each other: those with the same ``"key"``, those of a ``"partition"``, or ``"none"``.
         :param retries: how often a record is attempted again after an exception. Later records of its key wait meanwhile.
         :param backoff: the delay before the first retry. It doubles with each further one, up to 30 seconds.
-        :param dead_letter: a topic or a function for a record without retries left. Without it, the processing drains and raises.
-        :param drain_timeout: how long a rebalance or `stop` still starts the records between the processed ones, to avoid duplicates.
+        :param dead_letter: a topic or a function for a record without retries left. Without it, the processing drains and raises. With it, an exception whose ``recovery`` is ``"retry"`` is retried without a limit.
+        :param drain_timeout: how long a rebalance or `stop` still starts the records between the processed ones, to avoid duplicates. `stop` then waits up to 10 more seconds for the running handlers.
+        :param timeout: how long a handler may run before its attempt fails with `TimeoutError`. Its thread cannot be interrupted, and continues.
         """
         # Imported here to keep `import ottla` fast.
-        from concurrent.futures import ThreadPoolExecutor
+        from ottla._handler_threads import Handlers
 
         _processing.check_functions(handler, dead_letter)
         settings = _processing.settings(concurrency, order, retries, backoff, drain_timeout)
-        with self._polling(), ExitStack() as cleanup:
-            letters = cleanup.enter_context(Producer(_processing.letter_settings(self._settings))) if isinstance(dead_letter, str) else None
-            run = _processing.Run(self, settings)
-            cleanup.callback(run.processor.end)
-            pool = cleanup.enter_context(ThreadPoolExecutor(concurrency, "ottla-handler"))
-            cleanup.callback(run.processor.stop)
-
-            def give_up(job: "_Job", error: Exception) -> None:
-                if letters is not None:
-                    headers = _processing.letter_headers(job, error, self._settings.get("group.id"))
-                    letters.send(str(dead_letter), job[1].raw_value, key=job[1].raw_key, headers=headers).result()
-                elif callable(dead_letter):
-                    _processing.reject_coroutine("dead_letter", _processing.delivered(dead_letter(job[1], error)))
-                else:
-                    raise error
-
-            while (step := run.next())[0] != "drained":
-                if step[1] is not None:
-                    pool.submit(self._work, run, step[1], handler, give_up)
-                elif rebalance := self._rebalance():
-                    try:
-                        with self._handling_rebalance():
-                            self._run_callback(*rebalance)
-                    except Exception as error:
-                        run.stop(error)
-                else:
-                    run.processor.ready().wait()
+        seconds = _processing.handler_timeout(timeout)
+        with self._polling():
+            run = _processing.Run(self, settings, dead_letter)
+            handlers = Handlers(run, handler, concurrency=concurrency, timeout=seconds, settings=self._settings, deserializers=self._deserializers, span=self.span)
+            try:
+                self._dispatch(run, handlers.start)
+            except BaseException:
+                handlers.close(check.timeout(drain_timeout) + _processing.GRACE_SECONDS)
+                raise
+            handlers.close(_processing.LAST_WAIT_SECONDS)
         run.raise_error()
 
-    def _work(self, run: _processing.Run, job: "_Job | None", handler: _processing.Handler, give_up: Callable[["_Job", Exception], None]) -> None:
-        while job is not None:
-            try:
+    def _dispatch(self, run: _processing.Run, start: Callable[["_Job"], None]) -> None:
+        while (step := run.next())[0] != "drained":
+            if step[1] is not None:
+                start(step[1])
+            elif rebalance := self._rebalance():
                 try:
-                    with self.span(job[1]):
-                        result = _processing.delivered(handler(job[1]))
+                    with self._handling_rebalance():
+                        self._run_callback(*rebalance)
                 except Exception as error:
-                    if run.is_retried(job, error):
-                        return
-                    give_up(job, error)
-                else:
-                    _processing.reject_coroutine("the handler", result)
-                job = run.processor.complete(job[0])
-            except BaseException as error:
-                assert job is not None
-                return run.abandon(job, error)
+                    run.stop(error)
+            else:
+                run.processor.ready().wait()
 
     def ready(self, timeout: Duration = 60) -> None:
         """Waits until the group is stable and all positions are known."""
