@@ -2,8 +2,13 @@
 
 import asyncio
 import dataclasses
+import enum
+import gc
 import inspect
+import math
+import re
 import ssl
+import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -230,6 +235,137 @@ async def transactions(world: World) -> Any:
     return outside, seen, world.committed()
 
 
+@scenario
+async def start_fences_the_earlier_producer(world: World) -> Any:
+    async with world.producer(transactional_id="x") as old:
+        await old.begin_transaction()
+        await old.send_and_wait("t", b"zombie")
+        world.kafka.delay("InitProducerId", 0.3, times=1)
+        async with world.producer(transactional_id="x"):
+            assert await outcome(old.commit_transaction) is errors.ProducerFenced
+
+
+@scenario
+async def arguments_of_any_number_type(world: World) -> Any:
+    protocol = enum.Enum("protocol", {"PLAINTEXT": "PLAINTEXT"}, type=str).PLAINTEXT
+    async with world.producer(security_protocol=protocol, acks=0, linger_ms=0.5, enable_idempotence=0, max_request_size=2**31) as producer:
+        sent = await producer.send_and_wait("t", b"v")
+        unknown_partition = await outcome(lambda: producer.send("t", b"v", partition=7))
+    unusual = {"fetch_max_wait_ms": 0, "fetch_min_bytes": 0, "fetch_max_bytes": 2**31 - 1, "max_poll_interval_ms": math.inf, "session_timeout_ms": 1000}
+    async with world.consumer("t", auto_offset_reset="EARLIEST", enable_auto_commit=0, auto_commit_interval_ms=None, **unusual) as consumer:
+        read = (await consumer.getone()).value
+    invalid = [await outcome(lambda: world.consumer(security_protocol=it)) for it in ("TLS", "SASL_PLAINTEXT")]
+    return sent, unknown_partition, read, invalid
+
+
+@scenario
+async def failed_start_can_be_repeated(world: World) -> Any:
+    world.fill(1)
+    world.kafka.stop()
+    consumer = world.consumer("t", **MEMBER)
+    failure = await outcome(consumer.start)
+    world.kafka.start()
+    async with consumer:
+        offset = (await consumer.getone()).offset
+    # kstreams does this.
+    consumer.unsubscribe()
+    return failure, offset
+
+
+@scenario
+async def offset_errors_name_their_partitions(world: World) -> Any:
+    async with world.consumer("t", auto_offset_reset="none") as consumer:
+        with pytest.raises(errors.NoOffsetForPartitionError) as missing:
+            await consumer.getone()
+    async with world.consumer("t", "small", auto_offset_reset="none") as consumer:
+        consumer.seek(T0, 99)
+        with pytest.raises(errors.OffsetOutOfRangeError) as beyond:
+            await consumer.getone(T0)
+    return missing.value.args, beyond.value.args
+
+
+@scenario
+async def polls_of_some_partitions_commit_only_what_they_return(world: World) -> Any:
+    world.fill(12, "four", 4)
+    four = [TopicPartition("four", it) for it in range(4)]
+    async with world.consumer("four", **MEMBER, fetch_max_wait_ms=20) as consumer:
+        together = await asyncio.gather(consumer.getone(four[2]), consumer.getone(four[1]))
+        seen = [(it.partition, it.offset) for it in together]
+        await consumer.commit()
+        seen.append([await consumer.committed(it) or 0 for it in four])
+        consumer.seek(four[2], 0)
+        consumer.pause(four[0])
+        seen.append(await consumer.getmany(four[0], timeout_ms=20))
+        consumer.resume(four[0])
+        rest = [await consumer.getone() for _ in range(11)]
+    return seen, sorted((it.partition, it.offset) for it in rest), world.committed()
+
+
+@scenario
+async def blocked_event_loop_commits_nothing(world: World) -> Any:
+    world.fill(1)
+    async with world.consumer("t", **MEMBER, auto_commit_interval_ms=10) as consumer:
+        await consumer.getone()
+        # The handler blocks the loop for many commit intervals.
+        time.sleep(0.2)
+        during = [it.offset for it in world.committed() if it.offset > 0]
+        while await consumer.committed(T0) != 1:
+            await asyncio.sleep(0.01)
+    return during
+
+
+@scenario
+async def patterns_have_the_syntax_of_python(world: World) -> Any:
+    seen = []
+    for pattern in "(?!t|small)", re.compile("f o u r  # a comment", re.VERBOSE):
+        consumer = world.consumer(**MEMBER)
+        consumer.subscribe(pattern=pattern)
+        async with consumer:
+            seen.append((set(consumer.subscription()), len(consumer.assignment()), consumer.partitions_for_topic("four")))
+    return seen
+
+
+@scenario
+async def pattern_finds_a_later_topic(world: World) -> Any:
+    consumer = world.consumer(**MEMBER, metadata_max_age_ms=50)
+    consumer.subscribe(pattern="later")
+    async with consumer:
+        world.kafka.create_topic("later")
+        world.kafka.produce("later", "v")
+        return (await consumer.getone()).topic
+
+
+@scenario
+async def switching_between_subscribe_and_assign(world: World) -> Any:
+    world.fill(3)
+    listener = Listener()
+    async with world.consumer("t", **MEMBER, enable_auto_commit=False) as consumer:
+        seen = [(await consumer.getone()).offset]
+        await consumer.commit()
+        consumer.subscribe(["t"], listener=listener)
+        await listener.until_assigned(1)
+        consumer.unsubscribe()
+        seen.append(await outcome(consumer.commit))
+        for _ in range(2):
+            consumer.assign([T0])
+            seen.append((await consumer.getone()).offset)
+        consumer.unsubscribe()
+        consumer.subscribe(["t"])
+        seen.append((await consumer.getone()).offset)
+        invalid = lambda: consumer.commit({}), lambda: consumer.commit({T0: (1, 2)}), lambda: consumer.seek_to_end(1), lambda: consumer.pause("t")
+        return seen, [await outcome(it) for it in invalid]
+
+
+@scenario
+async def client_has_the_metadata(world: World) -> Any:
+    async with world.producer() as producer:
+        cluster = producer.client.cluster
+        addresses = [f"{it.host}:{it.port}" for it in cluster.brokers()]
+        await producer.send_and_wait("four", b"v")
+        known = cluster.available_partitions_for_topic("four"), await producer.partitions_for("new")
+        return addresses == [world.kafka.bootstrap], known, (await producer.client.fetch_all_metadata()).topics()
+
+
 @pytest.mark.parametrize("run", SCENARIOS, ids=lambda it: it.__name__)
 def test_both_libraries_behave_alike(run: Any) -> None:
     def observe(library: Any) -> Any:
@@ -273,5 +409,33 @@ def test_login_with_tls_and_scram() -> None:
 
     with ottla.Broker(topics=["t"], tls=True, users={"alice": "secret"}) as kafka:
         assert asyncio.run(send(kafka, "secret")) == 0
-        with pytest.raises(errors.KafkaError):
+        with pytest.raises(errors.KafkaConnectionError):
             asyncio.run(send(kafka, "wrong"))
+
+
+def test_abort_raises_if_the_transaction_has_committed() -> None:
+    async def abort_after_cancelled_commit(world: World) -> None:
+        async with world.producer(transactional_id="x") as producer:
+            await producer.begin_transaction()
+            await producer.send("t", b"v")
+            commit = asyncio.create_task(producer.commit_transaction())
+            await asyncio.sleep(0)
+            commit.cancel()
+            with pytest.raises(errors.IllegalOperation, match="has committed"):
+                await producer.abort_transaction()
+
+    with ottla.Broker(topics=["t"]) as kafka:
+        asyncio.run(abort_after_cancelled_commit(World(drop_in, kafka)))
+
+
+def test_client_that_was_not_stopped_warns() -> None:
+    async def drop(world: World) -> None:
+        for create in world.producer, world.consumer:
+            client = create()
+            await client.start()
+            with pytest.warns(ResourceWarning, match="Unclosed AIOKafka"):
+                del client
+                gc.collect()
+
+    with ottla.Broker() as kafka:
+        asyncio.run(drop(World(drop_in, kafka)))

@@ -13,9 +13,10 @@ def install(library: Literal["aiokafka"], settings: ClientSettings | None = None
     """
     if library != "aiokafka":
         raise ValueError(f"there is no drop-in module for {library!r}: only 'aiokafka' has one")
-    from ottla.compat import _settings, aiokafka
+    from ottla.compat import _instrumentation, _settings, aiokafka
 
     _settings.overrides = dict(settings or {})
     for name, modules in ("AIOKafkaProducer", ("producer", "producer.producer")), ("AIOKafkaConsumer", ("consumer", "consumer.consumer")):
+        _instrumentation.follow(getattr(aiokafka, name))
         for module in ("aiokafka", *(f"aiokafka.{it}" for it in modules)):
             setattr(sys.modules[module], name, getattr(aiokafka, name))

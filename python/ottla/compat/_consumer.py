@@ -2,12 +2,11 @@
 
 import asyncio
 import contextlib
-import inspect
 import logging
 import math
 import re
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from types import SimpleNamespace
 from typing import Any, Self
 
@@ -17,12 +16,14 @@ from aiokafka.abc import ConsumerRebalanceListener
 from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 from aiokafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 from aiokafka.structs import ConsumerRecord, OffsetAndTimestamp, TopicPartition
+from aiokafka.util import commit_structure_validate
 
-from ottla import _operations, aio
-from ottla._event_loop import run
-from ottla._ottla import DropInConsumer, KafkaError
-from ottla.compat import _settings
-from ottla.compat._errors import Translating, translate
+from ottla import aio
+from ottla._ottla import KafkaError
+from ottla.compat import _instrumentation, _settings
+from ottla.compat._client import Client, warn_unclosed
+from ottla.compat._errors import Translator
+from ottla.compat._membership import Membership
 from ottla.values import Start
 
 _RENAMED = {
@@ -33,8 +34,6 @@ _RENAMED = {
     "fetch_min_bytes": 1,
     "max_partition_fetch_bytes": 1_048_576,
     "auto_offset_reset": "latest",
-    "enable_auto_commit": True,
-    "auto_commit_interval_ms": 5_000,
     "check_crcs": True,
     "max_poll_interval_ms": 300_000,
     "session_timeout_ms": 10_000,
@@ -47,6 +46,8 @@ _RENAMED = {
 _DEFAULTS = {
     **_RENAMED,
     "client_id": f"aiokafka-{aiokafka.__version__}",
+    "enable_auto_commit": True,
+    "auto_commit_interval_ms": 5_000,
     "key_deserializer": None,
     "value_deserializer": None,
     "partition_assignment_strategy": (RoundRobinPartitionAssignor,),
@@ -57,88 +58,68 @@ _DEFAULTS = {
     "consumer_timeout_ms": None,
 }
 _RECORDS_PER_YIELD = 256
-_translating = Translating(errors.ConsumerStoppedError)
+_ALL_RECORDS = 2**31
+_RETRIABLE_LOOKUPS = ("UNKNOWN_TOPIC_OR_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_LEADER_OR_FOLLOWER")
 _log = logging.getLogger("ottla.client")
 
 
 class AIOKafkaConsumer:
-    """aiokafka's consumer, with its arguments and defaults."""
+    """aiokafka's consumer, with its arguments and defaults. Frameworks and OpenTelemetry use the private names that it shares with aiokafka's."""
 
     def __init__(self, *topics: str, **arguments: Any) -> None:
+        _instrumentation.follow(AIOKafkaConsumer)
         given = self._given = _settings.with_defaults("AIOKafkaConsumer", arguments, _DEFAULTS)
         if given["max_poll_records"] is not None and (not isinstance(given["max_poll_records"], int) or given["max_poll_records"] < 1):
             raise ValueError("`max_poll_records` should be positive Integer")
-        if not given["exclude_internal_topics"]:
-            raise NotImplementedError("Ottla's patterns never match internal topics: subscribe to them by name")
-        assignors = given["partition_assignment_strategy"]
-        if any(it not in (RangePartitionAssignor, RoundRobinPartitionAssignor) for it in assignors):
-            raise NotImplementedError("Ottla supports only RangePartitionAssignor and RoundRobinPartitionAssignor")
-        own = {name: given[name] for name in _RENAMED} | {"group.protocol": "classic", "partition.assignment.strategy": [it.name for it in assignors]}
+        given["auto_offset_reset"] = _reset_policy(given["auto_offset_reset"])
+        self._subscription = Membership(given, _native_settings(given), topics)
         self._group_id = given["group_id"]
+        self._enable_auto_commit = given["enable_auto_commit"]
         self._deserializers = [(field, it) for field in ("key", "value") if (it := given[f"{field}_deserializer"]) is not None]
-        self._settings = _settings.native(given, own)
-        self._consumer: aio.Consumer[bytes, bytes] | None = None
-        self._topics: frozenset[str] = frozenset(topics)
-        self._pattern: str | None = None
-        self._is_manual = False
-        self._listener: ConsumerRebalanceListener | None = None
-        self._assigned: set[TopicPartition] = set()
-        self._paused: set[TopicPartition] = set()
-        self._has_joined = asyncio.Event()
-        self._closed = False
+        self._translating = Translator(errors.ConsumerStoppedError, self._group_id)
+        self._skips_getone = False
         self._count = 0
 
-    # FastStream's log messages read these two.
+    def __del__(self) -> None:
+        # The constructor may have raised.
+        if hasattr(self, "_subscription") and self._subscription.consumer is not None and not self._closed:
+            warn_unclosed(self, "AIOKafkaConsumer")
+
     @property
-    def _subscription(self) -> SimpleNamespace:
-        return SimpleNamespace(topics=self.subscription())
+    def _client(self) -> Client:
+        return self._subscription.client
+
+    @property
+    def _closed(self) -> bool:
+        return self._subscription.is_closed
 
     @property
     def _coordinator(self) -> SimpleNamespace:
-        return SimpleNamespace(member_id=self._consumer and self._consumer.member_id or "")
+        consumer = self._subscription.consumer
+        return SimpleNamespace(member_id=consumer and consumer.member_id or "")
 
     async def start(self) -> None:
-        assert self._consumer is None, "Did you call `start` twice?"
-        with _translating:
-            consumer = self._consumer = aio.Consumer(self._settings)
-            self._native = DropInConsumer(consumer, ConsumerRecord)
-            self._rebalancer = asyncio.create_task(self._rebalance())
-            try:
-                await run(consumer._connected(self._given["request_timeout_ms"] / 1000))
-                self._apply()
-                await self._wait_for_assignment()
-            except BaseException:
-                await self.stop()
-                raise
+        assert self._subscription.consumer is None, "Did you call `start` twice?"
+        if self._closed:
+            raise errors.ConsumerStoppedError()
+        if self._given["isolation_level"] not in ("read_committed", "read_uncommitted"):
+            raise ValueError(f"Incorrect isolation level {self._given['isolation_level']}: use read_committed or read_uncommitted")
+        self._loop = asyncio.get_running_loop()
+        with self._translating:
+            await self._subscription.start()
 
     async def stop(self) -> None:
-        if self._closed:
-            return
-        self._closed = True
-        if self._consumer is not None:
-            await self._commit_automatically()
-            try:
-                await self._consumer.close()
-            except KafkaError as error:
-                _log.error("cannot close the consumer: %s", error)
-            if self._rebalancer is not asyncio.current_task():
-                await self._rebalancer
+        await self._subscription.stop()
 
     async def getone(self, *partitions: TopicPartition) -> ConsumerRecord:
-        if partitions or self._closed or self._consumer is None:
-            self._check_poll(partitions)
+        self._check_poll(partitions)
         self._count += 1
         if self._count % _RECORDS_PER_YIELD == 0:
             await asyncio.sleep(0)
-        try:
-            while self._closed or (record := self._native.take_one()) is None:
-                self._check_poll(())
-                await run(self._native.has_records(math.inf))
-        except KafkaError as error:
-            raise translate(error, errors.ConsumerStoppedError) from error
-        if self._deserializers:
-            self._deserialize([[record]])
-        return record
+        runs = await self._poll(partitions, 1, math.inf)
+        if not runs:
+            raise errors.ConsumerStoppedError()
+        return runs[0][0]
 
     async def getmany(self, *partitions: TopicPartition, timeout_ms: float = 0, max_records: int | None = None) -> dict[TopicPartition, list[ConsumerRecord]]:
         self._check_poll(partitions)
@@ -146,86 +127,96 @@ class AIOKafkaConsumer:
             raise ValueError("`max_records` must be a positive Integer")
         deadline = time.monotonic() + timeout_ms / 1000
         await asyncio.sleep(0)
-        try:
-            while self._closed or not (runs := self._native.take_many(max_records or self._given["max_poll_records"] or 2**31)):
-                if self._closed or not await run(self._native.has_records(max(0, deadline - time.monotonic()))):
-                    return {}
-        except KafkaError as error:
-            if self._closed:
-                return {}
-            raise translate(error, errors.ConsumerStoppedError) from error
-        self._deserialize(runs)
+        most = min(max_records or self._given["max_poll_records"] or _ALL_RECORDS, _ALL_RECORDS)
         records: dict[TopicPartition, list[ConsumerRecord]] = {}
-        for it in runs:
+        for it in await self._poll(partitions, most, deadline):
             records.setdefault(TopicPartition(it[0].topic, it[0].partition), []).extend(it)
         return records
 
     def __aiter__(self) -> Self:
         self._check_poll(())
+        # A subclass, a mock or an instrumentation that has replaced `getone` has to see every record.
+        is_replaced = type(self).getone is not _GETONE or "getone" in vars(self)
+        self._skips_getone = not (is_replaced or self._deserializers)
         return self
 
     async def __anext__(self) -> ConsumerRecord:
+        member = self._subscription
         self._count += 1
         try:
-            # This is the usual case of `getone`, without a second coroutine.
-            if self._count % _RECORDS_PER_YIELD and not (self._closed or self._deserializers) and (record := self._native.take_one()) is not None:
-                return record
+            # This is the usual case of `getone`, without more coroutines.
+            if self._skips_getone and self._count % _RECORDS_PER_YIELD and not (member.is_closed or member.parking.records):
+                if (record := member.records.take_one()) is not None:
+                    return record
             self._count -= 1
             return await self.getone()
         except errors.ConsumerStoppedError:
             raise StopAsyncIteration from None
         except KafkaError as error:
-            raise translate(error, errors.ConsumerStoppedError) from error
+            raise self._translating(error) from error
 
     def subscribe(self, topics: Iterable[str] = (), pattern: str | re.Pattern[str] | None = None, listener: ConsumerRebalanceListener | None = None) -> None:
-        if bool(topics) == bool(pattern):
+        if not (topics or pattern):
             raise TypeError("You should provide either `topics` or `pattern`")
+        if topics and pattern:
+            raise TypeError("You can't provide both `topics` and `pattern`")
         if listener is not None and not isinstance(listener, ConsumerRebalanceListener):
             raise TypeError("listener should be an instance of ConsumerRebalanceListener")
-        if topics and not isinstance(topics, tuple | set | list):
+        if topics and not isinstance(topics, tuple | set | frozenset | list):
             raise TypeError("Topics should be list of strings")
-        if self._is_manual:
-            raise errors.IllegalStateError("Subscription to topics, partitions and pattern are mutually exclusive")
-        self._topics, self._pattern, self._listener = frozenset(topics), pattern and _prefix_pattern(pattern) or None, listener
-        self._apply()
+        try:
+            compiled = re.compile(pattern) if pattern else None
+        except re.error as error:
+            raise ValueError(f"{pattern!r} is not a valid pattern: {error}") from error
+        with self._translating:
+            self._subscription.subscribe(frozenset(topics or ()), compiled, listener)
 
     def assign(self, partitions: Iterable[TopicPartition]) -> None:
-        if self._topics or self._pattern:
-            raise errors.IllegalStateError("Subscription to topics, partitions and pattern are mutually exclusive")
-        self._is_manual, self._assigned = True, set(partitions)
-        self._paused &= self._assigned
-        self._apply()
+        with self._translating:
+            self._subscription.assign(set(partitions))
 
     def unsubscribe(self) -> None:
-        self._topics, self._pattern, self._listener, self._is_manual = frozenset(), None, None, False
-        self._assigned, self._paused = set(), set()
-        if self._consumer is not None:
-            with _translating:
-                self._consumer.unsubscribe()
+        with self._translating:
+            self._subscription.unsubscribe()
 
     def subscription(self) -> frozenset[str]:
-        if self._is_manual:
-            return frozenset(it.topic for it in self._assigned)
-        return frozenset(self._consumer.subscription()) if self._pattern and self._consumer else self._topics
+        return self._subscription.topics
 
     def assignment(self) -> frozenset[TopicPartition]:
-        return frozenset(self._assigned)
+        return frozenset(self._subscription.assigned)
 
     async def commit(self, offsets: Mapping[TopicPartition, Any] | None = None) -> None:
         self._check_group()
+        member = self._subscription
+        await member.wait_for_retired()
+        if not (member.is_manual or member.is_subscribed):
+            raise errors.IllegalStateError("Not subscribed to any topics")
+        if member.topics and not member.has_assignment:
+            raise errors.IllegalStateError("No partitions assigned")
+        if offsets is not None:
+            offsets = commit_structure_validate(offsets)
         self._check_assigned(offsets or ())
-        with _translating:
+        if not member.owned.issuperset(member.assigned if offsets is None else offsets):
+            raise errors.CommitFailedError("cannot commit, because the group is rebalancing and has revoked the partitions")
+        with self._translating:
             await self._started().commit(offsets)
 
     async def committed(self, partition: TopicPartition) -> int | None:
         self._check_group()
-        with _translating:
+        await self._subscription.wait_for_retired()
+        with self._translating:
             found = await self._started().committed(partition)
         return None if found is None else found.offset
 
     async def position(self, partition: TopicPartition) -> int:
+        member = self._subscription
+        if partition in member.assigned - member.owned:
+            # The rebalance may return the partition.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._given["request_timeout_ms"] / 1000):
+                    await member.is_stable.wait()
         self._check_assigned([partition])
-        with _translating:
+        with self._translating:
             return await self._started().position(partition)
 
     def highwater(self, partition: TopicPartition) -> int | None:
@@ -244,8 +235,9 @@ class AIOKafkaConsumer:
     def seek(self, partition: TopicPartition, offset: int) -> None:
         if not isinstance(offset, int) or offset < 0:
             raise ValueError("Offset must be a positive integer")
-        with _translating:
-            self._started().seek(partition, offset)
+        self._check_assigned([partition])
+        with self._translating:
+            self._subscription.seek(partition, offset)
 
     async def seek_to_beginning(self, *partitions: TopicPartition) -> bool:
         return await self._seek_all(partitions, "earliest")
@@ -263,26 +255,26 @@ class AIOKafkaConsumer:
 
     def pause(self, *partitions: TopicPartition) -> None:
         self._check_assigned(partitions)
-        with _translating:
-            self._started().pause(partitions)
-        self._paused.update(partitions)
+        with self._translating:
+            self._subscription.set_paused(set(partitions), True)
 
     def resume(self, *partitions: TopicPartition) -> None:
         self._check_assigned(partitions)
-        with _translating:
-            self._started().resume(partitions)
-        self._paused.difference_update(partitions)
+        with self._translating:
+            self._subscription.set_paused(set(partitions), False)
 
     def paused(self) -> set[TopicPartition]:
-        return set(self._paused)
+        return set(self._subscription.paused)
 
     async def topics(self) -> set[str]:
-        return {it["name"] for it in await self._ask("list_topics")}
+        with self._translating:
+            return {it["name"] for it in await self._client.ask("list_topics")}
 
     def partitions_for_topic(self, topic: str) -> set[int] | None:
-        if self._group_id is not None or self._is_manual:
-            raise NotImplementedError("Ottla does not cache the partitions of other members: use the producer's partitions_for, or the admin client")
-        return {it.partition for it in self._assigned if it.topic == topic} or None
+        if self._subscription.consumer is None:
+            return None
+        partitions: set[int] | None = self._client.cluster.partitions_for_topic(topic)
+        return partitions
 
     async def beginning_offsets(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
         return {key: it.offset for key, it in (await self._offsets(dict.fromkeys(partitions, "earliest"))).items()}
@@ -304,79 +296,58 @@ class AIOKafkaConsumer:
         await self.stop()
 
     def _started(self) -> aio.Consumer[bytes, bytes]:
-        if self._consumer is None:
+        if self._subscription.consumer is None:
             raise errors.IllegalOperation("the consumer has not been started: await start() first")
-        return self._consumer
+        return self._subscription.consumer
 
     def _check_poll(self, partitions: Iterable[TopicPartition]) -> None:
         if self._closed:
             raise errors.ConsumerStoppedError()
         self._started()
-        if partitions and not self._assigned - self._paused <= set(partitions):
-            raise NotImplementedError("Ottla cannot poll only some of the assigned partitions: pause the others")
+        for it in partitions:
+            assert isinstance(it, tuple), f"expected a TopicPartition, not {it!r}"
 
     def _check_group(self) -> None:
         if self._group_id is None:
             raise errors.IllegalOperation("Requires group_id")
 
     def _check_assigned(self, partitions: Iterable[TopicPartition]) -> None:
-        for partition in set(partitions) - self._assigned:
-            raise errors.IllegalStateError(f"Partition {partition} is not assigned")
+        for partition in partitions:
+            if not isinstance(partition, tuple):
+                raise TypeError("partitions must be TopicPartition instances")
+            if partition not in self._subscription.assigned:
+                raise errors.IllegalStateError(f"Partition {partition} is not assigned")
 
-    def _apply(self) -> None:
-        """Passes the subscription or the assignment on, once the consumer has started."""
-        if self._consumer is not None:
-            with _translating:
-                if self._is_manual:
-                    self._consumer.assign(self._assigned)
-                elif self._pattern is not None:
-                    self._consumer.subscribe_pattern(self._pattern)
-                elif self._topics:
-                    self._consumer.subscribe(self._topics)
-
-    async def _wait_for_assignment(self) -> None:
-        consumer = self._started()
-        if self._given["auto_offset_reset"] != "none":
-            await consumer.ready(math.inf if self._group_id is not None else self._given["request_timeout_ms"] / 1000)
-        if (self._topics or self._pattern) and (self._group_id is not None or consumer.assignment()):
-            await self._has_joined.wait()
-
-    async def _rebalance(self) -> None:
-        """Each generation of a group has one revocation and then one assignment, even if they are empty."""
-        has_revoked = False
-        with contextlib.suppress(KafkaError):  # The polls report that the consumer is closed or fenced.
-            while True:
-                name, changed = await run(self._native.next_rebalance())
-                partitions = {TopicPartition(*it) for it in changed}
-                if name != "on_assigned":
-                    if name == "on_revoked":
-                        await self._commit_automatically()
-                    await self._notify("on_partitions_revoked", partitions)
-                    self._assigned, self._paused = self._assigned - partitions, self._paused - partitions
-                else:
-                    if not has_revoked:
-                        await self._notify("on_partitions_revoked", set())
-                    self._assigned |= partitions
-                    await self._notify("on_partitions_assigned", set(self._assigned))
-                    self._has_joined.set()
-                has_revoked = name != "on_assigned"
-                self._native.end_rebalance()
-        self._has_joined.set()
-
-    async def _notify(self, method: str, partitions: set[TopicPartition]) -> None:
-        if self._listener is not None and self._group_id is not None and not self._closed:
+    async def _poll(self, partitions: Collection[TopicPartition], most: int, deadline: float) -> list[list[ConsumerRecord]]:
+        """Returns runs of records of one partition each, or none after the deadline or `stop`."""
+        member = self._subscription
+        while not member.is_closed:
+            records = member.records
             try:
-                if inspect.isawaitable(result := getattr(self._listener, method)(partitions)):
-                    await result
-            except Exception:
-                _log.exception("the listener of group %s has failed in %s", self._group_id, method)
-
-    async def _commit_automatically(self) -> None:
-        if self._group_id is not None and self._given["enable_auto_commit"]:
-            try:
-                await self._started().commit()
+                if runs := self._take(partitions, most):
+                    if self._deserializers:
+                        self._deserialize(runs)
+                    return runs
+                if deadline <= time.monotonic():
+                    break
+                await member.parking.wait(records, deadline)
             except KafkaError as error:
-                _log.error("an automatic commit has failed: %s", error)
+                # The error of another partition occurs again until a poll asks for that partition.
+                is_for_others = partitions and error.partition is not None and error.partition not in partitions
+                if not (member.is_closed or is_for_others) and records is member.records:
+                    raise self._translating(error) from error
+        return []
+
+    def _take(self, partitions: Collection[TopicPartition], most: int) -> list[list[ConsumerRecord]]:
+        member = self._subscription
+        if not partitions and not member.parking.records:
+            return member.records.take_many(most)
+        readable = member.assigned - member.paused
+        wanted = readable.intersection(partitions or readable)
+        if wanted == readable and readable.isdisjoint(member.parking.records):
+            return member.records.take_many(most)
+        member.parking.park(self._started(), member.records.take_many(_ALL_RECORDS))
+        return member.parking.take(self._started(), wanted, most)
 
     def _deserialize(self, runs: list[list[ConsumerRecord]]) -> None:
         try:
@@ -386,45 +357,60 @@ class AIOKafkaConsumer:
         except BaseException:
             # The application has not got these records, so they must not be committed.
             for first, *_ in reversed(runs):
-                self._started().seek((first.topic, first.partition), first.offset)
+                self._subscription.seek(TopicPartition(first.topic, first.partition), first.offset)
             raise
 
     def _end(self, partition: TopicPartition) -> int | None:
-        assert partition in self._assigned, "Partition is not assigned"
+        assert partition in self._subscription.assigned, "Partition is not assigned"
         found = (it for it in self._started().status().partitions if (it.topic, it.partition) == partition)
         return next((it.position + it.lag for it in found if it.position is not None and it.lag is not None), None)
 
     async def _seek_all(self, partitions: Iterable[TopicPartition], to: Start) -> bool:
         self._check_assigned(partitions)
         chosen = partitions or self.assignment()
-        with _translating:
+        with self._translating:
             for partition in chosen:
-                self._started().seek(partition, to)
+                self._subscription.seek(partition, to)
         for partition in chosen:
             await self.position(partition)
         return True
 
-    async def _ask(self, operation: str, **fields: object) -> Any:
-        with _translating:
-            running = _operations.plain(operation)(self._started()._admin(), **fields)
-            return running.parse(await run(running.call))
-
     async def _offsets(self, places: Mapping[TopicPartition, object]) -> dict[TopicPartition, OffsetAndTimestamp]:
+        """As in aiokafka, a partition may take `request_timeout_ms` to appear."""
         at = [({"topic": topic, "partition": index}, place) for (topic, index), place in places.items()]
-        entries = await self._ask("list_partition_offsets", at=at, read_committed=self._given["isolation_level"] == "read_committed")
-        for failure in (it["error"] for it in entries if "error" in it):
-            error = KafkaError(failure["message"])
-            error.kind, error.code = "kafka", failure["code"]
-            raise translate(error, errors.ConsumerStoppedError)
-        return {TopicPartition(**it["key"]): OffsetAndTimestamp(**it["value"]) for it in entries}
+        deadline = time.monotonic() + self._given["request_timeout_ms"] / 1000
+        while True:
+            with self._translating:
+                entries = await self._client.ask("list_partition_offsets", at=at, read_committed=self._given["isolation_level"] == "read_committed")
+            failure = next((it["error"] for it in entries if "error" in it), None)
+            if failure is None:
+                return {TopicPartition(**it["key"]): OffsetAndTimestamp(**it["value"]) for it in entries}
+            if failure["code"] not in _RETRIABLE_LOOKUPS:
+                error = KafkaError(failure["message"])
+                error.kind, error.code, error.partition = "kafka", failure["code"], None
+                raise self._translating(error)
+            if deadline <= time.monotonic():
+                raise errors.KafkaTimeoutError(failure["message"])
+            await asyncio.sleep(self._given["retry_backoff_ms"] / 1000)
 
 
-def _prefix_pattern(pattern: str | re.Pattern[str]) -> str:
-    """aiokafka matches the start of a name, and Ottla all of it."""
-    try:
-        compiled = re.compile(pattern)
-    except re.error as error:
-        raise ValueError(f"{pattern!r} is not a valid pattern: {error}") from error
-    if compiled.flags & re.VERBOSE:
-        raise NotImplementedError("Ottla does not support verbose patterns")
-    return f"(?{'i' if compiled.flags & re.IGNORECASE else ''}:{compiled.pattern}).*"
+_GETONE = AIOKafkaConsumer.getone
+
+
+def _reset_policy(name: str) -> str:
+    if name.lower() in ("earliest", "latest", "none"):
+        return name.lower()
+    _log.warning("auto_offset_reset is %r instead of earliest, latest or none: using none, as aiokafka does", name)
+    return "none"
+
+
+def _native_settings(given: Mapping[str, Any]) -> dict[str, Any]:
+    assignors = given["partition_assignment_strategy"]
+    if any(it not in (RangePartitionAssignor, RoundRobinPartitionAssignor) for it in assignors):
+        raise NotImplementedError("Ottla supports only RangePartitionAssignor and RoundRobinPartitionAssignor")
+    own = {name: given[name] for name in _RENAMED}
+    if given["heartbeat_interval_ms"] >= given["session_timeout_ms"]:
+        # aiokafka accepts this, which does no harm without a group.
+        own["heartbeat_interval_ms"] = max(1, given["session_timeout_ms"] // 3)
+    own |= {"group.protocol": "classic", "partition.assignment.strategy": [it.name for it in assignors], "enable.auto.commit": False}
+    return _settings.native(given, own)

@@ -2,23 +2,29 @@
 
 import asyncio
 import contextlib
+import functools
 import itertools
+import logging
 import math
 import time
+import weakref
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Self
 
 from aiokafka import errors
+from aiokafka.cluster import ClusterMetadata
 from aiokafka.partitioner import DefaultPartitioner
 from aiokafka.producer.message_accumulator import BatchBuilder
 from aiokafka.producer.producer import _missing
 from aiokafka.structs import RecordMetadata, TopicPartition
+from aiokafka.util import commit_structure_validate
 
-from ottla import _operations, aio
+from ottla import _runtime, aio
 from ottla._event_loop import run
 from ottla._ottla import Delivery, KafkaError, Reports
-from ottla.compat import _settings
-from ottla.compat._errors import Translating, translate
+from ottla.compat import _instrumentation, _settings
+from ottla.compat._client import Client, warn_unclosed
+from ottla.compat._errors import Translator
 
 _DEFAULTS = {
     "client_id": None,
@@ -36,10 +42,13 @@ _DEFAULTS = {
     "metrics_collector": None,
 }
 _RECORDS_PER_YIELD = 256
-_translating = Translating(errors.ProducerClosed)
+_translating = Translator(errors.ProducerClosed)
+_log = logging.getLogger("ottla.client")
 _numbers = itertools.count(1)
 
 Headers = Sequence[tuple[str, bytes | None]]
+_Pending = tuple[asyncio.Future[RecordMetadata | None], str, int]
+"""The future, the topic and the timestamp of a record."""
 
 
 class _Batch(BatchBuilder):
@@ -59,9 +68,13 @@ class _Batch(BatchBuilder):
 
 
 class AIOKafkaProducer:
-    """aiokafka's producer, with its arguments and defaults."""
+    """aiokafka's producer, with its arguments and defaults. Frameworks and OpenTelemetry use the private names that it shares with aiokafka's."""
+
+    _producer: aio.Producer | None = None
+    _closed = False
 
     def __init__(self, **arguments: Any) -> None:
+        _instrumentation.follow(AIOKafkaProducer)
         given = _settings.with_defaults("AIOKafkaProducer", arguments, _DEFAULTS)
         if given["metrics_collector"] is not None:
             raise NotImplementedError("Ottla does not support metrics_collector")
@@ -75,7 +88,7 @@ class AIOKafkaProducer:
         given["client_id"] = given["client_id"] or f"aiokafka-producer-{next(_numbers)}"
         self._settings = _settings.native(given, {
             "acks": ("all" if is_idempotent else 1) if acks is _missing else acks,
-            "enable.idempotence": bool(is_idempotent),
+            "enable.idempotence": is_idempotent,
             "compression.type": given["compression_type"],
             "batch.size": given["max_batch_size"],
             "max.request.size": given["max_request_size"],
@@ -87,40 +100,69 @@ class AIOKafkaProducer:
         })
         self._given = given
         self._key_serializer, self._value_serializer = given["key_serializer"], given["value_serializer"]
-        self._partitioner = None if type(given["partitioner"]) is DefaultPartitioner else given["partitioner"]
+        self._partitioner = given["partitioner"] or DefaultPartitioner()
+        self._has_own_partitioner = type(self._partitioner) is not DefaultPartitioner
         self._is_transactional = given["transactional_id"] is not None
         self._transaction: aio.Transaction | None = None
-        self._partitions: dict[str, tuple[float, list[int], list[int]]] = {}
-        """For a custom partitioner: when each topic's entry expires, its partitions, and those with a leader."""
-        self._waiting = asyncio.Lock()
-        """Keeps the order of the sends that wait for that."""
-        self._producer: aio.Producer | None = None
-        self._closed = False
+        self._commit: asyncio.Future[bool] | None = None
+        """The commit of the last transaction, if the application has asked for one."""
+        self._known_topics: set[str] = set()
+        self._lookups: dict[str, asyncio.Task[set[int]]] = {}
         self._count = 0
 
+    def __del__(self) -> None:
+        if self._producer is not None and not self._closed:
+            warn_unclosed(self, "AIOKafkaProducer")
+
+    @functools.cached_property
+    def client(self) -> Client:
+        """It needs an event loop, which the constructor may not have."""
+        owner = weakref.ref(self)
+
+        def native() -> aio.Producer:
+            if (it := owner()) is None or it._producer is None:
+                raise _runtime.transient("stopped", "the producer is not running")
+            return it._producer
+
+        return Client(self._given, native, errors.ProducerClosed)
+
+    @property
+    def _metadata(self) -> ClusterMetadata:
+        return self.client.cluster
+
     async def start(self) -> None:
+        if self._closed:
+            raise errors.ProducerClosed()
+        if self._producer is not None:
+            return
         with _translating:
-            producer = aio.Producer(self._settings)
+            producer = self._producer = aio.Producer(self._settings)
+            self._loop = asyncio.get_running_loop()
+            self._reports: Reports[_Pending] = producer._new_reports()
+            self._reporter = asyncio.create_task(_report(self._reports, self._given["acks"] != 0))
             try:
-                await run(producer._connected(self._given["request_timeout_ms"] / 1000))
+                await self.client.bootstrap()
+                if self._is_transactional:
+                    # A transaction begins once the producer has its id, which fences its predecessor. An empty one sends nothing.
+                    empty = await producer.transaction().begin()
+                    await empty.abort()
             except BaseException:
+                self._producer = None
+                await self.client.close()
                 await producer.close(0)
                 raise
-        self._producer, self._loop = producer, asyncio.get_running_loop()
-        self._reports: Reports[tuple[asyncio.Future[RecordMetadata], str, int]] = producer._new_reports()
-        self._reporter = asyncio.create_task(self._report())
 
     async def flush(self) -> None:
         """Like aiokafka, it leaves failures to the futures of their records."""
         if self._producer is not None:
-            async with self._waiting:
-                await run(self._reports.flushed(math.inf))
-            self._settle()
+            await run(self._reports.flushed(math.inf))
+            _settle(self._reports, self._given["acks"] != 0)
 
     async def stop(self) -> None:
         if not self._closed:
             self._closed = True
             if self._producer is not None:
+                await self.client.close()
                 await self.flush()
                 with _translating:
                     try:
@@ -129,13 +171,15 @@ class AIOKafkaProducer:
                         await self._reporter
 
     async def partitions_for(self, topic: str) -> set[int]:
-        with _translating:
-            return set(range(await self._started().partition_count(topic)))
+        await self._wait_for_topic(topic)
+        return set(self._metadata.partitions_for_topic(topic))
 
     async def send(
         self, topic: str, value: Any = None, key: Any = None, partition: int | None = None, timestamp_ms: int | None = None, headers: Headers | None = None
     ) -> "asyncio.Future[RecordMetadata]":
         assert not (value is None and key is None), "Need at least one: key or value"
+        if topic not in self._known_topics or self._has_own_partitioner:
+            await self._wait_for_topic(topic)
         producer = self._producer
         if producer is None or self._closed or self._is_transactional:
             producer = self._sender()
@@ -147,17 +191,17 @@ class AIOKafkaProducer:
             raise TypeError("a key or a value must be bytes, not str: encode it, or set a serializer")
         if timestamp_ms is None:
             timestamp_ms = time.time_ns() // 1_000_000
-        if self._partitioner is not None and partition is None:
-            partition = await self._choose_partition(topic, key)
+        if self._has_own_partitioner and partition is None:
+            partition = self._partition(topic, None, None, None, key, value)
         record = topic, value, key, headers, timestamp_ms, partition
         try:
             delivery = producer._send_directly(record, False)
         except KafkaError as error:
             if error.kind != "full":
-                raise translate(error, errors.ProducerClosed) from error
+                raise _translating(error) from error
             with _translating:
                 delivery = await producer._send_serialized(*record)
-        future: asyncio.Future[RecordMetadata] = asyncio.Future(loop=self._loop)
+        future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
         self._reports.add(delivery, (future, topic, timestamp_ms))
         self._count += 1
         if self._count % _RECORDS_PER_YIELD == 0:
@@ -173,12 +217,12 @@ class AIOKafkaProducer:
         return _Batch(self._given["max_batch_size"], (self._key_serializer, self._value_serializer))
 
     async def send_batch(self, batch: BatchBuilder, topic: str, *, partition: int | None) -> "asyncio.Future[RecordMetadata | None]":
+        await self._wait_for_topic(topic)
         producer = self._sender()
         if not isinstance(batch, _Batch):
             raise TypeError("the batch must come from create_batch")
         batch.close()
-        if partition is None:
-            partition = await self._choose_partition(topic, None)
+        partition = self._partition(topic, partition, None, None, None, None)
         futures = []
         with _translating:
             # All records take their places in the order before any of them waits.
@@ -197,25 +241,30 @@ class AIOKafkaProducer:
         self._check_transactional()
         with _translating:
             self._transaction = await self._started().transaction().begin()
+        self._commit = None
 
     async def commit_transaction(self) -> None:
         transaction = self._open_transaction()
         self._transaction = None
+        self._commit = asyncio.ensure_future(transaction.commit())
         with _translating:
-            is_committed = await asyncio.shield(transaction.commit())
-        self._settle()
+            is_committed = await asyncio.shield(self._commit)
+        _settle(self._reports, True)
         if not is_committed:
             raise errors.CommitFailedError("the transaction was aborted, because the group has rebalanced")
 
     async def abort_transaction(self) -> None:
         self._check_transactional()
-        # A commit that has failed has already aborted the transaction.
         transaction, self._transaction = self._transaction, None
         if transaction is not None:
-            # aiokafka delivers the records first, so that their futures succeed.
-            await self.flush()
-            with _translating:
-                await asyncio.shield(transaction.abort())
+            try:
+                # aiokafka delivers the records first, so that their futures succeed.
+                await self.flush()
+            finally:
+                with _translating:
+                    await asyncio.shield(transaction.abort())
+        elif self._commit is not None:
+            await _check_aborted(self._commit)
 
     @contextlib.asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -223,13 +272,20 @@ class AIOKafkaProducer:
         try:
             yield
         except BaseException:
-            await self.abort_transaction()
+            try:
+                await self.abort_transaction()
+            except errors.KafkaError as error:
+                # The caller needs to see the error of its block.
+                _log.error("cannot abort the transaction: %r", error)
             raise
         await self.commit_transaction()
 
     async def send_offsets_to_transaction(self, offsets: Mapping[TopicPartition, Any], group_id: str) -> None:
+        transaction = self._open_transaction()
+        if not group_id or not isinstance(group_id, str):
+            raise ValueError(f"group_id must be the name of a group, not {group_id!r}")
         with _translating:
-            self._open_transaction().send_offsets(offsets, group=group_id)
+            transaction.send_offsets(commit_structure_validate(offsets), group=group_id)
 
     async def __aenter__(self) -> Self:
         await self.start()
@@ -260,32 +316,63 @@ class AIOKafkaProducer:
             raise errors.IllegalOperation("Not in the middle of a transaction")
         return self._transaction
 
-    async def _choose_partition(self, topic: str, key: bytes | None) -> int:
-        async with self._waiting:
-            if topic not in self._partitions or self._partitions[topic][0] < time.monotonic():
-                with _translating:
-                    # This creates the topic if the broker allows that.
-                    count = await self._started().partition_count(topic)
-                    running = _operations.describe_topic(self._started()._admin(), topic)
-                    led = [it.partition for it in running.parse(await run(running.call)).partitions if it.leader is not None]
-                self._partitions[topic] = time.monotonic() + self._given["metadata_max_age_ms"] / 1000, list(range(count)), led
-        _, partitions, available = self._partitions[topic]
-        chosen: int = self._given["partitioner"](key, partitions, available)
+    async def _wait_for_topic(self, topic: str) -> None:
+        """Waits until the metadata has the topic. The callers share one lookup, so they continue in the order of their calls."""
+        producer = self._started()
+        if topic in self._known_topics and self._metadata.partitions_for_topic(topic) is not None:
+            return
+        if (lookup := self._lookups.get(topic)) is None:
+            try:
+                # This starts to create the topic, and rejects an invalid name.
+                producer._try_partition_count(topic)
+            except KafkaError as error:
+                if error.kind != "kafka":
+                    raise _translating(error) from error
+            lookup = self._lookups[topic] = asyncio.create_task(self.client._wait_on_metadata(topic))
+            lookup.add_done_callback(lambda _: self._lookups.pop(topic))
+        await asyncio.wait([lookup])
+        try:
+            lookup.result()
+        except errors.UnknownTopicOrPartitionError:
+            raise errors.UnknownTopicOrPartitionError(f"the cluster has not reported topic {topic} within request_timeout_ms") from None
+        self._known_topics.add(topic)
+
+    def _partition(self, topic: str, partition: int | None, key: Any, value: Any, serialized_key: bytes | None, serialized_value: bytes | None) -> int:
+        if partition is not None:
+            return partition
+        partitions = sorted(self._metadata.partitions_for_topic(topic))
+        available = sorted(self._metadata.available_partitions_for_topic(topic))
+        chosen: int = self._partitioner(serialized_key, partitions, available)
         return chosen
 
-    async def _report(self) -> None:
-        while await run(self._reports.ready()):
-            self._settle()
 
-    def _settle(self) -> None:
-        place, new = TopicPartition("", -1), tuple.__new__
-        for (future, topic, timestamp), error, partition, offset in self._reports.take():
-            if future.cancelled():
-                continue
-            if error is not None:
-                future.set_exception(translate(error, errors.ProducerClosed))
-                continue
-            if place[1] != partition or place[0] != topic:
-                place = TopicPartition(topic, partition)
-            # This skips the constructor of the named tuple, which takes as long as all the rest.
-            future.set_result(new(RecordMetadata, (topic, partition, place, offset, timestamp, 0, None)))
+async def _check_aborted(commit: "asyncio.Future[bool]") -> None:
+    """Raises unless the commit has ended in an abort."""
+    try:
+        is_committed = await asyncio.shield(commit)
+    except KafkaError as error:
+        if error.outcome == "unknown":
+            raise _translating(error) from error
+        return
+    if is_committed:
+        raise errors.IllegalOperation("cannot abort the transaction, because it has committed")
+
+
+async def _report(reports: "Reports[_Pending]", has_metadata: bool) -> None:
+    while await run(reports.ready()):
+        _settle(reports, has_metadata)
+
+
+def _settle(reports: "Reports[_Pending]", has_metadata: bool) -> None:
+    """Completes the futures of the records that have a result. With ``acks=0``, aiokafka's futures have no metadata."""
+    place, new = TopicPartition("", -1), tuple.__new__
+    for (future, topic, timestamp), error, partition, offset in reports.take():
+        if future.cancelled():
+            continue
+        if error is not None:
+            future.set_exception(_translating(error))
+            continue
+        if place[1] != partition or place[0] != topic:
+            place = TopicPartition(topic, partition)
+        # This skips the constructor of the named tuple, which takes as long as all the rest.
+        future.set_result(new(RecordMetadata, (topic, partition, place, offset, timestamp, 0, None)) if has_metadata else None)

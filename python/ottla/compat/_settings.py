@@ -1,6 +1,8 @@
 """Translates the arguments that aiokafka's producer and consumer share."""
 
+import enum
 import ssl
+import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -27,22 +29,73 @@ CONNECTION = {
 }
 """The arguments and their defaults."""
 
+_MAX_MS = 2**31 - 1
+_MAX_BYTES = 2**30
+_RANGES = {
+    "auto_commit_interval_ms": (1, _MAX_MS),
+    "fetch_max_bytes": (1, _MAX_BYTES),
+    "fetch_max_wait_ms": (1, _MAX_MS),
+    "fetch_min_bytes": (1, _MAX_BYTES),
+    "heartbeat_interval_ms": (1, _MAX_MS),
+    "linger_ms": (0, _MAX_MS),
+    "max_batch_size": (0, _MAX_BYTES),
+    "max_partition_fetch_bytes": (1, _MAX_BYTES),
+    "max_poll_interval_ms": (1, _MAX_MS),
+    "max_request_size": (128, _MAX_BYTES),
+    "metadata_max_age_ms": (10, _MAX_MS),
+    "request_timeout_ms": (1, _MAX_MS),
+    "retry_backoff_ms": (1, _MAX_MS),
+    "session_timeout_ms": (2, _MAX_MS),
+    "transaction_timeout_ms": (1, _MAX_MS),
+}
+"""The integers that Ottla accepts. aiokafka accepts any number, so the nearest of these replaces it."""
+
+_FLAGS = ("check_crcs", "enable_auto_commit", "enable_idempotence", "exclude_internal_topics")
+_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
+
 
 def with_defaults(client: str, given: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns all arguments of a constructor, in the types and ranges that Ottla accepts."""
     for name in given.keys() - defaults.keys() - CONNECTION.keys():
         raise TypeError(f"{client}() got an unexpected keyword argument {name!r}")
-    return {**CONNECTION, **defaults, **given}
+    for name in "loop", "api_version":
+        if given.get(name) is not None:
+            warnings.warn(f"The `{name}` parameter is deprecated, and has no effect", DeprecationWarning, stacklevel=3)
+    arguments = {**CONNECTION, **defaults}
+    for name, value in given.items():
+        # aiokafka never reads some of the numbers, such as the commit interval without automatic commits.
+        if value is not None or name not in _RANGES:
+            arguments[name] = _convert(name, value)
+    return arguments
+
+
+def _convert(name: str, value: Any) -> Any:
+    if isinstance(value, enum.Enum) and isinstance(value, str | int):
+        value = value.value
+    if name in _FLAGS:
+        return bool(value)
+    if name in _RANGES:
+        least, most = _RANGES[name]
+        try:
+            return int(min(max(float(value), least), most))
+        except (TypeError, ValueError) as error:
+            raise type(error)(f"{name} must be a number, not {value!r}") from None
+    if name == "acks" and value in (0, 1, -1):
+        return int(value)
+    return value
 
 
 def native(given: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
     """Returns Ottla's settings. `own` has those of the producer or the consumer."""
     servers, protocol, timeout_ms = given["bootstrap_servers"], given["security_protocol"], given["request_timeout_ms"]
+    if protocol not in ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"):
+        raise ValueError(f"`security_protocol` should be SSL or PLAINTEXT, with or without the prefix SASL_, not {protocol!r}")
     settings = {
         "bootstrap.servers": servers if isinstance(servers, str) else list(servers),
         "client.id": given["client_id"],
         "allow.auto.create.topics": True,
         "security.protocol": protocol,
-        "retry.backoff.ms": max(1, given["retry_backoff_ms"]),
+        "retry.backoff.ms": given["retry_backoff_ms"],
         "metadata.max.age.ms": given["metadata_max_age_ms"],
         **dict.fromkeys(("request.timeout.ms", "default.api.timeout.ms", "max.block.ms"), timeout_ms),
     }
@@ -72,6 +125,11 @@ def _sasl(given: Mapping[str, Any]) -> dict[str, Any]:
     mechanism, provider = given["sasl_mechanism"], given["sasl_oauth_token_provider"]
     if mechanism == "GSSAPI":
         raise NotImplementedError("Ottla does not support Kerberos")
+    if mechanism not in _MECHANISMS:
+        raise ValueError(f"sasl_mechanism must be one of {', '.join(_MECHANISMS)}, not {mechanism!r}")
+    has_login = given["sasl_plain_username"] is not None and given["sasl_plain_password"] is not None
+    if mechanism == "PLAIN" and not has_login and not any(name.startswith("sasl") for name in overrides):
+        raise ValueError("sasl_plain_username and sasl_plain_password required for PLAIN sasl")
     if mechanism != "OAUTHBEARER":
         return {"sasl.mechanism": mechanism, "sasl.username": given["sasl_plain_username"], "sasl.password": given["sasl_plain_password"]}
 
