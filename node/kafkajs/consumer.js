@@ -4,29 +4,29 @@ const { KafkaJSNonRetriableError } = require('kafkajs')
 
 const { Link } = require('../client/link.js')
 const { clientOptions } = require('../client/options.js')
+const { Producer } = require('../client/producer.js')
 const native = require('../native.js')
 const { Events } = require('./events.js')
 const { Runner } = require('./runner.js')
-const { connected, rethrow, translate, unsupported } = require('./settings.js')
+const { bytes, connected, ms, rethrow, translate } = require('./settings.js')
 
-const EMITTED = ['CONNECT', 'DISCONNECT', 'STOP', 'CRASH', 'GROUP_JOIN', 'REBALANCING', 'HEARTBEAT', 'COMMIT_OFFSETS', 'START_BATCH_PROCESS', 'END_BATCH_PROCESS', 'RECEIVED_UNSUBSCRIBED_TOPICS']
+const EVENTS = ['HEARTBEAT', 'COMMIT_OFFSETS', 'GROUP_JOIN', 'FETCH', 'FETCH_START', 'START_BATCH_PROCESS', 'END_BATCH_PROCESS', 'CONNECT', 'DISCONNECT', 'STOP', 'CRASH', 'REBALANCING']
 
 function settingsOf(config, topics) {
-  const { groupId, sessionTimeout = 30_000, rebalanceTimeout = 60_000, heartbeatInterval = 3_000, rackId = '' } = config
-  const { maxBytesPerPartition = 1_048_576, minBytes = 1, maxBytes = 10_485_760, maxWaitTimeInMs = 5_000, readUncommitted = false } = config
+  const sessionTimeoutMs = ms(config.sessionTimeout, 30_000, 2)
   return {
-    groupId,
+    groupId: config.groupId,
     groupProtocol: 'classic',
     partitionAssignmentStrategy: 'RoundRobinAssigner',
-    sessionTimeoutMs: sessionTimeout,
-    heartbeatIntervalMs: heartbeatInterval,
-    maxPollIntervalMs: Math.max(rebalanceTimeout, sessionTimeout),
-    maxPartitionFetchBytes: maxBytesPerPartition,
-    fetchMinBytes: minBytes,
-    fetchMaxBytes: maxBytes,
-    fetchMaxWaitMs: maxWaitTimeInMs,
-    isolationLevel: readUncommitted ? 'read_uncommitted' : 'read_committed',
-    clientRack: rackId,
+    sessionTimeoutMs,
+    heartbeatIntervalMs: Math.min(ms(config.heartbeatInterval, 3_000), sessionTimeoutMs - 1),
+    maxPollIntervalMs: ms(config.rebalanceTimeout, Math.max(60_000, sessionTimeoutMs), sessionTimeoutMs),
+    maxPartitionFetchBytes: bytes(config.maxBytesPerPartition, 1_048_576),
+    fetchMinBytes: bytes(config.minBytes, 1),
+    fetchMaxBytes: bytes(config.maxBytes, 10_485_760),
+    fetchMaxWaitMs: ms(config.maxWaitTimeInMs, 5_000),
+    isolationLevel: config.readUncommitted ? 'read_uncommitted' : 'read_committed',
+    clientRack: config.rackId ?? '',
     enableAutoCommit: false,
     // If the topics differ in this, the runner moves the others to their ends.
     autoOffsetReset: [...topics.values()].includes(true) ? 'earliest' : 'latest',
@@ -39,10 +39,25 @@ function checkPartition({ topic, partition }) {
 }
 
 function toOffset(offset, least) {
-  const number = Number(offset)
+  const number = Number(offset ?? Number.NaN)
   if (!Number.isSafeInteger(number)) throw new KafkaJSNonRetriableError(`Invalid offset, expected a long received ${offset}`)
   if (number < least) throw new KafkaJSNonRetriableError('Offset must not be a negative number')
   return number
+}
+
+function toCommit({ topic, partition, offset, metadata }) {
+  checkPartition({ topic, partition })
+  const commit = { topic, partition: Number(partition), offset: toOffset(offset, 0), metadata: metadata ?? undefined }
+  if (metadata != null && typeof metadata !== 'string') throw new KafkaJSNonRetriableError(`Invalid offset metadata, expected string or null, received ${metadata}`)
+  return commit
+}
+
+function checkSelection(selection, verb) {
+  for (const it of selection) {
+    if (!it?.topic) throw new KafkaJSNonRetriableError(`Invalid topic ${it?.topic || it}`)
+    const isValid = it.partitions === undefined || (Array.isArray(it.partitions) && !it.partitions.map(Number).includes(Number.NaN))
+    if (!isValid) throw new KafkaJSNonRetriableError(`Array of valid partitions required to ${verb} specific partitions instead of ${it.partitions}`)
+  }
 }
 
 class Consumer {
@@ -65,12 +80,15 @@ class Consumer {
   constructor(connection, config) {
     const { groupId, sessionTimeout = 30_000, heartbeatInterval = 3_000 } = config
     if (!groupId) throw new KafkaJSNonRetriableError('Consumer groupId must be a non-empty string.')
-    if (heartbeatInterval >= sessionTimeout) throw new KafkaJSNonRetriableError(`Consumer heartbeatInterval (${heartbeatInterval}) must be lower than sessionTimeout (${sessionTimeout}).`)
+    if (heartbeatInterval >= sessionTimeout) {
+      const advice = 'It is recommended to set heartbeatInterval to approximately a third of the sessionTimeout.'
+      throw new KafkaJSNonRetriableError(`Consumer heartbeatInterval (${heartbeatInterval}) must be lower than sessionTimeout (${sessionTimeout}). ${advice}`)
+    }
     this.#connection = connection
     this.#config = config
     this.#retry = connection.retry(config.retry ?? { retries: 5 })
     this.#logger = connection.logger.namespace('Consumer')
-    this.#events = new Events('consumer', EMITTED, ['FETCH', 'FETCH_START'], this.#logger)
+    this.#events = new Events('consumer', EVENTS, ['RECEIVED_UNSUBSCRIBED_TOPICS'], this.#logger)
   }
 
   get events() {
@@ -133,19 +151,36 @@ class Consumer {
     await this.#starting
     if (this.#runner === undefined) return
     await this.#runner.stop()
+    this.#connection.runners.delete(this.#runner)
     this.#runner = undefined
     this.#events.emit('STOP')
   }
 
-  async subscribe({ topic, topics = topic && [topic], fromBeginning = false }) {
+  /** Like KafkaJS, this creates the topics if that is allowed, and rejects those that cannot be read. */
+  async #lookUp(topics) {
+    const [servers, options] = await this.#connection.resolve(this.#config)
+    const producer = new Producer(servers, { ...options, enableIdempotence: false })
+    try {
+      await Promise.all(topics.map((topic) => producer.partitionCount(topic)))
+    } finally {
+      await producer.close()
+    }
+  }
+
+  async subscribe({ topic, topics: given, fromBeginning = false }) {
+    const topics = given ?? (topic && [topic])
     if (this.#runner !== undefined) throw new KafkaJSNonRetriableError('Cannot subscribe to topic while consumer is running')
     if (!topics) throw new KafkaJSNonRetriableError('Missing required argument "topics"')
     if (!Array.isArray(topics)) throw new KafkaJSNonRetriableError('Argument "topics" must be an array')
     const patterns = topics.filter((it) => typeof it !== 'string')
-    if (patterns.some((it) => !(it instanceof RegExp))) throw new KafkaJSNonRetriableError('Invalid topic: the topic name has to be a String or a RegExp')
+    for (const it of patterns) {
+      if (!(it instanceof RegExp)) throw new KafkaJSNonRetriableError(`Invalid topic ${it} (${typeof it}), the topic name has to be a String or a RegExp`)
+    }
     const existing = patterns.length > 0 ? await this.#ask('list_topics', { internal: true }) : []
     const matches = existing.map(({ name }) => name).filter((name) => patterns.some((it) => name.search(it) >= 0))
-    for (const name of [...topics.filter((it) => typeof it === 'string'), ...matches]) this.#topics.set(name, Boolean(fromBeginning))
+    const names = topics.filter((it) => typeof it === 'string')
+    for (const name of [...names, ...matches]) this.#topics.set(name, Boolean(fromBeginning))
+    if (names.length > 0) await this.#lookUp(names).catch(rethrow)
   }
 
   async run(options = {}) {
@@ -156,6 +191,7 @@ class Consumer {
     const runner = new Runner(parts, options)
     // KafkaJS allows `seek` and `pause` as soon as `run` has been called.
     this.#runner = runner
+    this.#connection.runners.add(runner)
     const opened = this.#open()
     this.#starting = opened.then((link) => runner.start(link), runner.fail.bind(runner)).finally(() => {
       this.#starting = undefined
@@ -173,9 +209,18 @@ class Consumer {
     await disconnected
     const origin = (it) => (it.cause ? origin(it.cause) : it)
     const isRetriable = !wasStopping && (error.name === 'KafkaJSNumberOfRetriesExceeded' || origin(error).retriable === true)
-    const restart = isRetriable && (this.#retry.restartOnFailure === undefined || (await this.#retry.restartOnFailure(error).catch(() => true)))
+    const restart = isRetriable && (await this.#mayRestart(error))
     this.#events.emit('CRASH', { error, groupId, restart })
     if (restart && stops === this.#stops) this.#restart = setTimeout(() => this.run(options), error.retryTime || this.#retry.initialRetryTime)
+  }
+
+  async #mayRestart(cause) {
+    try {
+      return !this.#retry.restartOnFailure || (await this.#retry.restartOnFailure(cause))
+    } catch (error) {
+      this.#logger.error('restartOnFailure has failed, so the consumer restarts', { error: error?.message ?? error, cause: cause.message, groupId: this.#config.groupId })
+      return true
+    }
   }
 
   #running() {
@@ -184,8 +229,7 @@ class Consumer {
   }
 
   async commitOffsets(offsets = []) {
-    offsets.forEach(checkPartition)
-    const checked = offsets.map(({ topic, partition, offset, metadata }) => ({ topic, partition: Number(partition), offset: toOffset(offset, 0), metadata: metadata ?? undefined }))
+    const checked = offsets.map(toCommit)
     await this.#running().commit(checked).catch(rethrow)
   }
 
@@ -196,10 +240,12 @@ class Consumer {
   }
 
   pause(selection = []) {
+    checkSelection(selection, 'pause')
     this.#running().setPaused(selection, true)
   }
 
   resume(selection = []) {
+    checkSelection(selection, 'resume')
     this.#running().setPaused(selection, false)
   }
 
@@ -208,7 +254,13 @@ class Consumer {
   }
 
   async describeGroup() {
-    throw unsupported("consumer.describeGroup: call the admin client's describeGroups")
+    const admin = this.#connection.admin()
+    try {
+      await admin.connect()
+      return (await admin.describeGroups([this.#config.groupId])).groups[0]
+    } finally {
+      await admin.disconnect()
+    }
   }
 }
 

@@ -5,7 +5,7 @@ const { KafkaJSError, KafkaJSNonRetriableError, Partitioners } = require('kafkaj
 
 const { Producer } = require('../client/producer.js')
 const { Events } = require('./events.js')
-const { connected, rethrow, translate } = require('./settings.js')
+const { backoff, connected, ms, rethrow, translate } = require('./settings.js')
 
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
 
@@ -14,13 +14,30 @@ function check({ acks = -1, topicMessages = [] }, isIdempotent) {
   for (const { topic, messages } of topicMessages) {
     if (!topic) throw new KafkaJSNonRetriableError('Invalid topic')
     if (!messages) throw new KafkaJSNonRetriableError(`Invalid messages array [${messages}] for topic "${topic}"`)
-    if (messages.some(({ value }) => value === undefined)) throw new KafkaJSNonRetriableError(`Invalid message without value for topic "${topic}"`)
+    const invalid = messages.find(({ value }) => value === undefined)
+    if (invalid) throw new KafkaJSNonRetriableError(`Invalid message without value for topic "${topic}": ${JSON.stringify(invalid)}`)
   }
 }
 
-/** KafkaJS ignores other properties, and sends a header's array as repeated headers. */
+/** KafkaJS ignores other properties, and replaces a timestamp of 0 with the current time. */
 function convert({ key, value, headers, timestamp, partition }) {
-  return { key, value, headers, timestamp, partition: typeof partition === 'string' ? Number(partition) : partition }
+  return { key, value, headers, timestamp: timestamp ? Math.trunc(Number(timestamp)) : undefined, partition: typeof partition === 'string' ? Number(partition) : partition }
+}
+
+/** Joins the entries of a repeated topic. */
+function merge(topicMessages) {
+  const byTopic = new Map()
+  for (const { topic, messages } of topicMessages) byTopic.set(topic, byTopic.get(topic)?.concat(messages) ?? messages)
+  return Array.from(byTopic, ([topic, messages]) => ({ topic, messages }))
+}
+
+/** A send fails after twice the request timeout, or later if KafkaJS would still be retrying it. */
+function deliveryTimeout(retry, requestTimeout) {
+  // The later delays are all the longest one.
+  const growing = Math.min(retry.retries, 64)
+  let total = retry.retries > growing ? (retry.retries - growing) * retry.maxRetryTime : 0
+  for (let count = 0; count < growing; count++) total += backoff(retry, count)
+  return ms(Math.max(total, 2 * requestTimeout), 60_000)
 }
 
 /** One entry for each partition, with the offset of its first record. */
@@ -31,6 +48,7 @@ function summarize(topicName, positions) {
 }
 
 class Producers {
+  #connection
   #config
   #servers
   #options
@@ -42,11 +60,16 @@ class Producers {
   /** The sends that have not ended. */
   #sends = new Set()
 
-  constructor(config, [servers, options], requestTimeout) {
+  constructor(connection, config, [servers, options]) {
+    this.#connection = connection
     this.#config = config
     this.#servers = servers
-    // A send waits for its own batch, and fails after about as long as KafkaJS retries.
-    this.#options = { ...options, lingerMs: 0, stickyPartitioningLingerMs: 0, maxRequestSize: 2 ** 25, maxQueuedBytes: 2 ** 31 - 1, deliveryTimeoutMs: 2 * requestTimeout }
+    const retry = connection.retry(config.retry)
+    // A send waits for its own batch.
+    this.#options = { ...options, lingerMs: 0, stickyPartitioningLingerMs: 0, maxRequestSize: 2 ** 25, maxQueuedBytes: 2 ** 31 - 1 }
+    this.#options.deliveryTimeoutMs = deliveryTimeout(retry, connection.requestTimeout)
+    // Without retries, a record is stored at most once.
+    if (retry.retries < 1 && !config.transactionalId) this.#options.retries = 0
     const { createPartitioner = Partitioners.DefaultPartitioner } = config
     this.#partitioner = createPartitioner === Partitioners.DefaultPartitioner ? undefined : createPartitioner()
   }
@@ -57,7 +80,7 @@ class Producers {
   }
 
   plain({ acks = -1, compression = 0 } = {}) {
-    return this.#get(`${acks} ${compression}`, { acks, compressionType: CODECS[compression] ?? compression, enableIdempotence: this.#config.idempotent ?? false })
+    return this.#get(`${acks} ${compression}`, { acks, compressionType: CODECS[compression] ?? compression, enableIdempotence: Boolean(this.#config.idempotent) })
   }
 
   #partitionsOf(topic) {
@@ -82,7 +105,7 @@ class Producers {
   }
 
   async send(sender, { acks, topicMessages = [] }) {
-    const sent = Promise.all(topicMessages.map((it) => this.#sendTopic(sender, it)))
+    const sent = Promise.all(merge(topicMessages).map((it) => this.#sendTopic(sender, it)))
     this.#sends.add(sent)
     try {
       const results = await sent
@@ -95,9 +118,9 @@ class Producers {
   }
 
   async transaction() {
-    const { transactionalId, transactionTimeout = 60_000 } = this.#config
+    const { transactionalId, transactionTimeout } = this.#config
     if (this.#transaction !== undefined) throw new KafkaJSNonRetriableError('There is already an ongoing transaction for this producer. Please end the transaction before beginning another.')
-    const begun = this.#get('transactional', { transactionalId, transactionTimeoutMs: transactionTimeout }).begin()
+    const begun = this.#get('transactional', { transactionalId, transactionTimeoutMs: ms(transactionTimeout, 60_000) }).begin()
     this.#transaction = begun
     const isActive = () => this.#transaction === begun
     const release = () => {
@@ -109,27 +132,36 @@ class Producers {
       return call(argument)
     }
     const sendBatch = guarded((batch) => check(batch, true) ?? this.send(open, batch))
-    let hasFailed = false
+    let failure
     return {
       isActive,
       sendBatch,
-      send: ({ topic, messages, acks }) => sendBatch({ acks, topicMessages: [{ topic, messages }] }),
+      send: guarded(({ topic, messages, acks }) => sendBatch({ acks, topicMessages: [{ topic, messages }] })),
       sendOffsets: guarded(({ consumerGroupId, topics }) => {
-        const offsets = topics.flatMap(({ topic, partitions }) => partitions.map((it) => ({ ...it, topic, offset: Number(it.offset) })))
-        open.sendOffsets(offsets, { group: consumerGroupId })
+        const offsets = topics.flatMap(({ topic, partitions }) => partitions.map((it) => ({ topic, partition: Number(it.partition), offset: Number(it.offset), metadata: it.metadata ?? undefined })))
+        try {
+          open.sendOffsets(offsets, { group: consumerGroupId })
+        } catch (error) {
+          throw translate(error)
+        }
+        for (const runner of this.#connection.runners) runner.markCommitted(consumerGroupId, offsets)
       }),
       commit: guarded(async () => {
         await Promise.allSettled(this.#sends)
-        const result = await open.commit().catch((error) => {
-          hasFailed = true
-          return rethrow(error)
-        })
-        hasFailed = result !== 'committed'
-        if (hasFailed) throw new KafkaJSNonRetriableError('The transaction was aborted, because the group has rebalanced')
+        try {
+          if ((await open.commit()) !== 'committed') throw new KafkaJSNonRetriableError('The transaction was aborted, because the group has rebalanced')
+        } catch (error) {
+          failure ??= error
+          throw translate(failure)
+        }
         release()
       }),
-      // A commit that has failed has already aborted the transaction, but callers still call this.
-      abort: guarded(() => (hasFailed ? release() : open.abort().catch(rethrow).finally(release))),
+      abort: guarded(async () => {
+        if (failure === undefined) return open.abort().catch(rethrow).finally(release)
+        release()
+        // A commit that has failed has aborted the transaction, unless it may still take effect.
+        if (failure.outcome === 'unknown') throw translate(failure)
+      }),
     }
   }
 
@@ -143,14 +175,17 @@ function createProducer(connection, config) {
   const logger = connection.logger.namespace('Producer')
   const events = new Events('producer', ['CONNECT', 'DISCONNECT'], [], logger)
   const { idempotent = false, transactionalId } = config
+  if (idempotent && connection.retry(config.retry).retries < 1) throw new KafkaJSNonRetriableError('Idempotent producer must allow retries to protect against transient errors')
   let connecting
   let producers
+  let disconnects = 0
   const current = () => {
+    if (disconnects > 0 && producers !== undefined) throw new KafkaJSNonRetriableError("The producer is disconnecting; therefore, it can't safely accept messages anymore")
     if (producers === undefined) throw new KafkaJSError('The producer is disconnected')
     return producers
   }
   const open = async () => {
-    const created = new Producers(config, await connection.resolve(config), connection.requestTimeout)
+    const created = new Producers(connection, config, await connection.resolve(config))
     try {
       await connected(Producer.linkOf(created.plain()), connection.requestTimeout, connection.retry(config.retry))
     } catch (error) {
@@ -176,10 +211,15 @@ function createProducer(connection, config) {
       events.emit('CONNECT')
     },
     async disconnect() {
-      await connecting?.catch(() => {})
-      const closing = producers
-      connecting = producers = undefined
-      await closing?.close()
+      disconnects += 1
+      try {
+        await connecting?.catch(() => {})
+        const closing = producers
+        connecting = producers = undefined
+        await closing?.close()
+      } finally {
+        disconnects -= 1
+      }
       events.emit('DISCONNECT')
     },
     async transaction() {

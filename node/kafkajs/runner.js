@@ -8,7 +8,7 @@ const { setImmediate } = require('node:timers/promises')
 const { KafkaJSNonRetriableError, KafkaJSNumberOfRetriesExceeded, KafkaJSProtocolError } = require('kafkajs')
 
 const { unpackMessages } = require('../client/fetched.js')
-const { backoff, rethrow } = require('./settings.js')
+const { backoff, ms, rethrow } = require('./settings.js')
 
 /** About as much as the fetches of KafkaJS return at once. */
 const MAX_RECORDS = 50_000
@@ -59,6 +59,8 @@ class Runner {
   #uncommitted = 0
   #checkedAt = Date.now()
   #rebalancingSince = Date.now()
+  /** The metrics of the requests as of the last events, by API. */
+  #reported = {}
 
   constructor(parts, { autoCommit = true, eachBatchAutoResolve = true, partitionsConsumedConcurrently = 1, ...rest }) {
     this.#parts = parts
@@ -78,10 +80,10 @@ class Runner {
 
   start(link) {
     this.#link = link
-    const heartbeats = this.#watchHeartbeats()
+    const reporting = setInterval(() => this.#reportRequests(), ms(this.#parts.config.heartbeatInterval, 3_000)).unref()
     const leave = async (crash) => {
       this.#isRunning = false
-      clearInterval(heartbeats)
+      clearInterval(reporting)
       await link.close(() => link.run((consumer) => consumer.close(30_000))).catch((error) => this.#parts.logger.error(`Cannot leave the group: ${error.message}`))
       this.#onEnded(crash)
     }
@@ -103,14 +105,19 @@ class Runner {
     return { groupId: this.#parts.config.groupId, memberId: this.#call((consumer) => consumer.memberId()) }
   }
 
-  #watchHeartbeats() {
-    let last = 0
-    const check = () => {
-      const count = this.#parts.events.has('HEARTBEAT') ? (this.#link.metrics().requests.Heartbeat?.latency.count ?? 0) : last
-      if (count > last) this.#parts.events.emit('HEARTBEAT', this.#member())
-      last = count
+  /** Heartbeats and fetches run in the background. One event stands for all that have succeeded since the last check. */
+  #reportRequests() {
+    const { events } = this.#parts
+    if (!['HEARTBEAT', 'FETCH', 'FETCH_START'].some((name) => events.has(name))) return
+    const { requests } = this.#link.metrics()
+    const before = this.#reported
+    this.#reported = requests
+    const added = (api, field) => (requests[api]?.latency[field] ?? 0) - (before[api]?.latency[field] ?? 0)
+    if (added('Heartbeat', 'count') > 0) events.emit('HEARTBEAT', this.#member())
+    if (added('Fetch', 'count') > 0) {
+      events.emit('FETCH_START', {})
+      events.emit('FETCH', { numberOfBatches: 0, duration: Math.round(added('Fetch', 'sumMs') / added('Fetch', 'count')) })
     }
-    return setInterval(check, this.#parts.config.heartbeatInterval ?? 3_000).unref()
   }
 
   /** Waits for a native task, or until `stop`. */
@@ -131,6 +138,7 @@ class Runner {
       else if (taken.kind === 'onAssigned') await this.#onAssigned(taken.partitions)
       else if (taken.kind !== 'records') this.#onRevoked(taken.partitions)
       else {
+        this.#reportRequests()
         const failure = await this.#processAll(taken)
         retryCount = failure === undefined ? 0 : await this.#backOff(failure.error, retryCount)
         await setImmediate()
@@ -211,10 +219,6 @@ class Runner {
   }
 
   setPaused(selection, isPaused) {
-    for (const it of selection) {
-      if (!it?.topic) throw new KafkaJSNonRetriableError(`Invalid topic ${it?.topic ?? it}`)
-      if (it.partitions !== undefined && !Array.isArray(it.partitions)) throw new KafkaJSNonRetriableError(`Array of valid partitions required instead of ${it.partitions}`)
-    }
     for (const { topic, partitions } of selection) {
       const state = (partitions && this.#pauses.get(topic)) ?? { all: partitions === undefined && isPaused, others: new Set() }
       for (const it of partitions ?? []) state.others[state.all === isPaused ? 'delete' : 'add'](Number(it))
@@ -247,16 +251,29 @@ class Runner {
     if (this.#parts.events.has('COMMIT_OFFSETS')) this.#parts.events.emit('COMMIT_OFFSETS', { ...this.#member(), ...withStrings(offsets) })
   }
 
+  /** As in KafkaJS, the offsets of a transaction count as committed even if it aborts, so no automatic commit covers them. */
+  markCommitted(groupId, offsets) {
+    if (groupId !== this.#parts.config.groupId) return
+    for (const it of offsets) {
+      const state = this.#assigned.get(keyOf(it))
+      if (state !== undefined) state.committed = it.offset
+    }
+  }
+
   #resolvedOffsets() {
     const changed = [...this.#assigned.values()].filter(({ resolved, committed }) => resolved !== undefined && resolved !== committed)
     return changed.map(({ topic, partition, resolved }) => ({ topic, partition, offset: resolved }))
   }
 
-  /** After a rebalance, the new owners read the records again. */
   async #commitResolved() {
     this.#committedAt = Date.now()
     this.#uncommitted = 0
-    await this.commit(this.#resolvedOffsets()).catch((error) => REBALANCE_CODES.includes(error.code) || rethrow(error))
+    await this.commit(this.#resolvedOffsets()).catch(rethrow)
+  }
+
+  /** After a rebalance, the new owners read the records again. */
+  async #commitAutomatically() {
+    await this.#commitResolved().catch((error) => REBALANCE_CODES.includes(error.type) || Promise.reject(error))
   }
 
   #isCommitDue() {
@@ -344,12 +361,13 @@ class Runner {
       else if (this.#options.eachBatch) await this.#eachBatch(state, batch, heartbeat, pause)
       events.emit('END_BATCH_PROCESS', { ...summary, duration: Date.now() - startedAt })
     } catch (error) {
-      if (state.isRevoked && error?.type === REBALANCING.type) return
+      // A heartbeat or a commit of the handler has met a rebalance, after which the group reads the rest again.
+      if (REBALANCE_CODES.includes(error?.type)) return
       logger.error(`Error when calling ${this.#options.eachMessage ? 'eachMessage' : 'eachBatch'}`, { topic, partition, offset: String(state.next), stack: error?.stack, error })
       throw error
     } finally {
       isOver = true
-      if (this.#options.autoCommit) await this.#commitResolved()
+      if (this.#options.autoCommit) await this.#commitAutomatically()
     }
   }
 
@@ -363,14 +381,14 @@ class Runner {
       await eachMessage({ topic, partition, message, heartbeat, pause })
       this.#resolve(state, offset)
       if (Date.now() - this.#checkedAt >= CHECK_MS) await this.#checkIn()
-      if (commitsEarly && this.#isCommitDue()) await this.#commitResolved()
+      if (commitsEarly && this.#isCommitDue()) await this.#commitAutomatically()
     }
   }
 
   async #eachBatch(state, batch, heartbeat, pause) {
     const last = Number(batch.lastOffset())
     let isOver = false
-    const flatten = ({ topics }) => topics.flatMap(({ topic, partitions }) => partitions.map((it) => ({ topic, partition: Number(it.partition), offset: Number(it.offset) })))
+    const flatten = ({ topics }) => topics.flatMap(({ topic, partitions }) => partitions.map((it) => ({ topic, partition: Number(it.partition), offset: Number(it.offset), metadata: it.metadata ?? undefined })))
     try {
       await this.#options.eachBatch({
         batch,
@@ -381,7 +399,8 @@ class Runner {
           if (offsets) await this.commit(offsets.topics ? flatten(offsets) : this.#resolvedOffsets()).catch(rethrow)
           else if (this.#isCommitDue()) await this.#commitResolved()
         },
-        uncommittedOffsets: () => withStrings(this.#resolvedOffsets()),
+        // Despite its types, KafkaJS has the partitions as strings here.
+        uncommittedOffsets: () => withStrings(this.#resolvedOffsets().map((it) => ({ ...it, partition: String(it.partition) }))),
         isRunning: () => this.#isRunning,
         isStale: () => state.isStale,
       })

@@ -4,37 +4,73 @@ const { KafkaJSConnectionError, KafkaJSError, KafkaJSNonRetriableError, KafkaJSN
 const { errorCodes } = require('kafkajs/src/protocol/error')
 
 const { LEVELS } = require('../client/options.js')
-const { securityOptions } = require('../client/security.js')
 const { KafkaError } = require('../errors.js')
+const { securityOf } = require('./security.js')
 
 const RETRY = { maxRetryTime: 30_000, initialRetryTime: 300, multiplier: 2, retries: 5 }
 
+/** The errors that KafkaJS knows by an older name or code. */
+const RENAMED_CODES = {
+  COORDINATOR_LOAD_IN_PROGRESS: 'GROUP_LOAD_IN_PROGRESS',
+  COORDINATOR_NOT_AVAILABLE: 'GROUP_COORDINATOR_NOT_AVAILABLE',
+  NOT_COORDINATOR: 'NOT_COORDINATOR_FOR_GROUP',
+  NOT_LEADER_OR_FOLLOWER: 'NOT_LEADER_FOR_PARTITION',
+  PRODUCER_FENCED: 'INVALID_PRODUCER_EPOCH',
+}
+
 const unsupported = (what) => new KafkaJSNonRetriableError(`Ottla's client does not support ${what}`)
 
-/** Returns the logger, the retry policy, and a function that resolves to the arguments of a client. */
-function connectionOf({ brokers, ssl, sasl, clientId = 'kafkajs', requestTimeout = 30_000, retry, socketFactory }, logger) {
+/** KafkaJS takes any number, or a string of one. Returns the nearest integer that Ottla's client takes. */
+const nearest = (most) => (value, fallback, least = 1) => {
+  const number = Number(value ?? fallback)
+  return Number.isNaN(number) ? fallback : Math.trunc(Math.min(Math.max(number, least), most))
+}
+const ms = nearest(2 ** 31 - 1)
+const bytes = nearest(2 ** 30)
+
+async function serversOf(brokers) {
+  let servers = brokers
+  try {
+    if (typeof brokers === 'function') servers = await brokers()
+  } catch (error) {
+    throw Object.assign(new KafkaJSConnectionError(`Failed to connect: "config.brokers" threw: ${error?.message}`), { cause: error })
+  }
+  if (!servers) throw new KafkaJSNonRetriableError('Failed to connect: brokers should not be null')
+  if (!Array.isArray(servers)) return servers
+  if (servers.length === 0) throw new KafkaJSNonRetriableError('Failed to connect: brokers array is empty')
+  const index = servers.findIndex((it) => typeof it !== 'string' || it === '')
+  if (index >= 0) throw new KafkaJSNonRetriableError(`Failed to connect: broker at index ${index} is invalid "${typeof servers[index]}"`)
+  return servers
+}
+
+/** Returns what the producers and consumers of one `Kafka` object share. With an `obstacle`, they have to run on KafkaJS. */
+function connectionOf(config, kafka) {
+  const { brokers, ssl, sasl, clientId = 'kafkajs', retry, socketFactory } = config
   if (socketFactory !== undefined) throw unsupported('socketFactory')
   if (ssl?.rejectUnauthorized === false) throw unsupported("ssl.rejectUnauthorized: false. Set ssl.ca to the broker's CA")
   if (sasl && !/^(plain|scram-sha-(256|512)|oauthbearer)$/i.test(sasl.mechanism)) throw unsupported(`the SASL mechanism ${sasl.mechanism}`)
-  const security = { ssl: ssl ?? undefined, sasl: sasl ?? undefined }
-  try {
-    securityOptions(security)
-  } catch (error) {
-    throw unsupported(`these security options: ${error.message}`)
-  }
+  if (sasl?.authenticationProvider) throw unsupported('sasl.authenticationProvider')
+  const logger = kafka.logger()
+  const requestTimeout = ms(config.requestTimeout, 30_000)
+  const security = securityOf(config)
   const options = {
-    ...security,
-    clientId,
+    ...security.options,
+    clientId: String(clientId ?? ''),
     requestTimeoutMs: requestTimeout,
     logger: Object.fromEntries(LEVELS.map((level) => [level, (text) => logger[level === 'info' ? 'debug' : level](text)])),
   }
   return {
+    obstacle: security.obstacle,
     logger,
     requestTimeout,
+    /** The runners of the consumers, which a transaction notifies of its offsets. */
+    runners: new Set(),
+    admin: () => kafka.admin(),
     retry: (own) => ({ ...RETRY, ...retry, ...own }),
-    async resolve({ allowAutoTopicCreation = true, metadataMaxAge = 300_000 }) {
-      const servers = typeof brokers === 'function' ? await brokers() : brokers
-      return [servers, { ...options, allowAutoCreateTopics: allowAutoTopicCreation, metadataMaxAgeMs: metadataMaxAge }]
+    /** Resolves to the arguments of a client. */
+    async resolve({ allowAutoTopicCreation = true, metadataMaxAge }) {
+      const own = { allowAutoCreateTopics: Boolean(allowAutoTopicCreation), metadataMaxAgeMs: ms(metadataMaxAge, 300_000, 10) }
+      return [await serversOf(brokers), { ...options, ...own }]
     },
   }
 }
@@ -45,9 +81,10 @@ const backoff = ({ initialRetryTime, multiplier, maxRetryTime }, retryCount) => 
 function translate(error) {
   if (error instanceof TypeError || error instanceof RangeError) return new KafkaJSNonRetriableError(error, { cause: error })
   if (!(error instanceof KafkaError)) return error
-  const known = errorCodes.find(({ type }) => type === error.code)
-  if (known) return new KafkaJSProtocolError({ ...known, message: error.message })
   if (error.kind === 'authentication') return new KafkaJSSASLAuthenticationError(error.message)
+  const code = error.message.includes('is not a valid topic name') ? 'INVALID_TOPIC_EXCEPTION' : error.code
+  const known = errorCodes.find(({ type }) => type === (RENAMED_CODES[code] ?? code))
+  if (known) return new KafkaJSProtocolError({ ...known, message: `${known.message} (${error.message})` })
   if (error.kind === 'network') return new KafkaJSConnectionError(error.message)
   if (error.kind === 'timed-out') return new KafkaJSNumberOfRetriesExceeded(new KafkaJSError(error, { cause: error }), {})
   return new KafkaJSNonRetriableError(error, { cause: error })
@@ -69,4 +106,4 @@ async function connected(link, timeout, retry) {
   }
 }
 
-module.exports = { backoff, connected, connectionOf, rethrow, translate, unsupported }
+module.exports = { backoff, bytes, connected, connectionOf, ms, rethrow, translate }

@@ -1,8 +1,10 @@
 // Runs each scenario on KafkaJS and on the drop-in module, each with a new broker, and compares what they observe.
 
 import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
 
 import original from 'kafkajs'
 import { Broker, Consumer } from 'ottla'
@@ -215,6 +217,60 @@ const SCENARIOS = {
     return seen
   },
 
+  async 'options of any number type, and a repeated topic'(world) {
+    const producer = await world.producer({ metadataMaxAge: 0, idempotent: 0, allowAutoTopicCreation: 1 })
+    const entry = (value) => ({ topic: 't', messages: [{ value, timestamp: 0 }] })
+    const sent = await producer.sendBatch({ topicMessages: [entry('a'), entry('b')] })
+    const consumer = await world.consumer({}, { maxWaitTimeInMs: 0, minBytes: 0, maxBytes: 2 ** 31 - 1, heartbeatInterval: 100.5 })
+    const seen = []
+    await consumer.run({ eachMessage: async ({ message }) => seen.push(String(message.value)) })
+    await until(() => seen.length === 2)
+    return [sent.map((it) => it.baseOffset), seen]
+  },
+
+  async 'subscribe creates or rejects its topics'(world) {
+    const consumer = await world.consumer({ topics: ['created'] }, { retry: { retries: 3, initialRetryTime: 20 } })
+    const message = (call) => Promise.resolve().then(call).catch((error) => error.message)
+    const invalid = [
+      () => consumer.subscribe({ topics: [1] }),
+      () => consumer.pause([{ topic: 't', partitions: ['x'] }]),
+      () => consumer.commitOffsets([{ topic: 't', partition: 0, offset: 1, metadata: 1 }]),
+      () => consumer.seek({ topic: 't', partition: 0, offset: null }),
+      () => consumer.on('unknown', () => {}),
+    ]
+    const messages = await Promise.all(invalid.map(message))
+    return [messages, await outcome(consumer.subscribe({ topics: ['a b'] })), (await world.broker.records('created')).length]
+  },
+
+  async 'the offsets of a transaction are not uncommitted'(world) {
+    await world.fill(1)
+    const producer = await world.producer({ transactionalId: 'x', idempotent: true })
+    const consumer = await world.consumer()
+    const seen = []
+    let fetches = 0
+    consumer.on(consumer.events.FETCH, () => fetches++)
+    const eachBatch = async ({ resolveOffset, uncommittedOffsets }) => {
+      resolveOffset('0')
+      seen.push(uncommittedOffsets())
+      const transaction = await producer.transaction()
+      await transaction.sendOffsets({ consumerGroupId: 'g', ...uncommittedOffsets() })
+      await transaction.commit()
+      seen.push(uncommittedOffsets())
+    }
+    await consumer.run({ eachBatch, autoCommit: false })
+    await until(() => seen.length === 2 && fetches > 0)
+    const { groupId, state, members } = await consumer.describeGroup()
+    return [seen, await world.committed(), groupId, state, members.length]
+  },
+
+  async 'a send without retries is stored at most once'(world) {
+    const producer = await world.producer({ retry: { retries: 0 } })
+    await producer.send({ topic: 't', messages: [{ value: 'first' }] })
+    await world.broker.loseAnswer('Produce', { times: 1 })
+    const isSent = await producer.send({ topic: 't', messages: [{ value: 'second' }] }).then(() => true, () => false)
+    return [isSent, (await world.broker.records('t')).length]
+  },
+
   'a rebalance': (world) => rebalance(world, world),
   'a mixed group that this library leads': (world) => rebalance(world, world.onKafkaJs()),
   'a mixed group that KafkaJS leads': (world) => rebalance(world.onKafkaJs(), world),
@@ -259,6 +315,44 @@ test('every function is there, and unsupported features throw', () => {
   const names = (kafka) => [kafka.producer(), kafka.consumer({ groupId: 'g' })].flatMap((it) => [Object.keys(it).sort(), it.events])
   assert.deepEqual(names(new Kafka(config)), names(new original.Kafka(config)))
   for (const own of [{ socketFactory() {} }, { ssl: { rejectUnauthorized: false } }, { sasl: { mechanism: 'aws' } }]) assert.throws(() => new Kafka({ ...config, ...own }), /does not support/)
-  const consumer = new Kafka(config).consumer({ groupId: 'g' })
-  assert.throws(() => consumer.on(consumer.events.FETCH, () => {}), /does not/)
+})
+
+test('TLS options are applied, or the client runs on KafkaJS', async () => {
+  const broker = await Broker.start({ topics: ['t'], tls: true, users: { alice: 'secret' } })
+  const send = async (ssl, password = 'secret') => {
+    const warnings = []
+    const logCreator = () => ({ log }) => warnings.push(log.message)
+    const sasl = { mechanism: 'plain', username: 'alice', password }
+    const config = { brokers: [broker.bootstrap], clientId: null, ssl: { ca: broker.caCertificate, ...ssl }, sasl, logLevel: original.logLevel.WARN, logCreator }
+    const producer = new Kafka(config).producer()
+    try {
+      await producer.connect()
+      await producer.send({ topic: 't', messages: [{ value: 'v' }] })
+    } finally {
+      await producer.disconnect()
+    }
+    return warnings.some((it) => it.includes('runs on KafkaJS')) ? 'KafkaJS' : 'Ottla'
+  }
+  try {
+    assert.equal(await send({ minVersion: 'TLSv1.3', cert: null }), 'Ottla')
+    assert.equal(await send({ servername: 'localhost' }), 'KafkaJS')
+    let checks = 0
+    assert.equal(await send({ checkServerIdentity: () => void checks++ }), 'KafkaJS')
+    assert.ok(checks > 0)
+    await assert.rejects(send({}, 'wrong'), { name: 'KafkaJSSASLAuthenticationError' })
+  } finally {
+    await broker.close()
+  }
+})
+
+test("OpenTelemetry's instrumentation traces the module, in any order of loading", async () => {
+  const broker = await Broker.start()
+  const trace = async (...steps) => JSON.parse((await promisify(execFile)(process.execPath, ['kafkajs-traced.cjs', broker.bootstrap, ...steps], { cwd: new URL('.', import.meta.url) })).stdout)
+  const orders = [['instrument', 'register'], ['register', 'instrument'], ['instrument', 'require', 'register'], ['instrument', 'import']]
+  try {
+    const results = await Promise.all(orders.map((steps) => trace(...steps)))
+    for (const [index, result] of results.entries()) assert.deepEqual(result, { spans: ['send', 'process'], traces: 1, isOttla: true }, String(orders[index]))
+  } finally {
+    await broker.close()
+  }
 })
