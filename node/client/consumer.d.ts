@@ -99,10 +99,10 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
   batches(options?: BatchOptions): AsyncIterableIterator<Batch<K, V>>
   /** Resolves to the next batch, or to `null` after the timeout, `stop` or `close`. */
   poll(options?: PollOptions): Promise<Batch<K, V> | null>
+  /** Like the next form, with a `timeout`. The handler's signal is aborted when that has passed. */
+  process(handler: (record: ConsumerRecord<K, V>, attempt: { signal: AbortSignal }) => unknown, options: ProcessOptions<K, V> & { timeout: number }): Promise<void>
   /** Calls `handler` for each record, many at once, until `stop` or `close`. Commits never pass a record whose handler has not succeeded. */
   process(handler: (record: ConsumerRecord<K, V>) => unknown, options?: ProcessOptions<K, V>): Promise<void>
-  /** With a `timeout`, the handler also gets a signal that is aborted when the time has passed. */
-  process(handler: (record: ConsumerRecord<K, V>, attempt: { signal: AbortSignal }) => unknown, options: ProcessOptions<K, V> & { timeout: number }): Promise<void>
   /** Runs `work` in a span that continues the trace of the record's producer, if `tracing` is set. */
   span<T>(record: ConsumerRecord<K, V>, work: (record: ConsumerRecord<K, V>) => T): Promise<Awaited<T>>
   /** Finishes one record, with `enableAutoOffsetStore: false`. Commits stop at the first record that is not done. */

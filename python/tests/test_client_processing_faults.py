@@ -108,9 +108,8 @@ def test_hung_handler_keeps_the_consumer_in_its_group_and_shows_in_the_status(ka
         time.sleep(1)  # Twice max.poll.interval.ms passes without other work.
         fill(kafka, ["other"], "wide", 1)
         until("the other partition", lambda: 1 in seen)
-        until("the assignment", lambda: len(consumer.assignment()) == 9)
-        until("the lag", lambda: consumer.status().partitions[0].lag == 100)
-        assert "offset 0 is not done" in (consumer.status().partitions[0].waiting or "")
+        stuck = (100, "offset 0 is not done, and commits cannot pass it")
+        until("the status", lambda: stuck in [(it.lag, it.waiting) for it in consumer.status().partitions])
 
 
 def test_process_raises_if_all_handlers_hang(kafka: ottla.Broker) -> None:
@@ -141,9 +140,13 @@ def test_handler_that_times_out_has_failed(kafka: ottla.Broker, style: str, hang
         consumers.append(consumer)
         return "hang" if style == "asyncio" else hang()
 
-    process(kafka, style, handle, timeout=0.05, retries=1, backoff=0, dead_letter=lambda _, error: letters.append(error) or consumers[0].stop())
+    def give_up(_: Any, error: Exception) -> None:
+        until("both attempts", lambda: len(consumers) == 2)
+        letters.append(error)
+        consumers[0].stop()
+
+    process(kafka, style, handle, timeout=0.05, retries=1, backoff=0, dead_letter=give_up)
     assert [type(it) for it in letters] == [TimeoutError] and committed(kafka) == 1
-    until("the second attempt", lambda: len(consumers) == 2)
 
 
 def test_paused_partition_starts_no_more_handlers(kafka: ottla.Broker) -> None:

@@ -159,6 +159,10 @@ fn weight(record: &ConsumerRecord) -> usize {
     record.chunk.data.len() + OVERHEAD
 }
 
+/// Taking a whole window at once would leave its copies in the allocator's arena of each handler's
+/// thread in turn, and the process would keep that memory many times over.
+const RECORDS_PER_TAKE: usize = 16;
+
 /// How much more a partition may hold.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quota {
@@ -177,7 +181,7 @@ impl Quota {
         let fitting = entries
             .iter()
             .enumerate()
-            .take(self.records)
+            .take(self.records.min(RECORDS_PER_TAKE))
             .take_while(fits);
         fitting.count().max(1).min(self.records)
     }
