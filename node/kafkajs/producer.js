@@ -75,7 +75,7 @@ class Producers {
   }
 
   #get(key, settings) {
-    if (!this.#all.has(key)) this.#all.set(key, new Producer(this.#servers, { ...this.#options, ...settings }))
+    if (!this.#all.has(key)) this.#all.set(key, Producer.sendingTogether(new Producer(this.#servers, { ...this.#options, ...settings })))
     return this.#all.get(key)
   }
 

@@ -28,11 +28,46 @@ function byTopic(items, convert) {
 
 const withStrings = (offsets) => ({ topics: byTopic(offsets, ({ partition, offset }) => ({ partition, offset: String(offset) })) })
 
-function batchOf({ topic, partition }, messages, end) {
-  const [first, last] = [messages[0].offset, messages.at(-1).offset]
+/** `skipped` has the offsets of the markers and aborted records after the messages, if there are any. */
+function batchOf({ topic, partition }, messages, skipped, end) {
+  const isEmpty = messages.length === 0
+  const first = isEmpty ? String(skipped.start) : messages[0].offset
+  const last = skipped === undefined ? messages.at(-1).offset : String(skipped.end - 1)
   const highWatermark = String(Math.max(end, Number(last) + 1))
   const lag = (offset) => () => String(highWatermark - 1 - offset)
-  return { topic, partition, highWatermark, messages, isEmpty: () => false, firstOffset: () => first, lastOffset: () => last, offsetLag: lag(last), offsetLagLow: lag(first) }
+  return {
+    topic,
+    partition,
+    highWatermark,
+    messages,
+    fetchedOffset: first,
+    isEmpty: () => isEmpty,
+    isEmptyIncludingFiltered: () => false,
+    isEmptyDueToFiltering: () => isEmpty,
+    isEmptyControlRecord: () => isEmpty,
+    isEmptyDueToLogCompactedMessages: () => false,
+    firstOffset: () => first,
+    lastOffset: () => last,
+    offsetLag: lag(last),
+    offsetLagLow: lag(first),
+  }
+}
+
+/** The batches of one poll by partition, each as a range of its records. */
+function queuesOf(slices, skips) {
+  const queues = new Map()
+  let first = 0
+  for (const slice of slices) {
+    const key = keyOf(slice)
+    ;(queues.get(key) ?? queues.set(key, []).get(key)).push({ first, count: slice.count })
+    first += slice.count
+  }
+  for (const skipped of skips) {
+    const key = keyOf(skipped)
+    if (!queues.has(key)) queues.set(key, [{ count: 0 }])
+    queues.get(key).at(-1).skipped = skipped
+  }
+  return queues
 }
 
 class Runner {
@@ -49,6 +84,7 @@ class Runner {
   #stopped = new AbortController()
   /**
    * The state of each assigned partition. `next` is the first offset of its batch that is not resolved,
+   * `lastMessage` the offset of the batch's last message, and `end` the offset after the batch.
    * `isStale` means that the application has moved its position, and `isRevoked` that the group has.
    */
   #assigned = new Map()
@@ -134,12 +170,13 @@ class Runner {
     this.#call((consumer) => consumer.subscribe([...this.#parts.topics.keys()]))
     for (let retryCount = 0; this.#isRunning; ) {
       const taken = this.#call((consumer) => consumer.take(MAX_RECORDS))
-      if (taken.kind === 'empty') await this.#wait((consumer) => consumer.readable(Number.POSITIVE_INFINITY))
+      const queues = queuesOf(taken.slices ?? [], this.#call((consumer) => consumer.takeSkipped()))
+      if (taken.kind === 'empty' && queues.size === 0) await this.#wait((consumer) => consumer.readable(Number.POSITIVE_INFINITY))
       else if (taken.kind === 'onAssigned') await this.#onAssigned(taken.partitions)
-      else if (taken.kind !== 'records') this.#onRevoked(taken.partitions)
+      else if (queues.size === 0) this.#onRevoked(taken.partitions)
       else {
         this.#reportRequests()
-        const failure = await this.#processAll(taken)
+        const failure = await this.#processAll(taken.packed, queues)
         retryCount = failure === undefined ? 0 : await this.#backOff(failure.error, retryCount)
         await setImmediate()
       }
@@ -293,14 +330,7 @@ class Runner {
   }
 
   /** Runs the batches of one poll. Resolves to `{ error }` if a handler has failed. */
-  async #processAll({ packed, slices }) {
-    const queues = new Map()
-    let first = 0
-    for (const slice of slices) {
-      const key = keyOf(slice)
-      ;(queues.get(key) ?? queues.set(key, []).get(key)).push({ first, count: slice.count })
-      first += slice.count
-    }
+  async #processAll(packed, queues) {
     for (const state of this.#assigned.values()) state.isStale = false
     const ends = new Map(this.#link.status().partitions.map((it) => [keyOf(it), it.position + it.lag]))
     const waiting = queues.entries()
@@ -309,10 +339,11 @@ class Runner {
       for (const [key, batches] of waiting) {
         const state = this.#assigned.get(key)
         if (state === undefined) continue
-        for (const { first, count } of batches) {
-          const batch = batchOf(state, unpackMessages(packed, first, count), ends.get(key) ?? 0)
-          const [start, end] = [Number(batch.firstOffset()), Number(batch.lastOffset()) + 1]
-          state.next = start
+        for (const { first, count, skipped } of batches) {
+          const batch = batchOf(state, count === 0 ? [] : unpackMessages(packed, first, count), skipped, ends.get(key) ?? 0)
+          state.next = Number(batch.firstOffset())
+          state.lastMessage = Number(batch.messages.at(-1)?.offset)
+          state.end = Number(batch.lastOffset()) + 1
           if (failure === undefined && this.#mayContinue(state)) {
             await this.#process(state, batch).catch((error) => {
               failure ??= { error }
@@ -320,7 +351,7 @@ class Runner {
           }
           if (state.isStale) break
           this.#parts.unresolved.set(key, state.next)
-          if (state.next === end) continue
+          if (state.next === state.end) continue
           this.#move(state, { offset: state.next })
           break
         }
@@ -334,10 +365,12 @@ class Runner {
     return this.#isRunning && !state.isStale && !state.isRevoked && (this.#pauses.size === 0 || !this.#isPaused(state))
   }
 
+  /** The last message of a batch also resolves the markers and aborted records after it. */
   #resolve(state, offset) {
     if (state.isStale) return
-    this.#uncommitted += offset + 1 - state.next
-    state.next = state.resolved = offset + 1
+    const next = offset === state.lastMessage ? state.end : offset + 1
+    this.#uncommitted += next - state.next
+    state.next = state.resolved = next
   }
 
   async #process(state, batch) {
@@ -357,7 +390,8 @@ class Runner {
     }
     events.emit('START_BATCH_PROCESS', summary)
     try {
-      if (this.#options.eachMessage) await this.#eachMessage(state, batch, heartbeat, pause)
+      if (batch.isEmpty()) this.#resolve(state, state.end - 1)
+      else if (this.#options.eachMessage) await this.#eachMessage(state, batch, heartbeat, pause)
       else if (this.#options.eachBatch) await this.#eachBatch(state, batch, heartbeat, pause)
       events.emit('END_BATCH_PROCESS', { ...summary, duration: Date.now() - startedAt })
     } catch (error) {

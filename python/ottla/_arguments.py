@@ -10,6 +10,7 @@ import os
 import reprlib
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
+from enum import Enum
 from numbers import Real
 from typing import NoReturn, SupportsIndex
 
@@ -102,6 +103,8 @@ def settings(value: object, name: str = "settings") -> Pairs:
 
 
 def setting(name: str, value: object) -> str:
+    if isinstance(value, Enum):
+        value = value.value
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, os.PathLike):

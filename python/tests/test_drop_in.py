@@ -366,6 +366,46 @@ async def client_has_the_metadata(world: World) -> Any:
         return addresses == [world.kafka.bootstrap], known, (await producer.client.fetch_all_metadata()).topics()
 
 
+@scenario
+async def fetch_limit_bounds_a_poll(world: World) -> Any:
+    with ottla.Producer(world.kafka, batch_size=2000) as producer:
+        for _ in range(50):
+            producer.send("t", bytes(500))
+    async with world.consumer("t", auto_offset_reset="earliest", max_partition_fetch_bytes=2000) as consumer:
+        sizes = list[int]()
+        while sum(sizes) < 50:
+            sizes += map(len, (await consumer.getmany(timeout_ms=1000)).values())
+            await asyncio.sleep(0.02)  # The consumer prefetches meanwhile.
+        return max(sizes) <= 4, consumer.highwater(T0), consumer.last_stable_offset(T0), abs(consumer.last_poll_timestamp(T0) / 1000 - time.time()) < 60
+
+
+@scenario
+async def rejected_batch_is_not_partly_stored(world: World) -> Any:
+    async with world.producer() as producer:
+        batch = producer.create_batch()
+        for value in b"first", bytes(500), b"third":
+            batch.append(key=None, value=value, timestamp=None)
+        sent = await producer.send_batch(batch, "small", partition=0)
+        return await outcome(lambda: sent), len(world.kafka.records("small"))
+
+
+def test_commit_fails_after_a_blocking_handler_has_lost_its_partition() -> None:
+    async def run(world: World) -> None:
+        async with world.consumer("t", **MEMBER, enable_auto_commit=False) as consumer:
+            await consumer.getone()
+            world.kafka.expire_member("g", consumer._given["client_id"])
+            # The event loop is blocked, so the module cannot handle the loss before the commit.
+            while consumer._started().metrics()["partitions_lost"] == 0:
+                time.sleep(0.01)
+            with pytest.raises(errors.CommitFailedError):
+                await consumer.commit()
+
+    with ottla.Broker(topics={"t": {"settings": {"retention.ms": -1}}}) as kafka:
+        world = World(drop_in, kafka)
+        world.fill(1)
+        asyncio.run(run(world))
+
+
 @pytest.mark.parametrize("run", SCENARIOS, ids=lambda it: it.__name__)
 def test_both_libraries_behave_alike(run: Any) -> None:
     def observe(library: Any) -> Any:

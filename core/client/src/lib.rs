@@ -37,7 +37,7 @@ pub use client::{Client, Product, Role, Work};
 pub use config::{Config, SETTINGS, Security, Setting};
 pub use consumer::{
     Acknowledgement, Batch, Chunk, CommitFailures, Consumer, ConsumerRecord, Dispatch, Entry, Iter,
-    Job, Order, Polled, Processing, Rebalance, ShareConsumer, Slice, Span,
+    Job, LastFetch, Order, Polled, Processing, Rebalance, ShareConsumer, Slice, Span,
 };
 pub use error::{Error, ErrorKind, Outcome, Recovery};
 pub use metrics::{Latency, Metrics, RequestMetrics};

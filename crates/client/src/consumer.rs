@@ -421,6 +421,10 @@ impl Consumer {
         self.change(core::Consumer::finish_rebalance)
     }
 
+    pub fn last_fetch(&self, partition: &TopicPartition) -> Result<Option<core::LastFetch>, Error> {
+        self.with(|it| Ok(it.last_fetch(partition)))
+    }
+
     /// The offsets of the markers and aborted records that polls have passed since the last call,
     /// after the last record of each partition.
     pub fn take_skipped(&self) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {

@@ -70,6 +70,29 @@ async function rebalance(world, other) {
 }
 
 const SCENARIOS = {
+  async 'a rejected send is not partly stored'(world) {
+    const producer = await world.producer()
+    const send = (...values) => outcome(producer.send({ topic: 't', messages: values.map((value) => ({ value })) }))
+    await send('before')
+    const results = await Promise.all([send('a', 'b'), send('first', 'x'.repeat(1_100_000), 'third'), send('c', 'd')])
+    return [results, (await world.broker.records('t')).map(({ value }) => String(value)).sort()]
+  },
+
+  async 'the lag reaches 0 after markers and aborted records'(world) {
+    const producer = await world.producer({ transactionalId: 'x' })
+    const consumer = await world.consumer()
+    const [seen, caughtUp] = [[], []]
+    consumer.on(consumer.events.END_BATCH_PROCESS, ({ payload }) => payload.offsetLag === '0' && caughtUp.push(payload.lastOffset))
+    await consumer.run({ eachMessage: async ({ message }) => seen.push(message.offset) })
+    for (const [end, last] of [['commit', '1'], ['abort', '3']]) {
+      const transaction = await producer.transaction()
+      await transaction.send({ topic: 't', messages: [{ value: end }] })
+      await transaction[end]()
+      await until(() => caughtUp.includes(last))
+    }
+    return seen
+  },
+
   async 'records and partitions'(world) {
     const producer = await world.producer()
     const messages = range(30).map((it) => ({ key: `key ${it}`, value: it ? `v${it}` : null, timestamp: String(2 ** 40 + it), headers: { one: 'a', two: ['b', 'c'] } }))

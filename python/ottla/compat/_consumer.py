@@ -220,17 +220,14 @@ class AIOKafkaConsumer:
             return await self._started().position(partition)
 
     def highwater(self, partition: TopicPartition) -> int | None:
-        if self._given["isolation_level"] == "read_committed":
-            raise NotImplementedError("with read_committed, Ottla tracks only last_stable_offset")
-        return self._end(partition)
+        return self._last_fetch(partition)[0]
 
     def last_stable_offset(self, partition: TopicPartition) -> int | None:
-        if self._given["isolation_level"] != "read_committed":
-            raise NotImplementedError("with read_uncommitted, Ottla tracks only highwater")
-        return self._end(partition)
+        return self._last_fetch(partition)[1]
 
-    def last_poll_timestamp(self, partition: TopicPartition) -> int:
-        raise NotImplementedError("Ottla does not track when a partition was last fetched")
+    def last_poll_timestamp(self, partition: TopicPartition) -> int | None:
+        age = self._last_fetch(partition)[2]
+        return None if age is None else int((time.time() - age) * 1000)
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
         if not isinstance(offset, int) or offset < 0:
@@ -360,10 +357,10 @@ class AIOKafkaConsumer:
                 self._subscription.seek(TopicPartition(first.topic, first.partition), first.offset)
             raise
 
-    def _end(self, partition: TopicPartition) -> int | None:
+    def _last_fetch(self, partition: TopicPartition) -> tuple[int | None, int | None, float | None]:
         assert partition in self._subscription.assigned, "Partition is not assigned"
-        found = (it for it in self._started().status().partitions if (it.topic, it.partition) == partition)
-        return next((it.position + it.lag for it in found if it.position is not None and it.lag is not None), None)
+        self._started()
+        return self._subscription.records.last_fetch(partition) or (None, None, None)
 
     async def _seek_all(self, partitions: Iterable[TopicPartition], to: Start) -> bool:
         self._check_assigned(partitions)

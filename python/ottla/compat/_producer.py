@@ -21,7 +21,7 @@ from aiokafka.util import commit_structure_validate
 
 from ottla import _runtime, aio
 from ottla._event_loop import run
-from ottla._ottla import Delivery, KafkaError, Reports
+from ottla._ottla import KafkaError, Reports
 from ottla.compat import _instrumentation, _settings
 from ottla.compat._client import Client, warn_unclosed
 from ottla.compat._errors import Translator
@@ -108,6 +108,8 @@ class AIOKafkaProducer:
         """The commit of the last transaction, if the application has asked for one."""
         self._known_topics: set[str] = set()
         self._lookups: dict[str, asyncio.Task[set[int]]] = {}
+        self._batches = asyncio.Lock()
+        """Keeps the order of the calls of `send_batch` that wait for buffer space."""
         self._count = 0
 
     def __del__(self) -> None:
@@ -155,7 +157,9 @@ class AIOKafkaProducer:
     async def flush(self) -> None:
         """Like aiokafka, it leaves failures to the futures of their records."""
         if self._producer is not None:
-            await run(self._reports.flushed(math.inf))
+            async with self._batches:
+                flushed = self._reports.flushed(math.inf)
+            await run(flushed)
             _settle(self._reports, self._given["acks"] != 0)
 
     async def stop(self) -> None:
@@ -224,11 +228,10 @@ class AIOKafkaProducer:
         batch.close()
         partition = self._partition(topic, partition, None, None, None, None)
         futures = []
-        with _translating:
-            # All records take their places in the order before any of them waits.
-            sends = [producer._send_serialized(topic, *record, partition) for record in batch.records]
-            for accepted, record in zip(sends, batch.records):
-                delivery: Delivery = await accepted
+        async with self._batches:
+            with _translating:
+                deliveries = await run(producer._send_together(topic, [(topic, *record, partition) for record in batch.records]))
+            for delivery, record in zip(deliveries, batch.records):
                 futures.append(self._loop.create_future())
                 self._reports.add(delivery, (futures[-1], topic, record[3] or -1))
 

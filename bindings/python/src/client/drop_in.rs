@@ -7,7 +7,7 @@ use pyo3::types::{PyString, PyTuple};
 
 use super::call::Call;
 use super::consumer::{Consumer, callback};
-use super::values::{duration, raised};
+use super::values::{self, Partition, duration, raised};
 
 /// Another view of a consumer.
 #[pyclass(frozen, module = "ottla._ottla")]
@@ -89,6 +89,21 @@ impl DropInConsumer {
                 .collect()
         });
         slices.collect()
+    }
+
+    /// The high watermark, the last stable offset, and the seconds since the fetch.
+    fn last_fetch(&self, partition: Partition) -> PyResult<Option<(i64, i64, f64)>> {
+        let found = self
+            .client
+            .last_fetch(&values::partition(partition))
+            .map_err(raised)?;
+        Ok(found.map(|it| {
+            (
+                it.high_watermark,
+                it.last_stable_offset,
+                it.age.as_secs_f64(),
+            )
+        }))
     }
 
     fn has_records(&self, seconds: f64) -> Call {

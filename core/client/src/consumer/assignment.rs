@@ -16,6 +16,7 @@ use ottla_machine::{Switch, Time, plant};
 use ottla_protocol::Uuid;
 use slab::Slab;
 
+use super::decode::Watermarks;
 use super::drop_in::DropIn;
 use super::records::{Chunk, Slice, Stamps};
 use crate::backoff::Backoff;
@@ -59,6 +60,9 @@ pub(super) struct Partition {
     pub(super) origin: Option<Offset>,
     /// The offset after the last readable record, as of the last fetch.
     pub(super) end: Option<i64>,
+    pub(super) watermarks: Option<Watermarks>,
+    /// When the last fetch that included it was sent.
+    pub(super) fetched_at: Time,
     pub(super) is_paused: bool,
     pub(super) is_revoked: bool,
     /// The commit after which a revoked partition is released.
@@ -85,7 +89,7 @@ impl Partition {
     }
 
     /// Whether the position has moved since the assignment, and is not committed.
-    pub(super) fn has_uncommitted_position(&self) -> bool {
+    fn has_uncommitted_position(&self) -> bool {
         let offset = |at: Option<Offset>| at.map(|it| it.offset);
         let position = offset(self.position);
         position.is_some() && position != self.committed && position != offset(self.origin)
@@ -201,6 +205,8 @@ impl Assignment {
             undone: BTreeMap::new(),
             origin: None,
             end: None,
+            watermarks: None,
+            fetched_at: Time::ZERO,
             is_paused: false,
             is_revoked: false,
             release_after: None,
@@ -235,16 +241,6 @@ impl Assignment {
         removed.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// Removes partitions that move to another member, and returns them.
-    pub(super) fn give_up(&mut self, matches: impl Fn(&Partition) -> bool) -> Vec<TopicPartition> {
-        // A drop-in module finishes records when it returns them, so it has none in hand.
-        if self.drop_in.is_some() {
-            let mut all = self.partitions.iter().map(|(_, it)| it);
-            self.has_lost_records |= all.any(|it| matches(it) && it.has_uncommitted_position());
-        }
-        self.remove(matches)
-    }
-
     /// Stops returning the records of partitions that have to be given up.
     pub(super) fn revoke(&mut self, matches: impl Fn(&TopicPartition) -> bool) {
         let is_new = |it: &Partition| !it.is_revoked && matches(&it.id);
@@ -260,7 +256,12 @@ impl Assignment {
     /// Removes all partitions without a commit. Returns how many there were.
     pub(super) fn lose_all(&mut self) -> usize {
         self.has_lost_records |= !self.in_hand.is_empty();
-        let lost = self.give_up(|_| true);
+        // A drop-in module finishes records when it returns them, so it has none in hand.
+        if self.drop_in.is_some() {
+            let mut all = self.partitions.iter();
+            self.has_lost_records |= all.any(|(_, it)| it.has_uncommitted_position());
+        }
+        let lost = self.remove(|_| true);
         let count = lost.len();
         self.metrics.partitions_lost += count as u64;
         self.announce(lost, Rebalance::Lost);

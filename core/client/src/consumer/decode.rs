@@ -54,12 +54,19 @@ pub(super) struct Fetched {
     pub(super) chunk_bytes: usize,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Watermarks {
+    pub(super) high: i64,
+    pub(super) last_stable: i64,
+}
+
 #[derive(Debug)]
 pub(super) struct FetchedPartition {
     pub(super) wanted: Wanted,
     pub(super) error_code: i16,
     /// The offset after the last readable record.
     pub(super) end: i64,
+    pub(super) watermarks: Watermarks,
     /// The offset at which the leader's log diverges from the records read so far.
     pub(super) diverges_at: Option<i64>,
     pub(super) preferred_replica: i32,
@@ -161,6 +168,10 @@ impl Decode {
                 data.last_stable_offset
             } else {
                 data.high_watermark
+            },
+            watermarks: Watermarks {
+                high: data.high_watermark,
+                last_stable: data.last_stable_offset,
             },
             diverges_at: Some(data.diverging_epoch.end_offset).filter(|end| 0 <= *end),
             preferred_replica: data.preferred_read_replica,

@@ -4,9 +4,22 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use super::records::Slice;
 use crate::offsets::TopicPartition;
+
+/// What the last fetch of a partition has shown.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct LastFetch {
+    /// The offset after the last replicated record.
+    pub high_watermark: i64,
+    /// The first offset of an open transaction, or else the high watermark.
+    pub last_stable_offset: i64,
+    /// The time from the request to the client's last turn.
+    pub age: Duration,
+}
 
 #[derive(Debug)]
 pub(super) struct DropIn {

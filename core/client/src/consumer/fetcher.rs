@@ -8,7 +8,7 @@
 //! | Decoding | the job has finished | Idle |
 //!
 //! Half of `buffer.memory` is for buffered records. The brokers share the other half. During
-//! concurrent processing, each gets a quarter, and the scheduler's records get the rest.
+//! concurrent processing, these get a quarter and an eighth, and the scheduler's records get half.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ pub(super) struct Fetcher {
     /// Fetching stops while the buffer has this many bytes.
     pub(super) limit: usize,
     /// The time of the last turn.
-    now: Time,
+    pub(super) now: Time,
 }
 
 impl Fetcher {
@@ -127,7 +127,9 @@ impl Fetcher {
                 (session.state, session.epoch) = (State::Idle, 0);
             }
             if matches!(session.state, State::Idle) && cx.is_due(session.backoff.until) {
-                session.share = share(cx, self.limit);
+                // One response must not fill the buffer, because it may all belong to a slow key.
+                let responses = self.limit / if self.feeds_handlers { 2 } else { 1 };
+                session.share = share(cx, responses);
                 session.fetch(cx, assignment, node, &plan);
             }
         }
@@ -223,6 +225,7 @@ impl Session {
                 may_wait && it.end.is_none_or(|end| end <= it.fetch.offset),
             );
             it.was_withheld = false;
+            it.fetched_at = cx.now;
             entries.insert(it.id.clone(), (it.topic_id, entry));
             wanted.push(Wanted {
                 id: it.id.clone(),
@@ -325,9 +328,9 @@ impl Session {
 }
 
 /// The bytes that one broker's response may add to the buffer.
-fn share(cx: &Context<'_>, limit: usize) -> usize {
+fn share(cx: &Context<'_>, total: usize) -> usize {
     let brokers = cx.cluster.network.brokers().count().max(1);
-    (limit / brokers).max(1)
+    (total / brokers).max(1)
 }
 
 /// The broker to fetch a partition from, and the partition's leader, if it can be fetched now.
@@ -374,6 +377,9 @@ fn apply(
     }
     partition.backoff.reset();
     partition.end = Some(fetched.end).filter(|end| 0 <= *end).or(partition.end);
+    if 0 <= fetched.end {
+        partition.watermarks = Some(fetched.watermarks);
+    }
     if 0 <= fetched.preferred_replica {
         partition.replica = Some((
             fetched.preferred_replica,

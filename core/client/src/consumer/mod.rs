@@ -43,6 +43,7 @@ use ottla_machine::{CollectBTree, Rng, Time};
 pub use assignment::Rebalance;
 pub(crate) use classic_protocol::decode_share;
 pub(crate) use decode::{Decode, Decoded};
+pub use drop_in::LastFetch;
 pub use processing::Dispatch;
 pub use records::{Batch, Chunk, ConsumerRecord, Entry, Iter, Slice, Span};
 pub use scheduler::{Job, Order, Processing};
@@ -340,6 +341,17 @@ impl Consumer {
     #[inline]
     fn resumes_fetching(&self) -> bool {
         self.fetcher.is_starved && self.assignment.buffered_bytes < self.fetcher.limit
+    }
+
+    /// What the last fetch of an assigned partition has shown, once one has succeeded.
+    pub fn last_fetch(&self, id: &TopicPartition) -> Option<LastFetch> {
+        let partition = self.assignment.get(id)?;
+        let watermarks = partition.watermarks?;
+        Some(LastFetch {
+            high_watermark: watermarks.high,
+            last_stable_offset: watermarks.last_stable,
+            age: self.fetcher.now.since(partition.fetched_at),
+        })
     }
 
     /// Takes the markers and aborted records that the polls of a drop-in module have passed, after

@@ -14,7 +14,7 @@ impl Consumer {
     /// Like `listen_for_rebalances`, with the rules of the clients that the drop-in modules replace:
     /// - A rebalance of a classic group that assigns no partitions is returned too.
     /// - A poll returns about `max.partition.fetch.bytes` of a partition at most.
-    /// - Until the next poll, a commit fails if an uncommitted position has been given up.
+    /// - Until the next poll, a commit fails if an uncommitted position has been lost.
     pub fn listen_for_generations(&mut self) {
         self.listen_for_rebalances();
         self.assignment.drop_in = Some(DropIn::new(self.partition_max_bytes));

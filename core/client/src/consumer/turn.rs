@@ -186,7 +186,7 @@ impl Consumer {
                 .iter()
                 .any(|(_, it)| is_released(it))
         {
-            let released = self.assignment.give_up(is_released);
+            let released = self.assignment.remove(is_released);
             self.assignment.metrics.partitions_revoked += released.len() as u64;
             group.on_released();
         }
