@@ -72,10 +72,12 @@ export interface ProcessOptions<K = Buffer, V = Buffer> {
   retries?: number
   /** Milliseconds before the first retry, by default 100. It doubles with each further one, up to 30 seconds. */
   backoff?: number
-  /** A topic or a function for a record without retries left. Without it, the processing drains and rejects. */
+  /** A topic or a function for a record without retries left. Without it, the processing drains and rejects. With it, an error whose `recovery` is `'retry'` is retried without a limit. */
   deadLetter?: string | ((record: ConsumerRecord<K, V>, error: unknown) => unknown)
-  /** Milliseconds for which a rebalance or a stop still starts the records between the processed ones. The default is 10,000. */
+  /** Milliseconds for which a rebalance or a stop still starts the records between the processed ones. The default is 10,000. A stop then waits up to 10 more seconds for the running handlers. */
   drainTimeout?: number
+  /** Milliseconds that a handler may run before its attempt fails with a `TimeoutError`. The handler then gets `{ signal }` as its second argument, and continues unless it obeys that. */
+  timeout?: number
   /** Drains, and then rejects with the signal's reason. */
   signal?: AbortSignal
 }
@@ -97,6 +99,8 @@ export class Consumer<K = Buffer, V = Buffer> implements AsyncIterable<ConsumerR
   batches(options?: BatchOptions): AsyncIterableIterator<Batch<K, V>>
   /** Resolves to the next batch, or to `null` after the timeout, `stop` or `close`. */
   poll(options?: PollOptions): Promise<Batch<K, V> | null>
+  /** Like the next form, with a `timeout`. The handler's signal is aborted when that has passed. */
+  process(handler: (record: ConsumerRecord<K, V>, attempt: { signal: AbortSignal }) => unknown, options: ProcessOptions<K, V> & { timeout: number }): Promise<void>
   /** Calls `handler` for each record, many at once, until `stop` or `close`. Commits never pass a record whose handler has not succeeded. */
   process(handler: (record: ConsumerRecord<K, V>) => unknown, options?: ProcessOptions<K, V>): Promise<void>
   /** Runs `work` in a span that continues the trace of the record's producer, if `tracing` is set. */

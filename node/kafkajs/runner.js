@@ -8,7 +8,7 @@ const { setImmediate } = require('node:timers/promises')
 const { KafkaJSNonRetriableError, KafkaJSNumberOfRetriesExceeded, KafkaJSProtocolError } = require('kafkajs')
 
 const { unpackMessages } = require('../client/fetched.js')
-const { backoff, rethrow } = require('./settings.js')
+const { backoff, ms, rethrow } = require('./settings.js')
 
 /** About as much as the fetches of KafkaJS return at once. */
 const MAX_RECORDS = 50_000
@@ -28,11 +28,46 @@ function byTopic(items, convert) {
 
 const withStrings = (offsets) => ({ topics: byTopic(offsets, ({ partition, offset }) => ({ partition, offset: String(offset) })) })
 
-function batchOf({ topic, partition }, messages, end) {
-  const [first, last] = [messages[0].offset, messages.at(-1).offset]
+/** `skipped` has the offsets of the markers and aborted records after the messages, if there are any. */
+function batchOf({ topic, partition }, messages, skipped, end) {
+  const isEmpty = messages.length === 0
+  const first = isEmpty ? String(skipped.start) : messages[0].offset
+  const last = skipped === undefined ? messages.at(-1).offset : String(skipped.end - 1)
   const highWatermark = String(Math.max(end, Number(last) + 1))
   const lag = (offset) => () => String(highWatermark - 1 - offset)
-  return { topic, partition, highWatermark, messages, isEmpty: () => false, firstOffset: () => first, lastOffset: () => last, offsetLag: lag(last), offsetLagLow: lag(first) }
+  return {
+    topic,
+    partition,
+    highWatermark,
+    messages,
+    fetchedOffset: first,
+    isEmpty: () => isEmpty,
+    isEmptyIncludingFiltered: () => false,
+    isEmptyDueToFiltering: () => isEmpty,
+    isEmptyControlRecord: () => isEmpty,
+    isEmptyDueToLogCompactedMessages: () => false,
+    firstOffset: () => first,
+    lastOffset: () => last,
+    offsetLag: lag(last),
+    offsetLagLow: lag(first),
+  }
+}
+
+/** The batches of one poll by partition, each as a range of its records. */
+function queuesOf(slices, skips) {
+  const queues = new Map()
+  let first = 0
+  for (const slice of slices) {
+    const key = keyOf(slice)
+    ;(queues.get(key) ?? queues.set(key, []).get(key)).push({ first, count: slice.count })
+    first += slice.count
+  }
+  for (const skipped of skips) {
+    const key = keyOf(skipped)
+    if (!queues.has(key)) queues.set(key, [{ count: 0 }])
+    queues.get(key).at(-1).skipped = skipped
+  }
+  return queues
 }
 
 class Runner {
@@ -49,6 +84,7 @@ class Runner {
   #stopped = new AbortController()
   /**
    * The state of each assigned partition. `next` is the first offset of its batch that is not resolved,
+   * `lastMessage` the offset of the batch's last message, and `end` the offset after the batch.
    * `isStale` means that the application has moved its position, and `isRevoked` that the group has.
    */
   #assigned = new Map()
@@ -59,6 +95,8 @@ class Runner {
   #uncommitted = 0
   #checkedAt = Date.now()
   #rebalancingSince = Date.now()
+  /** The metrics of the requests as of the last events, by API. */
+  #reported = {}
 
   constructor(parts, { autoCommit = true, eachBatchAutoResolve = true, partitionsConsumedConcurrently = 1, ...rest }) {
     this.#parts = parts
@@ -78,10 +116,10 @@ class Runner {
 
   start(link) {
     this.#link = link
-    const heartbeats = this.#watchHeartbeats()
+    const reporting = setInterval(() => this.#reportRequests(), ms(this.#parts.config.heartbeatInterval, 3_000)).unref()
     const leave = async (crash) => {
       this.#isRunning = false
-      clearInterval(heartbeats)
+      clearInterval(reporting)
       await link.close(() => link.run((consumer) => consumer.close(30_000))).catch((error) => this.#parts.logger.error(`Cannot leave the group: ${error.message}`))
       this.#onEnded(crash)
     }
@@ -103,14 +141,19 @@ class Runner {
     return { groupId: this.#parts.config.groupId, memberId: this.#call((consumer) => consumer.memberId()) }
   }
 
-  #watchHeartbeats() {
-    let last = 0
-    const check = () => {
-      const count = this.#parts.events.has('HEARTBEAT') ? (this.#link.metrics().requests.Heartbeat?.latency.count ?? 0) : last
-      if (count > last) this.#parts.events.emit('HEARTBEAT', this.#member())
-      last = count
+  /** Heartbeats and fetches run in the background. One event stands for all that have succeeded since the last check. */
+  #reportRequests() {
+    const { events } = this.#parts
+    if (!['HEARTBEAT', 'FETCH', 'FETCH_START'].some((name) => events.has(name))) return
+    const { requests } = this.#link.metrics()
+    const before = this.#reported
+    this.#reported = requests
+    const added = (api, field) => (requests[api]?.latency[field] ?? 0) - (before[api]?.latency[field] ?? 0)
+    if (added('Heartbeat', 'count') > 0) events.emit('HEARTBEAT', this.#member())
+    if (added('Fetch', 'count') > 0) {
+      events.emit('FETCH_START', {})
+      events.emit('FETCH', { numberOfBatches: 0, duration: Math.round(added('Fetch', 'sumMs') / added('Fetch', 'count')) })
     }
-    return setInterval(check, this.#parts.config.heartbeatInterval ?? 3_000).unref()
   }
 
   /** Waits for a native task, or until `stop`. */
@@ -127,11 +170,13 @@ class Runner {
     this.#call((consumer) => consumer.subscribe([...this.#parts.topics.keys()]))
     for (let retryCount = 0; this.#isRunning; ) {
       const taken = this.#call((consumer) => consumer.take(MAX_RECORDS))
-      if (taken.kind === 'empty') await this.#wait((consumer) => consumer.readable(Number.POSITIVE_INFINITY))
+      const queues = queuesOf(taken.slices ?? [], this.#call((consumer) => consumer.takeSkipped()))
+      if (taken.kind === 'empty' && queues.size === 0) await this.#wait((consumer) => consumer.readable(Number.POSITIVE_INFINITY))
       else if (taken.kind === 'onAssigned') await this.#onAssigned(taken.partitions)
-      else if (taken.kind !== 'records') this.#onRevoked(taken.partitions)
+      else if (queues.size === 0) this.#onRevoked(taken.partitions)
       else {
-        const failure = await this.#processAll(taken)
+        this.#reportRequests()
+        const failure = await this.#processAll(taken.packed, queues)
         retryCount = failure === undefined ? 0 : await this.#backOff(failure.error, retryCount)
         await setImmediate()
       }
@@ -211,10 +256,6 @@ class Runner {
   }
 
   setPaused(selection, isPaused) {
-    for (const it of selection) {
-      if (!it?.topic) throw new KafkaJSNonRetriableError(`Invalid topic ${it?.topic ?? it}`)
-      if (it.partitions !== undefined && !Array.isArray(it.partitions)) throw new KafkaJSNonRetriableError(`Array of valid partitions required instead of ${it.partitions}`)
-    }
     for (const { topic, partitions } of selection) {
       const state = (partitions && this.#pauses.get(topic)) ?? { all: partitions === undefined && isPaused, others: new Set() }
       for (const it of partitions ?? []) state.others[state.all === isPaused ? 'delete' : 'add'](Number(it))
@@ -247,16 +288,29 @@ class Runner {
     if (this.#parts.events.has('COMMIT_OFFSETS')) this.#parts.events.emit('COMMIT_OFFSETS', { ...this.#member(), ...withStrings(offsets) })
   }
 
+  /** As in KafkaJS, the offsets of a transaction count as committed even if it aborts, so no automatic commit covers them. */
+  markCommitted(groupId, offsets) {
+    if (groupId !== this.#parts.config.groupId) return
+    for (const it of offsets) {
+      const state = this.#assigned.get(keyOf(it))
+      if (state !== undefined) state.committed = it.offset
+    }
+  }
+
   #resolvedOffsets() {
     const changed = [...this.#assigned.values()].filter(({ resolved, committed }) => resolved !== undefined && resolved !== committed)
     return changed.map(({ topic, partition, resolved }) => ({ topic, partition, offset: resolved }))
   }
 
-  /** After a rebalance, the new owners read the records again. */
   async #commitResolved() {
     this.#committedAt = Date.now()
     this.#uncommitted = 0
-    await this.commit(this.#resolvedOffsets()).catch((error) => REBALANCE_CODES.includes(error.code) || rethrow(error))
+    await this.commit(this.#resolvedOffsets()).catch(rethrow)
+  }
+
+  /** After a rebalance, the new owners read the records again. */
+  async #commitAutomatically() {
+    await this.#commitResolved().catch((error) => REBALANCE_CODES.includes(error.type) || Promise.reject(error))
   }
 
   #isCommitDue() {
@@ -276,14 +330,7 @@ class Runner {
   }
 
   /** Runs the batches of one poll. Resolves to `{ error }` if a handler has failed. */
-  async #processAll({ packed, slices }) {
-    const queues = new Map()
-    let first = 0
-    for (const slice of slices) {
-      const key = keyOf(slice)
-      ;(queues.get(key) ?? queues.set(key, []).get(key)).push({ first, count: slice.count })
-      first += slice.count
-    }
+  async #processAll(packed, queues) {
     for (const state of this.#assigned.values()) state.isStale = false
     const ends = new Map(this.#link.status().partitions.map((it) => [keyOf(it), it.position + it.lag]))
     const waiting = queues.entries()
@@ -292,10 +339,11 @@ class Runner {
       for (const [key, batches] of waiting) {
         const state = this.#assigned.get(key)
         if (state === undefined) continue
-        for (const { first, count } of batches) {
-          const batch = batchOf(state, unpackMessages(packed, first, count), ends.get(key) ?? 0)
-          const [start, end] = [Number(batch.firstOffset()), Number(batch.lastOffset()) + 1]
-          state.next = start
+        for (const { first, count, skipped } of batches) {
+          const batch = batchOf(state, count === 0 ? [] : unpackMessages(packed, first, count), skipped, ends.get(key) ?? 0)
+          state.next = Number(batch.firstOffset())
+          state.lastMessage = Number(batch.messages.at(-1)?.offset)
+          state.end = Number(batch.lastOffset()) + 1
           if (failure === undefined && this.#mayContinue(state)) {
             await this.#process(state, batch).catch((error) => {
               failure ??= { error }
@@ -303,7 +351,7 @@ class Runner {
           }
           if (state.isStale) break
           this.#parts.unresolved.set(key, state.next)
-          if (state.next === end) continue
+          if (state.next === state.end) continue
           this.#move(state, { offset: state.next })
           break
         }
@@ -317,10 +365,12 @@ class Runner {
     return this.#isRunning && !state.isStale && !state.isRevoked && (this.#pauses.size === 0 || !this.#isPaused(state))
   }
 
+  /** The last message of a batch also resolves the markers and aborted records after it. */
   #resolve(state, offset) {
     if (state.isStale) return
-    this.#uncommitted += offset + 1 - state.next
-    state.next = state.resolved = offset + 1
+    const next = offset === state.lastMessage ? state.end : offset + 1
+    this.#uncommitted += next - state.next
+    state.next = state.resolved = next
   }
 
   async #process(state, batch) {
@@ -340,16 +390,18 @@ class Runner {
     }
     events.emit('START_BATCH_PROCESS', summary)
     try {
-      if (this.#options.eachMessage) await this.#eachMessage(state, batch, heartbeat, pause)
+      if (batch.isEmpty()) this.#resolve(state, state.end - 1)
+      else if (this.#options.eachMessage) await this.#eachMessage(state, batch, heartbeat, pause)
       else if (this.#options.eachBatch) await this.#eachBatch(state, batch, heartbeat, pause)
       events.emit('END_BATCH_PROCESS', { ...summary, duration: Date.now() - startedAt })
     } catch (error) {
-      if (state.isRevoked && error?.type === REBALANCING.type) return
+      // A heartbeat or a commit of the handler has met a rebalance, after which the group reads the rest again.
+      if (REBALANCE_CODES.includes(error?.type)) return
       logger.error(`Error when calling ${this.#options.eachMessage ? 'eachMessage' : 'eachBatch'}`, { topic, partition, offset: String(state.next), stack: error?.stack, error })
       throw error
     } finally {
       isOver = true
-      if (this.#options.autoCommit) await this.#commitResolved()
+      if (this.#options.autoCommit) await this.#commitAutomatically()
     }
   }
 
@@ -363,14 +415,14 @@ class Runner {
       await eachMessage({ topic, partition, message, heartbeat, pause })
       this.#resolve(state, offset)
       if (Date.now() - this.#checkedAt >= CHECK_MS) await this.#checkIn()
-      if (commitsEarly && this.#isCommitDue()) await this.#commitResolved()
+      if (commitsEarly && this.#isCommitDue()) await this.#commitAutomatically()
     }
   }
 
   async #eachBatch(state, batch, heartbeat, pause) {
     const last = Number(batch.lastOffset())
     let isOver = false
-    const flatten = ({ topics }) => topics.flatMap(({ topic, partitions }) => partitions.map((it) => ({ topic, partition: Number(it.partition), offset: Number(it.offset) })))
+    const flatten = ({ topics }) => topics.flatMap(({ topic, partitions }) => partitions.map((it) => ({ topic, partition: Number(it.partition), offset: Number(it.offset), metadata: it.metadata ?? undefined })))
     try {
       await this.#options.eachBatch({
         batch,
@@ -381,7 +433,8 @@ class Runner {
           if (offsets) await this.commit(offsets.topics ? flatten(offsets) : this.#resolvedOffsets()).catch(rethrow)
           else if (this.#isCommitDue()) await this.#commitResolved()
         },
-        uncommittedOffsets: () => withStrings(this.#resolvedOffsets()),
+        // Despite its types, KafkaJS has the partitions as strings here.
+        uncommittedOffsets: () => withStrings(this.#resolvedOffsets().map((it) => ({ ...it, partition: String(it.partition) }))),
         isRunning: () => this.#isRunning,
         isStale: () => state.isStale,
       })

@@ -34,6 +34,8 @@ pub(crate) struct Decode {
     pub(super) rotation: usize,
     pub(super) read_committed: bool,
     pub(super) check_crcs: bool,
+    /// Whether a chunk may wait for much longer than the others of its response.
+    pub(super) copies: bool,
     pub(super) switch: Switch,
 }
 
@@ -52,12 +54,19 @@ pub(super) struct Fetched {
     pub(super) chunk_bytes: usize,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Watermarks {
+    pub(super) high: i64,
+    pub(super) last_stable: i64,
+}
+
 #[derive(Debug)]
 pub(super) struct FetchedPartition {
     pub(super) wanted: Wanted,
     pub(super) error_code: i16,
     /// The offset after the last readable record.
     pub(super) end: i64,
+    pub(super) watermarks: Watermarks,
     /// The offset at which the leader's log diverges from the records read so far.
     pub(super) diverges_at: Option<i64>,
     pub(super) preferred_replica: i32,
@@ -125,6 +134,9 @@ impl Decode {
             &[]
         };
         let mut indexer = Indexer::new(bytes, wanted.from, self.check_crcs, self.switch);
+        if self.copies {
+            indexer.copy_records();
+        }
         if self.read_committed {
             let aborted = data.aborted_transactions.iter().flatten();
             indexer.hide(aborted.map(|it| (it.first_offset, it.producer_id)));
@@ -156,6 +168,10 @@ impl Decode {
                 data.last_stable_offset
             } else {
                 data.high_watermark
+            },
+            watermarks: Watermarks {
+                high: data.high_watermark,
+                last_stable: data.last_stable_offset,
             },
             diverges_at: Some(data.diverging_epoch.end_offset).filter(|end| 0 <= *end),
             preferred_replica: data.preferred_read_replica,
