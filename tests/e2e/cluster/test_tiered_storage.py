@@ -366,12 +366,13 @@ def pair(tmp_path: Path, store: Path) -> Iterator[Cluster]:
 
 
 def leave_second_behind(cluster: Cluster) -> tuple[Ottla, Ottla]:
-    """Both replicas get 100 records. The first then uploads 200 more, and is stopped."""
+    """Both replicas get 100 records. The first then uploads 200 more, and is killed."""
     first, second = cluster.nodes[1], cluster.nodes[2]
     produce(cluster.address, range(100))
     second.stop()
     produce(first.address, range(100, 300))
     await_remote(first, 300)
+    wait_until(lambda: len(list((first.data / "t-0").glob("*.log"))) == 1, "the uploaded segments' files to be removed")
     first.kill()
     return first, second
 
@@ -460,24 +461,21 @@ def test_the_only_replica_continues_after_the_store_if_its_directory_is_lost(sin
     assert consume(single.address) == [value(it) for it in range(20)]
 
 
-def test_a_restore_keeps_inherited_retention_and_rejects_what_would_expire(own: Own, store: Path, tmp_path: Path) -> None:
+def test_a_restore_keeps_the_retention_that_the_topic_has_inherited(own: Own, store: Path, tmp_path: Path) -> None:
     settings = {**QUICK, "remote.log.storage.url": store.as_uri()}
-    old = own(settings={**settings, "log.retention.ms": "-1"}).start()
+    old = own(settings={**settings, "log.retention.ms": str(60 * 86_400_000)}).start()
     with old.connect() as raw:
         raw.create("t", **TIERED)
         raw.produce("t", [Record(value=b"old", timestamp=now_ms() - 30 * 86_400_000)])
-        raw.create("short", **TIERED, **{"retention.ms": "60000"})
-        raw.produce("short", [Record(value=b"expiring", timestamp=(expires := now_ms() + 3000) - 60_000)])
-    wait_until(lambda: len(list(store.rglob("index"))) == 2, "the uploads")
     await_remote(old, 1)
     old.stop()
     new = own("second", settings=settings).start()
     cli = Cli(tmp_path, new.address)
-    wait_until(lambda: expires < now_ms(), "the record to expire")
-    assert "retention.ms=60000 immediately deletes 1 offset" in cli.error("topic", "restore", "--from", store.as_uri())
+    for _ in range(2):
+        [row] = cli.json("topic", "restore", "--from", store.as_uri())
+        assert (row["start_offset"], row["end_offset"]) == (0, 1)
     assert consume(new.address) == [b"old"]
-    rows = cli.json("topic", "restore", "--from", store.as_uri(), "-c", "retention.ms=-1")
-    assert [(it["topic"], it["start_offset"], it["end_offset"]) for it in rows] == [("short", 0, 1), ("t", 0, 1)]
+    assert str(60 * 86_400_000) in str(cli.json("topic", "describe", "t"))
 
 
 def test_a_copied_restore_outlives_its_source(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:

@@ -185,3 +185,27 @@ impl<'a> Plan<'a> {
         losses
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::stored::testing::topic;
+    use super::*;
+
+    #[test]
+    fn retention_deletes_restored_records_only_if_the_user_has_chosen_it() {
+        let week = (RETENTION_MS.to_owned(), "604800000".to_owned());
+        let mut stored = topic("a/1", "t", None, 100, 10);
+        let unknown = Plan::new(&stored, &[]);
+        assert_eq!(unknown.creation(None).configs[RETENTION_MS], "-1");
+        assert_eq!(unknown.losses(Vec::new()), [""; 0]);
+
+        let chosen = Plan::new(&stored, std::slice::from_ref(&week));
+        assert_eq!(chosen.losses(Vec::new()), [""; 0]);
+        assert_eq!(chosen.rows().next().map(|it| it.start_offset), Some(100));
+
+        let manifest = stored.manifests.get_mut(&0).expect("one partition");
+        manifest.topic.configs.push(week);
+        let losses = Plan::new(&stored, &[]).losses(Vec::new());
+        assert!(losses[0].contains("immediately deletes 100 offsets"));
+    }
+}

@@ -155,44 +155,8 @@ fn has_written_before(copy: &Stored, time_ms: i64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ottla_formats::manifest::{Manifest, RESTORE_SOURCE, RemoteSegment, TopicDescription};
-    use ottla_machine::{LeaderEpoch, Offset};
-    use ottla_operations::tiered::ENABLE;
-
+    use super::super::stored::testing::topic;
     use super::*;
-
-    /// A topic with one segment of epoch 0, which a restored topic has from its source.
-    fn topic(dir: &str, name: &str, source: Option<&str>, end: i64, written_ms: i64) -> Stored {
-        let mut configs = vec![(ENABLE.to_owned(), "true".to_owned())];
-        configs.extend(source.map(|it| (RESTORE_SOURCE.to_owned(), format!("{it}/1"))));
-        let origin = source.map(|it| (LeaderEpoch(1), format!("{it}/0")));
-        let mut manifest = Manifest {
-            written_ms,
-            topic: TopicDescription {
-                name: name.to_owned(),
-                partitions: 1,
-                configs,
-            },
-            origins: origin.into_iter().collect(),
-            ..Manifest::default()
-        };
-        let segment = RemoteSegment {
-            base: Offset(0),
-            end: Offset(end),
-            epoch: LeaderEpoch(0),
-            id: 1,
-            size: 1,
-            index_size: 1,
-            max_timestamp: 0,
-            uploaded_ms: 0,
-        };
-        manifest.push(segment, &[(LeaderEpoch(0), Offset(0))]);
-        Stored {
-            dir: dir.to_owned(),
-            manifests: [(0, manifest)].into(),
-            unreadable: Vec::new(),
-        }
-    }
 
     fn deleted(mut topic: Stored) -> Stored {
         (topic.manifests.values_mut()).for_each(|it| *it = it.to_tombstone());
