@@ -3,6 +3,9 @@
 In: what `./test` has put into .cache/. Out: a command line.
 """
 
+import fcntl
+import hashlib
+import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -23,10 +26,26 @@ def archive(jars: Path, of_brokers: bool) -> Path:
     return jars.with_name(f"{jars.name}-{'broker' if of_brokers else 'tools'}.jsa")
 
 
+def compiled(source: Path, jars: Path) -> Path:
+    """The directory with the classes of a source file. Launching the file itself would compile it each time, for seconds."""
+    folder = ROOT / ".cache" / "classes" / f"{source.stem}-{jars.name}-{hashlib.sha256(source.read_bytes()).hexdigest()[:12]}"
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (folder / "complete").exists():
+            subprocess.run(["javac", *(f"-J{it}" for it in QUICK), "-proc:none", "-nowarn", "-cp", f"{jars}/*", "-d", folder, source], check=True)
+            (folder / "complete").touch()
+    return folder
+
+
 def java(main: str | Path, *arguments: object, flags: Sequence[str] = QUICK, jars: Path = JARS) -> list[str]:
     """`main`: a class, or a file of tests/java."""
     classes = archive(jars, main in OF_BROKERS)
     if flags == QUICK and classes.exists():
         # The JVM does without an archive that another JVM has made, and would say so among the program's output.
         flags = (*flags, f"-XX:SharedArchiveFile={classes}", "-Xlog:cds*=off")
-    return ["java", *flags, f"-Dlog4j2.configurationFile={SOURCES / 'log4j2.properties'}", "-cp", f"{jars}/*", str(main), *map(str, arguments)]
+    path = f"{jars}/*"
+    if isinstance(main, Path):
+        path += f":{compiled(main, jars)}"
+        main = main.stem
+    return ["java", *flags, f"-Dlog4j2.configurationFile={SOURCES / 'log4j2.properties'}", "-cp", path, main, *map(str, arguments)]
