@@ -271,15 +271,24 @@ fn validate_address_limits(
     values: &BTreeMap<String, String>,
 ) -> Result<(), ApiError> {
     let statics = &ctx.view.statics;
-    let inherited = image.config(&Resource::cluster());
-    let running = statics.running(&Layers {
-        broker: Some(values),
-        cluster: inherited.filter(|_| !resource.name.is_empty()),
-        ..Layers::of(statics)
-    });
-    let overrides = running.text("max.connections.per.ip.overrides");
-    check_address_limits(running.integer(PER_IP), overrides.unwrap_or_default())
-        .map_err(|why| (ErrorCode::InvalidRequest, why))
+    let check = |broker, cluster| {
+        let running = statics.running(&Layers {
+            broker,
+            cluster,
+            ..Layers::of(statics)
+        });
+        let overrides = running.text("max.connections.per.ip.overrides");
+        check_address_limits(running.integer(PER_IP), overrides.unwrap_or_default())
+            .map_err(|why| (ErrorCode::InvalidRequest, why))
+    };
+    if !resource.name.is_empty() {
+        return check(Some(values), image.config(&Resource::cluster()));
+    }
+    let own = image
+        .brokers()
+        .map(|it| image.config(&Resource::broker(it.id)));
+    own.chain([None])
+        .try_for_each(|own| check(own, Some(values)))
 }
 
 /// Maps to Kafka's error codes. They differ for broker configs, which Kafka validates on the

@@ -18,6 +18,9 @@ pub const RESTORE_SOURCE: &str = "remote.log.restore.source";
 /// The topic config that makes a restored topic copy the objects of its source.
 pub const RESTORE_COPY: &str = "remote.log.restore.copy";
 
+/// The topic config with the time of a topic's restore, in Unix milliseconds.
+pub const RESTORE_TIME: &str = "remote.log.restore.time.ms";
+
 /// The topic config that raises the leader epochs of a topic's partitions.
 pub const MIN_LEADER_EPOCH: &str = "remote.log.min.leader.epoch";
 
@@ -161,13 +164,13 @@ impl Manifest {
     }
 
     /// The tombstone that replaces this manifest. That of a restored partition retains its source,
-    /// [`Manifest::restored_end`] and [`Manifest::first_write_ms`] for later restores.
+    /// [`Manifest::restored_end`] and [`Manifest::restored_ms`] for later restores.
     pub fn to_tombstone(&self) -> Manifest {
         let mut tombstone = Manifest::tombstone();
         if let Some(source) = self.topic.config(RESTORE_SOURCE) {
             tombstone.topic.configs = vec![(RESTORE_SOURCE.to_owned(), source.to_owned())];
             tombstone.start = self.restored_end();
-            tombstone.written_ms = self.first_write_ms();
+            tombstone.written_ms = self.restored_ms();
         }
         tombstone
     }
@@ -180,10 +183,15 @@ impl Manifest {
         own.map_or(self.end(), |(_, start)| *start)
     }
 
-    /// The earliest known time at which this partition's cluster wrote to the store.
-    pub fn first_write_ms(&self) -> i64 {
+    /// The time of the topic's restore. Version 0.2.0 did not record it, so the earliest known write
+    /// stands in for it.
+    pub fn restored_ms(&self) -> i64 {
+        let recorded = self
+            .topic
+            .config(RESTORE_TIME)
+            .and_then(|it| it.parse().ok());
         let own = (self.segments.iter()).filter(|it| self.origin_of(it).is_none());
-        own.map(|it| it.uploaded_ms).fold(self.written_ms, i64::min)
+        recorded.unwrap_or_else(|| own.map(|it| it.uploaded_ms).fold(self.written_ms, i64::min))
     }
 
     /// Whether the topic was deleted.

@@ -141,7 +141,7 @@ fn may_be_replaced(scene: &Scene<'_>, partition: Partition, manifest: &Manifest)
     let nodes = scene.script.topology.ids();
     let mut replicas = nodes.filter_map(|id| scene.replica(id, partition));
     let owner = replicas.find(|it| it.is_open() && it.leader_epoch == Some(manifest.owner));
-    owner.is_none_or(|it| manifest.end().0 < it.assigned)
+    owner.is_none_or(|it| manifest.end() < it.assigned)
 }
 
 fn check_orphans(scene: &Scene<'_>, dir: &str, manifest: &Manifest) -> Verdict {

@@ -427,17 +427,31 @@ def test_a_topic_that_is_deleted_while_its_replicas_are_down_is_purged(pair: Clu
     assert {it["topic"] for it in cli.json("topic", "restore", "--from", store.as_uri(), "--dry-run")} == {"t"}
 
 
+def go_back_to_a_backup(node: Ottla, restarts: int) -> None:
+    """The backup has 10 records. The store gets 10 more after these further restarts."""
+    produce(node.address, range(10))
+    await_remote(node, 10)
+    node.stop()
+    backup = shutil.copytree(node.data, node.data.with_name("backup"))
+    for _ in range(restarts):
+        node.start().stop()
+    produce(node.start().address, range(10, 20))
+    await_remote(node, 20)
+    node.stop()
+    shutil.rmtree(node.data)
+    backup.rename(node.data)
+
+
+def test_a_node_from_a_backup_keeps_the_records_that_it_acknowledges_during_an_outage(single: Ottla, store: Path) -> None:
+    go_back_to_a_backup(single, restarts=0)
+    with outage(store):
+        produce(single.start().address, range(100, 105))
+    await_remote(single, 15)
+    assert consume(single.address) == [value(it) for it in (*range(10), *range(100, 105))]
+
+
 def test_a_node_from_a_backup_serves_its_records_and_continues_after_the_store(single: Ottla, tmp_path: Path) -> None:
-    produce(single.address, range(10))
-    await_remote(single, 10)
-    single.stop()
-    backup = shutil.copytree(single.data, tmp_path / "backup")
-    single.start().stop()
-    produce(single.start().address, range(10, 20))
-    await_remote(single, 20)
-    single.stop()
-    shutil.rmtree(single.data)
-    backup.rename(single.data)
+    go_back_to_a_backup(single, restarts=1)
     assert consume(single.start().address) == [value(it) for it in range(10)]
     with single.connect() as raw:
         assert raw.produce("t", batch([b"reuses an offset"])).error_code == KAFKA_STORAGE_ERROR
@@ -485,7 +499,7 @@ def test_a_copied_restore_outlives_its_source(single: Ottla, own: Own, store: Pa
     node = own("second", settings=single.settings).start()
     cli, restore = Cli(tmp_path, node.address), ("topic", "restore", "--from", store.as_uri())
     cli("topic", "create", "t")
-    assert "does not have the records" in cli.error(*restore)
+    assert "was not restored from the store" in cli.error(*restore)
     cli("topic", "delete", "t", "--yes")
     segment = originals[0].parent
     away = segment.rename(tmp_path / "away")

@@ -189,6 +189,7 @@ fn brokers_groups_and_client_metrics_have_configs_too() {
         (Resource::cluster(), OVERRIDES, set("::1=5"), InvalidRequest),
         (Resource::cluster(), OVERRIDES, set("10.0.0.1:5"), None),
         (Resource::broker(ONE), PER_IP, set("0"), None),
+        (Resource::cluster(), OVERRIDES, set(""), InvalidRequest),
         (Resource::cluster(), "min.insync.replicas", set("2"), None),
         (
             Resource::cluster(),

@@ -63,9 +63,11 @@ impl Partition {
             return false;
         };
         let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
-        let is_continued = (self.remote_state.as_ref()).is_some_and(|it| !it.contradicts(log));
-        if log.assigned() <= end || is_continued {
-            return false; // the leader has deleted or uploaded these records
+        if log.assigned() <= end {
+            return false; // the leader has deleted these records
+        }
+        if let Some(state) = &self.remote_state {
+            return state.contradicts(log);
         }
         let own = log.latest_epoch();
         let current = self.metadata.leader_epoch;

@@ -142,6 +142,8 @@ pub(crate) struct Partition {
     pub current_in: LeaderEpoch,
     /// Whether the object store has records that this leader lacks. New ones would replace them.
     pub is_behind_store: bool,
+    /// The log's end when it started to lead without the manifest, until it has claimed that.
+    pub unchecked_from: Option<Offset>,
     /// The state of its closed log, until that has been reopened.
     pub before_reopening: Option<CommitState>,
     /// A follower's durable log start offset, until this save makes a newer one durable.
@@ -219,6 +221,7 @@ impl Partition {
             remote_state: None,
             current_in: LeaderEpoch::NONE,
             is_behind_store: false,
+            unchecked_from: None,
             before_reopening: None,
             durable_start: None,
             has_opened: false,

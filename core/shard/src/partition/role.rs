@@ -35,7 +35,10 @@ impl Partition {
         if leads || !is_elected && self.is_complete_by_metadata() {
             self.current_in = term.epoch;
         }
-        self.is_behind_store &= is_elected && self.settings.log.tiered;
+        if !is_elected || !self.settings.log.tiered {
+            self.is_behind_store = false;
+            self.unchecked_from = None;
+        }
         let replica = self.replica_mut().expect("an open partition has a log");
         let unstable = replica.log().first_unstable_offset();
         sometimes!(fx, "a log was opened with an open transaction", if unstable.is_some());

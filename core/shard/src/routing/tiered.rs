@@ -13,7 +13,9 @@ use crate::partition::remote::{Finished, Miss};
 use crate::partition::truncation::TruncationTarget;
 use crate::state::operations::OpKind;
 use crate::tiered::{Completion, TierAction, Tiering};
-use crate::{Answer, Fetched, PartitionId, Query, Shard, ShardEffects, ShardReply, limits};
+use crate::{
+    Answer, Fetched, Isolation, PartitionId, Query, Shard, ShardEffects, ShardReply, limits,
+};
 
 impl Shard {
     fn tiering_mut(&mut self) -> &mut Tiering {
@@ -81,6 +83,7 @@ impl Shard {
                 let partition = &mut self.partitions[slot];
                 partition.remote_state = state.map(Box::new);
                 partition.is_behind_store = false;
+                partition.unchecked_from = None;
                 partition.truncate(now, TruncationTarget::RestartAt(start), fx);
                 self.partitions.mark_dirty(slot);
             }
@@ -182,8 +185,14 @@ impl Shard {
         sometimes!(fx, "a reader needed remote records");
         let id = self.partitions[slot].id;
         if let Err(why) = self.tiering_mut().on_miss(now.mono, id, miss) {
-            let answer = Answer::error(ErrorCode::KafkaStorageError, Some(why));
-            return self.respond(query.requester, answer, fx);
+            let error = match query.kind {
+                // A follower can continue after the unreadable segment.
+                QueryKind::Read(read) if matches!(read.isolation, Isolation::Replica(_)) => {
+                    ErrorCode::OffsetMovedToTieredStorage
+                }
+                _ => ErrorCode::KafkaStorageError,
+            };
+            return self.respond(query.requester, Answer::error(error, Some(why)), fx);
         }
         let is_client = matches!(
             query.requester,

@@ -276,6 +276,9 @@ impl Tiering {
         dirs: &mut LogDirs,
         fx: &mut ShardEffects,
     ) {
+        if result.is_ok() {
+            self.requests.succeeded_at = now;
+        }
         let completion = self.requests.describe(number, result);
         let (Caller::Purge(id), Completion::Store(result)) =
             (self.requests.caller(number), &completion)

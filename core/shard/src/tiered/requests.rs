@@ -60,6 +60,8 @@ pub(super) struct Requests {
     control: usize,
     /// The recent warnings, and the time at which they may be repeated.
     warned: (BTreeSet<String>, Time),
+    /// When the store last completed an operation.
+    pub succeeded_at: Time,
     pub errors: u64,
     pub uploaded_bytes: u64,
 }

@@ -45,10 +45,15 @@ pub(super) fn is_outdated(manifest: &Manifest, log: &Log) -> bool {
 }
 
 /// Makes a predecessor's manifest describe this log. Returns a warning if records are lost, which
-/// takes an unclean election. Their segments are detached, and not deleted.
-pub(super) fn reconcile(manifest: &mut Manifest, log: &Log) -> Option<String> {
+/// takes an unclean election or a backup. Their segments are detached, and not deleted. No
+/// predecessor has had the log's records from `own_from` on.
+pub(super) fn reconcile(
+    manifest: &mut Manifest,
+    log: &Log,
+    own_from: Option<Offset>,
+) -> Option<String> {
     let (start, end) = (manifest.start.max(log.start_offset()), manifest.end());
-    let shared = log.shared_end(manifest, true);
+    let shared = log.shared_end(manifest, true).min(own_from.unwrap_or(end));
     manifest.advance_start(start);
     detach(manifest, shared);
     reattach(manifest, log);
@@ -77,14 +82,14 @@ fn detach(manifest: &mut Manifest, end: Offset) {
     }
 }
 
-/// Appends the detached segments that this log's history includes. A log with a record of some
+/// Appends the detached segments that have records which have left this log's disk. A log with a record of some
 /// epoch equals the log of that epoch's leader up to there, and so has what that leader uploaded.
 fn reattach(manifest: &mut Manifest, log: &Log) {
     let is_in_log = |it: &RemoteSegment| {
         let (_, end) = log.epoch_end(it.epoch);
         it.end <= end && log.epoch_at(end.plus(-1)) == it.epoch
     };
-    loop {
+    while manifest.end() < log.local_start() {
         let end = manifest.end();
         let continues = |it: &RemoteSegment| (it.base..it.end).contains(&end) && is_in_log(it);
         let Some(position) = manifest.detached.iter().position(continues) else {

@@ -195,19 +195,33 @@ impl Run<'_> {
         let config = configs.into_iter().find(|it| it.name == RESTORE_SOURCE);
         let source = config.and_then(|it| it.value).unwrap_or_default();
         let source_dir = source.rsplit_once('/').map(|it| it.0);
-        let remedy = "Delete it and repeat the command, or name only the other topics.";
+        let remedy =
+            "Name only the other topics. Or, if you do not need its records, delete it first.";
         let Some(topic) = all
             .iter()
             .find(|it| Some(&*it.dir) == source_dir && it.is_live())
         else {
-            if matches!(choice, Choice::Absent | Choice::Deleted(_))
-                && self.arguments.topics.is_empty()
-            {
-                (self.cx.out).warn(format!("topic {name} exists, and was skipped"));
-                return Ok(None);
-            }
-            let why = format!("topic {name} exists, but does not have the records in the store");
-            return Err(Error::failed(why).hint(remedy));
+            let is_named = !self.arguments.topics.is_empty();
+            return match choice {
+                Choice::One(..) | Choice::Rejected(_) if source_dir.is_none() => {
+                    let why = format!("topic {name} exists, but was not restored from the store");
+                    Err(Error::failed(why).hint(remedy))
+                }
+                Choice::One(other, _) => {
+                    let why = format!(
+                        "topic {name} exists, but was not restored from {}",
+                        other.dir
+                    );
+                    Err(Error::failed(why).hint(remedy))
+                }
+                _ if is_named && source_dir.is_none() => Err(Error::failed(format!(
+                    "topic {name} exists, and the store has no other topic of that name"
+                ))),
+                _ => {
+                    (self.cx.out).warn(format!("topic {name} exists, and was skipped"));
+                    Ok(None)
+                }
+            };
         };
         let copy = self.reader.read_topics(vec![own.to_owned()])?;
         if copy.iter().any(|it| topic.has_records_beyond(it)) {

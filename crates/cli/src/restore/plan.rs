@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use ottla_client::admin::CreateTopic;
-use ottla_formats::manifest::{MIN_LEADER_EPOCH, Manifest, RESTORE_COPY, RESTORE_SOURCE};
+use ottla_formats::manifest::{
+    MIN_LEADER_EPOCH, Manifest, RESTORE_COPY, RESTORE_SOURCE, RESTORE_TIME,
+};
 use ottla_machine::{Now, Offset, Time, WallMs};
 use ottla_operations::units::{count, now_ms};
 use serde::Serialize;
@@ -55,6 +57,7 @@ impl<'a> Plan<'a> {
         let owners = topic.manifests.values().map(|it| it.owner.0);
         let epoch = owners.max().unwrap_or(0).saturating_add(1);
         configs.insert(RESTORE_SOURCE.into(), format!("{}/{epoch}", topic.dir));
+        configs.insert(RESTORE_TIME.into(), now_ms().to_string());
         Plan {
             topic,
             name: &description.name,

@@ -1,11 +1,10 @@
 //! Waits for the brokers' part of a restore, for as long as it makes progress, and checks it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::ListPartitionOffsets;
 use ottla_client::{Start, TopicPartition};
-use ottla_formats::manifest::Manifest;
 use ottla_operations::units::bytes;
 
 use super::plan::Plan;
@@ -93,22 +92,33 @@ fn check(plan: &Plan<'_>, starts: &Offsets, ends: &Offsets) -> Result {
     Ok(())
 }
 
-/// The size of the segments that a topic still reads from its source.
-fn uncopied_bytes(topic: &Stored) -> u64 {
-    let foreign = |it: &Manifest| -> u64 {
-        let segments = it.segments.iter().filter(|one| it.origin_of(one).is_some());
-        segments.map(|one| one.size).sum()
-    };
-    topic.manifests.values().map(foreign).sum()
+/// The size of the segments that a topic still reads from its source, without the `missing` paths.
+fn uncopied_bytes(topic: &Stored, missing: &BTreeSet<String>) -> u64 {
+    let mut size = 0;
+    for manifest in topic.manifests.values() {
+        for segment in &manifest.segments {
+            let path = (manifest.origin_of(segment)).map(|it| format!("{it}/{}", segment.name()));
+            if path.is_some_and(|it| !missing.contains(&it)) {
+                size += segment.size;
+            }
+        }
+    }
+    size
 }
 
 /// Waits until the topics with these directories have copied their source's segments.
-pub(super) fn await_copies(mut dirs: Vec<String>, reader: &Reader<'_>, cx: &Context) -> Result {
+pub(super) fn await_copies(dirs: Vec<String>, reader: &Reader<'_>, cx: &Context) -> Result {
+    let mut topics = reader.read_topics(dirs)?;
+    let missing = reader.find_missing(&topics.iter().collect::<Vec<_>>())?;
+    let missing: BTreeSet<String> = missing.into_values().flatten().map(|it| it.1).collect();
+    if let Some(path) = missing.first() {
+        (cx.out).warn(format!("missing segments cannot be copied, such as {path}"));
+    }
+    let uncopied_bytes = |topic: &Stored| uncopied_bytes(topic, &missing);
     let mut least = u64::MAX;
     let mut advanced_at = Instant::now();
     let mut reported_at = None;
     loop {
-        let mut topics = reader.read_topics(dirs)?;
         topics.retain(|it| 0 < uncopied_bytes(it) || !it.unreadable.is_empty());
         if topics.is_empty() {
             return Ok(());
@@ -125,7 +135,7 @@ pub(super) fn await_copies(mut dirs: Vec<String>, reader: &Reader<'_>, cx: &Cont
             cx.out.note(format!("Copying: {} left.", bytes(left)));
             reported_at = Some(Instant::now());
         }
-        dirs = topics.into_iter().map(|it| it.dir).collect();
         std::thread::sleep(COPY_POLL);
+        topics = reader.read_topics(topics.into_iter().map(|it| it.dir).collect())?;
     }
 }

@@ -72,13 +72,12 @@ fn choose_one<'a>(
             successors[&*original.dir].cluster(),
             original.cluster()
         )),
-        ([topic], original) => {
-            let note = original.map(|original| {
+        ([topic], _) => {
+            let note = topic.source().map(|source| {
                 format!(
-                    "Topic {name} comes from cluster {}, which has replaced {}. If that was a \
-                     drill, use --source {1}.",
-                    topic.cluster(),
-                    original.cluster()
+                    "Topic {name} comes from cluster {}, which had restored it. If that was a \
+                     drill, its original is --source {source}.",
+                    topic.cluster()
                 )
             });
             Choice::One(topic, note)
@@ -128,7 +127,7 @@ fn successors<'a>(
             true => source.last_write_ms(),
             false => last_writes[source.cluster()],
         };
-        if source.has_records_beyond(copy) || has_written_before(copy, last_write_ms) {
+        if source.has_records_beyond(copy) || was_restored_before(copy, last_write_ms) {
             forks.insert((source.cluster(), copy.cluster()));
         }
     }
@@ -147,10 +146,10 @@ fn successors<'a>(
     successors
 }
 
-fn has_written_before(copy: &Stored, time_ms: i64) -> bool {
+fn was_restored_before(copy: &Stored, time_ms: i64) -> bool {
     let manifests = copy.manifests.values();
     let mut restored = manifests.filter(|it| it.topic.source().is_some());
-    restored.any(|it| it.first_write_ms() < time_ms)
+    restored.any(|it| it.restored_ms() < time_ms)
 }
 
 #[cfg(test)]

@@ -79,6 +79,9 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "remote.log.restore.source" String null [filled] Low dynamic internal
         => "Set by `ottla topic restore`: the cluster id and topic id whose remote records this \
             topic continues, and its first leader epoch. Kafka does not have this setting.";
+    "remote.log.restore.time.ms" Long null [0..] Low dynamic internal
+        => "Set by `ottla topic restore`: the time of the restore, by which later restores \
+            recognize a drill. Kafka does not have this setting.";
     "remote.log.upload.max.wait.ms" Long "3600000" [1..] Medium dynamic internal
         => "The longest time that a committed record of a tiered topic waits for its upload to \
             start, even if its segment is still active. Kafka does not have this setting.";

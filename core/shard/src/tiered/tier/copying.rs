@@ -87,15 +87,11 @@ impl Tier {
             self.copying.backoff.until = v.now.mono.after_ms(v.settings.max_backoff_ms);
             return None;
         };
-        let mut segment = RemoteSegment {
+        let segment = RemoteSegment {
             epoch,
             id: v.rng.next_u64(),
             ..*original
         };
-        // Without timestamps, the time of the first upload is the records' age.
-        if 0 <= segment.max_timestamp {
-            segment.uploaded_ms = v.now.timestamp();
-        }
         let source = (original.id, manifest.dir_of(&self.dir, original));
         Some(SegmentCopy::new(source, segment, &self.dir))
     }

@@ -89,6 +89,7 @@ impl Tier {
             return Ok(()); // the next claim adopts or reconciles it
         }
         self.version = Some(version);
+        v.partition.unchecked_from = None;
         let has_detached = (self.manifest.as_ref()).is_some_and(|it| !it.detached.is_empty());
         // A shortened segment is both in the log and detached.
         let is_garbage = |it: &&RemoteSegment| {
@@ -122,6 +123,7 @@ impl Tier {
             .replica()
             .is_some_and(|it| it.leader().is_some());
         let shared = v.log().shared_end(manifest, false);
+        let shared = shared.min(v.partition.unchecked_from.unwrap_or(shared));
         let is_own = manifest.end() <= shared.max(v.log().start_offset());
         if self.version.is_none() && !(is_leading && is_own) {
             return;

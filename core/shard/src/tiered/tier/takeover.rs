@@ -17,12 +17,18 @@ impl Tier {
             return;
         }
         let since = self.elected_at.get_or_insert(v.now.mono);
+        if self.call.is_none() && self.failure.is_none() {
+            // The time in the queue does not count while the store serves other partitions.
+            *since = v.requests.succeeded_at.max(*since);
+        }
         let deadline = since.after_ms(limits::MANIFEST_WAIT_MS);
         if v.now.mono < deadline {
             return v.wake_by(deadline);
         }
         if v.partition.may_lead_without_manifest() {
             sometimes!(v.fx, "a leader stopped waiting for the manifest");
+            let end = v.log().assigned();
+            v.partition.unchecked_from.get_or_insert(end);
             start_leading(v);
         } else if !v.partition.awaits_restore() {
             let text = format!(
@@ -42,7 +48,10 @@ impl Tier {
         found: Option<(Manifest, Version)>,
         v: &mut Visit<'_>,
     ) -> Result<(), String> {
-        let is_adoptable = |it: &Manifest| revision::is_adoptable(it, v.log());
+        // Epochs cannot show this contradiction, because a restored backup uses them again.
+        let own_from = (v.partition.unchecked_from).filter(|from| *from < v.log().assigned());
+        let is_adoptable =
+            |it: &Manifest| own_from.is_none() && revision::is_adoptable(it, v.log());
         let is_behind = v.config.is_enabled && found.as_ref().is_some_and(|it| is_adoptable(&it.0));
         v.partition.is_behind_store = is_behind;
         let Some((mut manifest, version)) = found else {
@@ -72,7 +81,7 @@ impl Tier {
                 v.log().local_start()
             ));
         } else {
-            if let Some(why) = revision::reconcile(&mut manifest, v.log()) {
+            if let Some(why) = revision::reconcile(&mut manifest, v.log(), own_from) {
                 v.fx.note(Level::Warn, format!("{}: {why}", v.partition.dir_name));
             }
             // Readers need not wait for the write, which may keep failing.
