@@ -10,6 +10,7 @@ use ottla_metadata::config::properties;
 use ottla_operations::connection::{BOOTSTRAP, Connection};
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::configuration::Configuration;
+use ottla_runtime::local_node::LocalNode;
 use ottla_runtime::node::{Failure, Node};
 use ottla_runtime::providers;
 use ottla_web::{BoundApi, RegistryAccess, Server};
@@ -100,6 +101,9 @@ impl NodeApis {
             let (mut store, listener, keys) = (store.connection, store.listener, store.keys);
             if keys != Keys::File {
                 store.keys = node.handle().client_keys(listener, keys == Keys::Node);
+            }
+            for it in node.handle().redirects(listener) {
+                store.redirect(&it.advertised.host, it.advertised.port, it.local);
             }
             let invalid = |why| misuse("the registry's own client settings", why);
             if store.bootstrap().is_empty() {

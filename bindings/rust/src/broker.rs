@@ -94,6 +94,7 @@ impl Broker {
         broker.baseline = Mutex::new(Baseline::new(topics, at_start));
         broker.servers = Servers::start(&Backend {
             node: &broker.members[0],
+            others: &broker.members[1..],
             addresses: &addresses,
             first: own,
             secured: broker.secured.as_ref(),

@@ -16,6 +16,7 @@ pub(crate) struct Servers {
 #[expect(dead_code, reason = "no server connects to the nodes")]
 pub(crate) struct Backend<'a> {
     pub node: &'a EmbeddedNode,
+    pub others: &'a [EmbeddedNode],
     pub addresses: &'a [Vec<String>],
     pub first: usize,
     pub secured: Option<&'a Secured>,

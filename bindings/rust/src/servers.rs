@@ -9,6 +9,7 @@ use ottla_console::{Listener, Target};
 use ottla_operations::connection::Connection;
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::console::ClientRoute;
+use ottla_runtime::local_node::{LocalCluster, LocalNode};
 use ottla_runtime::node::Failure;
 use ottla_web::{BoundApi, RegistryAccess, Server};
 
@@ -32,6 +33,8 @@ pub(crate) struct Servers {
 pub(crate) struct Backend<'a> {
     /// The first node, whose settings all nodes share.
     pub node: &'a EmbeddedNode,
+    /// The other nodes of a cluster.
+    pub others: &'a [EmbeddedNode],
     /// The advertised addresses, by node and then by listener.
     pub addresses: &'a [Vec<String>],
     /// The position of the first listener for clients.
@@ -85,7 +88,7 @@ impl Backend<'_> {
         }
         let route = ApiRoute::choose(node.access(), self.first, node.apis.plaintext);
         let route = route.map_err(|why| Error::invalid(format!("{by}: {why}")))?;
-        let handle = self.node.running()?;
+        let handle = self.cluster()?;
         let attach = |address| {
             let bound = BoundApi::bind(address, &route).map_err(unbound)?;
             let log = self.log.clone();
@@ -96,7 +99,7 @@ impl Backend<'_> {
         let registry = node.apis.registry.as_ref().map(|address| {
             let server = ottla_registry::serve(attach(address)?, self.store()?);
             let server = server.map_err(|why| failed("schema registry", why))?;
-            let keys = route.https.and_then(|it| handle.client_keys(it, false));
+            let keys = route.https.and_then(|it| handle.client_keys(it));
             let url = server.url().to_owned();
             Ok::<_, Error>((server, RegistryAccess { url, keys }))
         });
@@ -112,6 +115,9 @@ impl Backend<'_> {
     /// The registry connects as the test helpers do, so ACLs and request faults do not affect it.
     fn store(&self) -> Result<Connection, Error> {
         let mut store = Connection::new(&self.bootstrap(0));
+        for it in self.cluster()?.redirects(0) {
+            store.redirect(&it.advertised.host, it.advertised.port, it.local);
+        }
         store.set("client.id", FAULT_EXEMPT_CLIENT_ID)?;
         for (name, value) in self.secured.iter().flat_map(|it| it.internal_login()) {
             store.set(name, value)?;
@@ -126,11 +132,16 @@ impl Backend<'_> {
         };
         let listener = Listener::bind(settings, "console-").map_err(unbound)?;
         let route = ClientRoute::to(self.first, &node.listeners, &node.security, &node.statics);
-        let mut target =
-            Target::of_node(&self.node.running()?, &self.bootstrap(self.first), route)?;
+        let mut target = Target::of_node(&self.cluster()?, &self.bootstrap(self.first), route)?;
         target.registry = registry;
         let console = listener.serve(target);
         console.map(Some).map_err(|why| failed("console", why))
+    }
+
+    fn cluster(&self) -> Result<LocalCluster, Error> {
+        let others = self.others.iter().map(EmbeddedNode::running);
+        let others = others.collect::<Result<_, _>>()?;
+        Ok(LocalCluster::new(self.node.running()?, others))
     }
 
     fn bootstrap(&self, listener: usize) -> String {

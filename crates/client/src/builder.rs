@@ -3,9 +3,10 @@
 use std::error::Error;
 use std::fmt::Display;
 use std::marker::PhantomData;
+use std::net::SocketAddr;
 
 use ottla_client_core::Token;
-use ottla_machine::Level;
+use ottla_machine::{Endpoint, Level};
 use ottla_pki::ClientKeys;
 
 use crate::runtime::Runtime;
@@ -25,6 +26,7 @@ pub struct Builder<C> {
     pub(crate) listens: bool,
     pub(crate) tokens: Option<Source>,
     pub(crate) keys: Option<ClientKeys>,
+    pub(crate) redirects: Vec<(Endpoint, SocketAddr)>,
     client: PhantomData<fn() -> C>,
 }
 
@@ -42,6 +44,7 @@ impl<C> Builder<C> {
             listens: false,
             tokens: None,
             keys: None,
+            redirects: Vec::new(),
             client: PhantomData,
         }
     }
@@ -75,6 +78,14 @@ impl<C> Builder<C> {
     /// settings. A node's own clients follow its keys in this way.
     pub fn tls_keys(mut self, keys: ClientKeys) -> Builder<C> {
         self.keys = Some(keys);
+        self
+    }
+
+    /// Dials `to` wherever the bootstrap list or the cluster names `host` and `port`, for example
+    /// behind a mapped port. TLS still verifies `host`. The first call for an address applies.
+    pub fn redirect(mut self, host: &str, port: u16, to: SocketAddr) -> Builder<C> {
+        let host = host.into();
+        self.redirects.push((Endpoint { host, port }, to));
         self
     }
 

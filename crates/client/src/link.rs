@@ -371,6 +371,7 @@ impl Owner {
         let warnings = log.clone();
         let warn = move |text: &str| locked(&warnings)(Level::Warn, text);
         let sockets = security::sockets(&config.security, builder.keys, warn)?;
+        let sockets = ottla_io::redirected(sockets, builder.redirects);
         let runtime = builder.runtime.map_or_else(Runtime::start, Ok)?;
         if runtime.is_inherited() {
             return Err(Error::invalid(

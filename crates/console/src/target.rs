@@ -55,6 +55,9 @@ impl Target {
     ) -> Result<Target, Error> {
         let mut connection = Connection::new(bootstrap);
         connection.keys = node.client_keys(route.listener);
+        for it in node.redirects(route.listener) {
+            connection.redirect(&it.advertised.host, it.advertised.port, it.local);
+        }
         for (name, value) in route.settings {
             connection.set(&name, value)?;
         }

@@ -108,5 +108,5 @@ pub use notifier::{CatchUp, Notifier};
 pub use real::RealFiles;
 pub use recording::{Recording, RecordingFiles};
 pub use sockets::{Accepted, OpenSockets, Sockets};
-pub use tcp::{tcp, tcp_with_tls, threaded_tcp, tls_client};
+pub use tcp::{redirected, tcp, tcp_with_tls, threaded_tcp, tls_client};
 pub use tls::Tls;

@@ -2,10 +2,11 @@
 //! immediately or later, identified by its ID.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ottla_driver::{CallDone, CallId, NetCall};
-use ottla_machine::{Conn, Note};
+use ottla_machine::{Conn, Endpoint, Note};
 
 use crate::files::{Files, Finished};
 use crate::notifier::{CatchUp, Notifier};
@@ -30,6 +31,11 @@ pub trait Sockets {
     /// Submits a call. Returns its result if it completes immediately; otherwise [`Sockets::reap`]
     /// returns it later. The outstanding calls of a closed connection never complete.
     fn submit(&mut self, id: CallId, call: NetCall, files: &mut dyn Files) -> Option<CallDone>;
+
+    /// Implements [`redirected`](crate::redirected).
+    fn redirect(&mut self, _redirects: Vec<(Endpoint, SocketAddr)>) -> io::Result<()> {
+        Err(io::Error::other("this backend cannot redirect connections"))
+    }
 
     /// Hands the submitted calls to other threads. The driver calls this at the end of each turn.
     fn dispatch(&mut self) {}

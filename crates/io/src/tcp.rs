@@ -109,6 +109,16 @@ pub fn tls_client(
     tcp_with_tls(Vec::new(), "", Offload::to(0), Arc::new(ClientOnly(config)))
 }
 
+/// Makes a TCP backend dial another address for each of these endpoints. TLS still verifies the
+/// endpoint's host. The first entry for an endpoint applies.
+pub fn redirected(open: OpenSockets, redirects: Vec<(Endpoint, SocketAddr)>) -> OpenSockets {
+    Box::new(move |notifier| {
+        let mut sockets = open(notifier)?;
+        sockets.redirect(redirects)?;
+        Ok(sockets)
+    })
+}
+
 fn open(
     listeners: Vec<Listener>,
     name: &str,
@@ -132,6 +142,7 @@ struct TcpSockets {
     threads: NetworkThreads,
     connecting: ByConn<Connecting>,
     dialer: Dialer,
+    redirects: Vec<(Endpoint, SocketAddr)>,
     tls: Option<TlsContext>,
     listeners: Vec<Listening>,
     accepted: VecDeque<Accepted>,
@@ -173,6 +184,7 @@ impl TcpSockets {
             threads: NetworkThreads::new(name, offload.threads, notifier),
             connecting: ByConn::default(),
             dialer: Dialer::default(),
+            redirects: Vec::new(),
             tls: tls.map(TlsContext::new),
             listeners: listening,
             accepted: VecDeque::new(),
@@ -281,6 +293,13 @@ impl TcpSockets {
             Ok(session) => session,
             Err(failure) => return Some(CallDone::Connected(Err(Errno::Tls(failure)))),
         };
+        let to = match self.redirects.iter().find(|it| it.0 == to) {
+            Some((_, address)) => Endpoint {
+                host: address.ip().to_string().into(),
+                port: address.port(),
+            },
+            None => to,
+        };
         let connecting = Connecting {
             id,
             waker: self.ready.waker(Source::Connect(conn)),
@@ -354,6 +373,11 @@ impl Sockets for TcpSockets {
                 Some(CallDone::Plain(Ok(())))
             }
         }
+    }
+
+    fn redirect(&mut self, redirects: Vec<(Endpoint, SocketAddr)>) -> io::Result<()> {
+        self.redirects = redirects;
+        Ok(())
     }
 
     fn dispatch(&mut self) {

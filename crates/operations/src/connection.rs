@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 
 use ottla_client::admin::{Body, ClusterDescription, DescribeCluster, Operation, Request};
 use ottla_client::{
@@ -23,6 +24,7 @@ pub const BOOTSTRAP: &str = "bootstrap.servers";
 pub struct Connection {
     settings: BTreeMap<&'static str, String>,
     token: Option<String>,
+    redirects: BTreeMap<(String, u16), SocketAddr>,
     /// Replaces the `ssl.*` settings, for clients inside a node.
     pub keys: Option<ClientKeys>,
     /// How to reach the cluster's Schema Registry.
@@ -37,6 +39,7 @@ impl Connection {
         Connection {
             settings: BTreeMap::from([(BOOTSTRAP, bootstrap.to_owned())]),
             token: None,
+            redirects: BTreeMap::new(),
             keys: None,
             registry: Access::default(),
             flags: vec!["-b".to_owned(), bootstrap.to_owned()],
@@ -85,6 +88,11 @@ impl Connection {
     /// The value of [`Connection::set_token`].
     pub fn token(&self) -> Option<&str> {
         self.token.as_deref()
+    }
+
+    /// Applies [`Builder::redirect`] to all clients.
+    pub fn redirect(&mut self, host: &str, port: u16, to: SocketAddr) {
+        self.redirects.insert((host.to_owned(), port), to);
     }
 
     /// The same cluster and registry, without any password, token or client certificate.
@@ -152,7 +160,10 @@ impl Connection {
     /// Leaves out the settings of other kinds of clients, which `build` would validate too.
     fn configure<C>(&self, builder: Builder<C>, role: &str) -> Builder<C> {
         let applies = |it: &Setting| it.role == role || !matches!(it.role, "producer" | "consumer");
-        let builder = self.keys.iter().cloned().fold(builder, Builder::tls_keys);
+        let mut builder = self.keys.iter().cloned().fold(builder, Builder::tls_keys);
+        for ((host, port), to) in &self.redirects {
+            builder = builder.redirect(host, *port, *to);
+        }
         let builder = match self.token.clone() {
             Some(token) => builder.token_provider(move || Ok(Token::new(&token))),
             None => builder,

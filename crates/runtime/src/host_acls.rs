@@ -33,9 +33,20 @@ impl HostAcls {
         let brokers = image.brokers().filter(|it| !it.fenced);
         let endpoints = brokers.flat_map(|it| &it.endpoints);
         let endpoints = endpoints.filter(|it| it.name.eq_ignore_ascii_case(listener));
-        // The clients cannot connect to a name that does not resolve either.
-        let resolved = endpoints.filter_map(|it| (&*it.host, it.port).to_socket_addrs().ok());
-        acls.own = resolved.flatten().filter_map(source_for).collect();
+        let own = node.listeners.position(listener);
+        let own = own.and_then(|it| node.listeners.redirect(it));
+        let mut targets = Vec::new();
+        for endpoint in endpoints {
+            let address = (&*endpoint.host, endpoint.port);
+            match &own {
+                Some(it) if address == (&*it.advertised.host, it.advertised.port) => {
+                    targets.push(it.local);
+                }
+                // The clients cannot connect to a name that does not resolve either.
+                _ => targets.extend(address.to_socket_addrs().into_iter().flatten()),
+            }
+        }
+        acls.own = targets.into_iter().filter_map(source_for).collect();
         (!acls.own.is_empty()).then_some(acls)
     }
 

@@ -28,7 +28,9 @@ use ottla_pki::ClientKeys;
 use crate::address::Address;
 use crate::binding::{self, Told};
 use crate::configuration::{Configuration, Data, directory_name};
+use crate::console::has_acls;
 use crate::directory::{Claim, Untaken};
+use crate::own_listeners::OwnListeners;
 use crate::security::{Refresher, RefresherThread, ServerKeys, TlsListeners};
 use crate::settings::Asker;
 use crate::tiering::{self, MemoryStore};
@@ -177,6 +179,7 @@ pub struct NodeHandle {
     commands: CommandSender<Broker>,
     ready: Arc<AtomicBool>,
     tls: Option<Arc<TlsListeners>>,
+    pub(crate) listeners: Arc<OwnListeners>,
 }
 
 impl NodeHandle {
@@ -324,6 +327,7 @@ impl Node {
         let refresher = security.refresher(tls.clone(), &configuration.statics, &mut notes);
         let refresher = refresher.map_err(Failure::Misuse)?;
         let (mut listeners, mut told) = binding::bind(&configuration.listeners)?;
+        let own = OwnListeners::new(&listeners, &told, has_acls(&configuration.statics));
         let (controllers, addresses) = bind_controllers(&mut configuration, &mut notes)?;
         let start = start_command(&mut configuration, &storage, &told, seed);
         // The broker expects the controller listeners after the client listeners.
@@ -359,6 +363,7 @@ impl Node {
             commands: handle.commands(),
             ready: Arc::new(AtomicBool::new(false)),
             tls,
+            listeners: Arc::new(own),
         };
         Ok(Node {
             handle,

@@ -3,9 +3,11 @@
 //!
 //! It gives no access to records or metadata: a tool reaches those only through a listener.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use ottla_pki::{ClientKeys, ServerKeys};
+
+use crate::address::Address;
 
 /// A running node. A listener is identified by its position among the client listeners.
 pub trait LocalNode: Send + Sync + 'static {
@@ -15,12 +17,27 @@ pub trait LocalNode: Send + Sync + 'static {
     /// The TLS keys that verify a listener, if the node uses TLS. They omit its certificate.
     fn client_keys(&self, listener: usize) -> Option<ClientKeys>;
 
+    /// Where clients in this process dial a listener. It may resolve a name, so it blocks.
+    fn redirects(&self, _listener: usize) -> Vec<Redirect> {
+        Vec::new()
+    }
+
     /// Takes a snapshot for the callers of the listener with this name. It blocks, and returns
     /// `None` if the node has stopped or has no route to any broker.
     fn host_rules(&self, listener: &str) -> Option<Box<dyn HostRules>>;
 
     /// Adds a line to the node's audit log.
     fn audit(&self, event: RegistryEvent);
+}
+
+/// How a client in a node's process reaches a listener. The advertised address may exist only
+/// outside of the node's container, or lead to another broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Redirect {
+    /// The address in the cluster's metadata.
+    pub advertised: Address,
+    /// The address to dial instead.
+    pub local: SocketAddr,
 }
 
 /// A snapshot of the ACLs that name a host.

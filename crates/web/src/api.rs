@@ -104,6 +104,9 @@ impl BoundApi {
         let keys = keys.map(|it| it.ok_or_else(|| Error::invalid("the listener has no TLS keys")));
         let mut connection = Connection::new(bootstrap);
         connection.keys = node.client_keys(self.route.client.listener);
+        for it in node.redirects(self.route.client.listener) {
+            connection.redirect(&it.advertised.host, it.advertised.port, it.local);
+        }
         for (name, value) in &self.route.client.settings {
             connection.set(name, value)?;
         }
