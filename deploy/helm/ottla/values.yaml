@@ -1,8 +1,10 @@
 image:
-  # Required. Build deploy/Dockerfile, and push it to your registry.
+  # Required. Build deploy/Dockerfile, and push it to your registry. It has no tag or digest.
   repository: ""
   # The default is the chart's appVersion.
   tag: ""
+  # Pins the image, such as sha256:0123...
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -50,6 +52,7 @@ storage:
   # The default is the cluster's default storage class.
   className: ""
 
+# A lower limit also lowers these two requests.
 resources:
   requests:
     cpu: 250m

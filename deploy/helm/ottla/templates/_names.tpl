@@ -16,7 +16,18 @@
 {{- end -}}
 
 {{- define "ottla.image" -}}
-{{ required "set image.repository to the image that you built from deploy/Dockerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := .Values.image -}}
+{{- $repository := required "set image.repository to the image that you built from deploy/Dockerfile" $image.repository -}}
+{{- /* A colon before the last slash is the registry's port. */ -}}
+{{- if regexMatch "@|:[^/]*$" $repository -}}
+{{- fail (printf "image.repository %s has a tag or a digest: move it to image.tag or image.digest" $repository) -}}
+{{- end -}}
+{{- if and $image.digest (contains "@" ($image.tag | default "")) -}}
+{{- fail "image.tag and image.digest both have a digest: remove it from image.tag" -}}
+{{- end -}}
+{{- $repository -}}
+{{- with $image.tag | default (ternary .Chart.AppVersion "" (empty $image.digest)) }}:{{ . }}{{ end -}}
+{{- with $image.digest }}@{{ . }}{{ end -}}
 {{- end -}}
 
 {{/* Selects all pods of the release, including that of the upgrade check. */}}

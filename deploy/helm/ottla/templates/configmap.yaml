@@ -1,4 +1,4 @@
-# The image has no shell to derive settings from the pod's name, so each pod has its own file.
+# Each pod has its own file, so no script has to derive settings from the pod's name.
 apiVersion: v1
 kind: ConfigMap
 metadata:

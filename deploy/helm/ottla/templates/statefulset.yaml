@@ -95,7 +95,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          resources: {{- include "ottla.resources" . | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ottla}
             - {name: settings, mountPath: /etc/ottla/nodes, readOnly: true}
