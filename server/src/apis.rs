@@ -117,6 +117,7 @@ impl NodeApis {
         let registry = registry.transpose()?;
         let access = registry.as_ref().map(|it| RegistryAccess {
             url: it.url().to_owned(),
+            address: it.local_address(),
             keys: (self.https).and_then(|it| node.handle().client_keys(it, false)),
         });
         let proxy = (self.proxy)

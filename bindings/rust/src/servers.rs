@@ -101,7 +101,8 @@ impl Backend<'_> {
             let server = server.map_err(|why| failed("schema registry", why))?;
             let keys = route.https.and_then(|it| handle.client_keys(it));
             let url = server.url().to_owned();
-            Ok::<_, Error>((server, RegistryAccess { url, keys }))
+            let address = server.local_address();
+            Ok::<_, Error>((server, RegistryAccess { url, address, keys }))
         });
         let registry = registry.transpose()?;
         let proxy = node.apis.proxy.as_ref().map(|address| {

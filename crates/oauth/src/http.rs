@@ -1,6 +1,7 @@
 //! One HTTP request on its own connection, with timeouts and a size limit.
 
 use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use ottla_pki::ClientKeys;
@@ -108,6 +109,11 @@ fn on_same_server(uri: &Uri, location: &str) -> Option<Uri> {
 
 /// An HTTP client with our TLS configuration, which follows no redirects and uses no proxies.
 pub fn agent(settings: &HttpSettings) -> Agent {
+    agent_at(settings, None)
+}
+
+/// Like [`agent`]. With an `address`, it dials that for every URL, whose host TLS still verifies.
+pub fn agent_at(settings: &HttpSettings, address: Option<SocketAddr>) -> Agent {
     // The clock cannot represent a deadline that is arbitrarily far away.
     let bounded = |timeout: Duration| Some(timeout.min(Duration::from_secs(86_400)));
     let config = Agent::config_builder()
@@ -124,7 +130,7 @@ pub fn agent(settings: &HttpSettings) -> Agent {
         .build();
     let connector = ().chain(TcpConnector::default());
     let connector = connector.chain(TlsConnector(settings.tls.clone()));
-    Agent::with_parts(config, connector, BlockingResolver)
+    Agent::with_parts(config, connector, BlockingResolver(address))
 }
 
 /// Reads a body or a file to its end, and fails if it exceeds `max_bytes`.

@@ -25,5 +25,5 @@ pub use refresh::{RefreshSettings, retry_backoff_ms};
 
 /// The HTTP client, which the Schema Registry's client shares.
 pub mod client {
-    pub use crate::http::{agent, describe, read_limited};
+    pub use crate::http::{agent, agent_at, describe, read_limited};
 }

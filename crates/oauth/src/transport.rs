@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 
 use ottla_pki::ClientKeys;
 use rustls::pki_types::ServerName;
@@ -15,8 +16,9 @@ use ureq::unversioned::transport::{
     TransportAdapter, time,
 };
 
+/// An address in it replaces that of every URL.
 #[derive(Debug)]
-pub(crate) struct BlockingResolver;
+pub(crate) struct BlockingResolver(pub Option<SocketAddr>);
 
 impl Resolver for BlockingResolver {
     fn resolve(
@@ -25,6 +27,11 @@ impl Resolver for BlockingResolver {
         config: &Config,
         mut timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        if let Some(address) = self.0 {
+            let mut addresses = self.empty();
+            addresses.push(address);
+            return Ok(addresses);
+        }
         timeout.after = time::Duration::NotHappening;
         DefaultResolver::default().resolve(uri, config, timeout)
     }

@@ -84,5 +84,5 @@ fn connect(access: &RegistryAccess, caller: &Caller) -> Result<Registry, Error> 
             },
         })
     });
-    Registry::new(settings)
+    Registry::at(settings, Some(access.address))
 }

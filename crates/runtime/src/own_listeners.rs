@@ -5,7 +5,7 @@
 //! the advertised host if that is an address of this machine, because ACLs name that address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
-use std::sync::OnceLock;
+use std::sync::{Mutex, PoisonError};
 
 use ottla_settings::local_node::Redirect;
 
@@ -23,7 +23,7 @@ struct OwnListener {
     advertised: Address,
     bound: SocketAddr,
     /// Chosen once, so that the check of host ACLs and the connections agree.
-    local: OnceLock<SocketAddr>,
+    local: Mutex<Option<SocketAddr>>,
 }
 
 impl OwnListeners {
@@ -32,7 +32,7 @@ impl OwnListeners {
             name: told.name.clone(),
             advertised: told.address.clone(),
             bound: socket.address(),
-            local: OnceLock::new(),
+            local: Mutex::default(),
         });
         OwnListeners {
             listeners: listeners.collect(),
@@ -49,9 +49,13 @@ impl OwnListeners {
     pub(crate) fn redirect(&self, position: usize) -> Option<Redirect> {
         let listener = self.listeners.get(position)?;
         let choose = || local_address(listener.bound, &listener.advertised, self.has_acls);
+        let mut local = listener
+            .local
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         Some(Redirect {
             advertised: listener.advertised.clone(),
-            local: *listener.local.get_or_init(choose),
+            local: *local.get_or_insert_with(choose),
         })
     }
 }

@@ -5,13 +5,14 @@
 //! sent, because deleting `latest` twice removes two versions.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_oauth::client::{agent, describe, read_limited};
+use ottla_oauth::client::{agent_at, describe, read_limited};
 use ottla_oauth::{Endpoint, HttpSettings};
 use ottla_pki::ClientKeys;
 use ottla_sasl::Secret;
@@ -34,6 +35,7 @@ pub struct Servers {
     timeout: Duration,
     retries: u32,
     http: HttpSettings,
+    address: Option<SocketAddr>,
     /// The connections, and the process that owns them. After a fork, parent and child would read
     /// each other's responses.
     pool: Mutex<(u32, Agent)>,
@@ -52,7 +54,7 @@ struct Failure {
 }
 
 impl Servers {
-    pub fn new(settings: &Settings) -> Result<Servers> {
+    pub fn new(settings: &Settings, address: Option<SocketAddr>) -> Result<Servers> {
         let urls = settings.urls.expose().split(',').map(str::trim);
         let servers = urls.filter(|it| !it.is_empty());
         let servers = servers.map(|url| Server::parse(url, settings.credentials.as_ref()));
@@ -80,8 +82,9 @@ impl Servers {
             preferred: AtomicUsize::new(0),
             timeout,
             retries: settings.retries,
-            pool: Mutex::new((std::process::id(), agent(&http))),
+            pool: Mutex::new((std::process::id(), agent_at(&http, address))),
             http,
+            address,
         })
     }
 
@@ -131,7 +134,7 @@ impl Servers {
     fn agent(&self) -> Agent {
         let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
         if pool.0 != std::process::id() {
-            *pool = (std::process::id(), agent(&self.http));
+            *pool = (std::process::id(), agent_at(&self.http, self.address));
         }
         pool.1.clone()
     }

@@ -1,6 +1,7 @@
 //! The handle of a registry: its connections and its caches.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,12 +28,18 @@ pub(crate) struct Shared {
 impl Registry {
     /// Validates the settings and reads the files that they name. It does not connect.
     pub fn new(settings: Settings) -> Result<Registry> {
+        Registry::at(settings, None)
+    }
+
+    /// Like [`Registry::new`]. With an `address`, it dials that instead of the URLs' hosts, which
+    /// HTTPS still verifies.
+    pub fn at(settings: Settings, address: Option<SocketAddr>) -> Result<Registry> {
         if settings.cache_capacity == 0 {
             let message = "the Schema Registry's cache.capacity must be at least 1";
             return Err(Error::new(ErrorKind::Settings, message));
         }
         Ok(Registry(Arc::new(Shared {
-            servers: Servers::new(&settings)?,
+            servers: Servers::new(&settings, address)?,
             cache_capacity: settings.cache_capacity,
             latest_ttl: settings.latest_ttl,
             schemas: Cache::new(settings.cache_capacity),

@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -64,6 +64,7 @@ type Renewal = std::sync::mpsc::Sender<()>;
 #[derive(Debug)]
 pub struct Server {
     url: String,
+    bound: SocketAddr,
     running: Option<(mpsc::UnboundedSender<Renewal>, JoinHandle<()>)>,
 }
 
@@ -107,6 +108,7 @@ impl Socket {
             let _entered = runtime.enter();
             tokio::net::TcpListener::from_std(self.listener)?
         };
+        let bound = self.bound;
         let (renew, renewals) = mpsc::unbounded_channel();
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
@@ -119,7 +121,11 @@ impl Socket {
         };
         let thread = thread::Builder::new().name(H::NAME.into());
         let running = Some((renew, thread.stack_size(limits::STACK_BYTES).spawn(run)?));
-        Ok(Server { url, running })
+        Ok(Server {
+            url,
+            bound,
+            running,
+        })
     }
 }
 
@@ -127,6 +133,16 @@ impl Server {
     /// The URL for clients.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// The address that a client in this process dials.
+    pub fn local_address(&self) -> SocketAddr {
+        let host = match self.bound.ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            host => host,
+        };
+        SocketAddr::new(host, self.bound.port())
     }
 
     /// Replaces the handler and all its state, and waits for that. Connections stay open.
