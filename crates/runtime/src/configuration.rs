@@ -14,15 +14,13 @@ use ottla_metadata::config::{
 use crate::address::Address;
 use crate::apis::{Access, ApiSettings};
 use crate::console::{self, ConsoleSettings};
+use crate::directory::METADATA_DIR;
 use crate::listeners::{self, Listeners};
 use crate::quorum::{self, Quorum};
 use crate::security::{self, Inputs, Security};
 use crate::settings::{Asker, Misuse, OWN, Setting, Settings, Source};
 use crate::threads::Threads;
 use crate::{memory, paths, providers, zookeeper};
-
-/// The metadata log's directory within a data directory.
-const METADATA_DIR: &str = "__cluster_metadata-0";
 
 /// Where a node stores its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -192,7 +190,9 @@ impl Configuration {
             }
         }
         if let Some(limit) = memory::cgroup_limit("/".as_ref()) {
-            for (key, bytes) in memory::defaults(&self.statics, limit) {
+            let lowered = memory::defaults(&self.statics, limit);
+            self.warnings.extend(memory::warning(limit, &lowered));
+            for (key, bytes) in lowered {
                 self.keep(key, &bytes.to_string());
             }
         }

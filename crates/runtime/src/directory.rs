@@ -2,13 +2,18 @@
 
 use std::cell::Cell;
 use std::fs;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use ottla_io::{Lock, LockError};
 
 use crate::settings::Asker;
+
+pub use ottla_settings::permissions;
+
+/// The metadata log's directory within a data directory.
+pub(crate) const METADATA_DIR: &str = "__cluster_metadata-0";
 
 /// Why a directory cannot be claimed, with the error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,12 +48,7 @@ impl Claim {
     /// Creates the directory if it is missing, and locks it.
     pub fn take(dir: &Path, asker: Asker) -> Result<Claim, Untaken> {
         let other = asker.names_directory();
-        let failed = |error: io::Error| {
-            Untaken::Broken(format!(
-                "data directory {}: {error}: specify a writable directory{other}",
-                dir.display()
-            ))
-        };
+        let failed = |error: io::Error| unusable(dir, &error, other);
         let path = std::path::absolute(dir).map_err(failed)?;
         let created = !path.exists();
         let existing = path.ancestors().find(|path| path.exists());
@@ -62,6 +62,12 @@ impl Claim {
             )));
         }
         create(&path).map_err(failed)?;
+        // A volume may be writable for everyone, while the data in it belongs to another user.
+        if let Err(error) = permissions::check_writable(&path.join(METADATA_DIR))
+            && error.kind() == ErrorKind::PermissionDenied
+        {
+            return Err(failed(error));
+        }
         if created {
             // Sync the parents, so that a power loss cannot remove this directory while the node's
             // other directories survive.
@@ -93,6 +99,27 @@ impl Claim {
     pub fn keep(&self) {
         self.kept.set(true);
     }
+}
+
+/// The error for a directory that cannot be created or written.
+fn unusable(dir: &Path, error: &io::Error, other: &str) -> Untaken {
+    let mut remedy = String::new();
+    if error.kind() == ErrorKind::PermissionDenied {
+        let path = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+        let inside = [path.join(".lock"), path.join(METADATA_DIR)];
+        let is_denied = |it: &&PathBuf| it.exists() && permissions::check_writable(it).is_err();
+        let cause = permissions::describe_owner(inside.iter().find(is_denied).unwrap_or(&path));
+        remedy = format!(
+            "{cause}: give {} to that user with `chown -R {}` (for a container, on the mounted \
+             directory), run the node as the owner, or ",
+            path.display(),
+            permissions::own_ids()
+        );
+    }
+    Untaken::Broken(format!(
+        "data directory {}: {error}: {remedy}specify a writable directory{other}",
+        dir.display()
+    ))
 }
 
 /// Creates a data directory that other users cannot enter. An existing one keeps its permissions.
@@ -155,6 +182,20 @@ mod tests {
         drop(claim);
         drop(Claim::take(&path, Asker::CommandLine).unwrap());
         assert!(path.join(".lock").exists(), "an existing lock file stays");
+    }
+
+    #[test]
+    fn permission_error_names_the_user_and_the_owner() {
+        let dir = tempfile::TempDir::new().unwrap();
+        let denied = ErrorKind::PermissionDenied.into();
+        let why = unusable(&dir.path().join("a/b"), &denied, "").into_sentence();
+        let ids = permissions::own_ids();
+        let owner = format!("user {ids}, but {} belongs to ", dir.path().display());
+        assert!(why.contains(&owner), "{why}");
+        assert!(
+            why.contains(&format!("a/b to that user with `chown -R {ids}`")),
+            "{why}"
+        );
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`], [`host_acls`] |
 //! | Acquire resources | [`binding`], [`directory`], [`tiering`] |
 //! | Start and stop the broker | [`node`] |
-//! | Serve the node's console and APIs | `local_node` |
+//! | Serve the node's console and APIs | [`local_node`], `own_listeners` |
 //!
 //! This crate has no process-wide state, so many nodes can run in one process.
 #![forbid(unsafe_code)]

@@ -7,13 +7,14 @@ use ottla_broker::limits::HELD_BYTES;
 use ottla_metadata::config::StaticConfig;
 
 const REQUESTS: &str = "queued.max.request.bytes";
+const REQUEST_SIZE: &str = "socket.request.max.bytes";
 
 /// Each setting's default is at most the limit divided by this number. The pools then take about
 /// half of the limit, which leaves the rest to partitions, connections and the page cache.
 const DIVISORS: [(&str, u64); 5] = [
     (REQUESTS, 8),
     ("queued.max.response.bytes", 16),
-    ("socket.request.max.bytes", 16),
+    (REQUEST_SIZE, 16),
     ("log.cleaner.dedupe.buffer.size", 16),
     ("log.tail.cache.bytes", 32),
 ];
@@ -33,6 +34,26 @@ pub(crate) fn defaults(statics: &StaticConfig, limit: u64) -> Vec<(&'static str,
         (share < default).then_some((key, share))
     };
     DIVISORS.into_iter().filter_map(lowered).collect()
+}
+
+/// The startup line for the result of [`defaults`].
+pub(crate) fn warning(limit: u64, lowered: &[(&str, u64)]) -> Option<String> {
+    if lowered.is_empty() {
+        return None;
+    }
+    let values: Vec<String> = lowered
+        .iter()
+        .map(|(key, bytes)| format!("{key}={bytes}"))
+        .collect();
+    let mut line = format!(
+        "the memory limit of {} MiB lowers these defaults: {}",
+        limit >> 20,
+        values.join(", ")
+    );
+    if lowered.iter().any(|it| it.0 == REQUEST_SIZE) {
+        line += &format!("; a request above {REQUEST_SIZE} closes its connection");
+    }
+    Some(line + "; to choose other sizes, set them or raise the limit")
 }
 
 /// The lowest memory limit of this process's cgroup and its visible ancestors, in bytes. `root` is
@@ -88,6 +109,18 @@ mod tests {
             let file = format!("{dir}/memory.limit_in_bytes");
             assert_eq!(limit_of(v1, &[(&file, "6")]), Some(6));
         }
+    }
+
+    #[test]
+    fn startup_line_names_the_lowered_defaults() {
+        let line = |limit| warning(limit, &defaults(&StaticConfig::new(), limit));
+        assert_eq!(line(4 << 30), None);
+        let small = line(128 << 20).expect("a warning");
+        assert!(small.contains("128 MiB"), "{small}");
+        assert!(
+            small.contains("socket.request.max.bytes=8388608"),
+            "{small}"
+        );
     }
 
     #[test]

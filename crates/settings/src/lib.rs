@@ -3,7 +3,7 @@
 //! | Purpose | Modules |
 //! |---|---|
 //! | Values of settings | [`address`], [`providers`] |
-//! | Errors at startup | [`failure`] |
+//! | Errors at startup | [`failure`], [`permissions`] |
 //! | A node's console and APIs | [`console`], [`routes`], [`local_node`] |
 //!
 //! This crate has no process-wide state.
@@ -13,5 +13,6 @@ pub mod address;
 pub mod console;
 pub mod failure;
 pub mod local_node;
+pub mod permissions;
 pub mod providers;
 pub mod routes;
