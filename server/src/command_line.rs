@@ -20,6 +20,11 @@ use crate::serve::serve;
 pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> u8 {
     let mut arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
     let command = definition();
+    if let Err(why) = crate::image::entrypoint::execute(&command, &arguments) {
+        // If standard error is closed, the exit code still reports the failure.
+        let _ = writeln!(io::stderr(), "ottla: {why}");
+        return 2;
+    }
     ottla_cli::move_leading_flags(&command, &mut arguments);
     let matches = command.try_get_matches_from(&arguments);
     let is_bench = matches.as_ref().ok().and_then(|it| it.subcommand_name()) == Some("bench");

@@ -7,11 +7,12 @@
 //! | `KAFKA_NUM_PARTITIONS`, `KAFKA_CFG_NUM_PARTITIONS` | the same, as in the images of Kafka and of Bitnami |
 //! | `CLUSTER_ID`, `KAFKA_KRAFT_CLUSTER_ID` | `cluster.id`, as in those images |
 //! | `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` .. | a store or a password in `/etc/kafka/secrets` |
+//! | `KAFKA_CREATE_TOPICS` | no key; the node creates these topics |
 //! | `KAFKA_OPTS` | the JAAS file, from `-Djava.security.auth.login.config=` |
 //!
-//! Other `KAFKA_*` variables are ignored. Images and applications define many of them, such as
-//! `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`. So are the variables of the other commands, such as
-//! `OTTLA_BOOTSTRAP`.
+//! Other `KAFKA_*` variables are ignored, with a warning only in Ottla's image. Images and
+//! applications define many of them, such as `KAFKA_HEAP_OPTS` and `KAFKA_BROKERS`. The variables of
+//! the other commands, such as `OTTLA_BOOTSTRAP`, set nothing either.
 
 use ottla_metadata::config::{Scope, broker_key, nearest, removed};
 use ottla_runtime::settings::OWN;
@@ -56,6 +57,18 @@ pub fn is_ours(name: &str) -> bool {
     name.starts_with("OTTLA_") || name.starts_with("KAFKA_") || CLUSTER_ID.contains(&name)
 }
 
+/// Whether Kubernetes sets this variable for a service named ottla or kafka.
+pub(crate) fn is_of_a_service(name: &str) -> bool {
+    let rest = name
+        .strip_prefix("OTTLA_")
+        .or_else(|| name.strip_prefix("KAFKA_"));
+    let rest = rest.unwrap_or_default().to_ascii_lowercase();
+    let begins = |word: &str| rest == word || rest.starts_with(&format!("{word}_"));
+    ["port", "service_host", "service_port"]
+        .into_iter()
+        .any(begins)
+}
+
 /// The key that a variable sets.
 pub fn key(name: &str) -> Option<String> {
     if CLUSTER_ID.contains(&name) {
@@ -71,10 +84,7 @@ pub fn key(name: &str) -> Option<String> {
     let ours = name.strip_prefix("OTTLA_");
     let rest = ours.or_else(|| name.strip_prefix("KAFKA_"))?;
     let rest = rest.to_ascii_lowercase();
-    // Kubernetes sets these for a service named ottla or kafka.
-    let kubernetes = ["port", "service_host", "service_port"];
-    let begins = |word: &str| rest == word || rest.starts_with(&format!("{word}_"));
-    if kubernetes.into_iter().any(begins) {
+    if is_of_a_service(name) {
         return None;
     }
     if ours.is_none() {
@@ -164,7 +174,7 @@ mod tests {
     fn what_images_and_applications_call_kafka_is_left_alone() {
         let images = "VERSION HEAP_OPTS HOME OPTS LOG4J_OPTS JMX_OPTS JMX_PORT JMX_HOSTNAME JVM_PERFORMANCE_OPTS GC_LOG_OPTS \
             LOG4J_ROOT_LOGLEVEL LOG4J_LOGGERS TOOLS_LOG4J_LOGLEVEL LOG4J_CMD_OPTS DEBUG ENABLE_KRAFT \
-            CREATE_TOPICS BASE_DIR VOLUME_DIR CONF_FILE MOUNTED_CONF_DIR DAEMON_USER LOG_DIR_NAME USER MODE";
+            BASE_DIR VOLUME_DIR CONF_FILE MOUNTED_CONF_DIR DAEMON_USER LOG_DIR_NAME USER MODE";
         let applications = "BROKERS BROKER BROKER_URL URL HOST BOOTSTRAP_SERVERS TOPIC TOPICS GROUP_ID CLIENT_ID USERNAME PASSWORD \
             CLUSTERS_0_NAME BROKERCONNECT REST_URL SCHEMA_REGISTRY_URL CONSUMER_GROUP AUTO_OFFSET_RESET LISTEN METRICS LOG";
         let kubernetes =

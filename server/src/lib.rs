@@ -3,7 +3,8 @@
 //!
 //! | Purpose | Modules |
 //! |---|---|
-//! | Collect the settings | [`command_line`], [`arguments`], [`environment`], [`settings`] |
+//! | Collect the settings | [`command_line`], [`arguments`], [`environment`], [`settings`], `configure` |
+//! | Replace Kafka's container images | `image`, `initial_topics` |
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
@@ -20,6 +21,7 @@ mod apis;
 pub mod arguments;
 pub mod check;
 pub mod command_line;
+mod configure;
 pub mod console;
 mod demo;
 mod disk_space;
@@ -27,7 +29,7 @@ pub mod dump;
 pub mod environment;
 mod health;
 mod image;
-mod image_variables;
+mod initial_topics;
 mod log_writer;
 pub mod logging;
 pub mod metrics;

@@ -4,29 +4,33 @@
 //! then one `listening on ..` line per listener. The log goes to standard error.
 
 use std::env;
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::sync::Arc;
 
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::node::{Failure, Node, Stopped};
-use ottla_runtime::settings::Misuse;
 use ottla_runtime::threads::Threads;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::apis::NodeApis;
 use crate::arguments::Serve;
+use crate::configure::configure;
 use crate::console::NodeConsole;
 use crate::disk_space::WithDiskSpace;
-use crate::environment;
-use crate::image;
+use crate::image::{self, layout::Layout};
+use crate::initial_topics::InitialTopics;
 use crate::logging;
-use crate::settings::{ConfigFile, gather};
+use crate::node_control::NodeControl;
 use crate::supervisor::SupervisorSetup;
 use crate::systemd;
 
 /// Runs the node until it stops.
 pub fn serve(flags: &Serve) -> Result<(), Failure> {
-    let mut configuration = configure(flags)?;
+    let variables = variables();
+    let layout = Layout::detect()?;
+    let mut configuration = configure(flags, &variables, layout.as_ref())?;
+    let ready_line = layout.map(|_| image::ready_line(configuration.node));
     let targets = logging::targets(configuration.log.as_ref())?;
     let levels = logging::levels(&targets);
     logging::init(targets);
@@ -41,6 +45,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let setup = SupervisorSetup::prepare(configuration.metrics.as_ref())?;
     let console = NodeConsole::prepare(&configuration)?;
     let apis = NodeApis::prepare(&configuration)?;
+    let topics = InitialTopics::prepare(&variables, &configuration);
     systemd::starting();
     let metrics = setup.metrics.clone();
     let mut seed = [0; 32];
@@ -48,7 +53,11 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         .map_err(|error| Failure::Broken(format!("cannot get a random seed: {error}")))?;
     let mut node = Node::begin(configuration, seed, Box::new(logging::note))?;
     node.expose_loggers(levels, logging::set_levels);
-    let supervisor = setup.start(Arc::new(WithDiskSpace::new(&node)));
+    let mut control: Arc<dyn NodeControl> = Arc::new(WithDiskSpace::new(&node));
+    if let Some(topics) = &topics {
+        control = topics.gate(control);
+    }
+    let supervisor = setup.start(control);
     let supervisor = supervisor
         .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;
     let apis = apis.start(&node)?;
@@ -59,14 +68,10 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
             .ok()
     });
     let ended = node.wait(|node| {
-        let mut lines = Vec::new();
-        let dirs = node
-            .data
-            .iter()
-            .map(|claim| claim.path.display().to_string());
-        let dirs = dirs.collect::<Vec<_>>().join(", ");
-        let location = if dirs.is_empty() { "memory" } else { &dirs };
-        lines.push(format!("data in {location}"));
+        if let Some(topics) = topics {
+            topics.create(node);
+        }
+        let mut lines = vec![data_line(node)];
         lines.extend(crate::optimization::NOTICE.map(str::to_owned));
         lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
         lines.extend(
@@ -75,15 +80,8 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
                 .map(|it| format!("console on {}", it.url())),
         );
         lines.extend(apis.lines());
-        let advertised = node.told.iter().filter(|told| told.address != told.bound);
-        lines.extend(
-            advertised.map(|told| format!("clients of {} are sent to {}", told.name, told.address)),
-        );
-        lines.extend(
-            node.told
-                .iter()
-                .map(|told| format!("listening on {}", told.bound)),
-        );
+        lines.extend(ready_line);
+        lines.extend(listener_lines(node));
         print_lines(&lines);
         systemd::ready();
     });
@@ -96,39 +94,29 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Builds the configuration from the flags, the environment and the file.
-fn configure(flags: &Serve) -> Result<Configuration, Misuse> {
-    let variables: Vec<(String, String)> = env::vars_os()
-        .map(|(name, value)| {
-            (
-                name.to_string_lossy().into_owned(),
-                value.to_string_lossy().into_owned(),
-            )
-        })
-        .filter(|(name, _)| environment::is_ours(name))
-        .collect();
-    let variable = variables.iter().find(|(name, _)| name == "OTTLA_CONFIG");
-    let named = match (&flags.config, variable) {
-        (Some(name), _) => Some((name.clone(), "--config")),
-        (None, Some((_, name))) if !name.is_empty() => {
-            Some((name.clone(), "environment variable OTTLA_CONFIG"))
-        }
-        _ => None,
-    };
-    let read = |(name, by): (String, &str)| {
-        let failed = |why: String| Misuse(format!("cannot read {name} ({by}): {why}"));
-        let path = ottla_runtime::paths::expand(name.as_ref()).map_err(failed)?;
-        let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-        Ok::<_, Misuse>(ConfigFile { name, bytes })
-    };
-    let file = named.map(read).transpose()?;
-    let mut settings = gather(flags, &variables, file.as_ref())?;
-    let released = image::release_unavailable_port(&mut settings);
-    let mut configuration = Configuration::of(&settings)?;
-    configuration.warnings.extend(released);
-    let warning = image::warn_of_unused_volume(&settings, &image::VOLUMES);
-    configuration.warnings.extend(warning);
-    Ok(configuration)
+fn data_line(node: &Node) -> String {
+    let dirs = node.data.iter().map(|it| it.path.display().to_string());
+    let dirs = dirs.collect::<Vec<_>>().join(", ");
+    let location = if dirs.is_empty() { "memory" } else { &dirs };
+    format!("data in {location}")
+}
+
+fn listener_lines(node: &Node) -> impl Iterator<Item = String> {
+    let advertised = node.told.iter().filter(|it| it.address != it.bound);
+    let advertised =
+        advertised.map(|it| format!("clients of {} are sent to {}", it.name, it.address));
+    advertised.chain(
+        node.told
+            .iter()
+            .map(|it| format!("listening on {}", it.bound)),
+    )
+}
+
+/// The process's environment.
+fn variables() -> Vec<(String, String)> {
+    let text = |it: OsString| it.to_string_lossy().into_owned();
+    let variables = env::vars_os().map(|(name, value)| (text(name), text(value)));
+    variables.collect()
 }
 
 /// Lowers the default of `max.connections` in a cluster. The driver accepts connections up to 3/4 of

@@ -9,7 +9,8 @@ use ottla_metadata::config::{REBALANCE_DELAY, properties};
 use ottla_runtime::settings::{Misuse, Setting, Settings, Source};
 
 use crate::arguments::Serve;
-use crate::{environment, image, image_variables};
+use crate::environment;
+use crate::image::{listeners, variables as image_variables};
 
 /// A configuration file that was read.
 #[derive(Clone, Debug)]
@@ -26,13 +27,24 @@ pub fn gather(
     variables: &[(String, String)],
     file: Option<&ConfigFile>,
 ) -> Result<Settings, Misuse> {
+    gather_with(flags, variables, file, |_| {})
+}
+
+/// Like [`gather`]. `adapt` runs before any setting is derived from the others.
+pub(crate) fn gather_with(
+    flags: &Serve,
+    variables: &[(String, String)],
+    file: Option<&ConfigFile>,
+    adapt: impl FnOnce(&mut Settings),
+) -> Result<Settings, Misuse> {
     let mut settings = Settings::shipped();
     if let Some(file) = file {
         add_file(&mut settings, file)?;
     }
     add_environment(&mut settings, variables);
     add_flags(&mut settings, flags)?;
-    image::derive_listeners(&mut settings)?;
+    adapt(&mut settings);
+    listeners::derive_listeners(&mut settings)?;
     add_secret_files(&mut settings, variables);
     image_variables::add_bitnami(&mut settings, variables);
     Ok(settings)

@@ -8,6 +8,8 @@ import tempfile
 import pytest
 
 from brokers import ROOT, free_port
+from commands import Cli
+from deployments import get
 
 pytestmark = pytest.mark.ottla_only
 
@@ -46,6 +48,24 @@ def test_node_without_a_quorum_is_not_reported_ready(own, manager):
 def test_missing_notification_socket_causes_only_a_warning(own, tmp_path):
     node = own(environment={"NOTIFY_SOCKET": str(tmp_path / "missing")}).start()
     assert "cannot notify systemd" in node.stderr()
+
+
+def test_apis_work_although_the_advertised_port_exists_only_outside(own):
+    node = own(arguments=["--advertise", f"127.0.0.1:{free_port()}", "--schema-registry", "127.0.0.1:0", "--http", "127.0.0.1:0"]).start()
+    urls = dict(re.findall(r"^(.+) on (http\S+)$", node.stdout(), re.M))
+    assert get(f"{urls['schema registry']}/subjects") == "[]"
+    assert isinstance(json.loads(get(f"{urls['HTTP API']}/topics")), list)
+
+
+def test_topics_of_the_variable_exist_when_the_node_is_ready(own, tmp_path):
+    node = own(environment={"KAFKA_CREATE_TOPICS": "wide:1:2, prices:3:1:compact,orders"}).start()
+    described = Cli(tmp_path, node.address)("topic", "describe", "prices")
+    assert "Partitions  3" in described and "compact" in described
+    assert node.stop() == 0
+    assert 'ignored "orders" in KAFKA_CREATE_TOPICS' in node.stderr() and re.search("wide.*retrying", node.stderr())
+    node.environment["KAFKA_CREATE_TOPICS"] = "prices:3:1:delete"
+    assert node.start().stop() == 0
+    assert "topic prices differs from KAFKA_CREATE_TOPICS" in node.stderr()
 
 
 def test_dashboard_and_alerts_use_existing_metrics():

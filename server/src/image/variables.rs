@@ -14,6 +14,12 @@ const USERS: [&str; 6] = [
     "KAFKA_INTER_BROKER_PASSWORD",
 ];
 
+/// The value of a variable, unless it is empty.
+pub fn find<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    let (_, value) = variables.iter().find(|it| it.0 == name)?;
+    Some(value.trim()).filter(|it| !it.is_empty())
+}
+
 /// The value of a `KAFKA_*` variable. The images paste it into a properties file, where a backslash
 /// continues a line, and two stand for one.
 ///

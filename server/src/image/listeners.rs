@@ -1,9 +1,6 @@
-//! What Kafka's container images do besides mapping variables to settings, so that Ottla's image
-//! can replace them in a compose file.
+//! Derives the listeners from `KAFKA_ADVERTISED_LISTENERS`, as Kafka's images do.
 
 use std::net::TcpListener;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 use ottla_runtime::address::{Address, Named};
 use ottla_runtime::listeners::protocol_map;
@@ -14,13 +11,30 @@ const ADVERTISED: &str = "advertised.listeners";
 /// The settings with the addresses of a node's HTTP servers.
 const HTTP_SERVERS: [&str; 4] = ["metrics", "console", "schema-registry", "http"];
 
-/// Where compose files mount the data volumes of the Apache, Confluent and Bitnami images.
-pub(crate) const VOLUMES: [&str; 4] = [
-    "/var/lib/kafka/data",
-    "/var/lib/kafka",
-    "/bitnami/kafka",
-    "/bitnami",
-];
+/// Adapts a `server.properties` that was written for Kafka's image.
+pub(crate) fn adapt_mounted_file(settings: &mut Settings, file: &str) {
+    let is_set =
+        |settings: &Settings, keys: [&str; 2]| keys.iter().any(|it| settings.find(it).is_some());
+    // Kafka's default listener is on all interfaces. Ottla's is unreachable in a container.
+    if !is_set(settings, ["listen", "listeners"]) {
+        settings.set("listen", ":9092".to_owned(), Source::File(file.into(), 1));
+    }
+    // There, KAFKA_LISTENERS completes the file. Elsewhere it also drops these keys of a file.
+    let Some(Source::Environment(variable)) =
+        settings.find("listeners").map(|it| it.source.clone())
+    else {
+        return;
+    };
+    for key in [ADVERTISED, "inter.broker.listener.name"] {
+        if let Some(setting) = settings.find(key).cloned()
+            && matches!(setting.source, Source::File(..))
+            && variable.starts_with("KAFKA_")
+        {
+            let source = Source::Environment(format!("{variable}, with {}", setting.source));
+            settings.set(key, setting.value, source);
+        }
+    }
+}
 
 /// Listens on the names and ports of `KAFKA_ADVERTISED_LISTENERS`, if the only listener is a file's
 /// unnamed `listen` address, as in the image. The listeners bind the host of that address.
@@ -102,43 +116,4 @@ pub(crate) fn release_unavailable_port(settings: &mut Settings) -> Option<String
          set KAFKA_LISTENERS=PLAINTEXT://{default}",
         added.port
     ))
-}
-
-/// A warning if one of `volumes` is mounted, but the node uses its default data directory.
-pub(crate) fn warn_of_unused_volume(settings: &Settings, volumes: &[&str]) -> Option<String> {
-    let keys = ["data-dir", "log.dirs", "log.dir", "in-memory"];
-    if keys.iter().any(|key| settings.find(key).is_some()) {
-        return None;
-    }
-    let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
-    let is_unused = |path: &&&str| {
-        let path = Path::new(path);
-        let parent = path.parent().and_then(device);
-        let is_used = std::env::current_dir().is_ok_and(|it| it.starts_with(path));
-        device(path).is_some_and(|it| parent != Some(it)) && !is_used
-    };
-    let volume = volumes.iter().find(is_unused)?;
-    Some(format!(
-        "the volume at {volume} is not used, because the data is in ./ottla-data: to use it, set \
-         KAFKA_LOG_DIRS to a directory in it"
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mounted_volume_is_reported_unless_a_directory_is_set() {
-        let mut settings = Settings::default();
-        let volumes = [
-            "/missing",
-            concat!(env!("CARGO_MANIFEST_DIR"), "/src"),
-            "/dev",
-        ];
-        let warning = warn_of_unused_volume(&settings, &volumes).unwrap();
-        assert!(warning.contains("volume at /dev "), "{warning}");
-        settings.set("log.dirs", "data".into(), Source::Override);
-        assert_eq!(warn_of_unused_volume(&settings, &volumes), None);
-    }
 }

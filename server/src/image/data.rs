@@ -1,0 +1,185 @@
+//! Chooses the data directory in the image, and keeps a node from starting empty beside data.
+//!
+//! | A directory is set | The node's directory has data | The node |
+//! |---|---|---|
+//! | no | yes | keeps `ottla-data` |
+//! | no | no | takes the default directory of another image, if that has data or is a volume |
+//! | either | no | does not start if it finds data elsewhere, unless `data-dir` is set or that data is another node's |
+
+use std::collections::{BTreeSet, VecDeque};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use ottla_metadata::config::properties;
+use ottla_runtime::configuration::{Configuration, Data};
+use ottla_runtime::directory::permissions;
+use ottla_runtime::settings::{Misuse, Settings, Source};
+
+use super::layout::Layout;
+
+/// The default log directories of Confluent's, Bitnami's and Apache's images.
+const DEFAULT_DIRS: [&str; 4] = [
+    "/var/lib/kafka/data",
+    "/bitnami/kafka/data",
+    "/tmp/kraft-combined-logs",
+    "/tmp/kafka-logs",
+];
+
+/// The image's writable directories.
+const WRITABLE: [&str; 5] = [
+    "/var/lib/ottla",
+    "/var/lib/kafka",
+    "/bitnami",
+    "/kafka",
+    "/tmp",
+];
+
+/// How far below those and the mounts the node searches for data.
+const DEPTH: usize = 3;
+
+/// The most entries that it reads below each. A mount may be any large tree.
+const MAX_ENTRIES: usize = 20_000;
+
+/// The file that marks a formatted log directory.
+const META: &str = "meta.properties";
+
+const DIRECTORY_KEYS: [&str; 3] = ["data-dir", "log.dirs", "log.dir"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    Formatted,
+    Unreadable,
+    Other,
+}
+
+fn content(dir: &Path) -> Content {
+    match dir.join(META).metadata() {
+        Ok(_) => Content::Formatted,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Content::Unreadable,
+        Err(_) => Content::Other,
+    }
+}
+
+/// Sets `log.dirs` to where another image would keep its data, if that has data or is in a volume.
+pub(crate) fn choose_directory(settings: &mut Settings, layout: &Layout) {
+    let is_set = DIRECTORY_KEYS.iter().any(|it| settings.find(it).is_some());
+    if is_set || content("ottla-data".as_ref()) != Content::Other {
+        return;
+    }
+    let mut dirs = Vec::from(DEFAULT_DIRS.map(|it| layout.path(it)));
+    if dirs.iter().any(|it| content(it) != Content::Other) {
+        dirs.retain(|it| content(it) != Content::Other);
+    } else {
+        // A mount at /tmp is scratch space.
+        let mut volumes = layout.mounts.clone();
+        volumes.retain(|it| *it != layout.path("/tmp") && permissions::check_writable(it).is_ok());
+        dirs.retain(|dir| volumes.iter().any(|it| dir.starts_with(it)));
+        dirs.truncate(1);
+    }
+    // With data in several, `check` makes the operator choose.
+    if let [dir] = &dirs[..] {
+        settings.set("log.dirs", dir.display().to_string(), Source::Default);
+    }
+}
+
+/// The absolute paths of the node's data directories.
+pub(crate) fn directories(node: &Configuration) -> Vec<PathBuf> {
+    let Data::Directories(dirs) = &node.data else {
+        return Vec::new();
+    };
+    let absolute = |it: &PathBuf| std::path::absolute(it).unwrap_or_else(|_| it.clone());
+    dirs.iter().map(absolute).collect()
+}
+
+/// Rejects an empty node beside data, and returns the warnings about its directories.
+pub(crate) fn check(
+    node: &Configuration,
+    settings: &Settings,
+    layout: &Layout,
+) -> Result<Vec<String>, Misuse> {
+    let own = directories(node);
+    let mut warnings = Vec::new();
+    for dir in &own {
+        if !layout.mounts.iter().any(|it| dir.starts_with(it)) {
+            warnings.push(format!(
+                "data directory {} is in no volume, so its data ends with the container: mount a volume there",
+                dir.display()
+            ));
+        }
+    }
+    let is_empty = own.iter().all(|it| content(it) == Content::Other);
+    let Some(first) = own.first().filter(|_| is_empty) else {
+        return Ok(warnings);
+    };
+    let mut found = BTreeSet::new();
+    for base in WRITABLE
+        .map(|it| layout.path(it))
+        .iter()
+        .chain(&layout.mounts)
+    {
+        found.extend(search(base));
+    }
+    for dir in found {
+        let name = dir.display();
+        if content(&dir) == Content::Unreadable {
+            let owner = permissions::describe_owner(&dir);
+            warnings.push(format!(
+                "starting empty, although {name} may have data: {owner}"
+            ));
+        } else if settings.find("data-dir").is_some() || is_of_another_node(&dir, node, settings) {
+            warnings.push(format!("starting empty, although {name} has data"));
+        } else {
+            let first = first.display();
+            return Err(Misuse(format!(
+                "data directory {first} is empty, but {name} has a broker's data: to use that, set \
+                 KAFKA_LOG_DIRS={name}; to start empty, set OTTLA_DATA_DIR={first}"
+            )));
+        }
+    }
+    Ok(warnings)
+}
+
+/// The directories in `base` that are formatted or unreadable. The search is breadth-first.
+fn search(base: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let mut queue = VecDeque::from([(base.to_owned(), 0)]);
+    let mut budget = MAX_ENTRIES;
+    while let Some((dir, depth)) = queue.pop_front() {
+        if content(&dir) != Content::Other {
+            found.push(dir);
+            continue;
+        }
+        if depth == DEPTH {
+            continue;
+        }
+        // A mount may be a file.
+        for entry in fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .take(budget)
+        {
+            budget -= 1;
+            if entry.file_type().is_ok_and(|it| it.is_dir()) && entry.file_name() != "lost+found" {
+                queue.push_back((entry.path(), depth + 1));
+            }
+        }
+    }
+    found
+}
+
+/// Several nodes may share a volume, each with its own id and directory.
+fn is_of_another_node(dir: &Path, node: &Configuration, settings: &Settings) -> bool {
+    const IDS: [&str; 2] = ["node.id", "broker.id"];
+    let is_chosen = |key: &&str| {
+        settings
+            .find(key)
+            .is_some_and(|it| it.source != Source::Default)
+    };
+    let text = fs::read_to_string(dir.join(META)).unwrap_or_default();
+    let pairs = properties::parse(&text).unwrap_or_default();
+    let id = pairs.iter().find(|it| IDS.contains(&it.key.as_str()));
+    let is_other = id.is_some_and(|it| it.value.parse().is_ok_and(|it: i32| it != node.node));
+    is_other && IDS.iter().any(is_chosen) && DIRECTORY_KEYS.iter().any(is_chosen)
+}
