@@ -22,6 +22,7 @@ from launcher import start_together
 pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
 
 UNIT = DEPLOY / "systemd" / "ottla.service"
+DIGEST = f"sha256:{0:064}"
 OPEN_NODE_PORTS = {"type": "NodePort", "protocol": "PLAINTEXT"}
 
 
@@ -80,12 +81,12 @@ def test_image_runs_unprivileged_with_its_defaults_and_passes_its_health_check(t
     (archive,) = (TARGET / "dist").glob(f"ottla-{run(BINARY, '--version').split()[1]}-linux-*.tar.gz")
     with tarfile.open(archive) as tar:
         tar.extractall(tmp_path / "binary", filter="data")
-    # This replaces the only base image that a build from a prebuilt binary pulls.
+    # This replaces the only base image that a build from a prebuilt binary pulls. The node needs no shell.
     bundle = tmp_path / "certificates" / "etc" / "ssl" / "certs" / "ca-certificates.crt"
     bundle.parent.mkdir(parents=True)
     bundle.write_text("")
     buildah = ["buildah", "--root", tmp_path / "root", "--runroot", tmp_path / "run", "--storage-driver", "vfs"]
-    run(*buildah, "build", "--isolation=chroot", "--pull-never", "--format=docker", "--file", DEPLOY / "Dockerfile", "--tag=ottla",
+    run(*buildah, "build", "--layers", "--isolation=chroot", "--pull-never", "--format=docker", "--file", DEPLOY / "Dockerfile", "--tag=ottla",
         *(f"--build-context={name}={tmp_path / name}" for name in ("binary", "certificates")), ROOT)
     config = json.loads(run(*buildah, "inspect", "--type=image", "ottla"))["Docker"]["config"]
     inside = [*buildah, "run", "--isolation=chroot", run(*buildah, "from", "--pull-never", "ottla").strip(), "--"]
@@ -184,6 +185,9 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
 
 @pytest.mark.parametrize("values, release, message", [
     ({"image": {"repository": ""}}, "ottla", "set image.repository"),
+    ({"image": {"repository": "example:5000/ottla:dev"}}, "ottla", "move it to image.tag"),
+    ({"image": {"repository": f"ottla@{DIGEST}"}}, "ottla", "move it to image.tag or image.digest"),
+    ({"image": {"repository": "ottla", "tag": "a:b"}}, "ottla", "image/tag"),
     ({"replicas": 0}, "ottla", "replicas"),
     ({"controllers": 2}, "ottla", "controllers"),
     ({"replica": 3}, "ottla", "replica"),
@@ -201,6 +205,21 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
 ])
 def test_chart_rejects_bad_values(values, release, message):
     assert message in template(values, release, code=1)
+
+
+def node_container(values):
+    return next(it["spec"]["template"]["spec"]["containers"][0] for it in parse_yaml(template(values)) if it["kind"] == "StatefulSet")
+
+
+def test_digest_pins_the_image():
+    for tag, expected in (("", "example:5000/ottla@"), ("dev", "example:5000/ottla:dev@")):
+        assert node_container({"image": {"repository": "example:5000/ottla", "tag": tag, "digest": DIGEST}})["image"] == expected + DIGEST
+
+
+def test_default_requests_follow_a_lower_limit():
+    for limits, expected in (({"memory": "256Mi", "cpu": 2}, ("250m", "256Mi")), ({"memory": "1.5Gi", "cpu": "100m"}, ("100m", "512Mi"))):
+        requests = node_container({"resources": {"limits": limits}})["resources"]["requests"]
+        assert (requests["cpu"], requests["memory"]) == expected
 
 
 def test_chart_exposes_every_enabled_port():
