@@ -46,6 +46,10 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
+      - uses: actions/setup-go@v6
+        if: inputs.stage == 'containers'
+        with:
+          go-version-file: tests/e2e/deploy/containers/go/go.mod
       # Some stages get their tools from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:

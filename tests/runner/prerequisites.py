@@ -120,6 +120,53 @@ def spark() -> None:
         pip_install("--no-compile", "pyspark==4.3.0", python=home / "bin" / "python")
 
 
+def chart_tools() -> None:
+    """Installs Helm, Docker Compose and a validator, where tests/support/deployments.py expects them."""
+    tools = CACHE / "deploy"
+    if (tools / "conda" / "bin" / "helm").exists():
+        return
+    shutil.rmtree(tools, ignore_errors=True)
+    run(sys.executable, "-m", "venv", tools / "venv")
+    pip_install("kubernetes-validate==1.37.0", python=tools / "venv" / "bin" / "python")
+    conda_packages(tools / "conda", "kubernetes-helm=4.2", "docker-compose=5.5")
+
+
+def podman() -> None:
+    """Installs what tests/support/podman.py needs."""
+    if not (CACHE / "podman" / "bin" / "podman").exists():
+        # Debian's Podman 4.3 lists unpublished ports as bindings, for which Node's Testcontainers waits forever.
+        conda_packages(CACHE / "podman", "podman=5.8")
+    files = {"aardvark-dns": "/usr/lib/podman/aardvark-dns", "iptables": "/usr/sbin/iptables", "iproute2": "/bin/ip",
+             "busybox-static": "/usr/share/doc/busybox-static/copyright", "curl": "/usr/bin/curl", "binutils": "/usr/bin/strip",
+             "golang-github-containers-common": "/etc/containers/policy.json"}
+    if missing := [package for package, file in files.items() if not Path(file).exists()]:
+        _debian_packages(*missing)
+
+
+def testcontainers() -> None:
+    """Installs the Kafka modules of Testcontainers, where test_testcontainers.py expects them."""
+    if not shutil.which("go"):
+        raise Failed("go is missing; this stage builds a program with the Go module of Testcontainers")
+    sources, tools = TESTS / "e2e" / "deploy" / "containers", CACHE / "testcontainers"
+    tools.mkdir(exist_ok=True)
+    with _outdated("testcontainers-java", sources / "java" / "pom.xml") as outdated:
+        if outdated:
+            shutil.rmtree(tools / "java", ignore_errors=True)
+            run("mvn", "--quiet", "--batch-mode", "--file", sources / "java" / "pom.xml", "dependency:copy-dependencies",
+                f"-DoutputDirectory={tools / 'java'}", attempts=3)
+    with _outdated("testcontainers-python", sources / "python" / "requirements.txt") as outdated:
+        if outdated:
+            run(sys.executable, "-m", "venv", "--clear", tools / "python")
+            pip_install("--no-compile", "--requirement", sources / "python" / "requirements.txt", python=tools / "python" / "bin" / "python")
+    with _outdated("testcontainers-node", sources / "node" / "package-lock.json") as outdated:
+        if outdated:
+            # The newest module needs a newer Node than Ottla's package does.
+            conda_packages(tools / "conda", "nodejs=24")
+            shutil.copytree(sources / "node", tools / "node", dirs_exist_ok=True)
+            run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", cwd=tools / "node", attempts=3)
+    run("go", "build", "-buildvcs=false", "-o", tools / "start-go", ".", cwd=sources / "go", attempts=3, CGO_ENABLED="0")
+
+
 def deployment_tools() -> None:
     """Installs the tools that check deploy/, where tests/support/deployments.py expects them."""
     programs("buildah", "strace")
@@ -127,12 +174,10 @@ def deployment_tools() -> None:
         if not shutil.which(program):
             raise Failed(f"{program} is missing; this stage needs {package}")
     tools = CACHE / "deploy"
+    chart_tools()
     if (tools / "installed").exists() and (tools / "kubernetes").exists():
         return
-    shutil.rmtree(tools, ignore_errors=True)
-    run(sys.executable, "-m", "venv", tools / "venv")
-    pip_install("kubernetes-validate==1.37.0", python=tools / "venv" / "bin" / "python")
-    conda_packages(tools / "conda", "kubernetes-helm=4.2", "docker-compose=5.5")
+    shutil.rmtree(tools / "kubernetes", ignore_errors=True)
     conda_packages(tools / "kubernetes", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd")
     # Only Debian's package has promtool. Installing it would start a Prometheus service.
     run("apt-get", "download", "--quiet=2", "prometheus", cwd=tools, attempts=3)

@@ -7,7 +7,7 @@ from typing import Any
 from .. import builds, options
 from ..commands import run
 from ..paths import CACHE, PYTHON, ROOT, SKIPPED, TESTS
-from ..prerequisites import deployment_tools, kafka_jars, node_modules, programs, python_environment, seaweedfs
+from ..prerequisites import chart_tools, deployment_tools, kafka_jars, node_modules, podman, programs, python_environment, seaweedfs, testcontainers
 from ..stage import Function, stage
 
 E2E = TESTS / "e2e"
@@ -182,7 +182,16 @@ def deploy_tools() -> None:
     """the image, compose files, systemd unit, Helm chart and alerts: their own tools, and nodes with the rendered settings"""
     deployment_tools()
     run(sys.executable, "scripts/release", "binary")
-    pytest("deploy", marked="nightly", workers=2)
+    pytest("deploy", f"--ignore={E2E / 'deploy' / 'containers'}", marked="nightly", workers=2)
+
+
+@stage("deploy/*", "server/src/image/*", "tests/e2e/deploy/containers/*", "examples/replace-kafka-in-compose/*", kind="nightly")
+def containers() -> None:
+    """builds the image with Podman, and runs it alone, in the compose files, as the chart's pods and with Testcontainers"""
+    podman()
+    chart_tools()
+    testcontainers()
+    pytest("deploy/containers", marked="nightly", workers=0)
 
 
 @stage("tests/e2e/upgrade/*", "docs/upgrading.md", kind="nightly")
