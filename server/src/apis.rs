@@ -10,6 +10,7 @@ use ottla_metadata::config::properties;
 use ottla_operations::connection::{BOOTSTRAP, Connection};
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::configuration::Configuration;
+use ottla_runtime::local_node::LocalNode;
 use ottla_runtime::node::{Failure, Node};
 use ottla_runtime::providers;
 use ottla_web::{BoundApi, RegistryAccess, Server};
@@ -101,6 +102,9 @@ impl NodeApis {
             if keys != Keys::File {
                 store.keys = node.handle().client_keys(listener, keys == Keys::Node);
             }
+            for it in node.handle().redirects(listener) {
+                store.redirect(&it.advertised.host, it.advertised.port, it.local);
+            }
             let invalid = |why| misuse("the registry's own client settings", why);
             if store.bootstrap().is_empty() {
                 store.set(BOOTSTRAP, address(listener)).map_err(invalid)?;
@@ -113,6 +117,7 @@ impl NodeApis {
         let registry = registry.transpose()?;
         let access = registry.as_ref().map(|it| RegistryAccess {
             url: it.url().to_owned(),
+            address: it.local_address(),
             keys: (self.https).and_then(|it| node.handle().client_keys(it, false)),
         });
         let proxy = (self.proxy)
