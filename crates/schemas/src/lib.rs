@@ -9,6 +9,7 @@ mod budget;
 mod decimal;
 mod defects;
 mod error;
+mod field;
 mod json_schema;
 pub mod limits;
 mod options;
@@ -19,6 +20,8 @@ mod schema;
 mod value;
 
 pub use error::{Error, Incompatibility};
+#[doc(hidden)]
+pub use field::Field;
 pub use options::{BranchNames, BytesText, Caveats, Policy};
 pub use reference::Dependency;
 pub use schema::{Format, Schema};

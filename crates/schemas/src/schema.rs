@@ -8,6 +8,7 @@ use prost_reflect::MessageDescriptor;
 use crate::avro::Avro;
 use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
+use crate::field::Field;
 use crate::json_schema::JsonSchema;
 use crate::limits;
 use crate::options::{BranchNames, BytesText, Caveats, Policy};
@@ -178,6 +179,17 @@ impl Schema {
             Parsed::Avro(it) => it.has_field(name),
             Parsed::Protobuf(it) => it.has_field(name),
             Parsed::Json(it) => it.has_field(name),
+        }
+    }
+
+    /// The fields of the Avro record, the Protobuf message or the JSON object. Any other schema has
+    /// none.
+    #[doc(hidden)]
+    pub fn fields(&self, message: Option<&str>) -> Result<Vec<Field>, Error> {
+        match &self.0 {
+            Parsed::Avro(it) => Ok(it.fields()),
+            Parsed::Protobuf(it) => it.fields(message),
+            Parsed::Json(it) => it.fields(),
         }
     }
 

@@ -7,6 +7,7 @@ mod binary;
 mod compatibility;
 mod decode;
 mod encode;
+mod fields;
 mod logical;
 mod names;
 mod parse;
@@ -20,6 +21,7 @@ mod types;
 use crate::budget::Budget;
 use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
+use crate::field::Field;
 use crate::options::{BranchNames, BytesText, Caveats};
 use crate::path::Path;
 use crate::reference::Dependency;
@@ -106,6 +108,10 @@ impl Avro {
 
     pub fn has_field(&self, name: &str) -> bool {
         matches!(&self.types[self.root].kind, Kind::Record(it) if it.positions.contains_key(name))
+    }
+
+    pub fn fields(&self) -> Vec<Field> {
+        fields::of(&self.types, self.root)
     }
 
     pub fn record_name(&self) -> Option<String> {

@@ -8,6 +8,7 @@ mod backtracking;
 mod compatibility;
 mod compile;
 mod documents;
+mod fields;
 mod graph;
 mod number;
 mod pattern;
@@ -21,6 +22,7 @@ use self::documents::Documents;
 use self::graph::Graph;
 use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
+use crate::field::Field;
 use crate::options::Policy;
 use crate::path::Path;
 use crate::reference::Dependency;
@@ -85,6 +87,11 @@ impl JsonSchema {
     /// Whether the root schema declares this property.
     pub fn has_field(&self, name: &str) -> bool {
         self.fields.contains(name)
+    }
+
+    /// The properties of the root schema, including those behind a `$ref` or an `allOf`.
+    pub fn fields(&self) -> Result<Vec<Field>, Error> {
+        self.graph.as_ref().map(fields::of).map_err(Error::clone)
     }
 
     /// The schema's title.

@@ -10,6 +10,7 @@ mod decode;
 mod descriptor;
 mod encode;
 mod field;
+mod fields;
 mod hyphens;
 mod indexes;
 mod layout;
@@ -33,6 +34,7 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 use self::link::{Linked, Visibility};
 use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
+use crate::field::Field;
 use crate::limits::{SCHEMA_BYTES, VALUE_DEPTH};
 use crate::options::Caveats;
 use crate::path::Path;
@@ -89,6 +91,11 @@ impl Protobuf {
     pub fn has_field(&self, name: &str) -> bool {
         let first = self.messages.messages().next();
         first.is_some_and(|it| it.get_field_by_name(name).is_some())
+    }
+
+    pub fn fields(&self, message: Option<&str>) -> Result<Vec<Field>, Error> {
+        let message = self.descriptor(message)?;
+        Ok(message.fields().map(fields::describe).collect())
     }
 
     pub fn normalized(&self) -> String {
