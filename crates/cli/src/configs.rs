@@ -9,6 +9,7 @@ use ottla_client::admin::{
     Resource,
 };
 use ottla_machine::CollectBTree;
+use ottla_operations::configs::{meaning, source};
 use ottla_operations::connection::is_secret;
 use ottla_operations::controllers::Direct;
 use ottla_operations::units::count;
@@ -175,14 +176,16 @@ pub(crate) fn can_delete_records(values: &Values) -> bool {
 /// The configs with their sources. Unless `all`, it leaves out the defaults.
 pub(crate) fn table(entries: &[ConfigEntry], all: bool) -> Table {
     let entries = entries.iter().filter(|it| all || it.source != "default");
-    Table::of(entries, ["CONFIG", "VALUE", "SOURCE"], |it| {
+    let table = Table::of(entries, ["CONFIG", "VALUE", "SOURCE", "MEANING"], |it| {
         let value = if it.sensitive {
             "(hidden)".into()
         } else {
             cell(it.value.as_ref())
         };
-        [it.name.clone(), value, it.source.clone()]
-    })
+        let meaning = cell(meaning(&it.name, &value));
+        [it.name.clone(), value, source(it).to_owned(), meaning]
+    });
+    table.optional(&["MEANING"])
 }
 
 /// The options of a command that shows or changes the configs of one resource.

@@ -58,6 +58,6 @@ pub fn at(path: &Path, line: usize, why: impl std::fmt::Display) -> Error {
     Error::usage(format!("{} line {line}: {why}", name(path)))
 }
 
-fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {
+pub(crate) fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {
     Error::usage(format!("cannot read {}: {why}", name(path)))
 }

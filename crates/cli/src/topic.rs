@@ -7,12 +7,13 @@ use ottla_client::admin::{
     CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeTopics,
     PartitionOffset, Resource, TopicDescription,
 };
-use ottla_client::{Blocking, ErrorCode};
+use ottla_client::{Blocking, ErrorCode, TopicPartition};
 use ottla_machine::CollectBTree;
 use ottla_operations::records::Position;
-use ottla_operations::reset::locate;
+use ottla_operations::reset::{Located, locate};
 use ottla_operations::selection::Selection;
 use ottla_operations::state_topics;
+use ottla_operations::topics::{compaction_notice, grows, is_only_compacted};
 use ottla_operations::units::{count, now_ms};
 use serde::Serialize;
 use serde_json::json;
@@ -66,7 +67,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         confirm: Confirm,
     },
-    /// Delete the oldest records of a topic
+    /// Delete the oldest records of a topic, or empty it
     Trim(Trim),
     /// Recreate tiered topics from an object store, after the loss of their cluster
     Restore(restore::Restore),
@@ -135,7 +136,9 @@ pub(crate) struct Alter {
 #[command(after_help = "Examples:
   ottla topic trim orders --before -7d
   ottla topic trim orders --before 1500 -p 0
-  ottla topic trim orders --before end     # deletes all records")]
+  ottla topic trim orders --before end     # empties the topic
+
+A compacted topic needs cleanup.policy=compact,delete for this.")]
 pub(crate) struct Trim {
     /// The topic
     topic: String,
@@ -233,16 +236,7 @@ fn alter(arguments: Alter, cx: &Context) -> Result {
     for (topic, description) in topics {
         let old = description.partitions.len() as i32;
         let partitions = arguments.partitions.unwrap_or(old);
-        if partitions < old {
-            let why =
-                format!("topic {topic} has {old} partitions, and partitions cannot be removed");
-            return Err(Error::usage(why));
-        } else if partitions > old && description.internal {
-            let why = format!(
-                "topic {topic} is internal: with more partitions, coordinators would lose their state"
-            );
-            return Err(Error::usage(why));
-        } else if partitions > old {
+        if grows(&description, partitions)? {
             growths.push(Change {
                 resource: Resource::Topic(topic.clone()),
                 config: "partitions".into(),
@@ -340,6 +334,25 @@ struct Trimmed<'a> {
     end_offset: i64,
 }
 
+fn trim_table(topic: &str, located: &BTreeMap<TopicPartition, Located>) -> Table {
+    let rows = located.iter().map(|(id, it)| Trimmed {
+        topic,
+        partition: id.partition,
+        old_start_offset: it.start,
+        start_offset: it.offset,
+        end_offset: it.end,
+    });
+    Table::of(rows, ["PARTITION", "OLD-START", "NEW-START", "END"], |it| {
+        [
+            it.partition.into(),
+            it.old_start_offset,
+            it.start_offset,
+            it.end_offset,
+        ]
+        .map(|it| it.to_string())
+    })
+}
+
 fn trim(arguments: Trim, cx: &Context) -> Result {
     let topic = &arguments.topic;
     let partitions = cx.partitions(&[Selection::new(topic, arguments.partition)])?;
@@ -366,33 +379,34 @@ fn trim(arguments: Trim, cx: &Context) -> Result {
         cx.out.note("No records to delete.");
         return Ok(());
     }
-    let rows = located.iter().map(|(id, it)| Trimmed {
-        topic,
-        partition: id.partition,
-        old_start_offset: it.start,
-        start_offset: it.offset,
-        end_offset: it.end,
-    });
-    let plan = Table::of(rows, ["PARTITION", "OLD-START", "NEW-START", "END"], |it| {
-        [
-            it.partition.into(),
-            it.old_start_offset,
-            it.start_offset,
-            it.end_offset,
-        ]
-        .map(|it| it.to_string())
-    });
+    let plan = trim_table(topic, &located);
     let total: i64 = located.values().map(|it| it.offset - it.start).sum();
     warn_about_state([topic], cx);
+    if is_only_compacted(cx.admin()?, topic).wait()? {
+        match arguments.confirm.dry_run {
+            true => cx.out.warn(compaction_notice(topic)),
+            false => return Err(compacted(topic, cx)?),
+        }
+    }
     let action = format!("delete up to {} of topic {topic}", count(total, "record"));
     if cx.confirm(arguments.confirm, &action, &plan)? {
         let before = located
             .iter()
             .map(|(id, it)| PartitionOffset::new(topic, id.partition, it.offset));
-        cx.run(DeleteRecords {
-            before: before.collect(),
-        })?;
+        let before = before.collect();
+        match cx.admin()?.run(DeleteRecords { before }).wait() {
+            Err(why) if why.is(ErrorCode::PolicyViolation) => return Err(compacted(topic, cx)?),
+            deleted => deleted?,
+        };
         cx.out.table(&plan)?;
     }
     Ok(())
+}
+
+fn compacted(topic: &str, cx: &Context) -> Result<Error> {
+    let connection = cx.connection()?;
+    let set = |policy| connection.command(["topic", "alter", "-c", policy, "--", topic]);
+    Ok(Error::failed(compaction_notice(topic))
+        .hint(format!("Before: {}", set("cleanup.policy=compact,delete")))
+        .hint(format!("After: {}", set("cleanup.policy=compact"))))
 }

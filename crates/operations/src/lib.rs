@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acls;
+pub mod configs;
 pub mod connection;
 pub mod controllers;
 pub mod doctor;
@@ -21,4 +22,5 @@ pub mod snapshot;
 pub mod state_topics;
 pub mod tiered;
 pub mod tokens;
+pub mod topics;
 pub mod units;

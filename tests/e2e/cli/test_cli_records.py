@@ -67,6 +67,16 @@ def test_files_work_as_people_save_them(cli: Cli, name: str) -> None:
     assert printed == "k|2|a=b|ä\nl|3|a=b|b\tc\n" * 3 + f"|{files[0].stat().st_size}||\ufeff{text}\nk|-1||\n"
 
 
+def test_csv_is_checked_before_its_rows_are_sent(cli: Cli, name: str) -> None:
+    (cli.home / "excel.csv").write_bytes('id;zip;total;note\r\n7;01067;12,50;"ä\r\n€"\r\n'.encode("cp1252"))
+    produce = "produce", name, "--csv", "--key-column", "id", "--encoding", "cp1252", "excel.csv", "-"
+    error = cli.error(*produce, stdin="id,total\n8,1\n9\n", code=2)
+    assert "standard input line 3" in error and "No record was written" in error
+    assert cli.json(*produce, stdin="id\tpaid\n8\tTRUE\n".encode("utf-16"))[0]["records"] == 2
+    printed = cli("consume", name, "--until", "end", "--format", r"%k %s\n")
+    assert printed == '7 {"id":7,"zip":"01067","total":12.50,"note":"ä\\n€"}\n8 {"id":8,"paid":true}\n'
+
+
 def test_errors_name_the_line_and_what_was_written(cli: Cli, broker: Any, name: str) -> None:
     cli("topic", "create", name, "-c", "max.message.bytes=1000")
     assert "missing.txt" in cli.error("produce", name, "-", "missing.txt", stdin="a\n", code=2)

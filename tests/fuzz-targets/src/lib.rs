@@ -90,7 +90,8 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "record-input",
         run: record_input::text,
-        memory: |len| 65_536 + 256 * len as u64,
+        // A CSV file can have a column for each byte.
+        memory: |len| 65_536 + 512 * len as u64,
     },
     Target {
         name: "schema",

@@ -1,12 +1,16 @@
-//! Fuzzes what people type into `produce` and `consume`: JSON records, filters, formats, positions
-//! and typed values.
+//! Fuzzes what people type into `produce` and `consume`: JSON records, filters, formats, positions,
+//! typed values and CSV files.
 
+use std::io::Cursor;
+
+use ottla_operations::records::csv::{Options, Table};
 use ottla_operations::records::{
     DataType, Filter, Position, Record, Template, parse_json, write_json,
 };
 
 /// The first line is the text to parse, and the rest is the value of a record.
 pub(crate) fn text(bytes: &[u8]) {
+    table(bytes);
     let mut parts = bytes.splitn(2, |it| *it == b'\n');
     let text = String::from_utf8_lossy(parts.next().unwrap_or_default());
     let record = Record {
@@ -36,5 +40,17 @@ pub(crate) fn text(bytes: &[u8]) {
     }
     if let Ok(Position::Offset(it) | Position::Time(it)) = Position::parse(&text, 1 << 40) {
         assert!(it >= 0);
+    }
+}
+
+/// A file that passes the first reading gives valid JSON in the second.
+fn table(bytes: &[u8]) {
+    let source = Box::new(Cursor::new(bytes.to_vec()));
+    let Ok(mut table) = Table::read(source, &Options::default(), &[]) else {
+        return;
+    };
+    for record in table.records().unwrap() {
+        let json = record.unwrap().1.value.unwrap();
+        ottla_schemas::Value::from_json(&json).unwrap();
     }
 }

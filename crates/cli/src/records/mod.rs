@@ -1,8 +1,8 @@
 //! `ottla produce` and `ottla consume`. `docs/records.md` is their manual.
 
 pub(crate) mod consume;
+mod csv;
 mod group;
-mod lines;
 mod printer;
 pub(crate) mod produce;
 mod schemas;

@@ -1,4 +1,4 @@
-//! `ottla produce`: streams lines, files or arguments into a topic.
+//! `ottla produce`: streams lines, rows, files or arguments into a topic.
 //!
 //! Invariant: the command waits for the result of every record that it has sent, also after an
 //! error or Ctrl-C, so that it can report what was written.
@@ -14,16 +14,18 @@ use clap::builder::NonEmptyStringValueParser;
 use indicatif::ProgressBar;
 use ottla_client::admin::{DescribeConfigs, DescribeTopic, Resource};
 use ottla_client::{Blocking, Delivery, ErrorCode, Outcome, Position, Producer};
-use ottla_operations::records::{Codec, DataType, DataTypes, Draft, parse_typed_json};
+use ottla_operations::records::csv::Table;
+use ottla_operations::records::{Codec, DataType, DataTypes, Draft, Lines, parse_typed_json};
 use ottla_operations::units::count;
+use ottla_schema_client::Part;
 
-use super::lines::Lines;
+use super::csv::CsvFlags;
 use super::schemas::{SchemaFlags, Schemas};
 use super::types::TypeFlags;
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::flags::parse_pair;
-use crate::input;
+use crate::input::{self, unreadable};
 use crate::interrupt::Interrupt;
 
 /// The default of `max.request.size` and `buffer.memory`. It lets the topic's limit decide.
@@ -41,6 +43,7 @@ const IDLE_CHECK: Duration = Duration::from_millis(100);
   ottla produce counts --key-type int32 --key 7 --value-type int64 --value 1500
   ottla consume orders --until end --json | ottla produce archive --json
   ottla produce orders --value-schema latest < orders.jsonl
+  ottla produce orders --csv --key-column id orders.csv
 
 With --json, each line is a record such as {\"key\":\"42\",\"value\":\"paid\"}.")]
 pub(crate) struct Arguments {
@@ -81,6 +84,8 @@ pub(crate) struct Arguments {
     types: TypeFlags,
     #[command(flatten)]
     schemas: SchemaFlags,
+    #[command(flatten)]
+    csv: CsvFlags,
 }
 
 /// Where a record comes from: the index of its file, and its line or 0.
@@ -118,7 +123,10 @@ pub(crate) fn run(mut arguments: Arguments, cx: &Context) -> Result {
     for path in arguments.files.iter().filter(|it| *it != Path::new("-")) {
         let found = path.metadata().map_err(|why| unreadable(path, why))?;
         if found.is_dir() {
-            return Err(unreadable(path, io::ErrorKind::IsADirectory.into()));
+            return Err(unreadable(
+                path,
+                io::Error::from(io::ErrorKind::IsADirectory),
+            ));
         }
     }
     cx.check_writable()?;
@@ -143,8 +151,13 @@ pub(crate) fn run(mut arguments: Arguments, cx: &Context) -> Result {
         cx.out
             .note("Type one record per line. Ctrl-D ends the input.");
     }
-    let mut sender = Sender::new(&arguments, cx, is_typed)?;
-    let result = sender.send_all();
+    let schemas = resolve_schemas(&arguments, cx)?;
+    let tables = read_tables(&arguments, &schemas, cx)?;
+    let mut sender = Sender::new(&arguments, schemas, cx, is_typed)?;
+    let result = match arguments.csv.is_on() {
+        true => sender.send_tables(tables),
+        false => sender.send_all(),
+    };
     sender.collect(0);
     sender.progress.finish_and_clear();
     if is_new && 0 < sender.written {
@@ -155,6 +168,45 @@ pub(crate) fn run(mut arguments: Arguments, cx: &Context) -> Result {
         false => Err(Error::failed("interrupted before the end of the input")),
     });
     sender.report(result, cx)
+}
+
+/// Rows have no stored form of their own, so they get the schemas that the topic's consumers expect.
+fn resolve_schemas(arguments: &Arguments, cx: &Context) -> Result<Schemas> {
+    let mut detected = Vec::new();
+    if arguments.csv.is_on() {
+        detected.push(Part::Value);
+        let has_key = arguments.csv.has_key() || arguments.key.is_some();
+        if has_key && arguments.types.selected().key.is_none() {
+            detected.push(Part::Key);
+        }
+    }
+    arguments.schemas.resolve(&arguments.topic, &detected, cx)
+}
+
+/// With `--csv`, checks all files, so that a malformed row fails before any record is written.
+fn read_tables(arguments: &Arguments, schemas: &Schemas, cx: &Context) -> Result<Vec<Table>> {
+    let mut tables = Vec::new();
+    if !arguments.csv.is_on() {
+        let is_csv = |it: &PathBuf| {
+            it.extension()
+                .is_some_and(|it| it.eq_ignore_ascii_case("csv"))
+        };
+        if !arguments.raw && arguments.files.iter().any(is_csv) {
+            cx.out
+                .note("Each line is sent as it is, also a header. --csv sends rows as JSON.");
+        }
+        return Ok(tables);
+    }
+    let fields = schemas.value_fields(cx)?;
+    for path in &arguments.files {
+        let table = arguments.csv.read(path, &fields);
+        let table = table.map_err(|why| why.hint("No record was written."))?;
+        for warning in table.warnings() {
+            cx.out.warn(format!("{}: {warning}", input::name(path)));
+        }
+        tables.push(table);
+    }
+    Ok(tables)
 }
 
 /// If the user may not read the broker's configs, only a timeout shows that it creates no topics.
@@ -171,7 +223,12 @@ fn may_create_topics(cx: &Context) -> Result<bool> {
 }
 
 impl<'a> Sender<'a> {
-    fn new(arguments: &'a Arguments, cx: &Context, is_typed: bool) -> Result<Sender<'a>> {
+    fn new(
+        arguments: &'a Arguments,
+        schemas: Schemas,
+        cx: &Context,
+        is_typed: bool,
+    ) -> Result<Sender<'a>> {
         let mut connection = cx.connection()?.clone();
         let timeout = connection.get("default.api.timeout.ms").unwrap_or("30000");
         let size = MAX_RECORD_BYTES.to_string();
@@ -189,7 +246,6 @@ impl<'a> Sender<'a> {
         if let Some(codec) = &arguments.compression {
             connection.set("compression.type", codec)?;
         }
-        let schemas = arguments.schemas.resolve(&arguments.topic, cx)?;
         let registry = match cx.flags.json || schemas.has_any() {
             true => cx.resolved()?.registry()?,
             false => None,
@@ -198,7 +254,7 @@ impl<'a> Sender<'a> {
         let key = (arguments.key.as_ref()).map(|it| encode("key", types.key, it.as_bytes()));
         Ok(Sender {
             arguments,
-            is_json: cx.flags.json,
+            is_json: cx.flags.json && !arguments.csv.is_on(),
             producer: connection.producer().log(|_, _| {}).build()?,
             codec: Codec::default().with_registry(registry),
             schemas,
@@ -234,13 +290,51 @@ impl<'a> Sender<'a> {
         Ok(true)
     }
 
+    /// Like [`Sender::send_all`]. A row that does not fit a schema or a type fails before the first
+    /// one is sent.
+    fn send_tables(&mut self, mut tables: Vec<Table>) -> Result<bool> {
+        if self.schemas.has_any() || self.types.key.is_some() {
+            let check = |it: &mut Self, origin, draft| it.complete(origin, draft).map(drop);
+            if !self.for_each_row(&mut tables, check)? {
+                return Ok(false);
+            }
+        }
+        self.for_each_row(&mut tables, Self::send)
+    }
+
+    fn for_each_row(
+        &mut self,
+        tables: &mut [Table],
+        visit: impl Fn(&mut Self, Origin, Draft) -> Result,
+    ) -> Result<bool> {
+        for (index, table) in tables.iter_mut().enumerate() {
+            let path = &self.arguments.files[index];
+            let bad_line = |(line, why): (usize, String)| input::at(path, line, why);
+            for record in table.records().map_err(bad_line)? {
+                if !self.may_continue() {
+                    return Ok(false);
+                }
+                let (line, mut draft) = record.map_err(bad_line)?;
+                let key = draft.key.map(|it| encode("key", self.types.key, &it));
+                draft.key = key.transpose().map_err(|why| bad_line((line, why)))?;
+                visit(self, (index, line), draft)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits until few enough records are pending. False after a failure or Ctrl-C.
+    fn may_continue(&mut self) -> bool {
+        self.collect(MAX_PENDING);
+        self.progress.set_position(self.written);
+        self.failure.is_none() && !self.interrupt.is_set()
+    }
+
     fn send_file(&mut self, index: usize, path: &Path) -> Result<bool> {
         let chunks = read_in_background(input::open(path)?);
         let (mut lines, mut whole) = (Lines::default(), Vec::new());
         loop {
-            self.collect(MAX_PENDING);
-            self.progress.set_position(self.written);
-            if self.failure.is_some() || self.interrupt.is_set() {
+            if !self.may_continue() {
                 return Ok(false);
             }
             let chunk = match chunks.recv_timeout(IDLE_CHECK) {
@@ -253,10 +347,7 @@ impl<'a> Sender<'a> {
                 false => lines.push(&chunk),
             }
             if MAX_RECORD_BYTES < whole.len() {
-                return Err(unreadable(
-                    path,
-                    io::Error::other("it is larger than 64 MiB"),
-                ));
+                return Err(unreadable(path, "it is larger than 64 MiB"));
             }
             while let Some((line, text)) = lines.take().map_err(|it| input::at(path, it.0, it.1))? {
                 if !text.trim_ascii().is_empty() {
@@ -305,7 +396,8 @@ impl<'a> Sender<'a> {
         self.send((index, 0), draft)
     }
 
-    fn send(&mut self, origin: Origin, mut draft: Draft) -> Result {
+    /// Applies the flags to a record, and returns its stored form.
+    fn complete(&self, origin: Origin, mut draft: Draft) -> Result<Draft> {
         let arguments = self.arguments;
         let header =
             |(name, value): &(String, String)| (name.clone().into(), Some(value.clone().into()));
@@ -315,10 +407,14 @@ impl<'a> Sender<'a> {
         draft.partition = arguments.partition.or(own);
         self.schemas.apply(&mut draft);
         let encoded = self.codec.encode(draft);
-        let draft = encoded.map_err(|why| Error::from(why).within(self.describe(origin)))?;
+        encoded.map_err(|why| Error::from(why).within(self.describe(origin)))
+    }
+
+    fn send(&mut self, origin: Origin, draft: Draft) -> Result {
+        let draft = self.complete(origin, draft)?;
         match self
             .codec
-            .send(&self.producer, &arguments.topic, &draft)
+            .send(&self.producer, &self.arguments.topic, &draft)
             .wait()
         {
             Ok(delivery) => self.pending.push_back((origin, delivery)),
@@ -418,10 +514,6 @@ fn rejection(why: &ottla_client::Error, cx: &Context) -> Result<Error> {
 fn encode(name: &str, data_type: Option<DataType>, text: &[u8]) -> Result<Vec<u8>, String> {
     let bytes = data_type.map_or_else(|| Ok(text.to_vec()), |it| it.encode(text));
     bytes.map_err(|why| format!("the {name} {why}"))
-}
-
-fn unreadable(path: &Path, why: io::Error) -> Error {
-    Error::usage(format!("cannot read {}: {why}", input::name(path)))
 }
 
 /// Reads on another thread, because a read from a pipe can block for ever. The last chunk is empty.

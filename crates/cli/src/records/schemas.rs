@@ -5,6 +5,8 @@ use std::path::Path;
 use clap::Args;
 use ottla_machine::quoted;
 use ottla_operations::records::{Draft, Encoding};
+use ottla_operations::schemas::optional;
+use ottla_schema_client::formats::Field;
 use ottla_schema_client::{ErrorKind, Format, Part, Registry, SchemaId, Which};
 
 use crate::context::Context;
@@ -41,10 +43,14 @@ pub(super) struct Schemas {
 }
 
 impl SchemaFlags {
-    pub(super) fn resolve(&self, topic: &str, cx: &Context) -> Result<Schemas> {
+    /// Without a flag, the parts in `detected` get the latest schema of their subject, if any.
+    pub(super) fn resolve(&self, topic: &str, detected: &[Part], cx: &Context) -> Result<Schemas> {
         let resolve = |part: Part, [schema, subject, message]: [&Option<String>; 3]| {
             if schema.is_none() && subject.is_none() && message.is_none() {
-                return Ok::<_, Error>(None);
+                return match detected.contains(&part) {
+                    true => detect(&part.subject(topic), cx),
+                    false => Ok(None),
+                };
             }
             let registry = cx.resolved()?.required_registry()?;
             let subject = subject.clone().unwrap_or_else(|| part.subject(topic));
@@ -68,6 +74,19 @@ impl SchemaFlags {
             )?,
         })
     }
+}
+
+fn detect(subject: &str, cx: &Context) -> Result<Option<Encoding>> {
+    let Some(registry) = cx.resolved()?.registry()? else {
+        return Ok(None);
+    };
+    let latest = optional(registry.version(subject, Which::Latest, false))?;
+    Ok(latest.map(|it| {
+        let name = quoted(subject);
+        cx.out
+            .note(format!("Using version {} of {name}.", it.version));
+        Encoding::typed(it.id, None)
+    }))
 }
 
 /// The id of a schema.
@@ -102,6 +121,16 @@ fn find(schema: &str, subject: &str, registry: &Registry) -> Result<i32> {
 impl Schemas {
     pub(super) fn has_any(&self) -> bool {
         self.key.is_some() || self.value.is_some()
+    }
+
+    /// The fields of the values' schema, or none without one.
+    pub(super) fn value_fields(&self, cx: &Context) -> Result<Vec<Field>> {
+        let Some(encoding) = &self.value else {
+            return Ok(Vec::new());
+        };
+        let resolved = cx.resolved()?.required_registry()?.schema(&encoding.id)?;
+        let fields = resolved.schema.fields(encoding.message.as_deref());
+        fields.map_err(|why| Error::usage(why).within(format!("schema {}", encoding.id)))
     }
 
     /// Gives a draft these schemas, in place of those that it names itself.

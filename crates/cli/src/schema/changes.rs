@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ottla_machine::quoted;
-use ottla_operations::schemas::{history, level, optional};
+use ottla_operations::schemas::{self, Deletion, conflict, history, level, optional};
 use ottla_operations::units::count;
 use ottla_schema_client::{ErrorKind, Registry, Verdict, Which};
 use serde_json::json;
@@ -74,46 +74,31 @@ impl Register {
 
     /// A rejection with each reason on a line of its own, if the registry lists them.
     fn reasons(&self, file: &File, registry: &Registry) -> Option<Error> {
-        let verdict = registry.check(&self.subject, None, &file.definition, self.normalize);
-        let verdict = verdict.ok().filter(|it| !it.messages.is_empty())?;
-        let level = level(registry, Some(&self.subject)).ok()?.value;
+        let found = conflict(registry, &self.subject, &file.definition, self.normalize);
+        let found = found.ok()?.filter(|it| !it.reasons.is_empty())?;
         let (path, name) = (input::name(&self.file), quoted(&self.subject));
-        let why = format!("{path} is incompatible with {name} at level {level}");
-        Some((verdict.messages.iter()).fold(Error::failed(why), Error::hint))
+        let why = format!(
+            "{path} is incompatible with {name} at level {}",
+            found.level
+        );
+        Some((found.reasons.iter()).fold(Error::failed(why), Error::hint))
     }
 }
 
 pub(super) fn register(arguments: &Register, registry: &Registry, cx: &Context) -> Result {
     cx.resolved()?.check_writable()?;
-    let (subject, normalize) = (&arguments.subject, arguments.normalize);
+    let subject = &arguments.subject;
     let file = arguments.read(registry)?;
-    let find = || registry.look_up(subject, &file.definition, normalize, false);
-    let existing = optional(find()).map_err(|why| file.explain(why))?;
-    let (is_new, name) = (existing.is_none(), quoted(subject));
-    let (id, version) = match existing {
-        Some(it) => (it.id, it.version),
-        None => {
-            let registered = registry.register(subject, &file.definition, normalize);
-            let id = registered.map_err(|why| match why.kind {
-                ErrorKind::Incompatible => (arguments.reasons(&file, registry))
-                    .unwrap_or_else(|| why.into())
-                    .hint("`ottla schema diff SUBJECT --file FILE` shows the changes."),
-                _ => file.explain(why),
-            })?;
-            // The response of an older registry has no version.
-            let uses = registry.uses(id, false)?.into_iter();
-            let version = uses.filter(|it| it.0 == *subject).map(|it| it.1).max();
-            (id, version.map_or_else(|| find().map(|it| it.version), Ok)?)
-        }
-    };
-    let object = json!({"subject": subject, "version": version, "id": id, "created": is_new});
-    cx.out.result(
-        &object,
-        match is_new {
-            true => format!("Registered version {version} of {name} with id {id}."),
-            false => format!("Version {version} of {name} already has this schema, with id {id}."),
-        },
-    )
+    let result = schemas::register(registry, subject, &file.definition, arguments.normalize);
+    let it = result.map_err(|why| match why.kind {
+        ErrorKind::Incompatible => (arguments.reasons(&file, registry))
+            .unwrap_or_else(|| why.into())
+            .hint("`ottla schema diff SUBJECT --file FILE` shows the changes."),
+        _ => file.explain(why),
+    })?;
+    let object =
+        json!({"subject": subject, "version": it.version, "id": it.id, "created": it.is_new});
+    cx.out.result(&object, it.describe(subject))
 }
 
 pub(super) fn check(arguments: &Check, registry: &Registry, cx: &Context) -> Result {
@@ -192,26 +177,13 @@ pub(super) fn delete(arguments: &Delete, registry: &Registry, cx: &Context) -> R
     )? {
         return Ok(());
     }
-    let delete = |permanent| match number {
-        Some(it) => registry
-            .delete_version(subject, Which::Number(it), permanent)
-            .map(|it| vec![it]),
-        None => registry.delete_subject(subject, permanent),
+    let deletion = Deletion {
+        subject: subject.clone(),
+        version: number,
+        is_permanent: permanent,
+        is_live: versions.iter().any(|it| !it.deleted),
     };
-    let is_live = versions.iter().any(|it| !it.deleted);
-    if permanent && is_live {
-        delete(false)?;
-    }
-    let deleted = delete(permanent).map_err(|why| match permanent && is_live {
-        true => Error::from(why).hint("The soft deletion that precedes it has succeeded."),
-        false => why.into(),
-    })?;
+    let deleted = deletion.apply(registry)?;
     let object = json!({"subject": subject, "versions": deleted, "permanent": permanent});
-    cx.out.result(
-        &object,
-        match permanent {
-            true => format!("Permanently deleted {what}."),
-            false => format!("Soft-deleted {what}. Existing records can still be decoded."),
-        },
-    )
+    cx.out.result(&object, deletion.describe(&what))
 }

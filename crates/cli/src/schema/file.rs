@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use clap::Args;
-use ottla_machine::quoted;
-use ottla_schema_client::{Definition, ErrorKind, Format, Reference, Registry, Schema, Which};
+use ottla_operations::schemas::NamedReference;
+use ottla_schema_client::{Definition, ErrorKind, Format, Registry, Schema, Which};
 use serde_json::Value as Json;
 
 use crate::error::{Error, Result};
@@ -18,18 +18,8 @@ pub(crate) struct Details {
     #[arg(short = 't', long = "type", value_name = "TYPE")]
     format: Option<Format>,
     /// A type, import or $ref, and the subject that defines it; repeatable
-    #[arg(short, long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = parse_reference)]
-    reference: Vec<(String, String, Which)>,
-}
-
-fn parse_reference(text: &str) -> Result<(String, String, Which), String> {
-    let pair = text
-        .rsplit_once('=')
-        .filter(|it| !it.0.is_empty() && !it.1.is_empty());
-    let (name, target) = pair.ok_or("expected NAME=SUBJECT or NAME=SUBJECT@VERSION")?;
-    let (subject, version) = target.rsplit_once('@').unwrap_or((target, "latest"));
-    let which = version.parse::<Which>().map_err(|why| why.message)?;
-    Ok((name.to_owned(), subject.to_owned(), which))
+    #[arg(short, long, value_name = "NAME=SUBJECT[@VERSION]")]
+    reference: Vec<NamedReference>,
 }
 
 /// A schema from a file.
@@ -53,15 +43,8 @@ impl Details {
                 .hint("Name the file .avsc, .proto or .json, or give `ottla schema` a --type.")
         })?;
         let mut definition = Definition::new(format, text);
-        for (name, subject, which) in &self.reference {
-            let found = registry.version(subject, *which, false);
-            let found = found
-                .map_err(|why| Error::from(why).within(format!("reference {}", quoted(name))))?;
-            definition.references.push(Reference {
-                name: name.clone(),
-                subject: subject.clone(),
-                version: found.version,
-            });
+        for reference in &self.reference {
+            definition.references.push(reference.resolve(registry)?);
         }
         let parsed = match registry.parse(&definition) {
             Err(why) if why.kind == ErrorKind::Schema => Err(invalid(&why.message)),
@@ -115,23 +98,5 @@ fn format_of(path: &Path, text: &str) -> Option<Format> {
             Some(if is_avro { Format::Avro } else { Format::Json })
         }
         _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reference_names_may_be_urls() {
-        let parsed = parse_reference("https://a/b?v=1=common@2").unwrap();
-        assert_eq!(
-            parsed,
-            ("https://a/b?v=1".into(), "common".into(), Which::Number(2))
-        );
-        assert_eq!(parse_reference("a.proto=a").unwrap().2, Which::Latest);
-        for text in ["a", "=b", "a=", "a=b@0"] {
-            assert!(parse_reference(text).is_err(), "{text}");
-        }
     }
 }

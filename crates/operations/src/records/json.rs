@@ -104,7 +104,7 @@ fn write_decoded(name: &str, json: &[u8], decoded: &Decoded<'_>, out: &mut Vec<u
 }
 
 /// Unlike `serde_json`, this also escapes the control characters above U+001F.
-fn write_string(text: &str, out: &mut Vec<u8>) {
+pub(super) fn write_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut written = 0;
     for (at, c) in text.char_indices() {

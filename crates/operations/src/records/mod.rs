@@ -2,11 +2,13 @@
 //! and scans. `docs/records.md` describes the syntax of each.
 
 mod codec;
+pub mod csv;
 mod data_type;
 mod ends;
 mod filter;
 mod json;
 mod json_text;
+mod lines;
 mod lookups;
 mod position;
 mod record;
@@ -20,6 +22,7 @@ pub use data_type::{DataType, DataTypes};
 pub use ends::Ends;
 pub use filter::Filter;
 pub use json::{parse_json, parse_typed_json, write_json};
+pub use lines::Lines;
 pub use position::{Position, format_time, parse_time};
 pub use record::{Decoded, Draft, Encoding, Form, Record, write_printable};
 pub use scan::{Limits, Progress, Query, Scan, Stop, size};

@@ -1,10 +1,11 @@
 //! Splits a stream into lines, however an editor has saved it: as UTF-8 or UTF-16, with or without
-//! a byte order mark, and with LF, CRLF or CR. Other encodings pass through unchanged.
+//! a byte order mark, and with LF, CRLF or CR. Other encodings pass through unchanged, unless the
+//! caller names one.
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 /// The longest line, in bytes. It bounds the memory for input without line breaks.
-pub const MAX_LINE: usize = 128 << 20;
+const MAX_LINE: usize = 128 << 20;
 /// How much of a first line decides whether it is UTF-16.
 const GUESS_BYTES: usize = 4096;
 
@@ -14,13 +15,15 @@ enum Form {
     #[default]
     Unknown,
     Bytes,
-    Utf16(Decoder),
+    Decoded(Decoder),
 }
 
 /// Turns chunks of input into lines. The lines do not depend on where the chunks end.
 #[derive(Default)]
 pub struct Lines {
     form: Form,
+    /// The encoding of a stream without a byte order mark, if the user has named it.
+    encoding: Option<&'static Encoding>,
     buffer: Vec<u8>,
     /// The start of the next line in `buffer`, and how far that line has no break.
     start: usize,
@@ -35,6 +38,13 @@ pub struct Lines {
 type BadLine = (usize, &'static str);
 
 impl Lines {
+    pub(super) fn with_encoding(encoding: Option<&'static Encoding>) -> Lines {
+        Lines {
+            encoding,
+            ..Lines::default()
+        }
+    }
+
     /// Adds input. An empty chunk ends the stream.
     pub fn push(&mut self, chunk: &[u8]) {
         self.buffer.drain(..self.start);
@@ -47,7 +57,7 @@ impl Lines {
         if self.buffer.len() < 3 && !self.is_ended {
             return;
         }
-        let detected = Encoding::for_bom(&self.buffer);
+        let detected = Encoding::for_bom(&self.buffer).or(self.encoding.map(|it| (it, 0)));
         let detected = detected.or_else(|| Some((guess(&self.buffer, self.is_ended)?, 0)));
         let Some((encoding, mark)) = detected else {
             return;
@@ -55,7 +65,7 @@ impl Lines {
         let first = std::mem::take(&mut self.buffer);
         self.form = match encoding == UTF_8 {
             true => Form::Bytes,
-            false => Form::Utf16(encoding.new_decoder_without_bom_handling()),
+            false => Form::Decoded(encoding.new_decoder_without_bom_handling()),
         };
         self.append(&first[mark..]);
     }
@@ -63,9 +73,9 @@ impl Lines {
     fn append(&mut self, chunk: &[u8]) {
         match &mut self.form {
             _ if self.is_malformed => {}
-            Form::Utf16(decoder) => {
-                // Two bytes become at most three, and the decoder may hold a part of a character.
-                let mut text = String::with_capacity(chunk.len() * 2 + 16);
+            Form::Decoded(decoder) => {
+                // One byte becomes at most three, and the decoder may hold a part of a character.
+                let mut text = String::with_capacity(chunk.len() * 3 + 16);
                 let (result, _) =
                     decoder.decode_to_string_without_replacement(chunk, &mut text, self.is_ended);
                 self.is_malformed = result != DecoderResult::InputEmpty;
@@ -92,7 +102,10 @@ impl Lines {
             return Err((self.returned + 1, "the line is longer than 128 MiB"));
         }
         if length.is_none() && self.is_malformed {
-            let why = "invalid UTF-16: save the file as UTF-8, or send binary data with --raw";
+            let why = match self.encoding {
+                Some(_) => "the text is not in the encoding that --encoding names",
+                None => "invalid UTF-16: save the file as UTF-8, or send binary data with --raw",
+            };
             return Err((self.returned + 1, why));
         }
         if length.is_none() && (!self.is_ended || end == self.start) {
