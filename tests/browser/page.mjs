@@ -27,6 +27,8 @@ export async function audit(name) {
     const { violations } = await page.evaluate(() => window.axe.run({ preload: false, resultTypes: ['violations'] }))
     errors.push(...violations.map((it) => `${name}, ${variant}: ${it.id} at ${it.nodes[0].html}`))
     if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) errors.push(`${name}, ${variant}: too wide`)
+    const isCutOff = () => [...document.querySelectorAll('.scroll:not(#results *)')].some((it) => it.scrollWidth > it.clientWidth)
+    if (variant === 'phone' && await page.evaluate(isCutOff)) errors.push(`${name}, ${variant}: a column is off screen`)
     const directory = process.env.OTTLA_SCREENSHOTS
     if (directory) await page.screenshot({ path: join(directory, `${name}-${variant}.png`), fullPage: true, caret: 'initial' })
   }

@@ -1,5 +1,7 @@
-// The console's only script. The server renders all markup and formats all values; this file
-// fetches that markup and puts it in place.
+// The server renders all markup and formats all values; this file fetches that markup and puts it
+// in place.
+
+import { decorate, highlightWhileTyping } from './decorate.js'
 
 const REFRESH_MS = 2000
 const TAIL_ROWS = 200
@@ -37,7 +39,7 @@ function updater(selector) {
     if (response.redirected || page.body.dataset.page !== document.body.dataset.page) return options || location.replace(location.href)
     for (const part of all(selector)) {
       const next = page.getElementById(part.id)
-      if (next) morph(part, next)
+      if (next) morph(part, decorate(next))
     }
   }
 }
@@ -98,6 +100,8 @@ function streamRecords(list) {
     status.replaceChildren(...nodes)
     list.removeAttribute('aria-busy')
   }
+  // Few records are ever opened. The event does not bubble.
+  list.addEventListener('toggle', (event) => decorate(event.target), true)
   on('append', (rows) => list.append(...rows))
   on('prepend', (rows) => {
     list.prepend(...rows)
@@ -213,6 +217,8 @@ function takeToken() {
 }
 
 takeToken()
+decorate(document)
+all('[data-editor]').forEach(highlightWhileTyping)
 addEventListener('hashchange', takeToken)
 if (one('#offline')) keepRefreshing()
 all('form[data-filter]').forEach(filterWhileTyping)

@@ -6,6 +6,7 @@ use ottla_operations::snapshot::{Part, Snapshot};
 
 use crate::sample::known_lag;
 use crate::series::Series;
+use crate::trend::lag_slope;
 
 #[derive(Default)]
 pub struct History {
@@ -17,6 +18,8 @@ pub struct History {
     pub topics: BTreeMap<String, Series>,
     /// Lag, by group.
     pub groups: BTreeMap<String, Series>,
+    /// The sum of the committed offsets, by group.
+    committed: BTreeMap<String, Series>,
 }
 
 impl History {
@@ -26,12 +29,16 @@ impl History {
         let is_partial = now.gaps.contains_key(&Part::Groups);
         self.groups
             .retain(|id, _| is_partial || now.groups.contains_key(id));
+        self.committed.retain(|id, _| self.groups.contains_key(id));
         for (id, group) in &now.groups {
             if let Some(lag) = known_lag(group) {
                 self.groups
                     .entry(id.clone())
                     .or_default()
                     .push(now.taken_ms, lag as f64);
+                let offsets = group.offsets.iter().map(|it| it.offset as f64);
+                let committed = self.committed.entry(id.clone()).or_default();
+                committed.push(now.taken_ms, offsets.sum());
             }
         }
         let lags = self.groups.values().filter_map(Series::last);
@@ -40,6 +47,11 @@ impl History {
         if let Some(earlier) = earlier.filter(|it| it.taken_ms < now.taken_ms) {
             self.record_throughput(earlier, now);
         }
+    }
+
+    /// See [`lag_slope`].
+    pub fn lag_slope(&self, group: &str) -> Option<f64> {
+        lag_slope(self.groups.get(group)?, self.committed.get(group)?)
     }
 
     fn record_throughput(&mut self, earlier: &Snapshot, now: &Snapshot) {

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | HTTP and its guards | `server`, `router`, `fields`, `response`, `problem`, `limits` |
 //! | Logins | `target`, `login`, `session`, `app`, `registry` |
-//! | Samples of the cluster | `monitor`, `sample`, `history`, `series`, `activity` |
+//! | Samples of the cluster | `monitor`, `sample`, `history`, `series`, `trend`, `activity` |
 //! | The client of a SQL worker | `sql_worker` |
 //! | Markup | `visit`, `view`, `pages` |
 //!
@@ -34,6 +34,7 @@ mod server;
 mod session;
 mod sql_worker;
 mod target;
+mod trend;
 mod view;
 mod visit;
 

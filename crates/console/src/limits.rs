@@ -10,6 +10,8 @@ pub const CONNECTIONS: usize = 256;
 pub const PRODUCE_FORM_BYTES: usize = 4 << 20;
 /// The size of the SQL form: a statement of the worker's default maximum size, all of it escaped.
 pub const SQL_FORM_BYTES: usize = 200 << 10;
+/// The size of a form with a schema, or with the offsets of all partitions of a topic.
+pub const LONG_FORM_BYTES: usize = 512 << 10;
 /// The size of any other form. An OAuth token has a few kilobytes.
 pub const FORM_BYTES: usize = 32 << 10;
 /// Requests that produce or return a complete record, until their responses have been written.

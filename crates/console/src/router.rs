@@ -22,7 +22,7 @@ use crate::view::layout;
 use crate::visit::Visit;
 use crate::{limits, login, pages};
 
-const ASSETS: [(&str, &str, &str); 3] = [
+const ASSETS: [(&str, &str, &str); 4] = [
     (
         "/console.css",
         "text/css; charset=utf-8",
@@ -32,6 +32,11 @@ const ASSETS: [(&str, &str, &str); 3] = [
         "/console.js",
         "text/javascript; charset=utf-8",
         include_str!("../assets/console.js"),
+    ),
+    (
+        "/decorate.js",
+        "text/javascript; charset=utf-8",
+        include_str!("../assets/decorate.js"),
     ),
     (
         "/icon.svg",
@@ -91,6 +96,9 @@ async fn route(
     };
     if path == "/sql/run" {
         return serve(visit, body, limits::SQL_FORM_BYTES).await;
+    }
+    if matches!(path, "/schema/register" | "/topic/empty") {
+        return serve(visit, body, limits::LONG_FORM_BYTES).await;
     }
     if !matches!(path, "/topic/produce" | "/topic/download") {
         return serve(visit, body, limits::FORM_BYTES).await;

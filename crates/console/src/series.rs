@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 
 /// How far a series reaches back.
 pub const SPAN_MS: i64 = 3_600_000;
-const DETAILED_MS: i64 = 300_000;
+/// How far it keeps every sample.
+pub const DETAILED_MS: i64 = 300_000;
 const BUCKET_MS: i64 = 30_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -70,12 +71,16 @@ impl Series {
         Some(before.value + (after.value - before.value) * share)
     }
 
-    /// The change per second over the last `window_ms`, or over all points if they span less.
-    pub fn slope(&self, window_ms: i64) -> Option<f64> {
-        let last = self.recent.back()?;
-        let since_ms = (last.at_ms - window_ms).max(self.points().next()?.at_ms);
-        let seconds = (last.at_ms - since_ms) as f64 / 1000.0;
-        (0.0 < seconds).then_some((last.value - self.at(since_ms)?) / seconds)
+    /// The lowest point between two times, if the series covers them.
+    pub fn minimum(&self, from_ms: i64, to_ms: i64) -> Option<Point> {
+        let point = |at_ms| self.at(at_ms).map(|value| Point { at_ms, value });
+        let ends = [point(from_ms)?, point(to_ms)?];
+        let within = self
+            .points()
+            .filter(|it| (from_ms..to_ms).contains(&it.at_ms));
+        within
+            .chain(ends)
+            .min_by(|a, b| a.value.total_cmp(&b.value))
     }
 }
 
@@ -92,10 +97,8 @@ mod tests {
         }
         assert!((250..270).contains(&busy.points().count()));
         assert!(idle.points().count() < 20);
-        assert_eq!(
-            (busy.slope(30_000), idle.slope(30_000)),
-            (Some(1.0), Some(0.0))
-        );
+        assert_eq!(busy.minimum(9_901_000, 9_950_000).unwrap().value, 9901.0);
+        assert_eq!(idle.minimum(9_901_000, 9_950_000).unwrap().value, 0.0);
         assert_eq!((busy.at(9_997_000), busy.at(0)), (Some(9997.0), None));
     }
 }

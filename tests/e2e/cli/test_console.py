@@ -37,6 +37,10 @@ class Response(NamedTuple):
     def text(self) -> str:
         return " ".join(html.unescape(re.sub(r"<[^>]*>", " ", self.body)).split())
 
+    @property
+    def hidden(self) -> dict[str, str]:
+        return {name: html.unescape(value) for name, value in re.findall(r'type="hidden" name="([^"]+)" value="([^"]*)"', self.body)}
+
 
 class Browser:
     """Keeps a cookie and a CSRF token, and sends the headers that a browser would."""
@@ -187,7 +191,7 @@ def test_oversized_requests_are_rejected(browser: Browser) -> None:
 
 def test_bad_fields_get_an_explanation(browser: Browser) -> None:
     browser.perform("/topic/create", name="fields")
-    names = "id q sort page filter from partition record resume setting value to topics principal user mechanism key lines value-type".split()
+    names = "id q sort page filter from partition record resume setting value to topics principal user mechanism key lines value-type counted partitions".split()
     for value in (MARKUP, "-1", "9" * 30):
         for path in ROUTES:
             for name in ("fields", value):
@@ -199,15 +203,57 @@ def test_bad_fields_get_an_explanation(browser: Browser) -> None:
 def test_topic_is_created_configured_and_deleted(browser: Browser, broker: Any, tmp_path: Path) -> None:
     page = browser.perform("/topic/create", name="managed", partitions=3, settings="retention.ms=77000\r\n\r\n")
     assert f"ottla topic create managed -p 3 -c retention.ms=77000 -b {broker.address}" in page
-    browser.sees("retention.ms 77000 topic", "/topic/settings", name="managed")
+    browser.sees("retention.ms 1m17s 77000 topic", "/topic/settings", name="managed")
     browser.perform("/topic/configure", name="managed", setting="retention.ms", value="88000")
-    browser.sees("retention.ms 88000 topic", "/topic/settings", name="managed")
+    browser.sees("retention.ms 1m28s 88000 topic", "/topic/settings", name="managed")
     assert "managed In sync 3 1" in browser.sees("managed", "/topics", q="MANAG").text
     assert browser.post("/topic/delete", name="managed", typed="managed").status == 200
     assert browser.post("/topic/delete", name="managed", typed="other", confirm="yes").status == 400
     assert "managed" in Cli(tmp_path, broker.address)("topic", "list")
     browser.perform("/topic/delete", name="managed", typed="managed")
     browser.sees("does not exist", "/topic", name="managed")
+
+
+def test_settings_are_readable_and_searchable(browser: Browser) -> None:
+    browser.perform("/topic/create", name="explained")
+    page = browser.get("/topic/settings", name="explained").text
+    assert "flush.messages unlimited default" in page and "segment.bytes 1 GiB 1073741824" in page
+    found = browser.get("/topic/settings", name="explained", q="Retention MS").text
+    assert "retention.ms 7d 604800000" in found and "segment.bytes" not in found
+    assert "means 1h" in browser.post("/topic/configure", name="explained", setting="retention.ms", value="3600000").text
+    assert "process.roles broker,controller static" in browser.get("/broker", id=1, q="static").text
+
+
+def test_repeated_forms_add_and_delete_nothing_more(browser: Browser) -> None:
+    def produce(*partitions: int) -> None:
+        lines = "\n".join(json.dumps({"value": "v", "partition": it}) for it in partitions)
+        browser.perform("/topic/produce", name="emptied", json="on", lines=lines)
+
+    browser.perform("/topic/create", name="emptied", partitions=2)
+    produce(0, 0, 1)
+    form = {"name": "emptied", "typed": "emptied", **browser.get("/topic/empty", name="emptied").hidden}
+    assert "now has 3 partitions" in browser.perform("/topic/partitions", name="emptied", partitions=3)
+    assert "already has 3" in browser.perform("/topic/partitions", name="emptied", partitions=3)
+    assert "cannot be removed" in browser.post("/topic/partitions", confirm="yes", name="emptied", partitions=1).text
+    produce(1, 2)
+    assert "Type emptied" in browser.post("/topic/empty", confirm="yes", **{**form, "typed": "other"}).text
+    assert "Deleted 3 records" in browser.perform("/topic/empty", **form)
+    assert "no records to delete" in browser.perform("/topic/empty", **form)
+    assert sorted(re.findall(r"Partition (\d), offset (\d)", browser.scan(name="emptied").text)) == [("1", "1"), ("2", "0")]
+    browser.perform("/topic/delete", name="emptied", typed="emptied")
+    browser.perform("/topic/create", name="emptied", partitions=2)
+    assert "earlier topic" in browser.post("/topic/empty", confirm="yes", **form).text
+
+
+def test_compacted_topic_is_emptied_after_a_change_of_its_policy(browser: Browser, broker: Any, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, broker.address)
+    browser.perform("/topic/create", name="prices", settings="cleanup.policy=compact")
+    cli("produce", "prices", "-k", "ink", "-v", 6)
+    rejected = browser.post("/topic/empty", confirm="yes", name="prices", typed="prices")
+    assert rejected.status == 400 and "set cleanup.policy=compact,delete" in rejected.text
+    assert "topic alter -c cleanup.policy=compact,delete" in cli.error("topic", "trim", "prices", "--before", "end", "--yes")
+    browser.perform("/topic/configure", name="prices", setting="cleanup.policy", value="compact,delete")
+    assert "Deleted 1 record" in browser.perform("/topic/empty", name="prices", typed="prices")
 
 
 def test_records_are_produced_searched_and_resent(browser: Browser) -> None:
@@ -366,7 +412,7 @@ def test_user_without_acls_sees_and_changes_nothing(visitor: Callable[[str | Non
     admin.perform("/user/add", user="carol", password="carol's password")
     admin.sees("covert", "/groups")
     bob.sees("Not checked", "/")
-    fields = {"name": "private", "typed": "private", "id": "covert", "record": "0:0", "setting": "retention.ms", "value": "1",
+    fields = {"name": "private", "typed": "private", "id": "covert", "record": "0:0", "setting": "retention.ms", "value": "1", "partitions": "2",
               "principal": "User:bob", "user": "carol", "password": "x", "replace": "on", "mechanism": "SCRAM-SHA-512", "topics": "private"}
     for path in ROUTES:
         assert not re.search("private|covert|carol", bob.get(path).body), path
@@ -376,6 +422,8 @@ def test_user_without_acls_sees_and_changes_nothing(visitor: Callable[[str | Non
     admin.perform("/acl/add", principal="bob", operation="read", resource_type="topic", name="private")
     bob.sees("private", "/topics")
     assert "top secret" in bob.scan(name="private").text
+    for path in "/topic/empty", "/topic/partitions":
+        assert bob.post(path, confirm="yes", **fields).status == 403
 
 
 def test_oauth_token_logs_in_as_its_subject(visitor: Callable[[str | None], Browser], provider: IdentityProvider) -> None:
@@ -459,6 +507,10 @@ def test_profile_can_be_read_only_or_pinned(standalone: Any, broker: Any, own: A
     browser = standalone("--profile", "watch").log_in()
     assert "Create topic" not in browser.get("/topics").text
     assert browser.post("/topic/create", confirm="yes", name="forbidden").status == 403
+    Cli(tmp_path, broker.address)("produce", "watched", stdin="kept")
+    browser.sees("watched", "/topics")
+    for path in "/topic/empty", "/topic/partitions":
+        assert browser.post(path, confirm="yes", name="watched", typed="watched", partitions=2).status == 403
     browser = standalone("--profile", "watch", "-b", own().start().address)
     browser.cookie = browser.post("/login", token=browser.url.fragment.removeprefix("token=")).headers["Set-Cookie"].split(";")[0]
     browser.sees("pinned to cluster", "/topics")

@@ -378,6 +378,40 @@ def test_console_shows_subjects_and_differences_as_text(ottla: Site) -> None:
             assert browser.get(path, subject=subject, **dict.fromkeys(("id", "version", "from"), value)).status in (400, 404)
 
 
+def test_console_registers_and_deletes_schemas(ottla: Site, name: str) -> None:
+    browser, subject = Browser(ottla.node.stdout()).log_in(), f"{name} {MARKUP}"
+
+    def register(schema: str) -> str:
+        return browser.perform("/schema/register", subject=subject, schema=schema)
+
+    assert "Registered version 1" in register(avro(ID, name="Typed"))
+    assert "already has this schema" in register(avro(ID, name="Typed"))
+    assert '"name": "Typed"' in browser.get("/schema/register", subject=subject).text
+    rejected = browser.post("/schema/register", confirm="yes", subject=subject, schema=avro({**ID, "type": "string"}, name="Typed"))
+    assert rejected.status == 400 and "incompatible at level BACKWARD" in rejected.text
+    assert browser.post("/schema/register", confirm="yes", subject=subject, schema=MARKUP).status == 400
+    stale = browser.get("/schema/delete", subject=subject).hidden
+    assert "Registered version 2" in register(avro(ID, NOTE, name="Typed"))
+    assert "has changed" in browser.post("/schema/delete", confirm="yes", subject=subject, **stale).text
+    for _ in range(2):
+        assert "Version 1 (deleted)" in browser.perform("/schema/delete", subject=subject, version=1)
+    assert browser.post("/schema/delete", confirm="yes", subject=subject, permanent="on").status == 400
+    assert "Permanently deleted" in browser.perform("/schema/delete", subject=subject, permanent="on", typed=subject)
+    assert subject not in ottla.get("/subjects?deleted=true")
+    browser.perform("/schema/register", subject=f"{name}-money", type="PROTOBUF", schema=MONEY)
+    browser.perform("/schema/register", subject=name, type="PROTOBUF", schema=PAYMENT, references=f"money.proto={name}-money\r\n")
+    assert browser.post("/schema/delete", confirm="yes", subject=f"{name}-money").status == 400
+
+
+def test_csv_gets_the_schema_of_its_topic(ottla: Site, name: str) -> None:
+    ottla.register(f"{name}-value", avro(ID, NOTE))
+    error = ottla.error("produce", name, "--csv", stdin="id\n1\nseven\n", code=2)
+    assert "line 3" in error and "Order.id" in error and "No record was written" in error
+    ottla("produce", name, "--csv", "--key-column", "shop", stdin="Shop;ID;Note\na;007;12\nb;8;\n")
+    assert ottla("consume", name, "--until", "end", "--format", r"%k %s\n") == 'a {"id":7,"note":"12"}\nb {"id":8,"note":null}\n'
+    assert ottla.values(name)[0][0] == 0
+
+
 def test_console_decodes_and_encodes_records(ottla: Site, name: str) -> None:
     browser, schema = Browser(ottla.node.stdout()).log_in(), ottla.register(f"{name}-value", avro(ID, NOTE))
     browser.perform("/topic/create", name=name)

@@ -1,16 +1,15 @@
-//! The brokers, the metadata quorum, and the settings of one broker.
+//! The brokers and the metadata quorum.
 
 use maud::{Markup, html};
-use ottla_client::admin::{ConfigEntry, DescribeConfigs, QuorumDescription, Resource};
+use ottla_client::admin::QuorumDescription;
 use ottla_operations::snapshot::{Broker, BrokerState, Part};
 
-use super::cells::{bar, config, gap};
+use super::cells::{bar, gap};
 use crate::problem::Problem;
 use crate::response::Response;
 use crate::sample::Sample;
 use crate::view::format::{UNKNOWN, ago, number, or_unknown, printable, size};
 use crate::view::layout::{Frame, live};
-use crate::view::listing::{Key, listing, matcher, search_box};
 use crate::view::widgets::{Tone, badge, card, table};
 use crate::visit::Visit;
 
@@ -91,7 +90,7 @@ fn quorum(quorum: &QuorumDescription) -> Markup {
             @let silence_ms = now_ms.zip(replica.last_fetch_ms).map(|(now, last)| now.saturating_sub(last));
             @let lag = replica.log_end_offset.map(|it| quorum.high_watermark.saturating_sub(it).max(0));
             tr {
-                td { "Node " (replica.id) }
+                td.name { "Node " (replica.id) }
                 td { (role) }
                 td {
                     @if replica.id == quorum.leader { (badge(Tone::Good, "Active controller")) }
@@ -109,28 +108,4 @@ fn quorum(quorum: &QuorumDescription) -> Markup {
         &["Node", "Role", "State", "#Records behind", "#Last fetch"],
         rows,
     )
-}
-
-pub async fn page(visit: &Visit) -> Result<Response, Problem> {
-    let id = visit.fields.integer("id", 0)?;
-    let id = id.ok_or_else(|| Problem::invalid("The field \"id\" is missing."))?;
-    let resource = Resource::Broker(id);
-    let mut configs = visit
-        .monitor()
-        .reader()
-        .run(DescribeConfigs { resource })
-        .await?;
-    let matches = matcher(visit);
-    configs.retain(|it| matches(&it.name));
-    let columns = [("source", "Setting"), ("", "Value"), ("", "Source")];
-    fn defaults_last<'a>(entry: &'a ConfigEntry, _: &str) -> Key<'a> {
-        Key::Number(Some((entry.source == "default").into()))
-    }
-    let content = html! {
-        (search_box(visit, "Search settings", html! { input type="hidden" name="id" value=(id); }))
-        (live(html! { .card { (listing(visit, ("Settings", &columns), configs, defaults_last, config)) } }))
-    };
-    Frame::new(&format!("Broker {id}"))
-        .under("Brokers", "/brokers")
-        .respond(visit, content)
 }

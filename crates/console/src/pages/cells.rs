@@ -1,13 +1,12 @@
 //! The values that several pages show in the same way.
 
 use maud::{Markup, html};
-use ottla_client::admin::ConfigEntry;
 use ottla_operations::snapshot::{Part, Snapshot};
 use ottla_operations::units::lag_range;
 
 use crate::sample::Totals;
 use crate::series::Series;
-use crate::view::format::{UNKNOWN, compact, number, or_unknown, printable};
+use crate::view::format::{compact, number, or_unknown};
 use crate::view::widgets::{Tone, badge, notice};
 
 /// The state of the partitions of a topic or of the cluster.
@@ -50,20 +49,5 @@ pub fn gap(snapshot: &Snapshot, part: Part, missing: &str) -> Markup {
             @let tone = if error.is_denial() { Tone::Neutral } else { Tone::Warn };
             (notice(tone, html! { p { (missing) " " span.muted { (error.to_string()) } } }))
         }
-    }
-}
-
-/// The cells of a config: name, value and source.
-pub fn config(entry: &ConfigEntry) -> Markup {
-    html! {
-        td.name.mono { (entry.name) }
-        td.name.mono {
-            @match &entry.value {
-                Some(value) => { (printable(value)) }
-                None if entry.sensitive => { em.muted { "hidden" } }
-                None => { (UNKNOWN) }
-            }
-        }
-        td { @if entry.source == "default" { span.muted { "default" } } @else { (badge(Tone::Neutral, &entry.source)) } }
     }
 }

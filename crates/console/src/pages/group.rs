@@ -12,7 +12,6 @@ use crate::fields::link;
 use crate::problem::Problem;
 use crate::response::Response;
 use crate::sample::{Sample, known_lag, max_lag};
-use crate::series::Series;
 use crate::view::chart::chart;
 use crate::view::format::{UNKNOWN, compact, count, number, or_unknown, printable, span};
 use crate::view::layout::{Frame, live};
@@ -20,8 +19,6 @@ use crate::view::listing::{Column, Key, listing};
 use crate::view::widgets::{Tone, card, empty, stat, table, topic_link};
 use crate::visit::Visit;
 
-/// The time over which the trend of the lag is measured. It spans several commits.
-const TREND_MS: i64 = 30_000;
 const SHOWN_MEMBERS: usize = 200;
 
 const COLUMNS: [Column; 6] = [
@@ -52,7 +49,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
         format!("coordinator: broker {}", description.coordinator),
     );
     let note = match group.uncommitted.values().filter(|it| 0 < **it).count() {
-        0 => trend(lag, history),
+        0 => trend(lag, state.history.lag_slope(id)),
         unread => {
             let partitions = count(unread, "partition");
             (Tone::Warn, format!("No committed offset in {partitions}"))
@@ -80,17 +77,17 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
         .respond(visit, live(content))
 }
 
-fn trend(lag: Option<i64>, history: Option<&Series>) -> (Tone, String) {
-    match (lag, history.and_then(|it| it.slope(TREND_MS))) {
+fn trend(lag: Option<i64>, slope: Option<f64>) -> (Tone, String) {
+    match (lag, slope) {
         (Some(0), _) => (Tone::Good, "Caught up".into()),
-        (Some(lag), Some(slope)) if slope < -0.05 => {
+        (Some(lag), Some(slope)) if slope < 0.0 => {
             let remaining_ms = lag as f64 / -slope * 1000.0;
             (
                 Tone::Good,
                 format!("Catches up in about {}", span(remaining_ms as i64)),
             )
         }
-        (Some(_), Some(slope)) if slope > 0.05 => (
+        (Some(_), Some(slope)) if slope > 0.0 => (
             Tone::Warn,
             format!("Growing by {} per second", compact(slope)),
         ),

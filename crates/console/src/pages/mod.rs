@@ -13,11 +13,14 @@ mod record_row;
 mod records;
 mod scan;
 mod schema;
+mod schema_actions;
 mod schemas;
+mod settings;
 mod sql;
 mod sql_results;
 mod topic;
 mod topic_actions;
+mod topic_empty;
 mod topics;
 mod transactions;
 mod users;
@@ -39,12 +42,14 @@ pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
     match &*visit.path {
         "/" => overview::page(visit, sample),
         "/brokers" => brokers::list(visit, sample),
-        "/broker" => brokers::page(visit).await,
+        "/broker" => settings::of_broker(visit).await,
         "/topics" => topics::page(visit, sample),
         "/topic" => topic::page(visit, sample),
-        "/topic/settings" => topic::settings(visit).await,
+        "/topic/settings" => settings::of_topic(visit).await,
         "/topic/create" => topic_actions::create(visit).await,
         "/topic/configure" => topic_actions::configure(visit).await,
+        "/topic/partitions" => topic_actions::add_partitions(visit, sample).await,
+        "/topic/empty" => topic_empty::page(visit, sample).await,
         "/topic/delete" => topic_actions::delete(visit, sample).await,
         "/topic/records" => records::page(visit),
         "/topic/scan" => Ok(scan::stream(visit)),
@@ -60,6 +65,8 @@ pub async fn respond(visit: &Visit) -> Result<Response, Problem> {
         "/schema/id" => schema::by_id(visit).await,
         "/schema/diff" => schema::diff(visit).await,
         "/schema/level" => schemas::change_level(visit).await,
+        "/schema/register" => schema_actions::register(visit).await,
+        "/schema/delete" => schema_actions::delete(visit).await,
         "/sql" => sql::page(visit).await,
         "/sql/run" => sql_results::stream(visit),
         "/transactions" => transactions::page(visit, sample),

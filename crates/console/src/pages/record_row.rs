@@ -128,7 +128,7 @@ fn part(name: &str, bytes: Option<&[u8]>, form: &Form<'_>) -> Markup {
         }
         dd {
             @if let Form::Failed(reason) = form { p.muted { "Not decoded: " (printable(reason)) } }
-            pre { "\n" (text) }
+            pre data-syntax=[(kind == "JSON").then_some("json")] { "\n" (text) }
         }
     }
 }

@@ -20,13 +20,13 @@ const LINKED_VERSIONS: usize = 100;
 const CONTEXT_LINES: usize = 12;
 
 /// The version numbers of a subject, in ascending order.
-struct Numbers {
-    all: Vec<i32>,
-    live: Vec<i32>,
+pub struct Numbers {
+    pub all: Vec<i32>,
+    pub live: Vec<i32>,
 }
 
 impl Numbers {
-    fn read(registry: &Registry, subject: &str) -> Result<Numbers, Error> {
+    pub fn read(registry: &Registry, subject: &str) -> Result<Numbers, Error> {
         let mut all = registry.versions(subject, true)?;
         let mut live = optional(registry.versions(subject, false))?.unwrap_or_default();
         all.sort_unstable();
@@ -95,7 +95,7 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
             (stat("Mode", &it.mode.value, origin(&it.mode)))
         }
         (version_links(name, &it.numbers, shown))
-        (card(&format!("Version {shown}"), aside, html! { pre.source { (it.text) } }))
+        (card(&format!("Version {shown}"), aside, html! { pre.source data-syntax="schema" { (it.text) } }))
         (details(&it.shown.definition))
         @if !it.users.0.is_empty() {
             (card("Referenced by", if it.users.1 { "The first ones" } else { "" }, table("Referenced by", &["Subject", "#Version"], html! {
@@ -106,7 +106,13 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
         }
         (command(&visit.schema_command(&["schema", "show"], name, &[shown.to_string()])))
     };
-    let buttons = html! { a.button href=(link("/schema/level", &[("subject", name)])) { "Set compatibility" } };
+    let link = |path, version: &str| link(path, &[("subject", name), ("version", version)]);
+    let buttons = html! {
+        a.button href=(link("/schema/level", "")) { "Set compatibility" }
+        a.button href=(link("/schema/delete", &shown.to_string())) { "Delete version" }
+        a.button href=(link("/schema/delete", "")) { "Delete subject" }
+        a.button.primary href=(link("/schema/register", "")) { "New version" }
+    };
     Frame::new(name)
         .under("Schemas", "/schemas")
         .buttons(buttons)
@@ -142,7 +148,7 @@ fn details(definition: &Definition) -> Markup {
         }
         @for (title, json) in [("Metadata", &definition.metadata), ("Rules", &definition.rule_set)] {
             @if let Some(json) = json {
-                (card(title, "", html! { pre.source { (printable_lines(&format!("{json:#}"))) } }))
+                (card(title, "", html! { pre.source data-syntax="schema" { (printable_lines(&format!("{json:#}"))) } }))
             }
         }
     }
@@ -161,7 +167,7 @@ pub async fn by_id(visit: &Visit) -> Result<Response, Problem> {
         return Ok(response::redirect(&link("/schema", &fields)));
     }
     let content = html! {
-        (card("Schema", definition.format.name(), html! { pre.source { (printable_lines(&readable(&definition))) } }))
+        (card("Schema", definition.format.name(), html! { pre.source data-syntax="schema" { (printable_lines(&readable(&definition))) } }))
         (details(&definition))
         (card("Subjects", "", table("Subjects", &["Subject", "#Version"], html! {
             @for (subject, version) in uses.iter().take(LINKED_VERSIONS) {

@@ -52,7 +52,10 @@ pub async fn list(visit: &Visit) -> Result<Response, Problem> {
         (search_box(visit, "Search subjects", Markup::default()))
         (live(html! { .card { (list) } }))
     };
-    let buttons = html! { a.button href="/schema/level" { "Global compatibility" } };
+    let buttons = html! {
+        a.button href="/schema/level" { "Global compatibility" }
+        a.button.primary href="/schema/register" { "Register schema" }
+    };
     frame.buttons(buttons).respond(visit, content)
 }
 

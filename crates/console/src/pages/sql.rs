@@ -12,7 +12,8 @@ use crate::view::layout::{Frame, live};
 use crate::view::widgets::{Tone, badge, card, command, empty, notice, table};
 use crate::visit::Visit;
 
-const EXAMPLE: &str = "SELECT * FROM orders WHERE total > 100 EMIT CHANGES;";
+/// It matches some orders of `ottla demo`.
+const EXAMPLE: &str = "SELECT * FROM orders WHERE total > 20 EMIT CHANGES;";
 const HEADINGS: [&str; 7] = [
     "Query",
     "State",
@@ -28,7 +29,8 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     let Some(worker) = &visit.app.sql else {
         let how = "A separate program runs the statements. Start it with the command below. Then \
                    start a console that knows it: ottla console --sql http://127.0.0.1:8088. For \
-                   the console of a node, the flag is --console-sql.";
+                   the console of a node, the flag is --console-sql. `ottla demo` starts a worker \
+                   by itself if ottla-sql is installed.";
         let start = command(&visit.schema_command(&["sql"], "serve", &[]));
         return frame.respond(
             visit,
@@ -65,7 +67,7 @@ fn editor(visit: &Visit) -> Markup {
     html! {
         form.card method="post" action="/sql/run" data-sql {
             input type="hidden" name="csrf" value=(visit.session.csrf);
-            .body { (form::field("Statements", "", text)) }
+            .body { (form::editor("sql", form::field("Statements", "", text))) }
             footer {
                 span {
                     "Ctrl-Enter runs them. SHOW TOPICS lists what you can query."
@@ -106,7 +108,7 @@ fn cells(query: &Query) -> Markup {
     let time = |ms: i64| units::time(ms.saturating_sub(ms.rem_euclid(1000))).replace('T', " ");
     html! {
         td.name.query {
-            details { summary { (printable(&query.name)) } pre { (printable_lines(&query.sql)) } }
+            details { summary { (printable(&query.name)) } pre data-syntax="sql" { (printable_lines(&query.sql)) } }
             @if let Some(error) = &query.last_error {
                 p.(tone.max(Tone::Warn).class()) { (printable(error)) }
             }

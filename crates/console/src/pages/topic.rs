@@ -1,15 +1,13 @@
-//! One topic: its throughput, partitions and consumers, and its settings.
+//! One topic: its throughput, partitions and consumers.
 
 use maud::{Markup, html};
 use ottla_client::TopicPartition;
-use ottla_client::admin::{
-    ConfigEntry, DescribeConfigs, PartitionDescription, Resource, TopicDescription,
-};
+use ottla_client::admin::{PartitionDescription, TopicDescription};
 use ottla_operations::snapshot::{Offsets, Snapshot};
 use ottla_operations::tiered::RemoteState;
 use ottla_operations::units::duration;
 
-use super::cells::{config, group_state, lag_text, latest, replication};
+use super::cells::{group_state, lag_text, latest, replication};
 use super::topics::replication_factor;
 use crate::fields::link;
 use crate::limits::PAGE_ROWS;
@@ -43,6 +41,8 @@ const COLUMNS: [Column; 7] = [
 pub fn respond(visit: &Visit, name: &str, content: Markup) -> Result<Response, Problem> {
     let link = |path| link(path, &[("name", name)]);
     let buttons = html! {
+        a.button href=(link("/topic/partitions")) { "Add partitions" }
+        a.button href=(link("/topic/empty")) { "Empty" }
         a.button href=(link("/topic/delete")) { "Delete" }
         a.button.primary href=(link("/topic/produce")) { "Produce" }
     };
@@ -169,41 +169,6 @@ fn cells(
         td.number { (or_unknown(offsets.map(|it| it.end.saturating_sub(it.start)), number)) }
         td.number { (or_unknown(*bytes, size)) }
     }
-}
-
-pub async fn settings(visit: &Visit) -> Result<Response, Problem> {
-    let name = visit.fields.required("name")?;
-    let resource = Resource::Topic(name.to_owned());
-    let mut configs = visit
-        .monitor()
-        .reader()
-        .run(DescribeConfigs { resource })
-        .await?;
-    configs.sort_by_key(|it| it.source != "topic");
-    let edit = |it: &ConfigEntry| {
-        let value = it.value.as_deref().unwrap_or_default();
-        link(
-            "/topic/configure",
-            &[("name", name), ("setting", &it.name), ("value", value)],
-        )
-    };
-    let rows = html! {
-        @for it in &configs {
-            tr {
-                (config(it))
-                td.number {
-                    @if visit.can_change() && !it.read_only {
-                        a.button.small href=(edit(it)) { "Edit" span.unseen { " " (it.name) } }
-                    }
-                }
-            }
-        }
-    };
-    respond(
-        visit,
-        name,
-        html! { .card { (table("Settings", &["Setting", "Value", "Source", ""], rows)) } },
-    )
 }
 
 /// The topic's size in the object store and its upload lag, if it is tiered.

@@ -1,10 +1,14 @@
-//! Creates, configures and deletes topics.
+//! Creates, configures, grows and deletes topics.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use ottla_client::admin::{AlterConfigs, CreateTopic, DeleteTopic, Resource};
+use ottla_client::admin::{
+    AlterConfigs, CreatePartitions, CreateTopic, DeleteTopic, DescribeTopic, Resource,
+};
+use ottla_operations::configs::meaning;
 use ottla_operations::state_topics;
+use ottla_operations::topics::grows;
 
 use super::topic;
 use crate::fields::link;
@@ -88,6 +92,11 @@ pub async fn configure(visit: &Visit) -> Result<Response, Problem> {
             (form::checkbox(fields, "Use the cluster's default instead", "unset"))
             @if can_delete { (notice(Tone::Warn, "A change of this setting can delete records immediately.")) (state_warning(name)) }
         },
+        preview: html! {
+            @if let Some(words) = value.as_ref().and_then(|it| meaning(setting, it)) {
+                p { "The new value means " strong { (words) } "." }
+            }
+        },
         command: visit.command_on(&["topic", "alter"], name, &flags),
         is_destructive: can_delete,
         ..Action::default()
@@ -104,7 +113,44 @@ pub async fn configure(visit: &Visit) -> Result<Response, Problem> {
     action.respond(visit, perform).await
 }
 
-fn state_warning(topic: &str) -> Markup {
+/// The form has the new total, so sending it again adds nothing.
+pub async fn add_partitions(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
+    let fields = &visit.fields;
+    let name = fields.required("name")?;
+    let current = topic::find(sample, name)?.partitions.len();
+    let hint = format!("The topic has {}.", count(current, "partition"));
+    let flags = ["-p", fields.text_or("partitions", "N")].map(String::from);
+    let action = Action {
+        title: "Add partitions",
+        parent: (name, &link("/topic", &[("name", name)])),
+        identity: &["name"],
+        form: html! {
+            (form::input(fields, "New total", "partitions", "", &hint))
+            (notice(Tone::Warn, "Keys will map to other partitions, so a key's new records can be read \
+                                 before its old ones. Partitions cannot be removed."))
+            (state_warning(name))
+        },
+        command: visit.command_on(&["topic", "alter"], name, &flags),
+        is_destructive: true,
+        ..Action::default()
+    };
+    let perform = async || {
+        let missing = || Problem::invalid("Enter the new total of partitions.");
+        let partitions = fields.integer("partitions", 1)?.ok_or_else(missing)?;
+        let admin = &visit.monitor().admin;
+        let described = admin.run(DescribeTopic { topic: name.into() }).await?;
+        let total = count(partitions, "partition");
+        if !grows(&described, partitions)? {
+            return Ok(format!("Topic {name} already has {total}."));
+        }
+        let topic = described.name;
+        admin.run(CreatePartitions { topic, partitions }).await?;
+        Ok(format!("Topic {name} now has {total}."))
+    };
+    action.respond(visit, perform).await
+}
+
+pub fn state_warning(topic: &str) -> Markup {
     html! {
         @if let Some(text) = state_topics::warning(topic) { (notice(Tone::Bad, format!("The {text}."))) }
     }
@@ -126,20 +172,14 @@ pub async fn delete(visit: &Visit, sample: &Sample) -> Result<Response, Problem>
         form: html! {
             (notice(Tone::Bad, html! { p { "This deletes " strong { (name) } " and its " (records) ". It cannot be undone." } }))
             (state_warning(name))
-            (form::field("Type the topic's name to confirm", "", html! {
-                input name="typed" required autocomplete="off" autocapitalize="off";
-            }))
+            (form::confirmation("topic", true))
         },
         command: visit.command_on(&["topic", "delete"], name, &[]),
         is_destructive: true,
         ..Action::default()
     };
     let perform = async || {
-        if visit.fields.text("typed") != name {
-            return Err(Problem::invalid(format!(
-                "Type {name} to delete the topic."
-            )));
-        }
+        form::check_confirmation(&visit.fields, name, "delete the topic")?;
         visit
             .monitor()
             .admin

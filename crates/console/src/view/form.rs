@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 
 use crate::fields::Fields;
+use crate::problem::Problem;
 
 pub fn field(label: &str, hint: &str, control: Markup) -> Markup {
     html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (hint) } } } }
@@ -37,6 +38,28 @@ pub fn text_area(fields: &Fields, label: &str, name: &str, rows: u8, hint: &str)
             textarea name=(name) rows=(rows) spellcheck="false" { "\n" (fields.lines(name)) }
         },
     )
+}
+
+/// A text area that the script highlights.
+pub fn editor(syntax: &str, text_area: Markup) -> Markup {
+    html! { div data-editor=(syntax) { (text_area) } }
+}
+
+/// The field in which the user repeats a name before a change that cannot be undone.
+pub fn confirmation(noun: &str, is_required: bool) -> Markup {
+    field(
+        &format!("Type the {noun}'s name to confirm"),
+        "",
+        html! { input name="typed" required[is_required] autocomplete="off" autocapitalize="off"; },
+    )
+}
+
+/// Fails unless the [`confirmation`] has the name. `action` completes "Type NAME to ..".
+pub fn check_confirmation(fields: &Fields, name: &str, action: &str) -> Result<(), Problem> {
+    match fields.text("typed") == name.trim() {
+        true => Ok(()),
+        false => Err(Problem::invalid(format!("Type {name} to {action}."))),
+    }
 }
 
 pub fn select(fields: &Fields, label: &str, name: &str, options: &[&str]) -> Markup {
