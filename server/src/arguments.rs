@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use ottla_runtime::address::Address;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -27,8 +28,7 @@ pub enum Command {
     /// Run one node, until SIGTERM or Ctrl-C
     Serve(Box<Serve>),
     /// Try a temporary cluster of three nodes, with generated orders and the web console
-    #[command(after_help = DEMO_HELP)]
-    Demo,
+    Demo(Demo),
     /// Check an Ottla or Kafka data directory for corruption, without modifying it
     Check(Check),
     /// Inspect log files
@@ -86,19 +86,35 @@ pub fn definition() -> clap::Command {
 }
 
 const DEMO_HELP: &str = "\
-Runs three nodes, the Schema Registry and the web console in one process, on free ports of
-127.0.0.1. A producer writes to the topic orders, and the group billing reads it. Commands on
-standard input kill and start nodes, and check that no acknowledged order is lost.
+Runs three nodes, the Schema Registry and the web console in one process, and a SQL worker if
+ottla-sql is installed. A producer writes to the topic orders, and the group billing reads it.
+Commands on standard input kill and start nodes, and check that no acknowledged order is lost.
 
 Examples:
   ottla demo
+  ottla demo --listen 127.0.0.1:9092
   printf 'kill 2\\nstart 2\\nquit\\n' | ottla demo
+  docker run -it --rm --no-healthcheck -p 127.0.0.1:9092-9096:9092-9096 ottla demo --listen :9092
+
+The nodes and the registry have no login. On all interfaces, the nodes advertise 127.0.0.1, so a
+container must publish its ports under the same numbers. On any other HOST, the console stays on
+127.0.0.1.
 
 The data is in a new directory under TMPDIR or /tmp, which is deleted at the end. The topic orders
 retains 4 MiB per partition, and a check covers the latest 10,000 orders. Without input, the demo
 runs until Ctrl-C or SIGTERM.
 
 Exit codes: 0 after quit or a signal, 1 after a failure or if a check has found a lost order.";
+
+/// The arguments of `ottla demo`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = DEMO_HELP)]
+pub struct Demo {
+    /// The address of node 1; nodes 2 and 3, the registry and the console take the next four ports.
+    /// Port 0 picks free ones
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0", value_parser = Address::parse)]
+    pub listen: Address,
+}
 
 const COMPLETION_EXAMPLES: &str = "\
 Examples:

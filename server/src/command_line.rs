@@ -31,12 +31,12 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             return u8::try_from(usage.exit_code()).unwrap_or(2);
         }
     };
-    if is_bench || matches!(parsed.command, Command::Demo) {
+    if is_bench || matches!(parsed.command, Command::Demo(_)) {
         warn_if_unoptimized();
     }
     let result = match parsed.command {
         Command::Serve(flags) => serve(&flags).map(|()| true),
-        Command::Demo => crate::demo::run(),
+        Command::Demo(flags) => crate::demo::run(&flags.listen),
         Command::Check(flags) => {
             let mut out = io::BufWriter::new(io::stdout().lock());
             check(&flags.dirs, &mut out)

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use clap::Args;
@@ -27,12 +28,16 @@ fn pass(stream: impl AsFd) -> Stdio {
     duplicate.map_or_else(|_| Stdio::inherit(), Stdio::from)
 }
 
-/// Executes the `ottla-sql` beside this program, or else the one on `PATH`. Returns only if that
-/// fails.
-pub(crate) fn execute(arguments: &[OsString]) -> Failure {
+/// The `ottla-sql` beside this program, or else its name for a search on `PATH`.
+pub(crate) fn program() -> PathBuf {
     let beside = std::env::current_exe().map(|it| it.with_file_name(PROGRAM));
     let beside = beside.ok().filter(|it| it.is_file());
-    let program = beside.unwrap_or_else(|| PROGRAM.into());
+    beside.unwrap_or_else(|| PROGRAM.into())
+}
+
+/// Executes [`program`]. Returns only if that fails.
+pub(crate) fn execute(arguments: &[OsString]) -> Failure {
+    let program = program();
     let error = Command::new(&program)
         .args(arguments)
         .stdin(pass(io::stdin()))

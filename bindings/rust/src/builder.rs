@@ -51,6 +51,8 @@ pub struct Builder {
     topics: Vec<NewTopic>,
     pub(crate) settings: Vec<(String, String)>,
     nodes: usize,
+    /// The client port of node 1, if the ports are fixed.
+    first_port: Option<u16>,
     security: SecurityOptions,
     log: Log,
 }
@@ -74,6 +76,7 @@ impl Builder {
             topics: Vec::new(),
             settings: Vec::new(),
             nodes: 1,
+            first_port: None,
             security: SecurityOptions::default(),
             log: Arc::new(|_, _| {}),
         }
@@ -123,6 +126,15 @@ impl Builder {
     /// `127.0.0.1:0`.
     pub fn listen(self, addresses: &str) -> Builder {
         self.set("listen", addresses)
+    }
+
+    /// Gives the nodes of a cluster without security consecutive ports, on the host of
+    /// [`Builder::listen`]. On all interfaces, they advertise 127.0.0.1, where a container's
+    /// published ports are.
+    #[doc(hidden)] // For `ottla demo`.
+    pub fn first_port(mut self, port: u16) -> Builder {
+        self.first_port = Some(port);
+        self
     }
 
     /// Serves the web console on a free port of 127.0.0.1; see [`Broker::console_url`]. The setting

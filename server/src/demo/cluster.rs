@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,6 +13,7 @@ use ottla::client::{Admin, Blocking};
 use ottla::{Broker, NewTopic, Position};
 use ottla_machine::Note;
 
+use super::addresses::Addresses;
 use super::orders::{CUSTOMERS, GROUP, Orders, TOPIC};
 use crate::logging;
 
@@ -38,16 +40,22 @@ pub struct Cluster {
 
 impl Cluster {
     /// Returns once each partition has an order.
-    pub fn start(directory: &Path) -> Result<Cluster> {
+    pub fn start(
+        directory: &Path,
+        addresses: &Addresses,
+        sql: Option<SocketAddr>,
+    ) -> Result<Cluster> {
         let topic = NewTopic::new(TOPIC, 3)
             .set("segment.bytes", "1048576")
             .set("retention.bytes", "4194304");
-        let broker = Broker::builder()
+        let mut builder = addresses.apply(Broker::builder(), NODES.len() as u16);
+        if let Some(worker) = sql {
+            builder = builder.set("console-sql", &format!("http://{worker}"));
+        }
+        let broker = builder
             .nodes(NODES.len())
             .directory(directory)
             .new_topic(topic)
-            .schema_registry()
-            .console()
             // Compaction skips the active segment, which the group's commits would grow to 100 MiB.
             .set("offsets.topic.segment.bytes", "1048576")
             .set("log.retention.check.interval.ms", "1000")

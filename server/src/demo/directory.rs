@@ -1,22 +1,17 @@
 //! The demo's temporary directory, which is deleted however the process ends.
-//!
-//! No handler runs after SIGKILL, so a shell waits for the end of a pipe that only this process
-//! holds, and then deletes the directory.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 
-/// A supervisor may signal all of the demo's processes, and the shell has to outlast the demo.
-const CLEANER: &str = "trap '' HUP INT QUIT TERM; read -r line; exec rm -rf -- \"$1\"";
+use super::cleaner;
 
 /// A new directory that only this user can read.
 pub struct Directory {
     path: PathBuf,
-    /// `None` on a system without a shell, such as Ottla's container image.
+    /// `None` on a system without a shell.
     cleaner: Option<Child>,
 }
 
@@ -34,23 +29,11 @@ impl Directory {
         let name = format!("ottla-demo-{:08x}", getrandom::u32()?);
         let path = parent.canonicalize()?.join(name);
         DirBuilder::new().mode(0o700).create(&path)?;
-        let cleaner = Command::new("/bin/sh")
-            .args(["-c", CLEANER, "ottla-demo-cleaner"])
-            .arg(&path)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0)
-            .spawn();
         let mut directory = Directory {
             path,
             cleaner: None,
         };
-        match cleaner {
-            Ok(cleaner) => directory.cleaner = Some(cleaner),
-            Err(why) if why.kind() == ErrorKind::NotFound => {}
-            Err(why) => return Err(why),
-        }
+        directory.cleaner = cleaner::start("exec rm -rf -- \"$1\"", &directory.path)?;
         Ok(directory)
     }
 

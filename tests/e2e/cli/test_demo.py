@@ -5,14 +5,15 @@ import pty
 import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
-from brokers import BINARY, wait_until
+from brokers import BINARY, free_port, wait_until
 from commands import DEADLINE_SECONDS, Cli
 from demos import PROMPT, Demo, read_until
 from test_console import Browser
@@ -118,12 +119,34 @@ def listening_hosts(pid: int) -> set[str]:
     return {row[1].partition(":")[0] for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets}
 
 
-def test_concurrent_demos_without_input_leave_nothing_after_signals(tmp_path: Path) -> None:
-    with (Demo(tmp_path / "a", stdin=subprocess.DEVNULL) as terminated, Demo(tmp_path / "b", stdin=subprocess.DEVNULL) as killed):
+@pytest.fixture
+def first_port() -> Iterator[int]:
+    """The first of five consecutive ports, which are reserved as `free_port` does it."""
+    for _ in range(100):
+        first = free_port()
+        with ExitStack() as reservations:
+            try:
+                for port in range(first + 1, first + 5):
+                    reservation = reservations.enter_context(socket.socket())
+                    # Setting the option afterwards keeps this from sharing another test's reservation.
+                    reservation.bind(("127.0.0.1", port))
+                    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            except (OSError, OverflowError):
+                continue
+            yield first
+            return
+    pytest.fail("no five consecutive ports are free")
+
+
+def test_concurrent_demos_without_input_leave_nothing_after_signals(tmp_path: Path, first_port: int) -> None:
+    fixed = BINARY.absolute(), "demo", "--listen", f"127.0.0.1:{first_port}"
+    with (Demo(tmp_path / "a", fixed, stdin=subprocess.DEVNULL) as terminated, Demo(tmp_path / "b", stdin=subprocess.DEVNULL) as killed):
         for demo in terminated, killed:
             demo.wait_until_ready(marker="runs until Ctrl-C or SIGTERM.\n")
             assert demo.cli.json("consume", "orders", "--from", "end", "--count", 1)[0]["value"]["id"] > 5
             assert listening_hosts(demo.process.pid) == {"0100007F"}
+        ports = map(int, re.findall(r"127\.0\.0\.1:(\d+)", terminated.welcome))
+        assert [it - first_port for it in ports] == [4, 0, 1, 2, 3]
         terminated.process.terminate()
         assert finish(terminated).endswith(GOODBYE)
         os.killpg(killed.process.pid, signal.SIGKILL)
@@ -171,6 +194,25 @@ def test_background_job_keeps_serving(tmp_path: Path) -> None:
         finally:
             os.close(terminal)
         wait_until(lambda: not demo.leftovers(), "the demo to end", DEADLINE_SECONDS, 0.1)
+
+
+@pytest.mark.nightly
+def test_demo_for_a_container_serves_all_interfaces(tmp_path: Path) -> None:
+    if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode:
+        pytest.skip("a network namespace needs root")
+    command = "unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$0" demo --listen :9092', BINARY.absolute()
+    with Demo(tmp_path, command) as demo:
+        assert "have no login" in demo.wait_until_ready().welcome and demo.console.startswith("http://127.0.0.1:9096/")
+        assert demo.variables["OTTLA_BOOTSTRAP"] == "127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094"
+        inside = ["nsenter", f"--net=/proc/{demo.process.pid}/ns/net", sys.executable, "-c"]
+        connect = "import socket\nfor port in range(9092, 9097): socket.create_connection(('127.0.0.2', port))"
+        subprocess.run([*inside, connect], check=True)
+        assert NONE_LOST.search(demo.type("kill 1")) and NONE_LOST.search(demo.type("start 1"))
+        finish(demo, b"quit\n")
+
+
+def test_unusable_address_is_explained(tmp_path: Path) -> None:
+    assert "up to 65531" in Cli(tmp_path, None).error("demo", "--listen", "127.0.0.1:65532", code=2)
 
 
 def test_unusable_tmpdir_is_explained(tmp_path: Path) -> None:

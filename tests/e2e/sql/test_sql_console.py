@@ -1,7 +1,10 @@
 """The console's SQL page over HTTP: its guards, logins and cancellation. tests/browser covers its script."""
 
+import html
 import http.client
 import json
+import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -9,11 +12,12 @@ from typing import Any
 from urllib.parse import urlencode
 
 import pytest
-from brokers import Broker, wait_until
+from brokers import BINARY, Broker, wait_until
 from certificates import Authority, IdentityProvider, password_of
 from commands import DEADLINE_SECONDS, Cli
+from demos import Demo
 from secured import full_access, grant, secure
-from sql import fill, record
+from sql import SQL_BINARY, fill, record
 from sql_workers import BROKER_SETTINGS, Service
 from test_console import MARKUP, Browser, standalone  # noqa: F401
 
@@ -117,3 +121,23 @@ def test_statements_run_with_the_login_of_the_user(console: Start, own: Any, aut
         assert "top secret" not in denied and "alice_letters" in denied
         stranger = Authority(tmp_path / "stranger").certificate
         assert "certificate is invalid" in text("alice", "--sql", worker.url, "--sql-truststore", stranger)
+
+
+def test_demo_has_a_worker_that_ends_with_it(tmp_path: Path) -> None:
+    path = f"PATH={SQL_BINARY.absolute().parent}:{os.environ['PATH']}"
+    with Demo(tmp_path, ["env", path, "OTTLA_PROFILE=missing", BINARY.absolute(), "demo"]) as demo:
+        assert "A SQL worker runs" in demo.wait_until_ready().welcome
+        browser = Browser(f"console on {demo.console}").log_in()
+        example = html.unescape(re.findall(r'placeholder="(SELECT.*?) EMIT CHANGES;"', browser.get("/sql").body)[0])
+        assert "3 gus pen 1 25" in run(browser, example)
+        children = Path(f"/proc/{demo.process.pid}/task/{demo.process.pid}/children").read_text().split()
+        [worker] = [it for it in children if Path(f"/proc/{it}/comm").read_text() == "ottla-sql\n"]
+
+        def has_ended() -> bool:
+            try:
+                return not Path(f"/proc/{worker}/cmdline").read_bytes()
+            except (FileNotFoundError, ProcessLookupError):
+                return True
+
+        demo.process.kill()
+        wait_until(lambda: has_ended() and not demo.leftovers(), "the cleanup after SIGKILL", DEADLINE_SECONDS, 0.1)

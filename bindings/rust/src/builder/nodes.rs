@@ -12,6 +12,7 @@ use ottla_io::Port;
 use crate::builder::Builder;
 use crate::error::{Error, ErrorKind};
 use crate::secured::{Secured, list, named};
+use ottla_runtime::address::Named;
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Settings, Source};
 
@@ -103,12 +104,22 @@ fn configuration(
     controller: &str,
 ) -> Result<Configuration, Error> {
     let mut settings = builder.gather(&defaults(count, node));
-    let clients = clients(&settings)?;
+    let mut clients = clients(&settings)?;
+    if let Some(first) = builder.first_port {
+        assert!(secured.is_none(), "a secured cluster has no fixed ports");
+        let (name, listener) = &mut clients[0];
+        let port = first + (node as u16 - 1);
+        listener.address.port = port;
+        if listener.address.is_wildcard() {
+            let advertised = format!("{name}://127.0.0.1:{port}");
+            settings.set("advertise", advertised, Source::Program);
+        }
+    }
     match secured {
         Some(secured) => secured.apply(&mut settings)?,
         None => settings.set(
             "listen",
-            format!("NODES://127.0.0.1:0,{clients}"),
+            format!("NODES://127.0.0.1:0,{}", list(&clients)),
             Source::Program,
         ),
     }
@@ -188,14 +199,14 @@ fn defaults(count: usize, node: usize) -> Vec<(&'static str, String)> {
 }
 
 /// The client listeners, each with a name.
-fn clients(settings: &Settings) -> Result<String, Error> {
+fn clients(settings: &Settings) -> Result<Vec<(String, Named)>, Error> {
     let listen = settings.find("listen").expect("listen has a default");
     let clients = named(settings, "listen", SecurityProtocol::Plaintext)?;
     if clients.is_empty() || clients.iter().any(|(_, named)| named.address.port != 0) {
         let why = "the nodes of a cluster cannot share a port: use port 0 to give each a free one";
         return Err(listen.wrong("listen", why).into());
     }
-    Ok(list(&clients))
+    Ok(clients)
 }
 
 /// A path as the value of a setting.
