@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Arg, ArgMatches, Args, CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use ottla_runtime::address::Address;
 
@@ -28,7 +28,8 @@ pub enum Command {
     /// Run one node, until SIGTERM or Ctrl-C
     Serve(Box<Serve>),
     /// Try a temporary cluster of three nodes, with generated orders and the web console
-    Demo(Demo),
+    #[command(after_help = DEMO_HELP, arg = demo_listen())]
+    Demo,
     /// Check an Ottla or Kafka data directory for corruption, without modifying it
     Check(Check),
     /// Inspect log files
@@ -106,14 +107,23 @@ runs until Ctrl-C or SIGTERM.
 
 Exit codes: 0 after quit or a signal, 1 after a failure or if a check has found a lost order.";
 
-/// The arguments of `ottla demo`.
-#[derive(Args, Clone, Debug)]
-#[command(after_help = DEMO_HELP)]
-pub struct Demo {
-    /// The address of node 1; nodes 2 and 3, the registry and the console take the next four ports.
-    /// Port 0 picks free ones
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0", value_parser = Address::parse)]
-    pub listen: Address,
+/// The flag of `ottla demo`. It is not a field, because [`Command::Demo`] is released without any.
+fn demo_listen() -> Arg {
+    Arg::new("listen")
+        .long("listen")
+        .value_name("HOST:PORT")
+        .default_value("127.0.0.1:0")
+        .value_parser(Address::parse)
+        .help(
+            "The address of node 1; nodes 2 and 3, the registry and the console take the next four \
+             ports. Port 0 picks free ones",
+        )
+}
+
+/// The value of that flag, if the command is `ottla demo`.
+pub(crate) fn demo_address(matches: &ArgMatches) -> Option<Address> {
+    let demo = matches.subcommand_matches("demo")?;
+    demo.get_one("listen").cloned()
 }
 
 const COMPLETION_EXAMPLES: &str = "\

@@ -28,6 +28,10 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
     ottla_cli::move_leading_flags(&command, &mut arguments);
     let matches = command.try_get_matches_from(&arguments);
     let is_bench = matches.as_ref().ok().and_then(|it| it.subcommand_name()) == Some("bench");
+    let demo = matches
+        .as_ref()
+        .ok()
+        .and_then(crate::arguments::demo_address);
     let parsed = match matches.and_then(|it| Arguments::from_arg_matches(&it)) {
         Ok(parsed) => parsed,
         Err(usage) => {
@@ -36,12 +40,12 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             return u8::try_from(usage.exit_code()).unwrap_or(2);
         }
     };
-    if is_bench || matches!(parsed.command, Command::Demo(_)) {
+    if is_bench || demo.is_some() {
         warn_if_unoptimized();
     }
     let result = match parsed.command {
         Command::Serve(flags) => serve(&flags).map(|()| true),
-        Command::Demo(flags) => crate::demo::run(&flags.listen),
+        Command::Demo => crate::demo::run(&demo.expect("the flag has a default")),
         Command::Check(flags) => {
             let mut out = io::BufWriter::new(io::stdout().lock());
             check(&flags.dirs, &mut out)
