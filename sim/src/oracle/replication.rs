@@ -146,7 +146,8 @@ impl Replication {
         let truth = &scene.observer.partitions[&partition];
         let loss = scene.observer.losses[index(node)];
         let is_listed = loss.is_some_and(|it| it.of_replica == Some(partition) && !it.is_unlisted);
-        let is_compacted = scene.ledger.compacted.contains(&truth.topic);
+        let is_compacted =
+            scene.ledger.compacted.contains(&truth.topic) || truth.topic.starts_with("__");
         if !is_listed || is_compacted || !self.gapless.insert(node) {
             return Ok(());
         }

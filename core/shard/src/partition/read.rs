@@ -79,6 +79,14 @@ impl QueryEvaluator<'_> {
         let partition = self.partition;
         let source = source_for(partition, read);
         validate_reader(partition, replica, source, read.current_leader_epoch)?;
+        let is_elected = partition.metadata.leader == partition.node;
+        if is_elected
+            && !matches!(read.isolation, Isolation::Replica(_))
+            && partition.awaits_manifest()
+        {
+            // Its log may be about to grow, and a consumer must not see it end too early.
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
         let log = replica.log();
         let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
