@@ -157,7 +157,7 @@ impl Client {
             ..
         } = &self.parts;
         producer.as_ref().is_some_and(|it| it.wants_turn)
-            || consumer.as_ref().is_some_and(|it| it.wants_turn)
+            || consumer.as_ref().is_some_and(|it| it.needs_turn())
             || share.as_ref().is_some_and(|it| it.wants_turn)
             || admin.wants_turn
     }

@@ -318,6 +318,9 @@ class AIOKafkaConsumer:
     async def _poll(self, partitions: Collection[TopicPartition], most: int, deadline: float) -> list[list[ConsumerRecord]]:
         """Returns runs of records of one partition each, or none after the deadline or `stop`."""
         member = self._subscription
+        if member.assigning is asyncio.current_task() and not member.is_closed:
+            # A listener may read its new partitions, for example to restore state.
+            member.records.end_rebalance()
         while not member.is_closed:
             records = member.records
             try:

@@ -52,6 +52,8 @@ class Membership:
         self.is_stable = asyncio.Event()
         """It is clear from a revocation until the listener has handled the next assignment."""
         self.is_stable.set()
+        self.assigning: asyncio.Task[Any] | None = None
+        """The task that runs the listener's `on_partitions_assigned`."""
         self.parking = Parking()
         self._was_manual: bool | None = None
         """How the native consumer has been used, if at all."""
@@ -270,7 +272,11 @@ class Membership:
         self.owned |= partitions
         self.assigned = set(self.owned)
         self.has_assignment = True
-        await self._notify("on_partitions_assigned", set(self.assigned))
+        self.assigning = asyncio.current_task()
+        try:
+            await self._notify("on_partitions_assigned", set(self.assigned))
+        finally:
+            self.assigning = None
         self.is_stable.set()
 
     async def _notify(self, method: str, partitions: set[TopicPartition]) -> None:

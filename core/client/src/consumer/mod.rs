@@ -119,7 +119,7 @@ pub struct Consumer {
     closed: Option<Error>,
     /// The last commit before `close` leaves the group.
     closes_after: Option<u64>,
-    pub(crate) wants_turn: bool,
+    wants_turn: bool,
 }
 
 impl Consumer {
@@ -341,6 +341,10 @@ impl Consumer {
     #[inline]
     fn resumes_fetching(&self) -> bool {
         self.fetcher.is_starved && self.assignment.buffered_bytes < self.fetcher.limit
+    }
+
+    pub(crate) fn needs_turn(&self) -> bool {
+        self.wants_turn || self.prefetch.can_resume(&self.scheduler)
     }
 
     /// What the last fetch of an assigned partition has shown, once one has succeeded.

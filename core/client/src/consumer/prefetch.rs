@@ -56,6 +56,11 @@ impl Prefetch {
         self.withhold(assignment, scheduler, limit);
     }
 
+    /// Whether an evicted partition may be fetched again.
+    pub(super) fn can_resume(&self, scheduler: &Scheduler) -> bool {
+        self.evicted.iter().any(|lease| scheduler.is_short(*lease))
+    }
+
     fn withhold(&mut self, assignment: &mut Assignment, scheduler: &Scheduler, limit: usize) {
         let backlogs = assignment.backlogs();
         let free = limit.saturating_sub(assignment.buffered_bytes);

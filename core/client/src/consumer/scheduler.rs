@@ -121,6 +121,10 @@ struct Share {
     /// The id from which no record starts, once the partition drains.
     cutoff: Option<u64>,
     drains_until: Option<Time>,
+    /// The last id of its first window of records, when slow keys were last looked for.
+    window_end: Option<u64>,
+    /// Whether that window was not done a drain timeout later.
+    has_slow_key: bool,
 }
 
 #[derive(Debug, Default)]
@@ -138,10 +142,8 @@ pub(super) struct Scheduler {
     bytes: usize,
     budget: usize,
     next_id: u64,
-    /// The records with lower ids are slow: they have been held for half of the drain timeout.
-    slow_below: u64,
-    /// The next value of `slow_below`, and when it applies.
-    next_slow: Option<(u64, Time)>,
+    /// When to look for slow keys again.
+    find_slow_at: Option<Time>,
     /// The oldest held record, and when to warn that it is still not done.
     oldest: Option<(u64, Time)>,
     pub(super) is_stopping: bool,
@@ -301,7 +303,7 @@ impl Scheduler {
                 let most_ahead = MAX_AHEAD_OF_COMMIT.max(100 * self.concurrency());
                 // The window keeps the gaps small enough for a drain to close them. Behind a slow
                 // key that fails anyway, so the other keys need not wait.
-                let passes_slow_key = *oldest < self.slow_below && self.bytes < self.budget / 2;
+                let passes_slow_key = share.has_slow_key && self.bytes < self.budget / 2;
                 let most_held = match passes_slow_key {
                     true => window.max(MAX_AHEAD_OF_COMMIT),
                     false => window,
@@ -533,15 +535,20 @@ impl Scheduler {
         }
     }
 
-    fn find_slow_records(&mut self, cx: &mut Context<'_>) {
-        let interval_ms = (self.drain_ms() / 2).max(MIN_SLOW_KEY_MS);
-        let next = (self.next_id, cx.now.after_ms(interval_ms));
-        let (id, at) = *self.next_slow.get_or_insert(next);
-        if cx.is_due(at) {
-            self.slow_below = id;
-            self.next_slow = Some(next);
-            cx.is_due(next.1);
-            if self.held.range(..id).next().is_some() {
+    /// A record's age would not do: it also grows with the queue that passing a slow key allows.
+    fn find_slow_keys(&mut self, cx: &mut Context<'_>) {
+        let next = cx.now.after_ms(self.drain_ms().max(MIN_SLOW_KEY_MS));
+        if !cx.is_due(*self.find_slow_at.get_or_insert(next)) {
+            return;
+        }
+        self.find_slow_at = Some(next);
+        cx.is_due(next);
+        let window = self.concurrency() * LOOKAHEAD_PER_HANDLER;
+        for share in self.shares.values_mut() {
+            let first = share.ids.first().copied();
+            share.has_slow_key = first.is_some() && first <= share.window_end;
+            share.window_end = share.ids.iter().take(window).last().copied();
+            if share.has_slow_key {
                 cx.notify();
             }
         }
@@ -554,7 +561,7 @@ impl Scheduler {
         };
         self.warn_if_stuck(cx);
         if settings.order == Order::Key {
-            self.find_slow_records(cx);
+            self.find_slow_keys(cx);
         }
         if self.follow(assignment, Some(cx.now)) {
             cx.notify();
