@@ -87,6 +87,23 @@ async def records_and_partitions(world: World) -> Any:
 
 
 @scenario
+async def listener_reads_its_new_partitions(world: World) -> Any:
+    world.fill(2)
+    read = []
+
+    class Restoring(Listener):
+        async def on_partitions_assigned(self, assigned: Any) -> None:
+            read.append((await consumer.getone()).value)
+
+    consumer = world.consumer(**MEMBER)
+    consumer.subscribe(["t"], listener=Restoring())
+    async with asyncio.timeout(60), consumer:
+        while not read:
+            await asyncio.sleep(0.01)
+        return read, (await consumer.getone()).value
+
+
+@scenario
 async def custom_partitioner_and_batches(world: World) -> Any:
     async with world.producer(partitioner=lambda key, all, available: sorted(all)[len(key)]) as producer:
         chosen = [(await producer.send_and_wait("four", b"v", b"k" * it)).partition for it in range(4)]
