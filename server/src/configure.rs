@@ -59,7 +59,8 @@ pub(crate) fn configure(
     // An ignored variable, such as one with Bitnami's users, may be the cause of the error.
     let with_warnings = |Misuse(why)| Misuse([&settings.warnings[..], &[why]].concat().join("\n"));
     let mut node = Configuration::of(&settings).map_err(with_warnings)?;
-    node.warnings.extend(data::check(&node, &settings, layout)?);
+    let warnings = data::check(&node, &settings, layout, mounted.as_deref())?;
+    node.warnings.extend(warnings);
     let mut used = data::directories(&node);
     used.extend(file.map(|it| PathBuf::from(it.name)));
     node.warnings

@@ -174,6 +174,53 @@ fn empty_node_does_not_start_beside_data() {
 }
 
 #[test]
+fn mounted_file_does_not_move_a_node_away_from_its_data() {
+    const OLD: &str = "/var/lib/ottla/ottla-data";
+    for other in ["/new/meta.properties", "/new/unrelated"] {
+        let container = Container::new().file(other, META);
+        let text = format!("node.id=0\nlog.dirs={}", container.path("/new"));
+        let container = container
+            .file("/mnt/shared/config/server.properties", &text)
+            .file(&format!("{OLD}/meta.properties"), META);
+        let why = container.start(&[]).unwrap_err();
+        assert!(why.contains(&format!("KAFKA_LOG_DIRS={OLD};")), "{why}");
+        assert!(why.ends_with("OTTLA_DATA_DIR=/new"), "{why}");
+        let kept = container.warnings(&[("KAFKA_LOG_DIRS", &format!("ROOT{OLD}"))]);
+        assert!(!kept.contains("is unused, because"), "{kept}");
+        let moved = container.warnings(&[("OTTLA_DATA_DIR", "ROOT/new")]);
+        assert!(moved.contains(OLD), "{moved}");
+    }
+}
+
+#[test]
+fn new_node_skips_a_tmpfs_and_warns_about_the_volume_that_it_takes() {
+    let mut container = Container::new().volume("/var/lib/kafka");
+    let warnings = container.warnings(&[]);
+    assert!(warnings.contains("storing data in /var/lib/kafka/data"));
+    container.mounts += "4 3 0:4 / /var/lib/kafka/data rw - tmpfs tmpfs rw\n";
+    let node = container.start(&[]).unwrap();
+    assert_eq!(node.data, Data::Directories(vec!["ottla-data".into()]));
+}
+
+#[test]
+fn explicit_keystore_keeps_bitnamis_truststore_and_client_authentication() {
+    let truststore = "/bitnami/kafka/config/certs/kafka.truststore.jks";
+    let container = Container::new().file(truststore, "");
+    let layout = Layout::new(container.root.path().to_owned(), &container.mounts);
+    let variables = [
+        ("KAFKA_CFG_LISTENERS", "SSL://:9093"),
+        ("KAFKA_CFG_SSL_KEYSTORE_LOCATION", "/own.p12"),
+    ];
+    let variables = variables.map(|it| (it.0.to_owned(), it.1.to_owned()));
+    let mut settings = gather_with(&Serve::default(), &variables, None, |_| {}).unwrap();
+    files::add_bitnami(&mut settings, &layout, &variables);
+    assert_eq!(settings.value("ssl.client.auth"), Some("required"));
+    assert_eq!(settings.value("ssl.keystore.type"), None);
+    let location = settings.value("ssl.truststore.location");
+    assert_eq!(location, Some(container.path(truststore).as_str()));
+}
+
+#[test]
 fn variables_without_effect_are_named_without_their_values() {
     let warnings = Container::new().warnings(&[
         ("CONFLUENT_METRICS_ENABLE", "hunter2"),

@@ -3,12 +3,14 @@
 //! | A directory is set | The node's directory has data | The node |
 //! |---|---|---|
 //! | no | yes | keeps `ottla-data` |
-//! | no | no | takes the default directory of another image, if that has data or is a volume |
+//! | no | no | takes the default directory of another image, if that has data or is a volume on disk |
 //! | either | no | does not start if it finds data elsewhere, unless `data-dir` is set or that data is another node's |
+//! | by a mounted file | either | does not start if `ottla-data` has data, because earlier releases ignored that file |
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ottla_metadata::config::properties;
@@ -25,6 +27,9 @@ const DEFAULT_DIRS: [&str; 4] = [
     "/tmp/kraft-combined-logs",
     "/tmp/kafka-logs",
 ];
+
+/// The default data directory of Ottla's image.
+const OWN_DIR: &str = "/var/lib/ottla/ottla-data";
 
 /// The image's writable directories.
 const WRITABLE: [&str; 5] = [
@@ -75,7 +80,15 @@ pub(crate) fn choose_directory(settings: &mut Settings, layout: &Layout) {
         let mut volumes = layout.mounts.clone();
         volumes.retain(|it| *it != layout.path("/tmp") && permissions::check_writable(it).is_ok());
         dirs.retain(|dir| volumes.iter().any(|it| dir.starts_with(it)));
+        dirs.retain(|dir| !layout.is_in_memory(dir));
         dirs.truncate(1);
+        if let Some(dir) = dirs.first() {
+            let dir = dir.display();
+            settings.warnings.push(format!(
+                "storing data in {dir} instead of {OWN_DIR}, because a volume is mounted there: \
+                 if that volume is scratch space, remove it; to confirm it, set KAFKA_LOG_DIRS={dir}"
+            ));
+        }
     }
     // With data in several, `check` makes the operator choose.
     if let [dir] = &dirs[..] {
@@ -92,11 +105,13 @@ pub(crate) fn directories(node: &Configuration) -> Vec<PathBuf> {
     dirs.iter().map(absolute).collect()
 }
 
-/// Rejects an empty node beside data, and returns the warnings about its directories.
+/// Rejects an empty node beside data, and returns the warnings about its directories. `mounted`
+/// is the name of the mounted settings file.
 pub(crate) fn check(
     node: &Configuration,
     settings: &Settings,
     layout: &Layout,
+    mounted: Option<&str>,
 ) -> Result<Vec<String>, Misuse> {
     let own = directories(node);
     let mut warnings = Vec::new();
@@ -109,7 +124,10 @@ pub(crate) fn check(
         }
     }
     let is_empty = own.iter().all(|it| content(it) == Content::Other);
+    let abandoned = check_own_dir(&own, settings, layout, mounted)?;
     let Some(first) = own.first().filter(|_| is_empty) else {
+        // For an empty node, the search below reports that directory.
+        warnings.extend(abandoned);
         return Ok(warnings);
     };
     let mut found = BTreeSet::new();
@@ -138,6 +156,47 @@ pub(crate) fn check(
         }
     }
     Ok(warnings)
+}
+
+/// Returns a warning if the node leaves data in [`OWN_DIR`]. That is an error if only the mounted
+/// file names other directories, because earlier releases ignored the file.
+fn check_own_dir(
+    dirs: &[PathBuf],
+    settings: &Settings,
+    layout: &Layout,
+    mounted: Option<&str>,
+) -> Result<Option<String>, Misuse> {
+    let old = layout.path(OWN_DIR);
+    // A link or a second mount gives the directory another name.
+    let identity = |dir: &Path| dir.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let is_old = |dir: &PathBuf| *dir == old || identity(dir) == identity(&old);
+    if dirs.is_empty() || content(&old) != Content::Formatted || dirs.iter().any(is_old) {
+        return Ok(None);
+    }
+    let old = old.display();
+    let new = Vec::from_iter(dirs.iter().map(|it| it.display().to_string())).join(",");
+    let named = DIRECTORY_KEYS.iter().filter_map(|key| settings.find(key));
+    let mut sources = Vec::from_iter(named.map(|it| &it.source));
+    sources.retain(|it| **it != Source::Default);
+    let is_named_by = |file: &&str| {
+        let is_file = |it: &&Source| matches!(it, Source::File(name, _) if **name == **file);
+        !sources.is_empty() && sources.iter().all(is_file)
+    };
+    let Some(file) = mounted.filter(is_named_by) else {
+        return Ok(Some(format!(
+            "the data in {old} is unused, because the node uses {new}: to use it, set \
+             KAFKA_LOG_DIRS={old}"
+        )));
+    };
+    let variable = match dirs {
+        [_] => "OTTLA_DATA_DIR",
+        _ => "KAFKA_LOG_DIRS",
+    };
+    Err(Misuse(format!(
+        "{file} names the data directory {new}, but {old} has a broker's data, and earlier \
+         releases ignored that file: to keep using that data, set KAFKA_LOG_DIRS={old}; to leave \
+         it unused, set {variable}={new}"
+    )))
 }
 
 /// The directories in `base` that are formatted or unreadable. The search is breadth-first.

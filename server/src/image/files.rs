@@ -94,7 +94,7 @@ pub(crate) fn settings_file(
 }
 
 /// Uses the JAAS file and the keys that Bitnami's image finds by their names, unless a setting names
-/// others.
+/// others. A setting for the keystore leaves the truststore and client authentication in effect.
 pub(crate) fn add_bitnami(
     settings: &mut Settings,
     layout: &Layout,
@@ -109,18 +109,22 @@ pub(crate) fn add_bitnami(
     let uses_tls = listeners.is_ok_and(|it| it.protocols.values().any(|it| it.uses_tls()));
     let is_key =
         |key: &str| key.ends_with("ssl.keystore.location") || key.ends_with("ssl.keystore.key");
-    if !uses_tls || settings.iter().any(|(key, _)| is_key(key)) {
+    if !uses_tls {
         return;
     }
+    let has_keystore = settings.iter().any(|(key, _)| is_key(key));
+    let has_certificates = settings.find("ssl.truststore.certificates").is_some();
     const TYPE: &str = "KAFKA_TLS_TYPE";
     const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
     const PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
     let is_pem = find(variables, TYPE).is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
     let extension = if is_pem { "pem" } else { "jks" };
-    let Some(keystore) = locate(&format!("certs/kafka.keystore.{extension}")) else {
+    let store = |kind: &str| locate(&format!("certs/kafka.{kind}.{extension}"));
+    let truststore = || store("truststore").filter(|_| has_keystore);
+    let Some(found) = store("keystore").or_else(truststore) else {
         return;
     };
-    let dir = keystore.parent().expect("the file is in certs").display();
+    let dir = found.parent().expect("the file is in certs").display();
     let mut set = |key: &str, value: &str, variable: &str| {
         if settings.find(key).is_none() {
             settings.set(
@@ -130,31 +134,26 @@ pub(crate) fn add_bitnami(
             );
         }
     };
-    set("ssl.keystore.type", &extension.to_uppercase(), TYPE);
-    set("ssl.truststore.type", &extension.to_uppercase(), TYPE);
-    let beside = format!("{dir}/kafka.truststore.{extension}");
-    set(
-        "ssl.truststore.location",
-        find(variables, TRUSTSTORE).unwrap_or(&beside),
-        TRUSTSTORE,
-    );
-    let passwords: &[&str] = if is_pem {
-        let content = |name: &str| format!("${{directory:{dir}:kafka.keystore.{name}}}");
-        set("ssl.keystore.key", &content("key"), TYPE);
-        set("ssl.keystore.certificate.chain", &content("pem"), TYPE);
-        &["ssl.key.password"]
-    } else {
-        set(
-            "ssl.keystore.location",
-            &keystore.display().to_string(),
-            TYPE,
-        );
-        &[
-            "ssl.key.password",
-            "ssl.keystore.password",
-            "ssl.truststore.password",
-        ]
-    };
+    let mut passwords: Vec<&str> = Vec::new();
+    if !has_certificates {
+        let beside = format!("{dir}/kafka.truststore.{extension}");
+        let path = find(variables, TRUSTSTORE).unwrap_or(&beside);
+        set("ssl.truststore.type", &extension.to_uppercase(), TYPE);
+        set("ssl.truststore.location", path, TRUSTSTORE);
+        passwords.extend((!is_pem).then_some("ssl.truststore.password"));
+    }
+    if !has_keystore {
+        set("ssl.keystore.type", &extension.to_uppercase(), TYPE);
+        passwords.push("ssl.key.password");
+        if is_pem {
+            let content = |name: &str| format!("${{directory:{dir}:kafka.keystore.{name}}}");
+            set("ssl.keystore.key", &content("key"), TYPE);
+            set("ssl.keystore.certificate.chain", &content("pem"), TYPE);
+        } else {
+            set("ssl.keystore.location", &found.display().to_string(), TYPE);
+            passwords.push("ssl.keystore.password");
+        }
+    }
     if let Some(password) = find(variables, PASSWORD) {
         for key in passwords {
             set(key, password, PASSWORD);

@@ -35,6 +35,8 @@ pub(crate) struct Layout {
     root: PathBuf,
     /// The mount points, under `root`.
     pub mounts: Vec<PathBuf>,
+    /// Those of them that are a tmpfs or a ramfs.
+    in_memory: Vec<PathBuf>,
 }
 
 /// Whether this process runs in the image.
@@ -64,8 +66,12 @@ impl Layout {
         let mut layout = Layout {
             root,
             mounts: Vec::new(),
+            in_memory: Vec::new(),
         };
-        for escaped in table.lines().filter_map(|it| it.split(' ').nth(4)) {
+        for line in table.lines() {
+            let Some(escaped) = line.split(' ').nth(4) else {
+                continue;
+            };
             let mut point = escaped.to_owned();
             for (code, text) in [
                 ("\\040", " "),
@@ -78,9 +84,19 @@ impl Layout {
             let is_below = |it: &&str| Path::new(&point).starts_with(it);
             if point != "/" && !OF_THE_PLATFORM.iter().any(is_below) {
                 layout.mounts.push(layout.path(&point));
+                if line.contains(" - tmpfs ") || line.contains(" - ramfs ") {
+                    layout.in_memory.push(layout.path(&point));
+                }
             }
         }
         layout
+    }
+
+    /// Whether the innermost mount that contains `dir` loses its files when the container stops.
+    pub fn is_in_memory(&self, dir: &Path) -> bool {
+        let containing = self.mounts.iter().filter(|it| dir.starts_with(it));
+        let innermost = containing.max_by_key(|it| it.components().count());
+        innermost.is_some_and(|it| self.in_memory.contains(it))
     }
 
     /// Places an absolute path under the root.
