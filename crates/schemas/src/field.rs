@@ -16,6 +16,8 @@ pub struct Field {
     pub takes_string: bool,
     /// Whether it takes a number.
     pub takes_number: bool,
+    /// Whether a number in it is a time since the epoch.
+    pub is_timestamp: bool,
     /// Whether it takes a boolean.
     pub takes_boolean: bool,
     /// Whether it takes an object or an array.

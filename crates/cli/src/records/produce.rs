@@ -315,7 +315,8 @@ impl<'a> Sender<'a> {
                     return Ok(false);
                 }
                 let (line, mut draft) = record.map_err(bad_line)?;
-                let key = draft.key.map(|it| encode("key", self.types.key, &it));
+                let key = draft.key.map(|it| self.schemas.key_of_cell(it));
+                let key = key.map(|it| encode("key", self.types.key, &it));
                 draft.key = key.transpose().map_err(|why| bad_line((line, why)))?;
                 visit(self, (index, line), draft)?;
             }

@@ -133,6 +133,17 @@ impl Schemas {
         fields.map_err(|why| Error::usage(why).within(format!("schema {}", encoding.id)))
     }
 
+    /// The text that the codec encodes for a CSV cell with a key.
+    pub(super) fn key_of_cell(&self, cell: Vec<u8>) -> Vec<u8> {
+        // The codec tries JSON first, which would drop these quotes or turn this word into null.
+        let text = cell.trim_ascii();
+        if self.key.is_none() || !(text.starts_with(b"\"") || text == b"null") {
+            return cell;
+        }
+        let string = serde_json::Value::from(String::from_utf8_lossy(&cell));
+        string.to_string().into_bytes()
+    }
+
     /// Gives a draft these schemas, in place of those that it names itself.
     pub(super) fn apply(&self, draft: &mut Draft) {
         for (own, chosen) in [
@@ -147,5 +158,22 @@ impl Schemas {
                 (own, chosen) => *own = chosen,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_cell_keeps_its_quotes() {
+        let mut schemas = Schemas {
+            key: None,
+            value: None,
+        };
+        assert_eq!(schemas.key_of_cell(br#""q""#.to_vec()), br#""q""#);
+        schemas.key = Some(Encoding::typed(1, None));
+        assert_eq!(schemas.key_of_cell(br#""q""#.to_vec()), br#""\"q\"""#);
+        assert_eq!(schemas.key_of_cell(b"7".to_vec()), b"7");
     }
 }

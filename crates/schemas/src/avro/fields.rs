@@ -30,6 +30,10 @@ fn allow(of: &Type, field: &mut Field) {
     match (&of.kind, of.logical) {
         // A spreadsheet counts its days from 1900, so a number must not pass as a date.
         (_, Some(Logical::Date | Logical::Uuid)) => {}
+        (_, Some(Logical::Timestamp(_) | Logical::LocalTimestamp(_))) => {
+            field.takes_number = true;
+            field.is_timestamp = true;
+        }
         (_, Some(Logical::Decimal { .. } | Logical::BigDecimal)) => field.takes_number = true,
         (_, Some(Logical::Duration)) => field.takes_nested = true,
         (Kind::Null, _) => field.takes_null = true,

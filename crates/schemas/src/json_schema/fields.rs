@@ -24,6 +24,7 @@ pub fn of(graph: &Graph) -> Vec<Field> {
             takes_null: takes(Types::NULL),
             takes_string: takes(Types::STRING),
             takes_number: takes(Types::NUMBER),
+            is_timestamp: false,
             takes_boolean: takes(Types::BOOLEAN),
             takes_nested: takes(Types::OBJECT.or(Types::ARRAY)),
         }

@@ -11,6 +11,9 @@ const EXACT_DIGITS: usize = 15;
 /// Keeps every number within the range of a double.
 const MAX_EXPONENT: u16 = 290;
 
+/// The numbers with which spreadsheets store the dates from 1900 to 9999.
+const DATE_SERIALS: std::ops::Range<f64> = 1.0..2_958_466.0;
+
 /// The parts of a cell such as `-12,50` or `1.5E-05`.
 pub struct Number<'a> {
     sign: &'a str,
@@ -147,21 +150,35 @@ impl Survey {
         let (line, text) = foreign?;
         Some(format!("because of {text} in line {line}: {SET_MARK}"))
     }
+
+    /// The warning for a column that has this mark only where it could separate thousands.
+    pub fn doubt(&self, mark: char) -> Option<String> {
+        let marks = match mark {
+            '.' => &self.points,
+            _ => &self.commas,
+        };
+        let (line, text) = marks.first.as_ref().filter(|_| !marks.is_decimal)?;
+        Some(format!(
+            "has {text} in line {line}, which is read with decimals, as in other columns: if \
+             that mark separates thousands, remove it; otherwise, set --decimal-mark"
+        ))
+    }
 }
 
 const SET_MARK: &str = "if that has decimals, set --decimal-mark";
 
-/// The decimal mark of a file, if it shows one. Where people write decimal commas, spreadsheets do
-/// not delimit with commas.
-pub fn decimal_mark(columns: &[Survey], delimiter: u8) -> Option<char> {
+/// The decimal mark of a file, if it shows one, and whether that also settles a number such as
+/// `1.234`. Where people write decimal commas, spreadsheets rarely delimit with commas.
+pub fn decimal_mark(columns: &[Survey], delimiter: u8) -> (Option<char>, bool) {
     let numeric = || columns.iter().filter(|it| it.numbers * 2 > it.values);
     let has_points = numeric().any(|it| it.points.is_decimal);
     let has_commas = numeric().any(|it| it.commas.is_decimal);
     match (has_points, has_commas) {
-        _ if delimiter == b',' => Some('.'),
-        (true, false) => Some('.'),
-        (false, true) => Some(','),
-        _ => None,
+        (_, false) if delimiter == b',' => (Some('.'), true),
+        (true, true) if delimiter == b',' => (Some('.'), false),
+        (true, false) => (Some('.'), false),
+        (false, true) if delimiter != b',' => (Some(','), false),
+        _ => (None, false),
     }
 }
 
@@ -173,6 +190,12 @@ pub fn is_omitted(cell: &str, field: &Field) -> bool {
 
 fn is_empty(cell: &str, field: &Field) -> bool {
     cell.is_empty() || !field.takes_string && cell.trim().is_empty()
+}
+
+/// As a timestamp, such a number would be in the first hour of 1970.
+fn is_date_serial(number: &str) -> bool {
+    let days = number.replace(',', ".").parse::<f64>();
+    days.is_ok_and(|it| DATE_SERIALS.contains(&it))
 }
 
 pub fn write_cell(
@@ -195,6 +218,15 @@ pub fn write_cell(
             return Err(format!(
                 "field {name} needs a number without thousands separators, and has {text}: \
                  {SET_MARK}"
+            ));
+        }
+        if field.is_timestamp && is_date_serial(text) {
+            let name = quoted(&field.name);
+            let text = quoted(text);
+            return Err(format!(
+                "field {name} needs a timestamp, and has {text}, which looks like a spreadsheet's \
+                 count of days: format the column as in 2026-01-31T12:00:00Z, without the Z for a \
+                 local timestamp"
             ));
         }
         number.write(out);

@@ -35,7 +35,7 @@ impl Header {
         };
         if options.columns.is_empty() {
             let missing = || (1, "the file has no header and no rows".to_owned());
-            let Row { line, cells } = rows.next_row()?.ok_or_else(missing)?;
+            let Row { line, cells, .. } = rows.next_row()?.ok_or_else(missing)?;
             header.is_spaced = cells.len() > 1 && cells[1..].iter().all(|it| it.starts_with(' '));
             header.line = Some(line);
             header.names = cells;
@@ -82,18 +82,25 @@ impl Header {
         })
     }
 
-    /// The next row, with one cell for each column.
-    pub fn next_row(&self, rows: &mut Rows<'_>) -> Result<Option<Row>, BadLine> {
+    /// The next row, with one cell for each column. `repeats` counts the skipped headers.
+    pub fn next_row(
+        &self,
+        rows: &mut Rows<'_>,
+        repeats: &mut usize,
+    ) -> Result<Option<Row>, BadLine> {
         while let Some(mut row) = rows.next_row()? {
             if self.is_repeated_by(&row) {
+                *repeats += 1;
                 continue;
             }
             self.check_width(&row.cells)
                 .map_err(|why| (row.line, why))?;
             row.cells.resize(self.names.len(), String::new());
             if self.is_spaced {
-                for cell in &mut row.cells {
-                    *cell = cell.trim().to_owned();
+                for (at, cell) in row.cells.iter_mut().enumerate().skip(1) {
+                    if cell.starts_with(' ') && row.quoted.binary_search(&at).is_err() {
+                        cell.remove(0);
+                    }
                 }
             }
             return Ok(Some(row));

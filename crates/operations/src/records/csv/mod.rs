@@ -24,6 +24,7 @@ use self::header::{Header, find};
 use self::rows::{Dialect, Row, Rows};
 use super::json::write_string;
 use super::record::Draft;
+use crate::units::count;
 
 /// The labels that spreadsheets and people give a row of sums.
 const TOTALS: [&str; 7] = [
@@ -118,12 +119,13 @@ impl Table {
             text_columns.push(header.position(name)?);
         }
 
-        let surveys = survey(&header, &mut rows, options)?;
-        let shown_mark = decimal_mark(&surveys, dialect.delimiter);
+        let mut warnings = Vec::new();
+        let surveys = survey(&header, &mut rows, options, &mut warnings)?;
+        let (shown_mark, is_settled) = decimal_mark(&surveys, dialect.delimiter);
         let decimal_mark = options.decimal_mark.or(shown_mark);
+        let guessed_mark = shown_mark.filter(|_| !is_settled && options.decimal_mark.is_none());
 
         let mut fields = Vec::new();
-        let mut warnings = Vec::new();
         let declared_names: Vec<String> = schema.iter().map(|it| it.name.clone()).collect();
         for (at, name) in header.names.iter().enumerate() {
             let declared = find(&declared_names, name).map(|it| &schema[it]);
@@ -144,6 +146,10 @@ impl Table {
                 let name = quoted(name);
                 warnings.extend(reason.map(|why| format!("column {name} stays text, {why}")));
             }
+            if field.takes_number && !field.takes_string {
+                let doubt = guessed_mark.and_then(|mark| surveys[at].doubt(mark));
+                warnings.extend(doubt.map(|why| format!("column {} {why}", quoted(name))));
+            }
             fields.push((at, field));
         }
         let layout = Layout {
@@ -160,7 +166,7 @@ impl Table {
         })
     }
 
-    /// The columns that the user may have expected to be numbers.
+    /// The skipped rows, and the columns that the user may have expected to be read otherwise.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -171,7 +177,8 @@ impl Table {
     ) -> Result<impl Iterator<Item = Result<(usize, Draft), BadLine>>, BadLine> {
         let layout = &self.layout;
         let mut rows = Rows::open(&mut *self.source, layout.dialect)?;
-        let rows = std::iter::from_fn(move || layout.header.next_row(&mut rows).transpose());
+        let rows =
+            std::iter::from_fn(move || layout.header.next_row(&mut rows, &mut 0).transpose());
         Ok(rows.map(move |row| {
             let row = row?;
             let draft = layout.draft(&row).map_err(|why| (row.line, why))?;
@@ -181,14 +188,24 @@ impl Table {
 }
 
 /// Checks all rows, and describes each column.
-fn survey(header: &Header, rows: &mut Rows<'_>, options: &Options) -> Result<Vec<Survey>, BadLine> {
+fn survey(
+    header: &Header,
+    rows: &mut Rows<'_>,
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Survey>, BadLine> {
     let mut surveys = vec![Survey::default(); header.names.len()];
     let mut last = None;
-    while let Some(row) = header.next_row(rows)? {
+    let mut repeats = 0;
+    while let Some(row) = header.next_row(rows, &mut repeats)? {
         for (survey, cell) in surveys.iter_mut().zip(&row.cells) {
             survey.add(row.line, cell);
         }
         last = Some(row);
+    }
+    if repeats > 0 {
+        let skipped = count(repeats, "row");
+        warnings.push(format!("skipped {skipped} equal to the header"));
     }
     match last {
         Some(row) if options.last_line.is_none() && has_totals(&row) => {

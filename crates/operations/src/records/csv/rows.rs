@@ -72,6 +72,8 @@ pub struct Row {
     /// The line on which it starts.
     pub line: usize,
     pub cells: Vec<String>,
+    /// The positions of the cells that are in quotes, in order.
+    pub quoted: Vec<usize>,
 }
 
 pub struct Rows<'a> {
@@ -113,10 +115,9 @@ impl<'a> Rows<'a> {
             if text.is_empty() {
                 continue;
             }
-            let line = self.lines_read;
-            let cells = self.parse(text.to_owned())?;
-            if cells.iter().any(|it| !it.trim().is_empty()) {
-                return Ok(Some(Row { line, cells }));
+            let row = self.parse(text.to_owned())?;
+            if row.cells.iter().any(|it| !it.trim().is_empty()) {
+                return Ok(Some(row));
             }
         }
         Ok(None)
@@ -142,8 +143,8 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// The cells of the row that starts with this line.
-    fn parse(&mut self, mut raw: String) -> Result<Vec<String>, BadLine> {
+    /// The row that starts with this line.
+    fn parse(&mut self, mut raw: String) -> Result<Row, BadLine> {
         let line = self.lines_read;
         let mut read = 0;
         let mut written = 0;
@@ -181,12 +182,16 @@ impl<'a> Rows<'a> {
             cells.push(text[start..end].to_owned());
             start = end;
         }
-        match misquoted(&raw, &cells) {
-            Some(at) => Err((
+        match quoted_cells(&raw, &cells) {
+            Err(at) => Err((
                 line,
                 format!("cell {} has a stray quote: {QUOTING}", at + 1),
             )),
-            None => Ok(cells),
+            Ok(quoted) => Ok(Row {
+                line,
+                cells,
+                quoted,
+            }),
         }
     }
 
@@ -238,23 +243,24 @@ fn text(line: &[u8]) -> Result<String, &'static str> {
     })
 }
 
-/// The position of the first cell that is not in `raw` as RFC 4180 writes it. The parser accepts
-/// any text, and would silently join all rows between two stray quotes.
-fn misquoted(mut raw: &str, cells: &[String]) -> Option<usize> {
+/// The positions of the quoted cells, or else that of the first cell that is not in `raw` as RFC 4180
+/// writes it. The parser accepts any text, and would silently join all rows between two stray quotes.
+fn quoted_cells(mut raw: &str, cells: &[String]) -> Result<Vec<usize>, usize> {
+    let mut quoted = Vec::new();
     if !raw.contains('"') {
-        return None;
+        return Ok(quoted);
     }
     for (at, cell) in cells.iter().enumerate() {
         let rest = match raw.starts_with('"') {
-            true => raw.strip_prefix(&format!("\"{}\"", cell.replace('"', "\"\""))),
+            true => {
+                quoted.push(at);
+                raw.strip_prefix(&format!("\"{}\"", cell.replace('"', "\"\"")))
+            }
             false if cell.trim_start().starts_with('"') => None,
             false => raw.strip_prefix(cell),
         };
         // The delimiter or the line break follows.
-        match rest.and_then(|it| it.get(1..)) {
-            Some(rest) => raw = rest,
-            None => return Some(at),
-        }
+        raw = rest.and_then(|it| it.get(1..)).ok_or(at)?;
     }
-    None
+    Ok(quoted)
 }

@@ -36,7 +36,7 @@ fn every_dialect_gives_the_same_records() {
         format!("\u{feff}name;total\n{name};12,50\n;3\n;\n\n"),
         format!("name\ttotal\t\n{name}\t12.50\t\n\t3\n"),
         format!("sep=:\nname:total\n{name}:12.50\n:3\n\x1a"),
-        format!("\n,\"name\",total \n,{name},12.50,,\n\u{feff},name,total\n,, 3\n"),
+        format!("\n,\"name\",total \n,{name},12.50,,\n\u{feff},, 3\n"),
     ] {
         for end in ["\n", "\r\n", "\r"] {
             let text = text.replace('\n', end);
@@ -78,6 +78,38 @@ fn mark_that_may_separate_thousands_is_not_guessed() {
     }
     let found = plain("a;b;c\n1,234;0,5;1.234").unwrap();
     assert_eq!(found[0], r#"{"a":1.234,"b":0.5,"c":"1.234"}"#);
+    let found = plain("price,qty\n\"12,50\",1.234").unwrap();
+    assert_eq!(found[0], r#"{"price":"12,50","qty":"1.234"}"#);
+    assert!(found[2].starts_with("column \"qty\" stays text"));
+    let found = plain("amount\tsizes\n1,234\t1,2\n12,500\t3").unwrap();
+    assert!(found[2].starts_with("column \"amount\" has \"1,234\" in line 2"));
+    assert_eq!(plain("a,b\n1.234,x").unwrap(), [r#"{"a":1.234,"b":"x"}"#]);
+}
+
+#[test]
+fn repeated_header_is_skipped_with_a_warning() {
+    let found = plain("a,b\nx,y\n\u{feff}a,b\na,b").unwrap();
+    let warning = "skipped 2 rows equal to the header";
+    assert_eq!(found, [r#"{"a":"x","b":"y"}"#, warning]);
+}
+
+#[test]
+fn spaced_file_loses_only_the_space_after_a_delimiter() {
+    let found = plain("a, b, c\n\"  x  \",\" y \",  z ").unwrap();
+    assert_eq!(found, [r#"{"a":"  x  ","b":" y ","c":" z "}"#]);
+}
+
+#[test]
+fn date_serial_is_not_a_timestamp() {
+    let avro = r#"{"type":"record","name":"A","fields":[{"name":"at",
+        "type":["null",{"type":"long","logicalType":"timestamp-millis"}]}]}"#;
+    let schema = Schema::parse(Format::Avro, avro, &[]).unwrap();
+    let fields = schema.fields(None).unwrap();
+    let options = Options::default();
+    let found = load(b"at\n0\n1767225600000", &options, &fields).unwrap();
+    assert_eq!(found, [r#"{"at":0}"#, r#"{"at":1767225600000}"#]);
+    let (line, why) = load(b"at\n45000", &options, &fields).unwrap_err();
+    assert!(line == 2 && why.contains("count of days"), "{why}");
 }
 
 #[test]
