@@ -1,6 +1,7 @@
 //! Starts the Schema Registry and the HTTP API beside a node.
 
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -52,8 +53,8 @@ enum Keys {
 pub(crate) struct RunningApis {
     registry: Option<Server>,
     proxy: Option<Server>,
-    /// How the console reaches the registry.
-    pub access: Option<RegistryAccess>,
+    /// How the console reaches the registry, and the address that it dials.
+    pub access: Option<(RegistryAccess, SocketAddr)>,
 }
 
 impl NodeApis {
@@ -117,13 +118,14 @@ impl NodeApis {
         let registry = registry.transpose()?;
         let access = registry.as_ref().map(|it| RegistryAccess {
             url: it.url().to_owned(),
-            address: it.local_address(),
             keys: (self.https).and_then(|it| node.handle().client_keys(it, false)),
         });
-        let proxy = (self.proxy)
-            .map(|bound| ottla_proxy::serve(attach(bound)?, access.clone(), self.avro_json));
+        let dialed = registry.as_ref().map(Server::local_address);
+        let proxy = self.proxy.map(|bound| {
+            ottla_proxy::serve_with_address(attach(bound)?, access.clone(), dialed, self.avro_json)
+        });
         Ok(RunningApis {
-            access,
+            access: access.zip(dialed),
             registry,
             proxy: proxy.transpose().map_err(|why| broken("HTTP API", why))?,
         })

@@ -1,5 +1,6 @@
 //! Starts the web console: alone with `ottla console`, or beside a node with `serve --console`.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -109,14 +110,19 @@ impl NodeConsole {
     }
 
     /// Starts to serve.
-    pub fn start(self, node: &Node, registry: Option<RegistryAccess>) -> Result<Console, String> {
+    pub fn start(
+        self,
+        node: &Node,
+        registry: Option<(RegistryAccess, SocketAddr)>,
+    ) -> Result<Console, String> {
         let failed = |why: String| format!("cannot start the console: {why}");
         let listener = &node.told[self.route.listener];
         let bootstrap = listener.address.to_string();
         let hosts = (self.route.has_acls).then(|| HostCheck::new(node.handle(), &listener.name));
         let mut target = Target::of_node(&node.handle(), &bootstrap, self.route)
             .map_err(|it| failed(it.to_string()))?;
-        (target.registry, target.hosts) = (registry, hosts);
+        (target.registry, target.registry_address) = registry.unzip();
+        target.hosts = hosts;
         self.listener
             .serve(target)
             .map_err(|it| failed(it.to_string()))

@@ -2,6 +2,7 @@
 //! API. A cluster has one of each. They outlive the restarts of its nodes, so their URLs stay valid.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use ottla_broker::FAULT_EXEMPT_CLIENT_ID;
@@ -74,7 +75,9 @@ impl Servers {
     }
 }
 
-type Apis = (Option<(Server, RegistryAccess)>, Option<Server>);
+/// How to reach the registry, and the address to dial.
+type OwnRegistry = (RegistryAccess, SocketAddr);
+type Apis = (Option<(Server, OwnRegistry)>, Option<Server>);
 
 impl Backend<'_> {
     fn apis(&self) -> Result<Apis, Error> {
@@ -102,12 +105,12 @@ impl Backend<'_> {
             let keys = route.https.and_then(|it| handle.client_keys(it));
             let url = server.url().to_owned();
             let address = server.local_address();
-            Ok::<_, Error>((server, RegistryAccess { url, address, keys }))
+            Ok::<_, Error>((server, (RegistryAccess { url, keys }, address)))
         });
         let registry = registry.transpose()?;
         let proxy = node.apis.proxy.as_ref().map(|address| {
-            let access = registry.as_ref().map(|it| it.1.clone());
-            ottla_proxy::serve(attach(address)?, access, node.apis.avro_json)
+            let (access, dialed) = registry.as_ref().map(|it| it.1.clone()).unzip();
+            ottla_proxy::serve_with_address(attach(address)?, access, dialed, node.apis.avro_json)
                 .map_err(|why| failed("HTTP API", why))
         });
         Ok((registry, proxy.transpose()?))
@@ -126,7 +129,7 @@ impl Backend<'_> {
         Ok(store)
     }
 
-    fn console(&self, registry: Option<RegistryAccess>) -> Result<Option<Server>, Error> {
+    fn console(&self, registry: Option<OwnRegistry>) -> Result<Option<Server>, Error> {
         let node = &self.node.configuration;
         let Some(settings) = &node.console else {
             return Ok(None);
@@ -134,7 +137,7 @@ impl Backend<'_> {
         let listener = Listener::bind(settings, "console-").map_err(unbound)?;
         let route = ClientRoute::to(self.first, &node.listeners, &node.security, &node.statics);
         let mut target = Target::of_node(&self.cluster()?, &self.bootstrap(self.first), route)?;
-        target.registry = registry;
+        (target.registry, target.registry_address) = registry.unzip();
         let console = listener.serve(target);
         console.map(Some).map_err(|why| failed("console", why))
     }

@@ -74,7 +74,7 @@ impl Schemas {
         }
         settings.timeout = REGISTRY_TIMEOUT;
         Ok(Some(Schemas {
-            registry: Registry::at(settings, target.registry.as_ref().map(|it| it.address))?,
+            registry: Registry::at(settings, target.registry_address)?,
             calls: Arc::new(Semaphore::new(REGISTRY_CALLS)),
             listing: RefCell::default(),
         }))

@@ -1,5 +1,7 @@
 //! The cluster that a console shows, and the connection that a login opens to it.
 
+use std::net::SocketAddr;
+
 use ottla_client::Error;
 use ottla_operations::connection::Connection;
 use ottla_settings::local_node::LocalNode;
@@ -18,6 +20,8 @@ pub struct Target {
     pub cluster_id: Option<String>,
     /// The Schema Registry, if there is one.
     pub registry: Option<RegistryAccess>,
+    /// The address to dial instead of the host in its URL, which may exist only outside.
+    pub registry_address: Option<SocketAddr>,
     /// Set if the console runs in a node that enforces ACLs.
     pub hosts: Option<HostCheck>,
 }
@@ -43,6 +47,7 @@ impl Target {
             read_only: false,
             cluster_id: None,
             registry: None,
+            registry_address: None,
             hosts: None,
         }
     }

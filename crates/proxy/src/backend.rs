@@ -1,5 +1,6 @@
 //! The state that all requests share, and the lookups that most routes start with.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ const TOPIC_BYTES: usize = 249;
 
 pub struct Backend {
     registry: Option<RegistryAccess>,
+    registry_address: Option<SocketAddr>,
     /// Whether the broker creates a missing topic for a producer.
     pub creates_topics: bool,
     pub avro: Rc<AvroInput>,
@@ -34,9 +36,15 @@ pub struct Clients {
 }
 
 impl Backend {
-    pub fn new(registry: Option<RegistryAccess>, creates_topics: bool, avro: AvroInput) -> Backend {
+    pub fn new(
+        registry: Option<RegistryAccess>,
+        registry_address: Option<SocketAddr>,
+        creates_topics: bool,
+        avro: AvroInput,
+    ) -> Backend {
         Backend {
             registry,
+            registry_address,
             creates_topics,
             avro: avro.into(),
             streams: Arc::new(Semaphore::new(limits::STREAMS)),
@@ -45,7 +53,7 @@ impl Backend {
 
     pub fn clients(&self, caller: &Caller) -> Rc<Clients> {
         caller.state(|| Clients {
-            schemas: Schemas::new(self.registry.as_ref(), caller),
+            schemas: Schemas::new(self.registry.as_ref(), self.registry_address, caller),
             producers: Producers::default(),
             timestamps: Timestamps::default(),
         })

@@ -44,10 +44,26 @@ pub fn serve(
     registry: Option<RegistryAccess>,
     avro_json: bool,
 ) -> std::io::Result<Server> {
+    serve_with_address(api, registry, None, avro_json)
+}
+
+/// Like [`serve`]. With an `address`, it dials the registry there instead of at the host in its URL,
+/// which may exist only outside of the container.
+pub fn serve_with_address(
+    api: Api,
+    registry: Option<RegistryAccess>,
+    address: Option<std::net::SocketAddr>,
+    avro_json: bool,
+) -> std::io::Result<Server> {
     let creates_topics = api.creates_topics();
     api.serve(move |context| {
         let avro = AvroInput::new(avro_json, context.log.clone());
-        Routes(Backend::new(registry.clone(), creates_topics, avro))
+        Routes(Backend::new(
+            registry.clone(),
+            address,
+            creates_topics,
+            avro,
+        ))
     })
 }
 

@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -32,9 +33,13 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    pub fn new(access: Option<&RegistryAccess>, caller: &Caller) -> Schemas {
+    pub fn new(
+        access: Option<&RegistryAccess>,
+        address: Option<SocketAddr>,
+        caller: &Caller,
+    ) -> Schemas {
         Schemas {
-            registry: access.map(|it| connect(it, caller)),
+            registry: access.map(|it| connect(it, address, caller)),
             writers: RefCell::default(),
         }
     }
@@ -71,7 +76,11 @@ impl Schemas {
     }
 }
 
-fn connect(access: &RegistryAccess, caller: &Caller) -> Result<Registry, Error> {
+fn connect(
+    access: &RegistryAccess,
+    address: Option<SocketAddr>,
+    caller: &Caller,
+) -> Result<Registry, Error> {
     let mut settings = Settings::new(&access.url);
     settings.keys = access.keys.clone();
     settings.timeout = CALL_TIMEOUT;
@@ -84,5 +93,5 @@ fn connect(access: &RegistryAccess, caller: &Caller) -> Result<Registry, Error> 
             },
         })
     });
-    Registry::at(settings, Some(access.address))
+    Registry::at(settings, address)
 }

@@ -1,7 +1,6 @@
 //! How the console and the HTTP API reach their node's Schema Registry.
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use ottla_client::ClientKeys;
 
@@ -10,8 +9,6 @@ use ottla_client::ClientKeys;
 pub struct RegistryAccess {
     /// The registry's URL.
     pub url: String,
-    /// The address to dial. With HTTPS, the URL may have a host that exists only outside.
-    pub address: SocketAddr,
     /// The keys that verify its certificate.
     pub keys: Option<ClientKeys>,
 }

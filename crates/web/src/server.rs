@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -139,7 +139,11 @@ impl Server {
     pub fn local_address(&self) -> SocketAddr {
         let host = match self.bound.ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            // An IPv6 socket is dual-stack where the system allows it, and `::1` may be disabled.
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
+                Ok(_) => Ipv6Addr::LOCALHOST.into(),
+                Err(_) => Ipv4Addr::LOCALHOST.into(),
+            },
             host => host,
         };
         SocketAddr::new(host, self.bound.port())
