@@ -209,6 +209,8 @@ fn explicit_keystore_keeps_bitnamis_truststore_and_client_authentication() {
     let layout = Layout::new(container.root.path().to_owned(), &container.mounts);
     let variables = [
         ("KAFKA_CFG_LISTENERS", "SSL://:9093"),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS", "SSL://kafka:9093"),
+        ("KAFKA_CFG_INTER_BROKER_LISTENER_NAME", "SSL"),
         ("KAFKA_CFG_SSL_KEYSTORE_LOCATION", "/own.p12"),
     ];
     let variables = variables.map(|it| (it.0.to_owned(), it.1.to_owned()));
