@@ -462,6 +462,30 @@ def test_a_node_from_a_backup_serves_its_records_and_continues_after_the_store(s
     assert consume(single.address) == [value(it) for it in range(30)]
 
 
+def test_a_transactional_producer_continues_after_a_backup_is_restored(single: Ottla) -> None:
+    def commit(number: int) -> None:
+        producer = Producer({"bootstrap.servers": single.address, "transactional.id": "x", "log_level": 0})
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        producer.produce("t", value(number), partition=0)
+        producer.commit_transaction(30)
+
+    commit(0)
+    await_remote(single, 2)
+    single.stop()
+    backup = shutil.copytree(single.data, single.data.with_name("backup"))
+    single.start()
+    commit(1)
+    commit(2)
+    await_remote(single, 6)
+    single.stop()
+    shutil.rmtree(single.data)
+    backup.rename(single.data)
+    single.start()
+    commit(3)
+    assert consume(single.address) == [value(it) for it in range(4)]
+
+
 def test_the_only_replica_continues_after_the_store_if_its_directory_is_lost(single: Ottla) -> None:
     produce(single.address, range(10))
     await_remote(single, 10)

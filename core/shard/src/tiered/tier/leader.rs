@@ -82,7 +82,11 @@ impl Tier {
             // The claim has left the manifest as it was, in order to adopt it.
             let end = manifest.end();
             self.show(manifest, v);
-            self.read_producers(Purpose::Restart(end), v);
+            match is_from_backup(v) {
+                // The coordinators went back too, so later epochs would fence their producers.
+                true => self.on_producers(Bytes::new(), Purpose::Restart(end), v),
+                false => self.read_producers(Purpose::Restart(end), v),
+            }
             return Ok(());
         }
         if !is_shared {
@@ -313,4 +317,13 @@ fn stable_end(v: &Visit<'_>) -> Offset {
         .expect("a visited partition has a log");
     plant!(v.log().switch(), "tiered-open-transaction-uploaded" => return replica.high_watermark());
     replica.last_stable_offset()
+}
+
+/// Whether a log that is behind its manifest comes from a backup, because nothing else explains it.
+fn is_from_backup(v: &Visit<'_>) -> bool {
+    let log = v.log();
+    let has_records = log.start_offset() < log.assigned();
+    let last_epoch = log.epoch_at(log.assigned().plus(-1));
+    let is_clean = v.partition.metadata.unclean_epoch <= last_epoch;
+    has_records && is_clean || v.config.min_leader_epoch.is_some()
 }
