@@ -137,7 +137,11 @@ pub(crate) fn run(arguments: &Restore, cx: &Context) -> Result {
     }
     run.check_losses(&mut plans)?;
     if arguments.dry_run {
-        print(&plans, "The store has no topics to restore.", cx)?;
+        let if_empty = match has_topics {
+            true => "No topic can be restored as it is.",
+            false => "The store has no topics.",
+        };
+        print(&plans, if_empty, cx)?;
         return run.failures.finish();
     }
     if !has_topics {
@@ -161,7 +165,9 @@ impl Run<'_> {
         }
         match choice {
             Choice::One(topic, note) => {
-                note.into_iter().for_each(|it| self.cx.out.note(it));
+                if let (Some(note), None) = (note, &self.arguments.source) {
+                    self.cx.out.note(note);
+                }
                 Ok(Some(self.new_plan(topic)))
             }
             Choice::Rejected(error) => Err(error),
@@ -207,7 +213,7 @@ impl Run<'_> {
                     let why = format!("topic {name} exists, but was not restored from the store");
                     Err(Error::failed(why).hint(remedy))
                 }
-                Choice::One(other, _) => {
+                Choice::One(other, _) if self.arguments.source.is_some() => {
                     let why = format!(
                         "topic {name} exists, but was not restored from {}",
                         other.dir

@@ -64,6 +64,13 @@ fn choose_one<'a>(
     let (superseded, current): (Vec<&Stored>, Vec<&Stored>) = live
         .iter()
         .partition(|it| successors.contains_key(&*it.dir));
+    // Another copy may have superseded the source that went on after this one's restore.
+    let is_fork = |topic: &Stored| {
+        let source = superseded
+            .iter()
+            .find(|it| Some(&*it.dir) == topic.source());
+        source.is_some_and(|it| successors[&*it.dir].dir != topic.dir)
+    };
     match (&current[..], superseded.first()) {
         ([], None) => Choice::Absent,
         ([], Some(original)) => Choice::Deleted(format!(
@@ -72,7 +79,7 @@ fn choose_one<'a>(
             successors[&*original.dir].cluster(),
             original.cluster()
         )),
-        ([topic], _) => {
+        ([topic], _) if !is_fork(topic) => {
             let note = topic.source().map(|source| {
                 format!(
                     "Topic {name} comes from cluster {}, which had restored it. If that was a \
@@ -140,7 +147,10 @@ fn successors<'a>(
             && (is_named || source.cluster() != copy.cluster());
         let has_partitions = |index| copy.is_deleted() || copy.manifests.contains_key(index);
         if !is_fork && !is_retry && source.manifests.keys().all(has_partitions) {
-            successors.insert(&*source.dir, copy);
+            let successor = successors.entry(&*source.dir).or_insert(copy);
+            if copy.is_live() {
+                *successor = copy;
+            }
         }
     }
     successors
@@ -195,6 +205,10 @@ mod tests {
         assert_eq!(chosen(&lost, "t", "b"), "a/1");
         let drill = [topic("a/1", "t", None, 300, 10), copy()];
         assert_eq!(chosen(&drill, "t", "c"), "a/1");
+        let recovery = deleted(topic("c/1", "t", Some("a/1"), 300, 40));
+        let old_drill = topic("b/1", "t", Some("a/1"), 100, 20);
+        let both = [topic("a/1", "t", None, 300, 30), old_drill, recovery];
+        assert_eq!(chosen(&both, "t", "d"), "rejected");
         let new = topic("b/2", "t", None, 7, 30);
         let recreated = [topic("a/1", "t", None, 100, 10), copy(), new];
         assert_eq!(chosen(&recreated, "t", "c"), "b/2");
