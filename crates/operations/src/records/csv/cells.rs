@@ -77,6 +77,11 @@ impl<'a> Number<'a> {
     }
 }
 
+fn is_grouped(text: &str) -> bool {
+    let is_numeric = |it: char| it.is_ascii_digit() || matches!(it, '.' | ',');
+    text.contains('.') && text.contains(',') && text.trim_start_matches('-').chars().all(is_numeric)
+}
+
 fn boolean(text: &str) -> Option<&'static str> {
     let mut words = ["true", "false"].into_iter();
     words.find(|it| it.eq_ignore_ascii_case(text))
@@ -90,6 +95,8 @@ type Example = Option<(usize, String)>;
 pub struct Survey {
     values: usize,
     numbers: usize,
+    /// The cells such as `1,234.50`, which are numbers with thousands separators.
+    grouped: usize,
     booleans: usize,
     has_identifier: bool,
     first_text: Example,
@@ -113,6 +120,7 @@ impl Survey {
         }
         self.values += 1;
         let Some(number) = Number::parse(text) else {
+            self.grouped += usize::from(is_grouped(text));
             self.booleans += usize::from(boolean(text).is_some());
             self.first_text.get_or_insert_with(|| (line, quoted(text)));
             return;
@@ -128,6 +136,10 @@ impl Survey {
         marks.is_decimal |= !number.may_be_grouped();
     }
 
+    fn is_mostly_numeric(&self) -> bool {
+        self.values < 2 * (self.numbers + self.grouped)
+    }
+
     /// Gives the field the type that all cells have. If most of them look like numbers and stay
     /// text, it returns the reason.
     pub fn infer(&self, decimal_mark: Option<char>, field: &mut Field) -> Option<String> {
@@ -141,7 +153,7 @@ impl Survey {
         field.takes_number = is_numeric;
         field.takes_boolean = self.booleans == self.values;
         field.takes_string = !field.takes_number && !field.takes_boolean;
-        if self.has_identifier || self.numbers * 2 <= self.values {
+        if self.has_identifier || !self.is_mostly_numeric() {
             return None;
         }
         if let Some((line, text)) = &self.first_text {
@@ -170,7 +182,7 @@ const SET_MARK: &str = "if that has decimals, set --decimal-mark";
 /// The decimal mark of a file, if it shows one, and whether that also settles a number such as
 /// `1.234`. Where people write decimal commas, spreadsheets rarely delimit with commas.
 pub fn decimal_mark(columns: &[Survey], delimiter: u8) -> (Option<char>, bool) {
-    let numeric = || columns.iter().filter(|it| it.numbers * 2 > it.values);
+    let numeric = || columns.iter().filter(|it| it.is_mostly_numeric());
     let has_points = numeric().any(|it| it.points.is_decimal);
     let has_commas = numeric().any(|it| it.commas.is_decimal);
     match (has_points, has_commas) {
