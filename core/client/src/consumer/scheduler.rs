@@ -547,7 +547,7 @@ impl Scheduler {
         for share in self.shares.values_mut() {
             let first = share.ids.first().copied();
             share.has_slow_key = first.is_some() && first <= share.window_end;
-            share.window_end = share.ids.iter().take(window).last().copied();
+            share.window_end = share.ids.iter().take(window).next_back().copied();
             if share.has_slow_key {
                 cx.notify();
             }
