@@ -271,6 +271,12 @@ impl Transport for Broker {
         !self.is_cluster()
     }
 
+    fn has_stable_leaders(&self) -> bool {
+        // After a restart, the leader of a tiered partition first reads its manifest.
+        let statics = &self.members[0].configuration.statics;
+        self.is_single_node() && !statics.is("remote.log.storage.system.enable")
+    }
+
     fn round_robin(&self) -> &AtomicU32 {
         &self.round_robin
     }

@@ -80,6 +80,11 @@ pub(crate) trait Transport: Sync {
     /// Whether there is only one node, so that leaders never move.
     fn is_single_node(&self) -> bool;
 
+    /// Whether a partition's leader always serves it, so that an error of a leader change is final.
+    fn has_stable_leaders(&self) -> bool {
+        self.is_single_node()
+    }
+
     /// The counter that picks the partition for a record without a key.
     fn round_robin(&self) -> &AtomicU32;
 }
@@ -119,7 +124,7 @@ pub(crate) fn retry_on_leader_change<T>(
     transport: &dyn Transport,
     mut attempt: impl FnMut() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    if transport.is_single_node() {
+    if transport.has_stable_leaders() {
         return attempt();
     }
     retry_until("the leader", BACKOFF, || match attempt() {
