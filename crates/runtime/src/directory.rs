@@ -63,7 +63,9 @@ impl Claim {
         }
         create(&path).map_err(failed)?;
         // A volume may be writable for everyone, while the data in it belongs to another user.
-        if let Err(error) = permissions::check_writable(&path.join(METADATA_DIR))
+        let metadata = path.join(METADATA_DIR);
+        if permissions::is_foreign(&metadata)
+            && let Err(error) = permissions::check_writable(&metadata)
             && error.kind() == ErrorKind::PermissionDenied
         {
             return Err(failed(error));

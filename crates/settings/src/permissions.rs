@@ -13,6 +13,12 @@ pub fn check_writable(path: &Path) -> io::Result<()> {
     Ok(access(path, Access::WRITE_OK)?)
 }
 
+/// Whether a path exists, and belongs to another user.
+pub fn is_foreign(path: &Path) -> bool {
+    path.metadata()
+        .is_ok_and(|it| it.uid() != geteuid().as_raw())
+}
+
 /// This process's `USER:GROUP`, as `chown` takes it.
 pub fn own_ids() -> String {
     format!("{}:{}", geteuid().as_raw(), getegid().as_raw())
