@@ -79,14 +79,7 @@ impl QueryEvaluator<'_> {
         let partition = self.partition;
         let source = source_for(partition, read);
         validate_reader(partition, replica, source, read.current_leader_epoch)?;
-        let is_elected = partition.metadata.leader == partition.node;
-        if is_elected
-            && !matches!(read.isolation, Isolation::Replica(_))
-            && partition.awaits_manifest()
-        {
-            // Its log may be about to grow, and a consumer must not see it end too early.
-            return Err(ErrorCode::NotLeaderOrFollower.into());
-        }
+        require_compared_with_store(partition, read)?;
         let log = replica.log();
         let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
@@ -420,6 +413,17 @@ fn source_for(partition: &Partition, read: &Read) -> Source {
     match is_probe(read) || is_by_leader && read.current_leader_epoch == metadata.leader_epoch {
         true => Source::Nearest(None),
         false => read.source,
+    }
+}
+
+/// Rejects a consumer while the leader waits for its manifest. Its log may be about to grow, and
+/// the consumer must not see it end too early.
+fn require_compared_with_store(partition: &Partition, read: &Read) -> Result<(), ErrorCode> {
+    let is_consumer = !matches!(read.isolation, Isolation::Replica(_));
+    let is_elected = partition.metadata.leader == partition.node;
+    match is_consumer && is_elected && partition.awaits_manifest() {
+        true => Err(ErrorCode::NotLeaderOrFollower),
+        false => Ok(()),
     }
 }
 
