@@ -17,4 +17,4 @@ def bill(record: ottla.ConsumerRecord) -> None:
 
 with ottla.Consumer(sys.argv[1], group="billing", topics=["orders"]) as consumer:
     signal.signal(signal.SIGTERM, lambda *_: consumer.stop())
-    consumer.process(bill, concurrency=32, retries=3, dead_letter="orders.dead")
+    consumer.process(bill, concurrency=32, retries=3, timeout=30, dead_letter="orders.dead")
