@@ -109,6 +109,7 @@ def seen():
 def promised():
     """The cells of the committed table."""
     rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in TABLE.read_text().splitlines() if line.startswith("|")]
+    rows = rows[[row[0] for row in rows].index("API"):]
     names = [re.sub(r"( [^ ]*\d\S*)+$", "", name) for name in rows[0][1:]]
     return {(client, row[0], version) for row in rows[2:] for client, said in zip(names, row[1:]) for version in numbers(said)}
 
