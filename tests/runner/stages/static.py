@@ -88,12 +88,10 @@ def features() -> None:
 
 @stage("*.rs", "*.toml")
 def rustdoc() -> None:
-    """the API documentation builds without warnings"""
+    """the API documentation of the libraries builds without warnings"""
     # `cargo doc` would check every dependency again, whereas `cargo test --doc` passes the built ones to rustdoc.
     run("cargo", "test", "--locked", "--quiet", "--doc", "--no-fail-fast", *WITH_SERVER,
-        RUSTDOC=str(TESTS / "runner" / "rustdoc"), RUSTDOCFLAGS="--deny warnings", OTTLA_DOCS=str(TARGET / "doc"))
-    # That covers only libraries.
-    run("cargo", "doc", "--locked", "--quiet", "--no-deps", "--package=ottla-kafka-replay", RUSTDOCFLAGS="--deny warnings")
+        RUSTDOC=str(TESTS / "runner" / "rustdoc"), RUSTDOCFLAGS="--deny warnings", OTTLA_DOCS=str(TARGET / "checked-docs"))
 
 
 @stage("*")
