@@ -51,6 +51,8 @@ impl Worker {
         for name in ottla_cli::VARIABLES {
             command.env_remove(name);
         }
+        // The caches of its state are deleted with the demo.
+        command.env("XDG_CACHE_HOME", directory);
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         command.stderr(File::create(&log)?).process_group(0);
         drop(port);

@@ -1,5 +1,7 @@
 //! A compiled continuous query.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
@@ -13,7 +15,7 @@ use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
 use crate::options::Options;
 use crate::output::{Checkpoint, Output, Status};
-use crate::store::{HEADER, PARTITION, Size, Slab, Writer};
+use crate::store::{Cache, FIRST_SLAB, HEADER, PARTITION, Size, Slab, Store, Writer};
 
 /// The version of the state's format.
 const VERSION: u8 = 1;
@@ -24,11 +26,14 @@ const PRODUCED_BYTES: usize = 8 << 20;
 
 /// A push query or a persistent query. The caller drives it in this order:
 ///
-/// 1. `compile`, then `restore` for each record of the state topic.
+/// 1. `compile`, optionally `attach` a store, then `restore` each record of the state topic.
 /// 2. `add_partition` for each partition of each source, and seek to its `offset`.
 /// 3. Repeatedly: fetch the partitions that it `wants`; `push` their records; `set_progress`; call
 ///    `step` until it returns `None`. Call `step` without new records too, because time passes.
 /// 4. Every 100 ms, `checkpoint`. Commit it in one transaction with the output of the steps.
+///
+/// With a store, also `checkpoint` when the memory `is_full`, and `save` after a commit or a
+/// restored record when it `must_save`.
 pub struct Dataflow {
     merge: Merge,
     operators: Operators,
@@ -39,7 +44,23 @@ pub struct Dataflow {
     remaining: Option<u64>,
     step_rows: usize,
     is_started: bool,
+    /// Whether an operator may have work left, which precedes further input.
+    is_unfinished: bool,
+    usage: Usage,
+    cache: Option<Cache>,
+    /// The memory that the state may use at the moment.
+    memory_limit: usize,
+    /// Whether the memory was full before the last checkpoint.
+    was_full: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    /// The entire state.
     size: Size,
+    memory_bytes: usize,
+    /// The part of the memory that the next checkpoint writes.
+    changed_bytes: usize,
 }
 
 impl Dataflow {
@@ -64,7 +85,11 @@ impl Dataflow {
             remaining: plan.limit,
             step_rows: 64,
             is_started: false,
-            size: Size::default(),
+            is_unfinished: true,
+            usage: Usage::default(),
+            cache: None,
+            memory_limit: options.limits.state_bytes,
+            was_full: false,
         })
     }
 
@@ -84,19 +109,110 @@ impl Dataflow {
         &self.fingerprint
     }
 
+    /// Whether the query has an operator with state.
+    pub fn is_stateful(&mut self) -> bool {
+        !self.operators.slabs().is_empty()
+    }
+
+    /// Lets the state exceed memory. If the store has been saved to, the dataflow starts from that
+    /// state and returns its stamp, and the caller restores only the later records.
+    pub fn attach(&mut self, store: Arc<dyn Store>) -> Result<Option<Vec<u8>>> {
+        assert!(!self.is_started && self.cache.is_none());
+        let (mut cache, stamp) = Cache::open(store, &self.layout, self.operators.slabs())?;
+        cache.read_records(&mut |key, value| self.restore_record(key, Some(value)))?;
+        let slabs = self.operators.slabs();
+        if slabs.iter().map(|it| it.size().bytes).sum::<usize>() <= self.memory_limit / 4 * 3 {
+            self.load_all(&cache)?;
+        } else {
+            cache.reserve(self.memory_limit)?;
+        }
+        self.cache = Some(cache);
+        self.measure().map(|()| stamp)
+    }
+
+    /// A state that is entirely in memory never reads its store.
+    fn load_all(&mut self, cache: &Cache) -> Result<()> {
+        let mut layouts = Vec::new();
+        for slab in self.operators.slabs() {
+            slab.forget_spilled();
+            layouts.push((slab.prefix, slab.layout()));
+        }
+        for (prefix, layout) in layouts {
+            let mut restore = |key: &[u8], value: &[u8]| self.restore_record(key, Some(value));
+            cache.read_entries(prefix, layout, &mut restore)?;
+        }
+        self.operators
+            .slabs()
+            .into_iter()
+            .for_each(Slab::mark_saved);
+        Ok(())
+    }
+
+    /// Sets the memory that a state with a store should stay within, up to `Limits::state_bytes`.
+    pub fn set_memory_limit(&mut self, bytes: usize) {
+        self.memory_limit = bytes.min(self.options.limits.state_bytes);
+    }
+
+    /// The memory for entries, if there is a store.
+    fn entry_limit(&self) -> Option<usize> {
+        let reserved = self.cache.as_ref()?.reserved_bytes();
+        Some(self.memory_limit.saturating_sub(reserved))
+    }
+
+    /// Whether the next step must wait for a checkpoint, because only committed state can leave
+    /// memory. A checkpoint copies each changed entry, and may emit a row for it.
+    pub fn is_full(&self) -> bool {
+        let needed = self.usage.memory_bytes + 2 * self.usage.changed_bytes;
+        self.entry_limit().is_some_and(|it| it <= needed)
+    }
+
+    /// Whether the next step or record must wait for `save`, which then frees the memory.
+    pub fn must_save(&self) -> bool {
+        let is_crowded = |limit: usize| limit / 4 * 3 <= self.usage.memory_bytes;
+        (self.was_full || self.is_full()) && self.entry_limit().is_some_and(is_crowded)
+    }
+
+    /// Writes the state to the store, with a stamp that says which records it includes. Call it
+    /// only during the restoration, or when the last checkpoint is committed and no step has
+    /// followed. After an error the dataflow can continue without saves, unless it `must_save`.
+    pub fn save(&mut self, stamp: &[u8]) -> Result<()> {
+        let evicts = self.must_save();
+        let cache = self.cache.as_mut().expect("a store is attached");
+        if !evicts {
+            cache.save(self.operators.slabs(), stamp)?;
+            return self.measure();
+        }
+        self.was_full = false;
+        // The save needs the memory of the indexes.
+        self.operators.evict();
+        cache.reserve(self.memory_limit)?;
+        cache.save(self.operators.slabs(), stamp)?;
+        cache.evict(self.operators.slabs())?;
+        self.measure()
+    }
+
     /// Applies a record of the state topic for which `StateEntry::is_key` is true. Records must
     /// arrive in log order, compacted or not, and before the first `step`.
     pub fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         assert!(!self.is_started, "the restoration precedes the first step");
-        let restored = match key.split_first().ok_or_else(Error::corrupt)? {
+        self.restore_record(key, value)?;
+        if let Some(cache) = &mut self.cache
+            && key[0] < FIRST_SLAB
+        {
+            cache.on_record(key, value);
+        }
+        self.measure()
+    }
+
+    fn restore_record(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        match key.split_first().ok_or_else(Error::corrupt)? {
             (&HEADER, _) => self.restore_header(value.unwrap_or_default()),
             (&PARTITION, key) => self
                 .merge
                 .restore_partition(key, value)
                 .ok_or_else(Error::corrupt),
             (&prefix, key) => self.operators.restore(prefix, key, value),
-        };
-        restored.and_then(|()| self.measure())
+        }
     }
 
     fn restore_header(&mut self, value: &[u8]) -> Result<()> {
@@ -157,19 +273,43 @@ impl Dataflow {
             return Ok(None);
         }
         let mut output = Output::default();
+        if self.is_unfinished {
+            let before = self.usage.changed_bytes;
+            let mut merged = self.merge.advance_watermark(i64::MIN)?;
+            // The work that is left belongs to the tick that moved the watermark.
+            merged.watermarks.0[0] = i64::MIN;
+            self.apply(merged, &mut output)?;
+            let has_output = !output.rows.is_empty() || !output.bad_rows.is_empty();
+            if self.is_unfinished || has_output || before != self.usage.changed_bytes {
+                return Ok(Some(output));
+            }
+        }
         let mut has_rows = false;
-        let is_nearly_full = self.options.limits.state_bytes / 4 * 3 < self.size.bytes;
+        // With a store, results do not depend on the memory.
+        let is_nearly_full =
+            self.cache.is_none() && self.options.limits.state_bytes / 4 * 3 < self.usage.size.bytes;
+        let max_watermark = self.operators.max_watermark(&self.budget())?;
+        let max_watermark = max_watermark.max(self.merge.watermark_ms());
         let bad_rows = &mut output.bad_rows;
-        if let Some(merged) = (self.merge).step(now_ms, self.step_rows, is_nearly_full, bad_rows)? {
+        if let Some(merged) = (self.merge).step(
+            now_ms,
+            self.step_rows,
+            max_watermark,
+            is_nearly_full,
+            bad_rows,
+        )? {
             has_rows = merged.rows.iter().any(|it| it.len() > 0);
             self.apply(merged, &mut output)?;
         }
-        let is_progress = has_rows || !output.rows.is_empty() || !output.bad_rows.is_empty();
+        let is_progress = has_rows
+            || self.is_unfinished
+            || !output.rows.is_empty()
+            || !output.bad_rows.is_empty();
         Ok(is_progress.then_some(output))
     }
 
     /// Moves the watermark forward as if all partitions had reached this time. It is for tests,
-    /// where `i64::MAX` closes all windows.
+    /// where `i64::MAX` closes all windows. Call `step` afterwards, to close all slices.
     pub fn advance_watermark(&mut self, watermark_ms: i64) -> Result<Output> {
         self.start();
         let mut output = Output::default();
@@ -182,6 +322,7 @@ impl Dataflow {
     /// tables emit only here.
     pub fn checkpoint(&mut self) -> Result<Checkpoint> {
         self.start();
+        self.was_full = self.is_full();
         let (mut output, mut writer) = (Output::default(), Writer::new(&self.options));
         self.merge.advance_offsets(&mut output.bad_rows);
         self.operators.on_checkpoint(&mut output)?;
@@ -197,10 +338,13 @@ impl Dataflow {
             writer.write(HEADER, &[], Some(&header))?;
         }
         self.measure()?;
-        Ok(Checkpoint {
-            output,
-            entries: writer.finish(),
-        })
+        let entries = writer.finish();
+        if let Some(cache) = &mut self.cache {
+            for entry in entries.iter().rev().take_while(|it| it.key[0] < FIRST_SLAB) {
+                cache.on_record(&entry.key, entry.value.as_deref());
+            }
+        }
+        Ok(Checkpoint { output, entries })
     }
 
     /// Whether the query has returned the rows of its `LIMIT`.
@@ -210,9 +354,11 @@ impl Dataflow {
 
     /// The size of the state, and the watermark.
     pub fn status(&self) -> Status {
+        let reserved = self.cache.as_ref().map_or(0, Cache::reserved_bytes);
         Status {
-            state_bytes: self.size.bytes,
-            state_entries: self.size.entries,
+            state_bytes: self.usage.size.bytes,
+            memory_bytes: self.usage.memory_bytes + reserved,
+            state_entries: self.usage.size.entries,
             watermark_ms: Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN),
             watermark_partition: self.merge.watermark_partition(),
         }
@@ -224,21 +370,34 @@ impl Dataflow {
         }
     }
 
+    /// The bytes that a step should produce.
+    fn step_bytes(&self) -> usize {
+        PRODUCED_BYTES.min(self.memory_limit / 8)
+    }
+
+    fn budget(&self) -> Budget {
+        Budget::new(self.options.limits.state_bytes, self.step_bytes())
+    }
+
     fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<()> {
         let taken: usize = merged.rows.iter().map(|it| it.len()).sum();
-        let limit_bytes = self.options.limits.state_bytes;
-        let mut budget = Budget {
-            used_bytes: 0,
-            limit_bytes,
-        };
+        let before = self.usage.memory_bytes;
+        let mut budget = self.budget();
         self.operators.apply(merged, &mut budget, output)?;
-        if taken > 0 {
-            let fitting = taken * PRODUCED_BYTES.min(limit_bytes / 8) / budget.used_bytes.max(1);
-            self.step_rows = fitting.min(2 * self.step_rows).clamp(1, STEP_ROWS);
-        }
+        self.is_unfinished = budget.is_unfinished;
         self.apply_limit(output);
         self.operators.slabs().into_iter().for_each(Slab::reclaim);
-        self.measure()
+        self.measure()?;
+        if taken > 0 {
+            // Entries leave memory only between steps.
+            let grown = self.usage.memory_bytes.saturating_sub(before);
+            let used = budget
+                .used_bytes
+                .max(if self.cache.is_some() { grown } else { 0 });
+            let fitting = taken * self.step_bytes() / used.max(1);
+            self.step_rows = fitting.min(2 * self.step_rows).clamp(1, STEP_ROWS);
+        }
+        Ok(())
     }
 
     fn apply_limit(&mut self, output: &mut Output) {
@@ -253,12 +412,18 @@ impl Dataflow {
     }
 
     fn measure(&mut self) -> Result<()> {
-        self.size = self.operators.slabs().into_iter().map(|it| it.size()).sum();
+        self.usage = Usage::default();
+        for slab in self.operators.slabs() {
+            self.usage.size = self.usage.size + slab.size();
+            self.usage.memory_bytes += slab.memory_bytes();
+            self.usage.changed_bytes += slab.changed_bytes();
+        }
         let limit = self.options.limits.state_bytes;
-        if limit < self.size.bytes {
+        if self.cache.is_none() && limit < self.usage.size.bytes {
             return Err(Error::Limit(format!(
                 "the state exceeds the query's memory limit of {limit} bytes; raise \
-                 --max-query-memory, or use fewer keys, shorter windows or a shorter GRACE PERIOD"
+                 --max-query-memory, use fewer keys, shorter windows or a shorter GRACE PERIOD, or \
+                 run it as a persistent query on a worker with a --state-dir"
             )));
         }
         Ok(())

@@ -27,3 +27,4 @@ pub use error::{Error, Result};
 pub use input::{Input, PartitionId, Source};
 pub use options::{Limits, Options};
 pub use output::{BadRow, Cause, Checkpoint, Output, Position, StateEntry, Status};
+pub use store::{Put, Store, Visit};

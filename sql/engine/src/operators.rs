@@ -11,7 +11,7 @@ use crate::merge::Merged;
 use crate::output::Output;
 use crate::rows::Change;
 use crate::stateless::{Explode, Filter, Select};
-use crate::store::Slab;
+use crate::store::{Map, Slab};
 use crate::upserts::Upserts;
 
 pub(crate) struct Operators {
@@ -66,7 +66,7 @@ impl Operators {
             }
         }
         match &mut self.last {
-            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, output)?,
+            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, budget, output)?,
             Last::Table(select, upserts) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
@@ -100,10 +100,7 @@ impl Operators {
                 Upserts {
                     shown: Some(shown), ..
                 },
-            ) if shown.slab.prefix == prefix => {
-                shown.restore(key, value);
-                Some(Ok(()))
-            }
+            ) if shown.slab.prefix == prefix => Some(shown.restore(key, value)),
             _ => None,
         };
         let mut joins = self.joins.iter_mut();
@@ -116,6 +113,29 @@ impl Operators {
         self.joins.iter_mut().for_each(Join::start);
         if let Last::Aggregate(aggregate) = &mut self.last {
             aggregate.start();
+        }
+    }
+
+    /// The greatest watermark that closes no more than about a slice in any operator that must
+    /// close its entries in order with its rows.
+    pub(crate) fn max_watermark(&mut self, budget: &Budget) -> Result<i64> {
+        let mut least = match &mut self.last {
+            Last::Aggregate(aggregate) => aggregate.max_watermark(budget)?,
+            _ => i64::MAX,
+        };
+        for join in self.joins.iter_mut().rev() {
+            least = join.max_watermark(least, budget)?;
+        }
+        Ok(least)
+    }
+
+    /// Clears the indexes and timers, because all entries leave memory.
+    pub(crate) fn evict(&mut self) {
+        self.joins.iter_mut().for_each(Join::evict);
+        match &mut self.last {
+            Last::Stream(..) => {}
+            Last::Table(_, upserts) => upserts.shown.iter_mut().for_each(Map::evict),
+            Last::Aggregate(aggregate) => aggregate.evict(),
         }
     }
 

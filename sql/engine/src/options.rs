@@ -12,7 +12,8 @@ pub struct Options {
 /// The limits of one query. An error names the flag of `ottla sql serve` that sets the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// `--max-query-memory`: the memory of the state, in bytes.
+    /// `--max-query-memory`: the memory of the state, in bytes. With a `Store`, the state may be
+    /// larger.
     pub state_bytes: usize,
     /// `--max-state-entry`: the key and value of one state entry, in bytes.
     pub entry_bytes: usize,

@@ -85,17 +85,19 @@ pub struct StateEntry {
 
 impl StateEntry {
     /// Whether a key of the state topic belongs to the dataflow. The caller may store its own
-    /// records under keys that start with an ASCII character or the byte 0xFF.
+    /// records under keys that start with an ASCII character.
     pub fn is_key(key: &[u8]) -> bool {
-        matches!(key, [0x80..=0xfe, ..])
+        matches!(key, [0x80..=0xff, ..])
     }
 }
 
 /// The condition of a dataflow, for `DESCRIBE` and metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// The memory of the state, in bytes.
+    /// The memory that the entire state would take, in bytes.
     pub state_bytes: usize,
+    /// The memory that the state and its store take, in bytes.
+    pub memory_bytes: usize,
     /// The number of groups, windows and rows in the state.
     pub state_entries: usize,
     /// The watermark, once there is one.

@@ -149,6 +149,17 @@ impl Watermarks {
         self.0[self.0.len() - 1]
     }
 
+    /// The last tick. Only it can close more than a slice, because the merge then ends the step.
+    pub(crate) fn last_tick(&self) -> u32 {
+        self.0.len() as u32 - 2
+    }
+
+    /// Undoes the last tick's move, for the operators after one that still has old rows to emit.
+    pub(crate) fn hold(&mut self) {
+        let tick = self.last_tick() as usize;
+        self.0[tick + 1] = self.0[tick];
+    }
+
     /// The tick that moves the watermark to a time, which the step must reach.
     pub(crate) fn tick_reaching(&self, time: i64) -> u32 {
         self.0[1..].partition_point(|it| *it < time) as u32

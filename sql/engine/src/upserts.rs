@@ -60,7 +60,7 @@ impl Upserts {
         for (batch, mut rows) in pending.into_iter().enumerate() {
             for (row, tag) in rows.tags.iter_mut().enumerate() {
                 let key = keys[batch].key(row);
-                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values()) {
+                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values())? {
                     tag.change = Change::Skip;
                 }
             }
@@ -70,14 +70,14 @@ impl Upserts {
     }
 
     /// Records a change, and returns false if it deletes a key that the output does not have.
-    fn is_needed(&mut self, key: Key, exists: bool) -> bool {
+    fn is_needed(&mut self, key: Key, exists: bool) -> Result<bool> {
         let Some(shown) = &mut self.shown else {
-            return true;
+            return Ok(true);
         };
-        let existed = shown.get(key).is_some();
+        let existed = shown.get(key)?.is_some();
         if existed != exists {
-            shown.set(key, exists.then_some(&[1]));
+            shown.set(key, exists.then_some(&[1]))?;
         }
-        existed || exists
+        Ok(existed || exists)
     }
 }

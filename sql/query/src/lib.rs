@@ -37,7 +37,7 @@ pub use error::{Error, ErrorKind, Result};
 pub use event::Event;
 pub use feed::Feed;
 pub use limits::Limits;
-pub use memory::Reservation;
+pub use memory::{PersistentReservation, Reservation};
 pub use resources::Resources;
 pub use service::Service;
 pub use session::{Events, Session};

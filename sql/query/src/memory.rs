@@ -32,69 +32,141 @@ impl Account {
 }
 
 /// The memory of a process.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Memory {
     total: Arc<Account>,
-    /// The part of `total` that persistent queries use. It has the same limit.
-    persistent: Arc<Account>,
     query_limit: usize,
+    /// The number of persistent queries.
+    persistent: Arc<AtomicUsize>,
+    /// The memory of the persistent queries that are restoring. `total` does not count it, so they
+    /// cannot take memory from a running query.
+    restoring: Arc<AtomicUsize>,
 }
 
 impl Memory {
     pub(crate) fn new(query_limit: usize, total_limit: usize) -> Memory {
         Memory {
             total: Arc::new(Account::new(total_limit)),
-            persistent: Arc::new(Account::new(total_limit)),
             query_limit,
+            persistent: Arc::default(),
+            restoring: Arc::default(),
         }
     }
 
     /// The pool of one query.
     pub(crate) fn pool(&self) -> Arc<dyn MemoryPool> {
-        self.pool_within(&self.total)
-    }
-
-    fn pool_within(&self, total: &Arc<Account>) -> Arc<dyn MemoryPool> {
         Arc::new(QueryPool {
             own: Account::new(self.query_limit),
-            total: total.clone(),
+            total: self.total.clone(),
         })
     }
 
     pub(crate) fn reserve(&self) -> Reservation {
-        Reservation {
-            total: MemoryConsumer::new("state").register(&self.pool()),
-            persistent: None,
-        }
+        Reservation(MemoryConsumer::new("state").register(&self.pool()))
     }
 
-    pub(crate) fn reserve_persistent(&self) -> Reservation {
-        let pool = self.pool_within(&self.persistent);
-        Reservation {
-            persistent: Some(MemoryConsumer::new("state").register(&pool)),
-            ..self.reserve()
+    pub(crate) fn reserve_persistent(&self) -> PersistentReservation {
+        self.persistent.fetch_add(1, Relaxed);
+        PersistentReservation {
+            memory: self.clone(),
+            bytes: 0,
+            is_restoring: true,
         }
     }
 }
 
 /// The memory of one query's state. Dropping it releases the memory.
 #[derive(Debug)]
-pub struct Reservation {
-    total: MemoryReservation,
-    persistent: Option<MemoryReservation>,
-}
+pub struct Reservation(MemoryReservation);
 
 impl Reservation {
-    /// Sets the size. If that exceeds a limit, the error names its flag. For a persistent query,
-    /// it is [`ErrorKind::Unavailable`] if interactive statements hold the missing memory.
+    /// Sets the size. If that exceeds a limit, the error names its flag.
     pub fn resize(&self, bytes: usize) -> Result {
-        let Some(persistent) = &self.persistent else {
-            return Ok(self.total.try_resize(bytes)?);
-        };
-        persistent.try_resize(bytes)?;
-        let resized = self.total.try_resize(bytes);
-        resized.map_err(|why| Error::new(ErrorKind::Unavailable, Error::from(why)))
+        Ok(self.0.try_resize(bytes)?)
     }
+}
+
+/// The memory of one run of a persistent query. Dropping it releases the memory.
+#[derive(Debug)]
+pub struct PersistentReservation {
+    memory: Memory,
+    bytes: usize,
+    is_restoring: bool,
+}
+
+impl PersistentReservation {
+    /// Sets the size of a query that cannot spill. Exceeding the limit of all queries is
+    /// [`ErrorKind::Unavailable`], because the others may end or move to another worker.
+    pub fn resize(&mut self, bytes: usize) -> Result {
+        let (own_limit, total_limit) = (self.memory.query_limit, self.memory.total.limit);
+        if own_limit < bytes {
+            return Err(Error::failed(exceeded(Scope::Query, own_limit)));
+        }
+        if self.bytes < bytes && total_limit < self.others().saturating_add(bytes) {
+            let why = exceeded(Scope::Total, total_limit);
+            return Err(Error::new(ErrorKind::Unavailable, why));
+        }
+        self.set(bytes);
+        Ok(())
+    }
+
+    /// The memory that a query that can spill should stay within. Such queries leave an eighth of
+    /// the total free, and give memory up as others need it, down to half of an equal share.
+    pub fn allowance(&self) -> usize {
+        let shared = self.memory.total.limit / 8 * 7;
+        let least = shared / 2 / self.memory.persistent.load(Relaxed);
+        let free = shared.saturating_sub(self.others());
+        free.max(least).min(self.memory.query_limit)
+    }
+
+    /// Sets the size of a query that keeps to its allowance.
+    pub fn set(&mut self, bytes: usize) {
+        let counter = match self.is_restoring {
+            true => &*self.memory.restoring,
+            false => &self.memory.total.used,
+        };
+        // The addition wraps around if the size shrinks.
+        counter.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
+        self.bytes = bytes;
+    }
+
+    /// Ends the restoration.
+    pub fn start(&mut self) {
+        let bytes = self.bytes;
+        self.set(0);
+        self.is_restoring = false;
+        self.set(bytes);
+    }
+
+    /// The memory that takes precedence over this query's growth.
+    fn others(&self) -> usize {
+        let mut used = self.memory.total.used.load(Relaxed);
+        if self.is_restoring {
+            used += self.memory.restoring.load(Relaxed);
+        }
+        used.saturating_sub(self.bytes)
+    }
+}
+
+impl Drop for PersistentReservation {
+    fn drop(&mut self) {
+        self.set(0);
+        self.memory.persistent.fetch_sub(1, Relaxed);
+    }
+}
+
+enum Scope {
+    Query,
+    Total,
+}
+
+fn exceeded(scope: Scope, limit: usize) -> String {
+    let (subject, flag) = match scope {
+        Scope::Query => ("the query needs", "--max-query-memory"),
+        Scope::Total => ("all queries need", "--max-total-memory"),
+    };
+    let limit = units::bytes(limit as u64);
+    format!("{subject} more than {limit} of memory: raise {flag}, or keep fewer rows or groups")
 }
 
 #[derive(Debug)]
@@ -125,18 +197,15 @@ impl MemoryPool for QueryPool {
     }
 
     fn try_grow(&self, _: &MemoryReservation, bytes: usize) -> Result<(), DataFusionError> {
-        let (who, limit, flag) = if !self.own.try_add(bytes) {
-            ("the query needs", self.own.limit, "--max-query-memory")
+        let why = if !self.own.try_add(bytes) {
+            exceeded(Scope::Query, self.own.limit)
         } else if !self.total.try_add(bytes) {
             self.own.used.fetch_sub(bytes, Relaxed);
-            ("all queries need", self.total.limit, "--max-total-memory")
+            exceeded(Scope::Total, self.total.limit)
         } else {
             return Ok(());
         };
-        let limit = units::bytes(limit as u64);
-        Err(DataFusionError::ResourcesExhausted(format!(
-            "{who} more than {limit} of memory: raise {flag}, or keep fewer rows or groups"
-        )))
+        Err(DataFusionError::ResourcesExhausted(why))
     }
 
     fn reserved(&self) -> usize {
@@ -162,5 +231,37 @@ mod tests {
         assert!(message(&second, 51).contains("--max-total-memory"));
         drop(first);
         second.resize(100).unwrap();
+    }
+
+    #[test]
+    fn restoring_query_waits_for_memory_and_takes_none_from_a_running_one() {
+        let memory = Memory::new(100, 150);
+        let [mut running, mut restoring] = [(); 2].map(|()| memory.reserve_persistent());
+        running.start();
+        running.resize(60).unwrap();
+        restoring.resize(90).unwrap();
+        running.resize(100).unwrap();
+        assert_eq!(
+            restoring.resize(91).unwrap_err().kind,
+            ErrorKind::Unavailable
+        );
+        assert_eq!(running.resize(101).unwrap_err().kind, ErrorKind::Failed);
+        drop(running);
+        restoring.resize(100).unwrap();
+    }
+
+    #[test]
+    fn queries_that_can_spill_make_room_for_one_another() {
+        let memory = Memory::new(1000, 800);
+        let mut first = memory.reserve_persistent();
+        first.start();
+        first.set(first.allowance());
+        let mut second = memory.reserve_persistent();
+        second.start();
+        second.set(second.allowance());
+        assert_eq!((first.allowance(), second.allowance()), (525, 175));
+        memory.reserve().resize(1).unwrap_err();
+        first.set(first.allowance());
+        memory.reserve().resize(100).unwrap();
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use crate::error::Result;
 use crate::index::Indexes;
 use crate::limits::Limits;
-use crate::memory::{Memory, Reservation};
+use crate::memory::{Memory, PersistentReservation, Reservation};
 
 /// The memory pool, the count of push queries and the indexes of tables. Clones share them.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ impl Resources {
     }
 
     /// An empty reservation for the state of a persistent query.
-    pub fn reserve_persistent(&self) -> Reservation {
+    pub fn reserve_persistent(&self) -> PersistentReservation {
         self.0.memory.reserve_persistent()
     }
 

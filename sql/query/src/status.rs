@@ -64,7 +64,7 @@ pub struct QueryStatus {
     pub worker: Option<String>,
     /// The offsets of the input that it has not processed.
     pub lag: Option<u64>,
-    /// The memory of its state.
+    /// The size of its state, in memory or not.
     pub state_bytes: Option<u64>,
     /// The number of its bad records.
     pub errors: Option<u64>,

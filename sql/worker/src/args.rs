@@ -9,6 +9,9 @@ use ottla_settings::address::Address;
 use ottla_sql_query::Limits;
 use ottla_web::{OAUTH, PASSWORD_MECHANISMS};
 
+use crate::disk::StateDirectory;
+use crate::log;
+
 /// The flags of `ottla-sql serve`, besides the connection flags and `--service`.
 #[derive(Clone, clap::Args)]
 #[command(about = None, long_about = None)]
@@ -39,6 +42,15 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = interval)]
     pub(crate) commit_interval: Duration,
 
+    /// The directory for state beyond memory and for quick restarts [default: ottla/sql-state in
+    /// $XDG_CACHE_HOME or ~/.cache]
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+
+    /// Write no local files, so that each query's state must fit in memory
+    #[arg(long, conflicts_with = "state_dir")]
+    in_memory: bool,
+
     #[command(flatten)]
     pub(crate) limits: Limits,
 
@@ -47,6 +59,24 @@ pub struct Args {
 }
 
 impl Args {
+    /// Only a directory that the operator has named must be writable.
+    pub(crate) fn state_directory(&self) -> Result<Option<StateDirectory>, String> {
+        if self.in_memory {
+            return Ok(None);
+        }
+        if let Some(path) = &self.state_dir {
+            let opened = StateDirectory::open(path).map(Some);
+            return opened.map_err(|why| format!("{why}: choose another --state-dir"));
+        }
+        let opened = StateDirectory::default_path().and_then(|it| StateDirectory::open(&it));
+        if let Err(why) = &opened {
+            log::warn(format_args!(
+                "{why}, so each query's state must fit in memory: set --state-dir or --in-memory"
+            ));
+        }
+        Ok(opened.ok())
+    }
+
     /// A transaction stays open for an interval, and would time out again after each recovery.
     pub(crate) fn check_timeout(&self, connection: &Connection) -> Result<(), String> {
         let timeout_ms = connection.get("transaction.timeout.ms");

@@ -5,11 +5,13 @@
 //! |---|---|
 //! | Choosing the queries to run | `supervisor`, `group`, `topics` |
 //! | Running one query: recovery and transactions | `query` |
+//! | The local caches of state | `disk` |
 //! | Status | `reports`, `publisher` |
 //! | Statements, metrics and health checks | `http` |
 
 mod args;
 mod backoff;
+mod disk;
 mod failure;
 mod group;
 mod http;
@@ -47,6 +49,7 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
     resolved.check_writable()?;
     args.check_timeout(&resolved.connection)
         .map_err(Error::usage)?;
+    let state_directory = args.state_directory().map_err(Error::usage)?;
     let endpoint = http::Endpoint::bind(&args, &resolved.connection)?;
     let connection = cx.connection()?;
     let cluster = Cluster::new(connection.clone(), resolved.registry()?, service);
@@ -57,6 +60,7 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
         name: args.name.unwrap_or_else(default_name),
         cluster: cluster.map_err(Error::failed)?,
         resources: Resources::new(args.limits),
+        state_directory,
         targets,
         commit_interval: args.commit_interval,
         session_timeout_ms: session_timeout_ms.unwrap_or(SESSION_TIMEOUT_MS).to_owned(),

@@ -17,6 +17,8 @@ pub(crate) struct Report {
     pub lag: Option<u64>,
     pub state_bytes: Option<u64>,
     pub state_entries: Option<u64>,
+    pub state_memory_bytes: Option<u64>,
+    pub state_disk_bytes: Option<u64>,
     pub watermark_ms: Option<i64>,
     pub watermark_partition: Option<String>,
     /// The committed bad records since the query was created.
@@ -27,6 +29,7 @@ pub(crate) struct Report {
     pub commits: u64,
     pub recoveries: u64,
     pub restore_time: Option<Duration>,
+    pub restore_records: Option<u64>,
 }
 
 impl Report {
@@ -47,6 +50,7 @@ impl Report {
     pub fn interrupt(&mut self, state: QueryState, problem: String) {
         (self.state, self.problem) = (state, Some(problem));
         (self.lag, self.state_bytes, self.state_entries) = (None, None, None);
+        self.state_memory_bytes = None;
     }
 }
 

@@ -41,6 +41,7 @@ pub(crate) struct Supervisor<'a> {
     /// By the query's id. A query that has failed stays here.
     threads: BTreeMap<String, QueryThread>,
     topics_checked: Instant,
+    caches_swept: Instant,
     /// For the id of each dropped query, the time of its cleanup, or `None` once that is done.
     cleanups: BTreeMap<String, Option<Instant>>,
 }
@@ -56,6 +57,7 @@ impl<'a> Supervisor<'a> {
             assigned: BTreeSet::new(),
             threads: BTreeMap::new(),
             topics_checked: Instant::now(),
+            caches_swept: Instant::now(),
             cleanups: BTreeMap::new(),
         }
     }
@@ -165,6 +167,9 @@ impl<'a> Supervisor<'a> {
         let (now, all) = (Instant::now(), self.cleanups.iter());
         let due = all.filter(|(_, at)| at.is_some_and(|it| it <= now));
         let due: BTreeSet<String> = due.map(|(id, _)| id.clone()).collect();
+        if !due.is_empty() || UPKEEP_INTERVAL <= self.caches_swept.elapsed() {
+            self.sweep_caches();
+        }
         if due.is_empty() {
             return;
         }
@@ -176,6 +181,15 @@ impl<'a> Supervisor<'a> {
             next = Some(Instant::now() + UPKEEP_INTERVAL);
         }
         self.cleanups.extend(due.into_iter().map(|id| (id, next)));
+    }
+
+    fn sweep_caches(&mut self) {
+        self.caches_swept = Instant::now();
+        if let Some(directory) = self.worker.state_directory.clone() {
+            let dropped = self.cleanups.keys().map(|it| self.worker.state_topic(it));
+            let dropped: Vec<String> = dropped.collect();
+            tokio::task::spawn_blocking(move || directory.sweep(&dropped));
+        }
     }
 
     async fn follow_group(&mut self) -> Result {

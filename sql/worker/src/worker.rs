@@ -6,6 +6,7 @@ use ottla_sql_query::{Cluster, Resources};
 use ottla_sql_sink::Targets;
 use tokio::runtime::Handle;
 
+use crate::disk::StateDirectory;
 use crate::reports::Reports;
 
 pub(crate) struct Worker {
@@ -14,6 +15,8 @@ pub(crate) struct Worker {
     /// The cluster, with the worker's own credentials.
     pub cluster: Cluster,
     pub resources: Resources,
+    /// `None` if all state must fit in memory.
+    pub state_directory: Option<StateDirectory>,
     pub targets: Targets,
     pub commit_interval: Duration,
     /// The group's `session.timeout.ms`.

@@ -3,6 +3,7 @@
 //! Each topic has a table of `scalar::Function`s. An entry is a rewrite onto DataFusion's
 //! functions where their results equal those that ksqlDB documents.
 
+mod average;
 mod bytes;
 mod casts;
 mod checked;
@@ -62,6 +63,8 @@ pub fn register(state: &mut SessionState) -> Result<()> {
     for aggregate in collect::aggregates().into_iter().chain(aggregates) {
         state.register_udaf(Arc::new(aggregate))?;
     }
+    let average = average::Average(state.udaf("avg")?);
+    state.register_udaf(Arc::new(average.into()))?;
     for (name, alias) in [("corr", "correlation"), ("stddev", "stddev_sample")] {
         let aggregate = Arc::unwrap_or_clone(state.udaf(name)?);
         state.register_udaf(Arc::new(aggregate.with_aliases([alias])))?;

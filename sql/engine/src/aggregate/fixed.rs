@@ -1,18 +1,25 @@
 //! Tumbling and hopping windows. A window closes when the watermark reaches its end plus the grace
 //! period. As in Kafka Streams, no window starts before 1970.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use super::groups::{Groups, Rejection, Row, late};
+use crate::budget::Budget;
+use crate::codec::read_i64;
 use crate::error::{Error, Result};
-use crate::store::{Index, Key, Slab};
+use crate::store::{Cursor, Index, Key, Slab, Slot};
 
 pub(super) struct FixedWindows {
     size_ms: i64,
     advance_ms: i64,
     grace_ms: i64,
-    /// The groups of each open window, ordered by its start.
+    /// The groups in memory of each open window, ordered by its start.
     open: VecDeque<(i64, Index)>,
+    /// Those that are left of the window that is closing, in the order of their keys.
+    closing: VecDeque<Slot>,
+    /// The groups in the store.
+    spilled: Cursor,
 }
 
 impl FixedWindows {
@@ -22,6 +29,8 @@ impl FixedWindows {
             advance_ms,
             grace_ms,
             open: VecDeque::new(),
+            closing: VecDeque::new(),
+            spilled: Cursor::default(),
         }
     }
 
@@ -59,7 +68,10 @@ impl FixedWindows {
             let mut guess = first;
             for window in closed..count {
                 let index = self.window(start(window), guess);
-                let slot = self.open[index].1.find(&groups.slab, row.key);
+                let suffix = start(window).to_be_bytes();
+                let slot = self.open[index]
+                    .1
+                    .find(&mut groups.slab, row.key, &suffix)?;
                 if let Some(rejection) = groups.check(slot.as_slice(), row) {
                     return Ok(Some(rejection));
                 }
@@ -79,18 +91,52 @@ impl FixedWindows {
         })
     }
 
-    pub(super) fn close(&mut self, groups: &mut Groups, watermark: i64) {
-        while self
-            .open
-            .front()
-            .is_some_and(|it| self.is_closed(it.0, watermark))
-        {
-            let keys = self.open.pop_front().unwrap_or_default().1;
-            for slot in keys.into_sorted(&groups.slab) {
-                groups.closed.push((slot, groups.slab.is_changed(slot)));
-                groups.slab.remove(slot);
+    /// Closes a slice of groups, in the order of their windows and keys.
+    pub(super) fn close(
+        &mut self,
+        groups: &mut Groups,
+        watermark: i64,
+        budget: &mut Budget,
+    ) -> Result<()> {
+        loop {
+            let slab = &mut groups.slab;
+            while self.closing.is_empty()
+                && self
+                    .open
+                    .front()
+                    .is_some_and(|it| self.is_closed(it.0, watermark))
+            {
+                let keys = self.open.pop_front().unwrap_or_default().1;
+                self.closing = keys.into_sorted(slab).into();
             }
+            let resident = self.closing.front().map(|it| {
+                let (key, start) = slab.key(*it).split_at(slab.key(*it).len() - 8);
+                (read_i64(start, 0), key)
+            });
+            let spilled = self.spilled.peek(slab)?;
+            let spilled = spilled.map(|(key, _)| (read_i64(key, 0), &key[8..]));
+            let (start, order) = match (resident, spilled) {
+                (None, None) => return Ok(()),
+                (Some(resident), None) => (resident.0, Ordering::Less),
+                (None, Some(spilled)) => (spilled.0, Ordering::Greater),
+                (Some(one), Some(other)) => (one.0.min(other.0), one.cmp(&other)),
+            };
+            if !self.is_closed(start, watermark) || !budget.has_room() {
+                return Ok(());
+            }
+            let spilled = order.is_ge().then(|| self.spilled.pop());
+            let slot = match spilled {
+                Some((key, value)) if order.is_gt() => slab.adopt(&key[8..], &key[..8], &value),
+                _ => self.closing.pop_front().expect("a group is in memory"),
+            };
+            groups.close(slot, budget);
+            groups.slab.remove(slot);
         }
+    }
+
+    pub(super) fn evict(&mut self) {
+        self.open = VecDeque::new();
+        self.closing = VecDeque::new();
     }
 
     pub(super) fn restore(
@@ -104,7 +150,7 @@ impl FixedWindows {
             i64::from_be_bytes(*start),
             self.open.len().saturating_sub(1),
         );
-        self.open[index].1.set(slab, Key::new(key), start, value);
+        self.open[index].1.set(slab, Key::new(key), start, value)?;
         if self.open[index].1.is_empty() {
             self.open.remove(index);
         }

@@ -2,15 +2,18 @@
 //! the native functions, and the states of the others.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::{Accumulator, Expr};
+use datafusion::logical_expr::Expr;
 
 use super::call::{Call, Evaluated, lower};
+use super::distinct::Sets;
 use super::general::General;
+use super::live::Live;
 use super::native::{Cell, Native, Values};
 use crate::codec::{Decoder, Encoder, read_i64, signatures, write_i64};
 use crate::error::{Error, Result};
@@ -28,6 +31,8 @@ const HEADER: usize = 16;
 /// The most groups that keep their accumulators after a step. The memory limit counts only encoded
 /// states, and accumulators are much larger.
 const MAX_LIVE_GROUPS: usize = 16_384;
+/// An estimate of how much larger an accumulator is than its encoded state.
+const DECODED_FACTOR: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Functions {
@@ -38,8 +43,11 @@ pub(super) struct Functions {
     /// The value of a group without rows.
     pub(super) empty: Vec<u8>,
     pub(super) can_overflow: bool,
+    /// For a table, the indexes of the native functions that add floats.
+    exact: Vec<usize>,
+    pub(super) sets: Sets,
     /// The accumulators of the groups that have changed since their states were encoded.
-    live: BTreeMap<Slot, Vec<Box<dyn Accumulator>>>,
+    live: BTreeMap<Slot, Live>,
     /// An estimate of the arguments that `live` has received.
     live_bytes: usize,
     max_live_bytes: usize,
@@ -83,6 +91,9 @@ impl Functions {
             if let Some(function) = native {
                 (at, can_retract) = (function.end(), function.can_subtract());
                 all.can_overflow |= function.can_overflow();
+                if is_table && function.sums_floats() {
+                    all.exact.push(all.natives.len());
+                }
                 all.natives.push((function, call));
             } else {
                 let function = General::new(lowered, is_table)?;
@@ -177,19 +188,28 @@ impl Functions {
         row: usize,
         time: i64,
     ) -> Result<()> {
+        self.live_bytes += arguments.row_bytes;
+        self.change_live(slab, slot, |_, live, _| {
+            for (evaluated, (accumulator, _)) in
+                arguments.generals.iter().zip(&mut live.accumulators)
+            {
+                if evaluated.includes(row) {
+                    let columns = evaluated.columns.iter().map(|it| it.slice(row, 1));
+                    accumulator.update_batch(&Vec::from_iter(columns))?;
+                }
+            }
+            for (index, sum) in &mut live.sums {
+                if let Some(float) = arguments.natives[*index].cell(row).float() {
+                    sum.add(float, 1);
+                }
+            }
+            Ok(())
+        })?;
         let value = touch(slab, slot, time);
         for (function, values) in self.natives().zip(&arguments.natives) {
             function.add_to(value, values.cell(row))?;
         }
-        self.live_bytes += arguments.row_bytes;
-        self.for_accumulators(slab, slot, |index, _, accumulator| {
-            let Evaluated { columns, .. } = &arguments.generals[index];
-            if arguments.generals[index].includes(row) {
-                accumulator
-                    .update_batch(&Vec::from_iter(columns.iter().map(|it| it.slice(row, 1))))?;
-            }
-            Ok(())
-        })
+        Ok(())
     }
 
     /// Adds a later session to an earlier one.
@@ -199,9 +219,9 @@ impl Functions {
         let value = touch(slab, into, read_i64(&other, TIME));
         self.natives()
             .try_for_each(|it| it.add_to(value, it.read(&other)))?;
-        let mut states = &other[self.empty.len()..];
-        self.for_accumulators(slab, into, |_, (function, _), it| {
-            function.merge(it, &mut states)
+        let states = &other[self.empty.len()..];
+        self.change_live(slab, into, |generals, live, sets| {
+            live.merge(generals, states, sets)
         })
     }
 
@@ -228,18 +248,31 @@ impl Functions {
     ) -> Result<()> {
         let split = contribution.split_at_checked(self.empty.len() - HEADER);
         let (cells, mut rest) = split.ok_or_else(Error::corrupt)?;
-        let (cells, value) = ([&[0; HEADER], cells].concat(), touch(slab, slot, time));
-        self.natives()
-            .try_for_each(|it| it.add_to(value, it.negate(it.read(&cells))))?;
-        self.for_accumulators(slab, slot, |_, (_, call), accumulator| {
-            let is_included = *rest.split_off_first().ok_or_else(Error::corrupt)? != 0;
-            let mut decoder = Decoder::new(&call.arguments.types);
-            rest = decoder.read(rest)?;
-            if is_included {
-                accumulator.retract_batch(&decoder.finish()?)?;
+        let cells = [&[0; HEADER], cells].concat();
+        let floats = self
+            .exact
+            .iter()
+            .map(|it| self.natives[*it].0.read(&cells).float());
+        let floats: Vec<_> = floats.collect();
+        self.change_live(slab, slot, |generals, live, _| {
+            for ((_, call), (accumulator, _)) in generals.iter().zip(&mut live.accumulators) {
+                let is_included = *rest.split_off_first().ok_or_else(Error::corrupt)? != 0;
+                let mut decoder = Decoder::new(&call.arguments.types);
+                rest = decoder.read(rest)?;
+                if is_included {
+                    accumulator.retract_batch(&decoder.finish()?)?;
+                }
+            }
+            for ((_, sum), float) in live.sums.iter_mut().zip(floats) {
+                if let Some(float) = float {
+                    sum.add(float, -1);
+                }
             }
             Ok(())
-        })
+        })?;
+        let value = touch(slab, slot, time);
+        self.natives()
+            .try_for_each(|it| it.add_to(value, it.negate(it.read(&cells))))
     }
 
     /// Whether a table's group has lost all its rows.
@@ -253,39 +286,52 @@ impl Functions {
         self.natives.iter().map(|it| &it.0).chain(&self.rows)
     }
 
-    /// Changes each accumulator of a group, which it first creates from the stored state.
-    fn for_accumulators(
+    /// Changes the accumulators of a group, which it first creates from the stored state.
+    fn change_live(
         &mut self,
         slab: &Slab,
         slot: Slot,
-        mut change: impl FnMut(usize, &(General, Call), &mut dyn Accumulator) -> Result<()>,
+        change: impl FnOnce(&[(General, Call)], &mut Live, &mut Sets) -> Result<()>,
     ) -> Result<()> {
-        if self.generals.is_empty() {
+        if self.generals.is_empty() && self.exact.is_empty() {
             return Ok(());
         }
-        let accumulators = self.live.entry(slot).or_default();
-        let mut states = &slab.value(slot)[self.empty.len()..];
-        let is_new = states.is_empty();
-        for (index, general) in self.generals.iter().enumerate() {
-            if accumulators.len() == index {
-                accumulators.push(general.0.create()?);
-                if !is_new {
-                    general.0.merge(accumulators[index].as_mut(), &mut states)?;
+        let live = match self.live.entry(slot) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let (value, start) = (slab.value(slot), self.empty.len());
+                // Where memory is short, it is worth encoding large states more often.
+                if slab.has_spilled() {
+                    self.live_bytes += DECODED_FACTOR * (value.len() - start);
                 }
+                let exact = self.exact.iter().map(|it| (*it, &self.natives[*it].0));
+                entry.insert(Live::read(&self.generals, exact, value, start)?)
             }
-            change(index, general, accumulators[index].as_mut())?;
-        }
-        Ok(())
+        };
+        change(&self.generals, live, &mut self.sets)
     }
 
     /// Moves the state of a group's accumulators into its value.
     pub(super) fn seal(&mut self, slab: &mut Slab, slot: Slot) -> Result<()> {
-        if let Some(accumulators) = self.live.remove(&slot) {
-            let mut states = Vec::new();
-            for ((function, _), accumulator) in self.generals.iter().zip(accumulators) {
-                function.encode(accumulator, &mut states)?;
-            }
+        if let Some(live) = self.live.remove(&slot) {
+            let value = slab.value_mut(slot);
+            let states = live.write(&self.generals, &self.natives, value, &mut self.sets)?;
             slab.replace(slot, self.empty.len(), &states);
+        }
+        Ok(())
+    }
+
+    /// Discards the sets of a sealed group that has closed.
+    pub(super) fn discard_sets(&mut self, value: &[u8]) -> Result<()> {
+        if self.sets.is_empty() {
+            return Ok(());
+        }
+        let mut states = &value[self.empty.len()..];
+        for (function, _) in &self.generals {
+            match function.read_set(&mut states)? {
+                Some(set) => self.sets.discard(set)?,
+                None => states = Decoder::new(&function.state_types).read(states)?,
+            }
         }
         Ok(())
     }

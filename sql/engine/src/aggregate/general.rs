@@ -1,13 +1,14 @@
 //! The other aggregate functions, which run in DataFusion's accumulators. A group has accumulators
 //! only from its first change to the next checkpoint. Otherwise it has their encoded states.
 
-use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Accumulator;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 
-use crate::codec::{Decoder, Encoder, conform};
+use super::distinct::{Set, Sets};
+use crate::codec::{Decoder, Encoder, Keys, conform};
 use crate::error::Result;
 
 /// The functions that can retract any value. DataFusion's others retract only the oldest one.
@@ -23,10 +24,15 @@ const RETRACTING: [&str; 9] = [
     "var_pop",
 ];
 
+/// The most bytes of distinct values that stay in their group's entry, which each change rewrites.
+const INLINE_BYTES: usize = 512;
+
 pub(super) struct General {
     function: AggregateFunctionExpr,
     /// Whether the input is a table, whose changes retract rows.
     retracts: bool,
+    /// Whether the state is a list of distinct values, and the result is its length.
+    counts_distinct: bool,
     pub(super) state_types: Vec<DataType>,
 }
 
@@ -35,10 +41,15 @@ impl General {
         // Invalid arguments must fail the statement, and not the first row.
         function.create_accumulator()?;
         let fields = function.state_fields()?;
-        let state_types = fields.iter().map(|it| it.data_type().clone()).collect();
+        let state_types: Vec<_> = fields.iter().map(|it| it.data_type().clone()).collect();
+        let counts_distinct = match function.fun().name() {
+            "count" => function.is_distinct() && matches!(state_types[..], [DataType::List(_)]),
+            name => name == "count_distinct",
+        };
         Ok(General {
             function,
             retracts,
+            counts_distinct,
             state_types,
         })
     }
@@ -63,20 +74,44 @@ impl General {
         Ok(accumulator.merge_batch(&decoder.finish()?)?)
     }
 
+    /// Reads the state at the start of `bytes` and moves past it, if it refers to a set.
+    pub(super) fn read_set(&self, bytes: &mut &[u8]) -> Result<Option<Set>> {
+        match self.counts_distinct {
+            true => Set::read(bytes),
+            false => Ok(None),
+        }
+    }
+
     /// Taking the state consumes an accumulator.
     pub(super) fn encode(
         &self,
         mut accumulator: Box<dyn Accumulator>,
+        set: Option<Set>,
+        sets: &mut Sets,
         out: &mut Vec<u8>,
     ) -> Result<()> {
         let state = accumulator.state()?;
         let arrays = state.iter().zip(&self.state_types);
         let arrays = arrays.map(|(value, data_type)| conform(&value.to_array()?, data_type));
-        Encoder::new(&arrays.collect::<Result<Vec<_>>>()?)?.write(0, out);
+        let arrays = arrays.collect::<Result<Vec<_>>>()?;
+        let start = out.len();
+        Encoder::new(&arrays)?.write(0, out);
+        if self.counts_distinct && (set.is_some() || INLINE_BYTES < out.len() - start) {
+            let mut set = set.map_or_else(|| sets.create(), Ok)?;
+            let values = arrays[0].as_list::<i32>().value(0);
+            let count = values.len();
+            let keys = Keys::new(&[values], count)?;
+            (0..count).try_for_each(|it| sets.insert(&mut set, keys.key(it)))?;
+            out.truncate(start);
+            set.write(out);
+        }
         Ok(())
     }
 
     pub(super) fn evaluate(&self, bytes: &mut &[u8]) -> Result<ScalarValue> {
+        if let Some(set) = self.read_set(bytes)? {
+            return Ok(set.count.into());
+        }
         let mut accumulator = self.create()?;
         self.merge(accumulator.as_mut(), bytes)?;
         Ok(accumulator.evaluate()?)

@@ -1,6 +1,7 @@
 //! The groups of an aggregate, which each kind of window finds in its own way.
 
 use super::functions::{Arguments, Functions};
+use crate::budget::Budget;
 use crate::error::Result;
 use crate::output::Cause;
 use crate::store::{Index, Key, Slab, Slot};
@@ -45,9 +46,15 @@ impl Groups {
         let Groups {
             slab, functions, ..
         } = self;
-        let slot = keys.find(slab, row.key);
+        let slot = keys.find(slab, row.key, suffix)?;
         let slot = slot.unwrap_or_else(|| keys.insert(slab, row.key, suffix, &functions.empty));
         self.update(slot, row)
+    }
+
+    /// Adds a group to `closed`, directly before its removal.
+    pub(super) fn close(&mut self, slot: Slot, budget: &mut Budget) {
+        self.closed.push((slot, self.slab.is_changed(slot)));
+        budget.work(self.slab.key(slot).len() + self.slab.value(slot).len());
     }
 
     pub(super) fn update(&mut self, slot: Slot, row: &Row) -> Result<()> {

@@ -3,10 +3,13 @@
 //! `EMIT FINAL`, every group emits when its window closes.
 
 mod call;
+mod distinct;
+mod exact_sum;
 mod fixed;
 mod functions;
 mod general;
 mod groups;
+mod live;
 mod native;
 mod results;
 mod sessions;
@@ -16,6 +19,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::Aggregate as AggregateNode;
 use ottla_sql_dialect::{Emit, Kind, StreamingPlan, Window, WindowShape};
 
+use crate::budget::Budget;
 use crate::codec::{Keys, signatures, write_i64};
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
@@ -23,7 +27,7 @@ use crate::options::Limits;
 use crate::output::Output;
 use crate::rows::{Change, Rows, Watermarks};
 use crate::stateless::{Filter, Select};
-use crate::store::{FIRST_SLAB, Index, Key, Slab};
+use crate::store::{DISTINCT, FIRST_SLAB, Index, Key, Layout, Slab};
 use fixed::FixedWindows;
 use functions::{Functions, HIDDEN, SHOWN};
 use groups::{Groups, Rejection, Row};
@@ -69,10 +73,12 @@ impl Aggregate {
         let keys = Expressions::new(state, &node.group_expr[..keys], input)?;
         let functions = Functions::new(state, &node.aggr_expr, input, is_table, limits)?;
         let (key_types, schema) = (keys.types.clone(), plan.output.schema());
-        let slab = match grouping {
-            Grouping::Sessions(_) => Slab::for_timeline(FIRST_SLAB),
-            _ => Slab::new(FIRST_SLAB),
+        let layout = match grouping {
+            Grouping::Stream(_) | Grouping::Table(_) => Layout::Hashed,
+            Grouping::Fixed(_) => Layout::Windows,
+            Grouping::Sessions(_) => Layout::Sessions,
         };
+        let slab = Slab::new(FIRST_SLAB, layout);
         Ok(Aggregate {
             keys,
             groups: Groups {
@@ -111,6 +117,7 @@ impl Aggregate {
         &mut self,
         mut rows: Rows,
         watermarks: &Watermarks,
+        budget: &mut Budget,
         output: &mut Output,
     ) -> Result<()> {
         let mut failures = Vec::new();
@@ -138,7 +145,8 @@ impl Aggregate {
                 }
             }
         }
-        self.close(watermarks.last(), output)?;
+        self.close(watermarks, budget, output)?;
+        self.groups.functions.sets.sweep(budget)?;
         self.groups.functions.seal_if_many(&mut self.groups.slab)
     }
 
@@ -148,10 +156,14 @@ impl Aggregate {
             Grouping::Fixed(windows) => return windows.add(groups, row),
             Grouping::Sessions(sessions) => return sessions.add(groups, row),
             Grouping::Stream(keys) => {
-                let slot = keys.find(&groups.slab, row.key);
+                let slot = keys.find(&mut groups.slab, row.key, &[])?;
                 match (groups.check(slot.as_slice(), row), slot) {
                     (None, Some(slot)) => groups.update(slot, row)?,
-                    (None, None) => groups.add(keys, &[], row)?,
+                    (None, None) => {
+                        let slot =
+                            keys.insert(&mut groups.slab, row.key, &[], &groups.functions.empty);
+                        groups.update(slot, row)?;
+                    }
                     (rejection, _) => return Ok(rejection),
                 }
             }
@@ -164,11 +176,20 @@ impl Aggregate {
         Ok(None)
     }
 
-    fn close(&mut self, watermark: i64, output: &mut Output) -> Result<()> {
+    fn close(
+        &mut self,
+        watermarks: &Watermarks,
+        budget: &mut Budget,
+        output: &mut Output,
+    ) -> Result<()> {
         let groups = &mut self.groups;
         match &mut self.grouping {
-            Grouping::Fixed(windows) => windows.close(groups, watermark),
-            Grouping::Sessions(sessions) => sessions.close(groups, watermark),
+            Grouping::Fixed(windows) => windows.close(groups, watermarks.last(), budget)?,
+            Grouping::Sessions(sessions) => {
+                let before = watermarks.before(watermarks.last_tick());
+                sessions.close(groups, before, &mut Budget::unlimited())?;
+                sessions.close(groups, watermarks.last(), budget)?;
+            }
             Grouping::Stream(_) | Grouping::Table(_) => {}
         }
         let (closed, mut emissions) = (std::mem::take(&mut groups.closed), Vec::new());
@@ -182,6 +203,7 @@ impl Aggregate {
         // The last row of a closed window stays in the output.
         for (slot, _) in closed {
             write_i64(groups.slab.value_mut(slot), SHOWN, HIDDEN);
+            groups.functions.discard_sets(groups.slab.value(slot))?;
         }
         Ok(())
     }
@@ -194,7 +216,7 @@ impl Aggregate {
             return Ok(());
         }
         if let Grouping::Table(table) = &mut self.grouping {
-            table.remove_empty(groups);
+            table.remove_empty(groups)?;
         }
         let (slab, mut emissions) = (&groups.slab, Vec::new());
         for &slot in slab.changed() {
@@ -216,14 +238,14 @@ impl Aggregate {
         } = &mut self.groups;
         let restored = match &mut self.grouping {
             Grouping::Table(table) if prefix == table.members.slab.prefix => {
-                table.members.restore(key, value);
-                Ok(())
+                table.members.restore(key, value)
             }
+            Grouping::Table(_) if prefix == DISTINCT => return None,
+            _ if prefix == DISTINCT => functions.sets.values.restore(key, value),
             _ if prefix != slab.prefix => return None,
             _ if value.is_some_and(|it| it.len() < functions.empty.len()) => Err(Error::corrupt()),
             Grouping::Stream(keys) | Grouping::Table(TableGroups { keys, .. }) => {
-                keys.set(slab, Key::new(key), &[], value);
-                Ok(())
+                keys.set(slab, Key::new(key), &[], value)
             }
             Grouping::Fixed(windows) => windows.restore(slab, key, value),
             Grouping::Sessions(sessions) => sessions.index.restore(slab, key, value),
@@ -239,10 +261,33 @@ impl Aggregate {
         }
     }
 
-    pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
+    /// The greatest watermark that closes no more than about a slice of sessions. Other windows
+    /// close after the rows of a step.
+    pub(crate) fn max_watermark(&mut self, budget: &Budget) -> Result<i64> {
         match &mut self.grouping {
-            Grouping::Table(table) => vec![&mut self.groups.slab, &mut table.members.slab],
-            _ => vec![&mut self.groups.slab],
+            Grouping::Sessions(sessions) => sessions.max_watermark(&self.groups.slab, budget),
+            _ => Ok(i64::MAX),
+        }
+    }
+
+    /// Clears the indexes and timers, because all entries leave memory.
+    pub(crate) fn evict(&mut self) {
+        self.groups.functions.sets.values.evict();
+        match &mut self.grouping {
+            Grouping::Stream(keys) => *keys = Index::default(),
+            Grouping::Fixed(windows) => windows.evict(),
+            Grouping::Sessions(sessions) => sessions.evict(),
+            Grouping::Table(table) => table.evict(),
+        }
+    }
+
+    pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
+        let Groups {
+            slab, functions, ..
+        } = &mut self.groups;
+        match &mut self.grouping {
+            Grouping::Table(table) => vec![slab, &mut table.members.slab],
+            _ => vec![slab, &mut functions.sets.values.slab],
         }
     }
 }

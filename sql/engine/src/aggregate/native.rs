@@ -23,6 +23,18 @@ pub(super) struct Cell {
     value: i128,
 }
 
+impl Cell {
+    /// The value of a function of floats, if it has one.
+    pub(super) fn float(self) -> Option<f64> {
+        (self.count != 0).then(|| to_float(self.value))
+    }
+
+    pub(super) fn with_float(self, float: f64) -> Cell {
+        let value = to_ordered(float);
+        Cell { value, ..self }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Function {
     Count,
@@ -119,6 +131,10 @@ impl Native {
 
     pub(super) fn can_overflow(&self) -> bool {
         matches!(self.function, Function::Sum | Function::Avg) && !self.is_float
+    }
+
+    pub(super) fn sums_floats(&self) -> bool {
+        matches!(self.function, Function::Sum | Function::Avg) && self.is_float
     }
 
     pub(super) fn can_subtract(&self) -> bool {
@@ -248,7 +264,7 @@ impl Native {
                 let factor = 10i128.pow((scale(&self.result) - scale(&self.input)).unsigned_abs());
                 cell.value
                     .checked_mul(factor)
-                    .map(|it| it / i128::from(cell.count))
+                    .map(|it| divide(it, cell.count.into()))
             }
             _ => Some(cell.value),
         };
@@ -273,6 +289,11 @@ impl Native {
         };
         conform(&array, &self.result)
     }
+}
+
+/// Rounds half away from zero, as the division of decimals does. The divisor is positive.
+fn divide(dividend: i128, divisor: i128) -> i128 {
+    dividend / divisor + 2 * (dividend % divisor) / divisor
 }
 
 /// Maps a float to an integer with the order of `f64::total_cmp`.

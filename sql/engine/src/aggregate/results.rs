@@ -134,11 +134,16 @@ impl Results {
                 Emission::Current(_) => (Change::Insert, end),
                 Emission::Tombstone(_) => (Change::Delete, read_i64(value, SHOWN)),
             };
+            // A tombstone has the time of the session that it deletes, which may have grown since.
+            let time = match self.bounds {
+                Bounds::Session => end,
+                _ => read_i64(value, TIME),
+            };
             keys.read(slab.key(slot))?;
             tags.push(Tag {
                 tick: 0,
                 change,
-                time: read_i64(value, TIME),
+                time,
                 origin: None,
             });
             starts.push(start);

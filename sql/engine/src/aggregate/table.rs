@@ -26,33 +26,32 @@ impl TableGroups {
         row: &Row,
         exists: bool,
     ) -> Result<()> {
-        if let Some(old) = self.members.get(member) {
+        if let Some(old) = self.members.get(member)? {
             let parse = || {
                 let (length, rest) = old.split_first_chunk()?;
-                let (key, contribution) =
-                    rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-                Some((self.keys.find(&groups.slab, Key::new(key))?, contribution))
+                rest.split_at_checked(u32::from_be_bytes(*length) as usize)
             };
-            let (slot, contribution) = parse().ok_or_else(Error::corrupt)?;
+            let (key, contribution) = parse().ok_or_else(Error::corrupt)?;
+            let slot = self.keys.find(&mut groups.slab, Key::new(key), &[])?;
+            let slot = slot.ok_or_else(Error::corrupt)?;
             groups
                 .functions
                 .retract(&mut groups.slab, slot, contribution, row.time)?;
         }
         if !exists {
-            self.members.set(member, None);
-            return Ok(());
+            return self.members.set(member, None);
         }
         let mut new = [&(row.key.bytes.len() as u32).to_be_bytes(), row.key.bytes].concat();
         groups
             .functions
             .write_contribution(row.arguments, row.index, &mut new);
-        self.members.set(member, Some(&new));
+        self.members.set(member, Some(&new))?;
         groups.add(&mut self.keys, &[], row)
     }
 
     /// Removes the groups without rows. This waits for a checkpoint, because an update of a group's
     /// only row must not emit a tombstone.
-    pub(super) fn remove_empty(&mut self, groups: &mut Groups) {
+    pub(super) fn remove_empty(&mut self, groups: &mut Groups) -> Result<()> {
         let Groups {
             slab, functions, ..
         } = groups;
@@ -61,7 +60,13 @@ impl TableGroups {
             .iter()
             .filter(|it| functions.is_empty(slab.value(**it)));
         for key in empty.map(|it| slab.key(*it).to_vec()).collect::<Vec<_>>() {
-            self.keys.set(slab, Key::new(&key), &[], None);
+            self.keys.set(slab, Key::new(&key), &[], None)?;
         }
+        Ok(())
+    }
+
+    pub(super) fn evict(&mut self) {
+        self.keys = Index::default();
+        self.members.evict();
     }
 }

@@ -7,35 +7,18 @@
 
 use ottla_sql_dialect::Within;
 
-use super::side::{Joined, LEFT, Prepared, Side, in_order};
+use super::buffer::{Buffer, SETTLED, UNMATCHED};
+use super::side::{Joined, Prepared, Side, in_order};
+use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::error::{Error, Result};
 use crate::input::PartitionId;
 use crate::output::{BadRow, Cause, Position};
 use crate::rows::{Change, Tag, Watermarks};
-use crate::store::{Key, Slab, Slot, Timeline, Timers};
+use crate::store::Key;
 
-/// A key ends in the row's time and a sequence number.
-const SUFFIX: usize = 16;
-/// The first byte of a value. An unmatched outer row has its position next, for later errors.
-const SETTLED: u8 = 0;
-const UNMATCHED: u8 = 1;
+/// The value of an unmatched outer row ends in its position, for later errors.
 const POSITION: usize = 13;
-
-/// A time, a sequence number and the slot of a row.
-type Timer = (i64, i64, Slot);
-
-/// The stored rows of one input.
-pub(super) struct Buffer {
-    pub(super) slab: Slab,
-    index: Timeline<SUFFIX>,
-    /// The time by which a matching row may follow a row of this input.
-    reach_ms: i64,
-    /// The unmatched outer rows, by the watermark that closes their windows.
-    closing: Timers<Timer>,
-    /// All rows, by their times.
-    expiring: Timers<Timer>,
-}
 
 pub(super) struct IntervalJoin {
     pub(super) buffers: [Buffer; 2],
@@ -45,17 +28,10 @@ pub(super) struct IntervalJoin {
 }
 
 impl IntervalJoin {
-    pub(super) fn new(within: Within, prefix: u8) -> IntervalJoin {
-        let buffer = |prefix, reach_ms| Buffer {
-            slab: Slab::for_timeline(prefix),
-            index: Timeline::default(),
-            reach_ms,
-            closing: Timers::default(),
-            expiring: Timers::default(),
-        };
+    pub(super) fn new(within: Within, sides: &[Side; 2], prefix: u8) -> IntervalJoin {
         let buffers = [
-            buffer(prefix, within.after_ms),
-            buffer(prefix + 1, within.before_ms),
+            Buffer::new(prefix, within.after_ms, sides[0].is_outer),
+            Buffer::new(prefix + 1, within.before_ms, sides[1].is_outer),
         ];
         IntervalJoin {
             buffers,
@@ -70,9 +46,24 @@ impl IntervalJoin {
         time.saturating_add(open_ms).saturating_add(1)
     }
 
+    /// The time by which the join holds back the watermark of later operators.
+    fn delay_ms(&self) -> i64 {
+        let outer = (0..2).filter(|it| self.buffers[*it].is_outer);
+        outer.map(|it| self.deadline(it, 0)).max().unwrap_or(0)
+    }
+
+    pub(super) fn max_watermark(&mut self, after: i64, budget: &Budget) -> Result<i64> {
+        let mut least = after.saturating_add(self.delay_ms());
+        for side in 0..2 {
+            if let Some(time) = self.buffers[side].end_of_slice(budget)? {
+                least = least.min(self.deadline(side, time) - 1);
+            }
+        }
+        Ok(least)
+    }
+
     pub(super) fn apply(
         &mut self,
-        sides: &[Side; 2],
         inputs: &[Prepared; 2],
         watermarks: &mut Watermarks,
         joined: &mut Joined,
@@ -85,9 +76,9 @@ impl IntervalJoin {
                 keys,
                 encoder,
             } = &inputs[side];
-            let (tag, is_outer) = (rows.tags[row], sides[side].is_outer);
+            let (tag, is_outer) = (rows.tags[row], self.buffers[side].is_outer);
             let watermark = watermarks.before(tag.tick);
-            self.close(watermark, watermarks, joined)?;
+            self.close(watermark, false, watermarks, joined)?;
             if self.deadline(side, tag.time) <= watermark {
                 let reason = format!(
                     "the join window of event time {} had closed, because the watermark was \
@@ -112,15 +103,21 @@ impl IntervalJoin {
                 value[0] = UNMATCHED;
                 value.extend_from_slice(&encode_position(tag.origin));
             }
-            let suffix = (i128::from(tag.time) << 64 | i128::from(self.sequence)).to_be_bytes();
-            let Buffer { slab, index, .. } = &mut self.buffers[side];
-            let slot = index.insert(slab, key, &suffix, &value);
-            self.schedule(side, (tag.time, self.sequence, slot));
+            self.buffers[side].insert(key, (tag.time, self.sequence), &value);
+            self.sequence = self.sequence.saturating_add(1);
         }
-        self.close(watermarks.last(), watermarks, joined)?;
-        self.expire(watermarks.last());
-        let outer = (0..2).filter(|it| sides[*it].is_outer);
-        watermarks.delay(outer.map(|it| self.deadline(it, 0)).max().unwrap_or(0));
+        self.close(
+            watermarks.before(watermarks.last_tick()),
+            false,
+            watermarks,
+            joined,
+        )?;
+        if self.close(watermarks.last(), true, watermarks, joined)? {
+            self.expire(watermarks.last(), joined.budget)?;
+        } else {
+            watermarks.hold();
+        }
+        watermarks.delay(self.delay_ms());
         Ok(())
     }
 
@@ -134,14 +131,12 @@ impl IntervalJoin {
         joined: &mut Joined,
     ) -> Result<bool> {
         let last = tag.time.saturating_add(self.buffers[side].reach_ms);
-        let Buffer {
-            slab,
-            index,
-            reach_ms,
-            ..
-        } = &mut self.buffers[1 - side];
+        let other = &mut self.buffers[1 - side];
+        let times = tag.time.saturating_sub(other.reach_ms)..=last;
+        other.load(key, times.clone(), joined.budget)?;
+        let Buffer { slab, index, .. } = other;
         let mut has_match = false;
-        for (time, slot) in index.range(slab, key, tag.time.saturating_sub(*reach_ms)..=last) {
+        for (time, slot) in index.range(slab, key, times) {
             let tag = Tag {
                 time: time.max(tag.time),
                 ..tag
@@ -155,61 +150,56 @@ impl IntervalJoin {
         Ok(has_match)
     }
 
-    fn schedule(&mut self, side: usize, timer @ (time, sequence, slot): Timer) {
-        let deadline = self.deadline(side, time);
-        let buffer = &mut self.buffers[side];
-        buffer.expiring.push(timer);
-        if buffer.slab.value(slot)[0] == UNMATCHED {
-            buffer.closing.push((deadline, sequence, slot));
-        }
-        self.sequence = self.sequence.max(sequence.saturating_add(1));
-    }
-
-    /// Emits the unmatched rows whose windows have closed.
+    /// Emits the unmatched rows whose windows have closed. Returns false if it `is_sliced`, and
+    /// some are left.
     fn close(
         &mut self,
         watermark: i64,
+        is_sliced: bool,
         watermarks: &Watermarks,
         joined: &mut Joined,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         loop {
-            let side = match self.buffers.each_ref().map(|it| it.closing.first()) {
-                [Some(left), Some(right)] => usize::from(right < left),
-                [None, Some(_)] => 1,
-                [_, None] => LEFT,
+            let mut next = None;
+            for side in 0..2 {
+                if let Some((time, sequence)) = self.buffers[side].first_closing()? {
+                    let own = (self.deadline(side, time), sequence, side, time);
+                    next = Some(next.map_or(own, |other| own.min(other)));
+                }
+            }
+            let Some((deadline, sequence, side, time)) = next.filter(|it| it.0 <= watermark) else {
+                return Ok(true);
             };
-            let Buffer { slab, closing, .. } = &mut self.buffers[side];
-            let Some((deadline, _, slot)) = closing.pop_if(|it| it.0 <= watermark) else {
-                return Ok(());
-            };
-            let value = slab.value(slot);
-            if value[0] == UNMATCHED {
+            if is_sliced && !joined.budget.has_room() {
+                return Ok(false);
+            }
+            let buffer = &mut self.buffers[side];
+            let slot = buffer.pop_closing((time, sequence))?;
+            if is_sliced {
+                let bytes = slot.map_or(0, |it| buffer.slab.value(it).len());
+                joined.budget.work(bytes);
+            }
+            if let Some(slot) = slot {
+                let value = buffer.slab.value(slot);
                 let tag = Tag {
                     tick: watermarks.tick_reaching(deadline),
                     change: Change::Insert,
-                    time: suffix(slab, slot).0,
+                    time,
                     origin: value.last_chunk().map(decode_position),
                 };
                 joined.push(side, Some(&value[1..]), None, tag)?;
-                slab.value_mut(slot)[0] = SETTLED;
+                buffer.slab.value_mut(slot)[0] = SETTLED;
             }
         }
     }
 
-    fn expire(&mut self, watermark: i64) {
+    fn expire(&mut self, watermark: i64, budget: &mut Budget) -> Result<()> {
         for side in 0..2 {
             let retention_ms = self.deadline(1 - side, self.buffers[side].reach_ms);
-            let Buffer {
-                slab,
-                index,
-                expiring,
-                ..
-            } = &mut self.buffers[side];
-            let is_due = |it: &Timer| it.0.saturating_add(retention_ms) <= watermark;
-            while let Some((_, _, slot)) = expiring.pop_if(is_due) {
-                index.remove(slab, slot);
-            }
+            let is_due = |time: i64| time.saturating_add(retention_ms) <= watermark;
+            self.buffers[side].expire(is_due, budget)?;
         }
+        Ok(())
     }
 
     pub(super) fn restore(&mut self, side: usize, key: &[u8], value: Option<&[u8]>) -> Result<()> {
@@ -224,26 +214,13 @@ impl IntervalJoin {
 
     /// Sets the timers of the restored rows.
     pub(super) fn start(&mut self) {
-        for side in 0..2 {
-            let slab = &self.buffers[side].slab;
-            let timer = |slot| {
-                let (time, sequence) = suffix(slab, slot);
-                (time, sequence, slot)
-            };
-            let mut timers: Vec<Timer> = slab.slots().map(timer).collect();
-            timers.sort_unstable();
-            timers.into_iter().for_each(|it| self.schedule(side, it));
-        }
+        let [left, right] = self.buffers.each_mut().map(Buffer::start);
+        self.sequence = left.max(right).saturating_add(1);
     }
-}
 
-/// The time and the sequence number of a stored row.
-fn suffix(slab: &Slab, slot: Slot) -> (i64, i64) {
-    let key = slab.key(slot);
-    (
-        read_i64(key, key.len() - SUFFIX),
-        read_i64(key, key.len() - 8),
-    )
+    pub(super) fn evict(&mut self) {
+        self.buffers.iter_mut().for_each(Buffer::evict);
+    }
 }
 
 fn encode_position(position: Option<Position>) -> [u8; POSITION] {

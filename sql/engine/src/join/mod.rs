@@ -1,5 +1,6 @@
 //! The joins. Each adds one source to the rows of the sources before it.
 
+mod buffer;
 mod interval;
 mod side;
 mod table;
@@ -35,7 +36,9 @@ impl Join {
         let state = match kind {
             JoinKind::StreamTable => State::StreamTable(Map::new(prefix + 1)),
             JoinKind::TableTable => State::TableTable([prefix, prefix + 1].map(Map::new).into()),
-            JoinKind::StreamStream(it) => State::StreamStream(IntervalJoin::new(it, prefix).into()),
+            JoinKind::StreamStream(it) => {
+                State::StreamStream(IntervalJoin::new(it, &sides, prefix).into())
+            }
         };
         Join {
             source,
@@ -65,7 +68,7 @@ impl Join {
             }
             State::StreamStream(join) => {
                 let mut joined = Joined::new(sides, budget);
-                join.apply(sides, &inputs, watermarks, &mut joined, bad_rows)?;
+                join.apply(&inputs, watermarks, &mut joined, bad_rows)?;
                 joined.finish(sides, None)
             }
         }
@@ -78,18 +81,35 @@ impl Join {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Option<Result<()>> {
-        match (
-            &mut self.state,
-            usize::from(prefix.checked_sub(self.prefix)?),
-        ) {
-            (State::StreamTable(table), 1) => table.restore(key, value),
-            (State::TableTable(tables), side @ 0..2) => tables[side].restore(key, value),
-            (State::StreamStream(join), side @ 0..2) => {
-                return Some(join.restore(side, key, value));
-            }
-            _ => return None,
+        Some(
+            match (
+                &mut self.state,
+                usize::from(prefix.checked_sub(self.prefix)?),
+            ) {
+                (State::StreamTable(table), 1) => table.restore(key, value),
+                (State::TableTable(tables), side @ 0..2) => tables[side].restore(key, value),
+                (State::StreamStream(join), side @ 0..2) => join.restore(side, key, value),
+                _ => return None,
+            },
+        )
+    }
+
+    /// The greatest watermark that closes no more than about a slice here, and does not exceed
+    /// `after` for the later operators.
+    pub(crate) fn max_watermark(&mut self, after: i64, budget: &Budget) -> Result<i64> {
+        match &mut self.state {
+            State::StreamStream(join) => join.max_watermark(after, budget),
+            _ => Ok(after),
         }
-        Some(Ok(()))
+    }
+
+    /// Clears the indexes and timers, because all entries leave memory.
+    pub(crate) fn evict(&mut self) {
+        match &mut self.state {
+            State::StreamTable(table) => table.evict(),
+            State::TableTable(tables) => tables.iter_mut().for_each(Map::evict),
+            State::StreamStream(join) => join.evict(),
+        }
     }
 
     /// Ends the restoration.

@@ -58,14 +58,19 @@ impl Side {
     }
 }
 
-/// The side and index of the rows of both inputs, in the order of their ticks.
+/// The side and index of the rows of both inputs, in the order of their ticks. Within a tick, the
+/// left rows of its record come first. Those that its watermark has closed come last, because they
+/// may continue in later steps.
 pub(super) fn in_order(inputs: &[Prepared; 2]) -> impl Iterator<Item = (usize, usize)> {
     let mut next = [0, 0];
     let all = std::iter::from_fn(move || {
-        let tick = |side: usize| inputs[side].rows.tags.get(next[side]).map(|it| it.tick);
-        let side = match (tick(0), tick(1)) {
+        let tag = |side: usize| inputs[side].rows.tags.get(next[side]);
+        let side = match (tag(0), tag(1)) {
             (None, None) => return None,
-            (Some(left), Some(right)) => usize::from(right < left),
+            (Some(left), Some(right)) if left.tick == right.tick => {
+                usize::from(left.origin != right.origin)
+            }
+            (Some(left), Some(right)) => usize::from(right.tick < left.tick),
             (left, _) => usize::from(left.is_none()),
         };
         next[side] += 1;
@@ -78,7 +83,7 @@ pub(super) fn in_order(inputs: &[Prepared; 2]) -> impl Iterator<Item = (usize, u
 pub(super) struct Joined<'a> {
     decoders: [Decoder; 2],
     tags: Vec<Tag>,
-    budget: &'a mut Budget,
+    pub(super) budget: &'a mut Budget,
 }
 
 impl<'a> Joined<'a> {

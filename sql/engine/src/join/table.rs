@@ -28,10 +28,10 @@ pub(super) fn look_up(
         let keys = &inputs[side].keys;
         let key = Key::new(keys.key(row));
         if side != LEFT {
-            table.set(key, encode(&inputs[side], row, &mut buffer));
+            table.set(key, encode(&inputs[side], row, &mut buffer))?;
             continue;
         }
-        match table.get(key).filter(|_| !keys.has_null(row)) {
+        match table.get(key)?.filter(|_| !keys.has_null(row)) {
             Some(other) => {
                 budget.spend(1, other.len())?;
                 decoder.read(other)?;
@@ -65,7 +65,9 @@ pub(super) fn join_tables(
     for (side, row) in in_order(&inputs) {
         let key = Key::new(inputs[side].keys.key(row));
         let new = encode(&inputs[side], row, &mut buffer);
-        let (old, other) = (tables[side].get(key), tables[1 - side].get(key));
+        let [left, right] = &mut *tables;
+        let stored = [left.get(key)?, right.get(key)?];
+        let (old, other) = (stored[side], stored[1 - side]);
         let exists = |own: Option<&[u8]>| match (own, other) {
             (Some(_), Some(_)) => true,
             (Some(_), None) => sides[side].is_outer,
@@ -89,7 +91,7 @@ pub(super) fn join_tables(
             )?;
             changed.push(key.bytes);
         }
-        tables[side].set(key, new);
+        tables[side].set(key, new)?;
     }
     joined.finish(sides, Some(changed))
 }

@@ -127,11 +127,13 @@ impl Merge {
     }
 
     /// Takes up to `max_rows` rows. Returns `None` if there is none and the watermark stays. If
-    /// the state `is_nearly_full`, the merge keeps one partition from holding everything open.
+    /// the state `is_nearly_full`, the merge keeps one partition from holding everything open. The
+    /// step ends once the watermark exceeds `max_watermark`.
     pub(crate) fn step(
         &mut self,
         now_ms: i64,
         max_rows: usize,
+        max_watermark: i64,
         is_nearly_full: bool,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Merged>> {
@@ -141,7 +143,11 @@ impl Merge {
         (self.clock).on_step(&mut self.partitions, now_ms, is_nearly_full);
         watermarks.push(self.clock.watermark_ms);
         let waits = is_nearly_full && self.clock.awaits_idleness(&self.partitions);
-        let picked = self.pick(if waits { 0 } else { max_rows }, &mut watermarks);
+        let picked = self.pick(
+            if waits { 0 } else { max_rows },
+            max_watermark,
+            &mut watermarks,
+        );
         self.advance_offsets(bad_rows);
         if watermarks.len() == 2 && watermarks[0] == watermarks[1] {
             return Ok(None);
@@ -155,7 +161,12 @@ impl Merge {
             .for_each(|it| it.advance_offset(bad_rows));
     }
 
-    fn pick(&mut self, max_rows: usize, watermarks: &mut Vec<i64>) -> Vec<Picked> {
+    fn pick(
+        &mut self,
+        max_rows: usize,
+        max_watermark: i64,
+        watermarks: &mut Vec<i64>,
+    ) -> Vec<Picked> {
         let mut picked: Vec<Picked> = self.sources.iter().map(|_| Picked::default()).collect();
         let is_loading = self.partitions.iter().any(|it| !it.progress.is_loaded);
         let mut heads = BinaryHeap::new();
@@ -170,6 +181,9 @@ impl Merge {
         // The place of each partition's first chunk in `Picked::chunks`.
         let mut places = vec![None; self.partitions.len()];
         for tick in 1..=max_rows as u32 {
+            if max_watermark < self.clock.watermark_ms {
+                break;
+            }
             let Some(mut head) = heads.peek_mut() else {
                 break;
             };

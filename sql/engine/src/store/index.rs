@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use super::layout::Layout;
 use super::slab::{Slab, Slot};
+use crate::error::Result;
 
 /// Keys come from records, so the seed must not be predictable.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
@@ -42,11 +44,27 @@ pub(super) fn spread(hash: u32) -> u64 {
 pub(crate) struct Index(HashTable<(u32, Slot)>);
 
 impl Index {
-    pub(crate) fn find(&self, slab: &Slab, key: Key) -> Option<Slot> {
-        let found = self
-            .0
-            .find(spread(key.hash), |it| key.matches(it.0, slab, it.1));
-        found.map(|it| it.1)
+    /// Finds an entry, which it loads if only the store has it.
+    pub(crate) fn find(
+        &mut self,
+        slab: &mut Slab,
+        key: Key,
+        suffix: &[u8],
+    ) -> Result<Option<Slot>> {
+        let is_match = |it: &(u32, Slot)| key.matches(it.0, slab, it.1);
+        if let Some((_, slot)) = self.0.find(spread(key.hash), is_match) {
+            return Ok(Some(*slot));
+        }
+        if !slab.has_spilled() {
+            return Ok(None);
+        }
+        let slot = slab.fetch(key.bytes, suffix)?;
+        Ok(slot.inspect(|it| self.link(key, *it)))
+    }
+
+    fn link(&mut self, key: Key, slot: Slot) {
+        self.0
+            .insert_unique(spread(key.hash), (key.hash, slot), |it| spread(it.0));
     }
 
     /// Adds an entry to the slab and the index, which must not have its key.
@@ -58,22 +76,29 @@ impl Index {
         value: &[u8],
     ) -> Slot {
         let slot = slab.insert(key.bytes, suffix, value);
-        self.0
-            .insert_unique(spread(key.hash), (key.hash, slot), |it| spread(it.0));
+        self.link(key, slot);
         slot
     }
 
     /// Sets or removes the value of a key.
-    pub(crate) fn set(&mut self, slab: &mut Slab, key: Key, suffix: &[u8], value: Option<&[u8]>) {
-        let found = self
-            .0
-            .find_entry(spread(key.hash), |it| key.matches(it.0, slab, it.1));
-        match (found.ok(), value) {
-            (Some(entry), Some(value)) => slab.replace(entry.get().1, 0, value),
-            (Some(entry), None) => slab.remove(entry.remove().0.1),
+    pub(crate) fn set(
+        &mut self,
+        slab: &mut Slab,
+        key: Key,
+        suffix: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<()> {
+        match (self.find(slab, key, suffix)?, value) {
+            (Some(slot), Some(value)) => slab.replace(slot, 0, value),
+            (Some(slot), None) => {
+                let entry = self.0.find_entry(spread(key.hash), |it| it.1 == slot);
+                entry.expect("the index has the slot").remove();
+                slab.remove(slot);
+            }
             (None, Some(value)) => _ = self.insert(slab, key, suffix, value),
             (None, None) => {}
         }
+        Ok(())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -101,23 +126,28 @@ pub(crate) struct Map {
 impl Map {
     pub(crate) fn new(prefix: u8) -> Map {
         Map {
-            slab: Slab::new(prefix),
+            slab: Slab::new(prefix, Layout::Hashed),
             index: Index::default(),
         }
     }
 
-    pub(crate) fn get(&self, key: Key) -> Option<&[u8]> {
-        self.index
-            .find(&self.slab, key)
-            .map(|it| self.slab.value(it))
+    pub(crate) fn get(&mut self, key: Key) -> Result<Option<&[u8]>> {
+        let slot = self.index.find(&mut self.slab, key, &[])?;
+        Ok(slot.map(|it| self.slab.value(it)))
     }
 
-    pub(crate) fn set(&mut self, key: Key, value: Option<&[u8]>) {
-        self.index.set(&mut self.slab, key, &[], value);
+    pub(crate) fn set(&mut self, key: Key, value: Option<&[u8]>) -> Result<()> {
+        self.index.set(&mut self.slab, key, &[], value)
     }
 
-    pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>) {
-        self.set(Key::new(key), value);
+    pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        self.set(Key::new(key), value)?;
         self.slab.mark_stored();
+        Ok(())
+    }
+
+    /// Forgets the slots, after the slab's entries have left memory.
+    pub(crate) fn evict(&mut self) {
+        self.index = Index::default();
     }
 }

@@ -1,42 +1,22 @@
-//! Holds state entries, and tracks which of them the next checkpoint must write.
+//! Holds state entries, and tracks which of them the next checkpoint and the next save must write.
 
-use std::iter::Sum;
-use std::ops::Add;
-
+use super::layout::{Layout, Size};
+use super::spill::Spill;
 use super::writer::Writer;
+use crate::budget::Budget;
 use crate::error::Result;
 
-/// The address of an entry. After the entry's removal, it stays valid during the same step.
+/// The address of an entry, until the next eviction. After the entry's removal, it stays valid
+/// during the same step.
 pub(crate) type Slot = u32;
 
-/// The estimated memory of an entry besides its bytes: its slot, its share of an `Index`, and the
-/// allocator's rounding.
-const OVERHEAD_BYTES: usize = 64;
-/// The same with a `Timeline`, which allocates for each key, and with timers.
-const TIMELINE_OVERHEAD_BYTES: usize = 128;
-
-/// The size of some state.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Size {
-    pub(crate) entries: usize,
-    pub(crate) bytes: usize,
-}
-
-impl Add for Size {
-    type Output = Size;
-
-    fn add(self, other: Size) -> Size {
-        Size {
-            entries: self.entries + other.entries,
-            bytes: self.bytes + other.bytes,
-        }
-    }
-}
-
-impl Sum for Size {
-    fn sum<I: Iterator<Item = Size>>(sizes: I) -> Size {
-        sizes.fold(Size::default(), Add::add)
-    }
+/// The copy of an entry in the store.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Saved {
+    #[default]
+    Missing,
+    Stale,
+    Current,
 }
 
 #[derive(Default)]
@@ -48,6 +28,13 @@ struct Entry {
     /// Whether the state topic has the key, so that a removal needs a tombstone.
     is_stored: bool,
     is_removed: bool,
+    saved: Saved,
+}
+
+impl Entry {
+    fn memory(&self, layout: Layout) -> usize {
+        layout.memory(self.key_length as usize, self.bytes.len())
+    }
 }
 
 /// The entries whose keys have one prefix in the state topic.
@@ -59,12 +46,17 @@ pub(crate) struct Slab {
     changed: Vec<Slot>,
     /// The number of removed entries that no checkpoint has seen.
     garbage: usize,
-    overhead_bytes: usize,
+    /// The memory of the changed entries.
+    changed_bytes: usize,
+    /// The entries in memory.
     size: Size,
+    /// The memory that an index spends on the entries in the store.
+    pub(super) index_bytes: usize,
+    pub(super) spill: Spill,
 }
 
 impl Slab {
-    pub(crate) fn new(prefix: u8) -> Slab {
+    pub(crate) fn new(prefix: u8, layout: Layout) -> Slab {
         let (entries, free, changed) = Default::default();
         Slab {
             prefix,
@@ -72,20 +64,49 @@ impl Slab {
             free,
             changed,
             garbage: 0,
-            overhead_bytes: OVERHEAD_BYTES,
+            changed_bytes: 0,
             size: Size::default(),
+            index_bytes: 0,
+            spill: Spill::new(prefix, layout),
         }
     }
 
-    pub(crate) fn for_timeline(prefix: u8) -> Slab {
-        Slab {
-            overhead_bytes: TIMELINE_OVERHEAD_BYTES,
-            ..Slab::new(prefix)
-        }
+    pub(crate) fn layout(&self) -> Layout {
+        self.spill.layout
     }
 
+    /// All entries, in memory or not.
     pub(crate) fn size(&self) -> Size {
-        self.size
+        self.size + self.spill.size
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.size.bytes + self.index_bytes + self.spill.bytes
+    }
+
+    pub(crate) fn changed_bytes(&self) -> usize {
+        self.changed_bytes
+    }
+
+    /// Whether some entries are only in the store.
+    pub(crate) fn has_spilled(&self) -> bool {
+        self.spill.size.entries > 0
+    }
+
+    /// Whether an entry that is only in the store may have a timer at this time or later.
+    pub(crate) fn has_spilled_since(&self, time: i64) -> bool {
+        self.has_spilled() && time <= self.spill.greatest_time
+    }
+
+    /// At least the greatest sequence number of the rows in the store.
+    pub(crate) fn greatest_saved_sequence(&self) -> i64 {
+        self.spill.greatest_sequence
+    }
+
+    /// The number of average entries in a slice of work.
+    pub(crate) fn entries_in(&self, budget: &Budget) -> usize {
+        let Size { entries, bytes } = self.size();
+        budget.room_for(bytes / entries.max(1))
     }
 
     pub(crate) fn key(&self, slot: Slot) -> &[u8] {
@@ -114,21 +135,53 @@ impl Slab {
         (0..self.entries.len() as Slot).filter(|it| !self.is_removed(*it))
     }
 
+    pub(super) fn slot_count(&self) -> Slot {
+        self.entries.len() as Slot
+    }
+
+    /// The entries that differ from the store.
+    pub(super) fn unsaved(&self) -> impl Iterator<Item = Slot> {
+        self.slots()
+            .filter(|it| self.entries[*it as usize].saved != Saved::Current)
+    }
+
     /// Adds an entry whose key is `key` followed by `suffix`.
     pub(crate) fn insert(&mut self, key: &[u8], suffix: &[u8], value: &[u8]) -> Slot {
+        let slot = self.allocate(key, suffix, value);
+        self.change(slot);
+        slot
+    }
+
+    fn allocate(&mut self, key: &[u8], suffix: &[u8], value: &[u8]) -> Slot {
         let entry = Entry {
             bytes: [key, suffix, value].concat().into(),
             key_length: (key.len() + suffix.len()) as u32,
             ..Entry::default()
         };
         self.size.entries += 1;
-        self.size.bytes += entry.bytes.len() + self.overhead_bytes;
+        self.size.bytes += entry.memory(self.spill.layout);
         let slot = self.free.pop().unwrap_or_else(|| {
             self.entries.push(Entry::default());
             self.entries.len() as Slot - 1
         });
         self.entries[slot as usize] = entry;
-        self.change(slot);
+        slot
+    }
+
+    /// Loads an entry from the store. Memory must not have its key.
+    pub(super) fn fetch(&mut self, key: &[u8], suffix: &[u8]) -> Result<Option<Slot>> {
+        let value = self.spill.get(key, suffix)?;
+        Ok(value.map(|it| self.adopt(key, suffix, &it)))
+    }
+
+    /// Takes an entry that was only in the store.
+    pub(crate) fn adopt(&mut self, key: &[u8], suffix: &[u8], value: &[u8]) -> Slot {
+        let slot = self.allocate(key, suffix, value);
+        let entry = &mut self.entries[slot as usize];
+        entry.is_stored = true;
+        entry.saved = Saved::Current;
+        self.spill.size.entries -= 1;
+        self.spill.size.bytes -= entry.memory(self.spill.layout);
         slot
     }
 
@@ -147,13 +200,19 @@ impl Slab {
         }
         entry.bytes = [kept, rest].concat().into();
         self.size.bytes = self.size.bytes + rest.len() - old_length;
+        self.changed_bytes = self.changed_bytes + rest.len() - old_length;
     }
 
     /// Removes an entry. It stays readable until the next `reclaim` or `flush`.
     pub(crate) fn remove(&mut self, slot: Slot) {
         self.change(slot).is_removed = true;
         self.size.entries -= 1;
-        self.garbage += usize::from(!self.entries[slot as usize].is_stored);
+        let entry = &self.entries[slot as usize];
+        self.garbage += usize::from(!entry.is_stored);
+        if entry.saved != Saved::Missing {
+            let key = &entry.bytes[..entry.key_length as usize];
+            self.spill.on_remove(key);
+        }
     }
 
     fn change(&mut self, slot: Slot) -> &mut Entry {
@@ -161,6 +220,12 @@ impl Slab {
         if !entry.is_changed {
             entry.is_changed = true;
             self.changed.push(slot);
+            self.changed_bytes += entry.memory(self.spill.layout);
+            if entry.saved == Saved::Current {
+                entry.saved = Saved::Stale;
+                let (key, value) = entry.bytes.split_at(entry.key_length as usize);
+                self.spill.on_change(key, value);
+            }
         }
         entry
     }
@@ -186,6 +251,31 @@ impl Slab {
         });
     }
 
+    /// Records that the store has all entries.
+    pub(crate) fn mark_saved(&mut self) {
+        for entry in &mut self.entries {
+            entry.saved = Saved::Current;
+        }
+        self.spill.on_save();
+    }
+
+    /// Prepares for the restoration of all entries that the store has.
+    pub(crate) fn forget_spilled(&mut self) {
+        self.spill.size = Size::default();
+    }
+
+    /// Frees all entries, which the store must have. The caller clears the indexes.
+    pub(super) fn evict(&mut self, filter_bytes: usize) -> Result<()> {
+        let entries = std::mem::take(&mut self.entries);
+        self.free = Vec::new();
+        self.changed = Vec::new();
+        self.index_bytes = 0;
+        let live = entries.iter().filter(|it| !it.is_removed);
+        let keys = live.map(|it| &it.bytes[..it.key_length as usize]);
+        let size = std::mem::take(&mut self.size);
+        self.spill.on_evict(keys, size, filter_bytes)
+    }
+
     /// Frees the entries that have come and gone since the last checkpoint, which for a sink can be
     /// minutes ago. It waits until they are a quarter of the changes, to spread the scan's cost.
     pub(crate) fn reclaim(&mut self) {
@@ -197,11 +287,15 @@ impl Slab {
     /// Forgets some changes, including all garbage, and frees the entries that they removed.
     fn retain_changes(&mut self, mut is_retained: impl FnMut(&mut Entry) -> bool) {
         self.garbage = 0;
+        self.changed_bytes = 0;
         self.changed.retain(|&slot| {
             let entry = &mut self.entries[slot as usize];
             let is_retained = is_retained(entry);
-            if entry.is_removed && !is_retained {
-                self.size.bytes -= std::mem::take(&mut entry.bytes).len() + self.overhead_bytes;
+            if is_retained {
+                self.changed_bytes += entry.memory(self.spill.layout);
+            } else if entry.is_removed {
+                self.size.bytes -= entry.memory(self.spill.layout);
+                entry.bytes = Box::default();
                 entry.key_length = 0;
                 self.free.push(slot);
             }

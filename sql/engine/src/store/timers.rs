@@ -1,13 +1,12 @@
 //! A priority queue that is fast for items that arrive in order, as most event times do.
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 /// Items that leave in ascending order.
 #[derive(Default)]
 pub(crate) struct Timers<T: Ord> {
     ordered: VecDeque<T>,
-    others: BinaryHeap<Reverse<T>>,
+    others: BTreeSet<T>,
 }
 
 impl<T: Ord + Copy> Timers<T> {
@@ -15,15 +14,26 @@ impl<T: Ord + Copy> Timers<T> {
         if self.ordered.back().is_none_or(|last| *last <= item) {
             self.ordered.push_back(item);
         } else {
-            self.others.push(Reverse(item));
+            self.others.insert(item);
         }
     }
 
     pub(crate) fn first(&self) -> Option<T> {
-        match (self.ordered.front(), self.others.peek()) {
-            (Some(ordered), Some(other)) => Some(other.0.min(*ordered)),
-            (ordered, other) => ordered.copied().or(other.map(|it| it.0)),
+        match (self.ordered.front(), self.others.first()) {
+            (Some(ordered), Some(other)) => Some(*other.min(ordered)),
+            (ordered, other) => ordered.or(other).copied(),
         }
+    }
+
+    /// An item with at most twice `count` before it, or `None` if there are no more than that.
+    pub(crate) fn nth(&self, count: usize) -> Option<T> {
+        let ordered = self.ordered.get(count);
+        if self.others.len() <= count {
+            return ordered.copied();
+        }
+        let others = self.others.iter();
+        let mut others = others.take_while(|it| ordered.is_none_or(|last| *it < last));
+        others.nth(count).or(ordered).copied()
     }
 
     /// Removes the first item if it is due.
@@ -32,6 +42,6 @@ impl<T: Ord + Copy> Timers<T> {
         if self.ordered.front() == Some(&first) {
             return self.ordered.pop_front();
         }
-        self.others.pop().map(|it| it.0)
+        self.others.pop_first()
     }
 }

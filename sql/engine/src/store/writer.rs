@@ -12,6 +12,9 @@ pub(crate) const HEADER: u8 = 0x80;
 pub(crate) const PARTITION: u8 = 0x81;
 /// The first byte of the keys of the first operator. Each further slab has the next one.
 pub(crate) const FIRST_SLAB: u8 = 0x82;
+/// The first byte of the keys of large sets of distinct values. Release 0.2.0 takes it for a record
+/// of a later release, and asks for an upgrade.
+pub(crate) const DISTINCT: u8 = 0xff;
 
 /// The entries of one checkpoint. They share a buffer, which saves two allocations for each.
 pub(crate) struct Writer {
@@ -39,8 +42,9 @@ impl Writer {
         if self.is_durable && size > limit {
             return Err(Error::Limit(format!(
                 "a group or a joined row needs {size} bytes of state, and the limit is {limit}; \
-                 collect fewer values, or raise --max-state-entry and the state topic's \
-                 max.message.bytes"
+                 COLLECT_LIST, COLLECT_SET, HISTOGRAM and TOPK keep all their values in one entry, \
+                 so use more groups or shorter windows, or raise --max-state-entry and the state \
+                 topic's max.message.bytes"
             )));
         }
         if self.is_durable {

@@ -155,7 +155,7 @@ fn row_between_two_sessions_merges_them() {
         rows,
         [
             "-a null null 120 120 @120",
-            "-a null null 100 100 @120",
+            "-a null null 100 100 @100",
             "a 7 [1, 2, 4] 100 120 @120"
         ]
     );
@@ -212,6 +212,37 @@ fn sum_over_a_table_recovers_from_an_overflow() {
     assert_eq!(run.send("t", &[&format!("1 a {MAX}"), "2 b 1"]), NONE);
     assert_eq!(run.bad_rows, ["failed group"]);
     assert_eq!(run.send("t", &["3 a -"]), ["1 @3"]);
+}
+
+#[test]
+fn average_of_decimals_is_rounded() {
+    let mut run = Run::new("SELECT k, avg(d), avg(DISTINCT d) FROM typed GROUP BY k EMIT CHANGES");
+    let record = |(key, value): (&str, i32)| format!("1 {key} null null {value}");
+    let values = [("a", -1), ("a", 0), ("a", 3), ("b", 1), ("b", 0), ("b", -3)];
+    let records = values.map(record);
+    assert_eq!(
+        run.send("typed", &records.each_ref().map(String::as_str)),
+        ["a 0.666667 0.666667 @1", "b -0.666667 -0.666667 @1"]
+    );
+}
+
+#[test]
+fn sum_of_doubles_over_a_table_forgets_removed_values() {
+    let mut run = Run::new("SELECT sum(pow(10e0, x)), avg(pow(10e0, x)) FROM t EMIT CHANGES");
+    run.send("t", &["1 a 0", "1 b 1", "1 c 17", "1 d 300", "1 e 100"]);
+    assert_eq!(run.send("t", &["2 f 999", "2 g 999"]), ["inf inf @2"]);
+    run.restart().unwrap();
+    assert_eq!(run.send("t", &["3 f -"]), ["inf inf @3"]);
+    let rows = run.send("t", &["4 g -", "4 d -", "4 e -", "4 c 0"]);
+    assert_eq!(rows, ["12.0 4.0 @4"]);
+
+    // Release 0.2.0 stored only the header, two totals and the number of rows.
+    let is_group = |it: &&mut crate::StateEntry| it.key[0] == 0x82;
+    for entry in run.state_topic.iter_mut().filter(is_group) {
+        entry.value.as_mut().unwrap().truncate(16 + 2 * 24 + 8);
+    }
+    run.restart().unwrap();
+    assert_eq!(run.send("t", &["5 a -"]), ["11.0 5.5 @5"]);
 }
 
 #[test]

@@ -6,4 +6,6 @@ mod joins;
 mod merging;
 mod recovery;
 mod run;
+mod spilling;
 mod stateless;
+mod store;

@@ -78,7 +78,7 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
             .map(|it| run.flow.offset(it.0).unwrap_or(0) as usize)
             .collect()
     };
-    let (mut positions, mut committed) = (start(run), (0, 0));
+    let mut positions = start(run);
     while logs
         .iter()
         .any(|(id, log)| run.flow.offset(*id) != Some(log.len() as i64))
@@ -88,14 +88,16 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
                 if random.below(2) == 0 {
                     run.compact();
                 }
-                run.rows.truncate(committed.0);
-                run.bad_rows.truncate(committed.1);
+                run.rows.truncate(run.committed.0);
+                run.bad_rows.truncate(run.committed.1);
                 run.restart().unwrap();
                 positions = start(run);
             }
             1..4 => {
                 run.checkpoint().unwrap();
-                committed = (run.rows.len(), run.bad_rows.len());
+                if run.cache.is_some() && random.below(3) == 0 {
+                    run.save().unwrap();
+                }
             }
             4..10 => _ = run.step().unwrap(),
             _ => {
@@ -134,7 +136,7 @@ fn result(plan: &StreamingPlan, rows: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn results_do_not_depend_on_fetches_checkpoints_or_restarts() {
+fn results_do_not_depend_on_fetches_checkpoints_restarts_or_memory() {
     for sql in QUERIES {
         let (plan, mut row_count) = (plan(sql), 0);
         for seed in 0..5 {
@@ -146,7 +148,11 @@ fn results_do_not_depend_on_fetches_checkpoints_or_restarts() {
                 .for_each(|(id, log)| calm.push(*id, 0, log, log.len() as i64));
             while calm.step().unwrap() {}
             disturb(&mut disturbed, &logs, random);
-            let [expected, actual] = [calm, disturbed].map(|mut run| {
+            // The least limit evicts everything after each step, and closes one entry in each.
+            let mut spilled =
+                Run::spilling(plan.clone(), [1, 1500, 3000, 6000, 20_000][seed as usize]);
+            disturb(&mut spilled, &logs, random);
+            let [expected, actual, spilled] = [calm, disturbed, spilled].map(|mut run| {
                 let rows = result(&plan, run.finish());
                 run.bad_rows.sort();
                 run.compact();
@@ -162,6 +168,7 @@ fn results_do_not_depend_on_fetches_checkpoints_or_restarts() {
                 (rows, run.bad_rows, status.state_entries)
             });
             assert_eq!(actual, expected, "seed {seed}: {sql}");
+            assert_eq!(spilled, expected, "spilled, seed {seed}: {sql}");
             row_count += expected.0.len();
         }
         assert!(row_count > 0, "{sql}");

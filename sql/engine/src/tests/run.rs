@@ -11,6 +11,7 @@ use ottla_sql_dialect::{
     session_state, split,
 };
 
+use super::store::MemoryStore;
 use crate::{Dataflow, Input, Limits, Options, Output, PartitionId, Result, StateEntry};
 
 pub(super) static STATE: LazyLock<SessionState> =
@@ -131,6 +132,10 @@ pub(super) struct Run {
     /// The cause and the position, such as `late s/0@3`.
     pub(super) bad_rows: Vec<String>,
     pub(super) reasons: Vec<String>,
+    /// The store, and the memory limit that goes with it.
+    pub(super) cache: Option<(Arc<MemoryStore>, usize)>,
+    /// The number of rows and bad rows at the last checkpoint.
+    pub(super) committed: (usize, usize),
 }
 
 impl Run {
@@ -152,7 +157,17 @@ impl Run {
             rows,
             bad_rows,
             reasons,
+            cache: None,
+            committed: (0, 0),
         }
+    }
+
+    /// Starts a query whose state leaves memory at a limit.
+    pub(super) fn spilling(plan: StreamingPlan, memory_bytes: usize) -> Run {
+        let mut run = Run::without_partitions(plan, Limits::default());
+        run.cache = Some((Arc::default(), memory_bytes));
+        run.restart().unwrap();
+        run
     }
 
     pub(super) fn catch_up(&mut self) {
@@ -220,6 +235,13 @@ impl Run {
     }
 
     pub(super) fn step(&mut self) -> Result<bool> {
+        if self.flow.is_full() {
+            self.checkpoint()?;
+        }
+        if self.flow.must_save() {
+            self.checkpoint()?;
+            self.save()?;
+        }
         let output = self.flow.step(self.now_ms)?;
         Ok(output.map(|it| self.record(it)).is_some())
     }
@@ -228,18 +250,39 @@ impl Run {
         let checkpoint = self.flow.checkpoint()?;
         self.record(checkpoint.output);
         self.state_topic.extend(checkpoint.entries);
+        self.committed = (self.rows.len(), self.bad_rows.len());
         Ok(())
     }
 
-    /// Replaces the dataflow with one that is restored from the state topic.
-    pub(super) fn restart(&mut self) -> Result<()> {
-        self.flow = compile(&self.plan, Limits::default())?;
-        let mut entries = self.state_topic.iter();
-        entries.try_for_each(|it| self.flow.restore(&it.key, it.value.as_deref()))
+    /// Saves the state directly after a checkpoint. The stamp is the length of the state topic.
+    pub(super) fn save(&mut self) -> Result<()> {
+        self.flow.save(&self.state_topic.len().to_be_bytes())
     }
 
-    /// Keeps only the last record of each key in the state topic, and no tombstones.
+    /// Replaces the dataflow with one that is restored from the cache and the state topic.
+    pub(super) fn restart(&mut self) -> Result<()> {
+        self.flow = compile(&self.plan, Limits::default())?;
+        let mut start = 0;
+        if let Some((store, memory_bytes)) = &self.cache {
+            self.flow.set_memory_limit(*memory_bytes);
+            let stamp = self.flow.attach(store.clone())?;
+            start = stamp.map_or(0, |it| usize::from_be_bytes(it.try_into().unwrap()));
+        }
+        for (offset, entry) in self.state_topic.iter().enumerate().skip(start) {
+            self.flow.restore(&entry.key, entry.value.as_deref())?;
+            if self.flow.must_save() {
+                self.flow.save(&(offset + 1).to_be_bytes())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps only the last record of each key in the state topic, and no tombstones. That
+    /// invalidates the cache, so a restart must follow.
     pub(super) fn compact(&mut self) {
+        if let Some((store, _)) = &mut self.cache {
+            *store = Arc::default();
+        }
         let mut seen = std::collections::HashSet::new();
         self.state_topic.reverse();
         self.state_topic

@@ -9,13 +9,23 @@ pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 /// The end of its name, its help text, and its value if that is known.
 type Metric = (&'static str, &'static str, fn(&Report) -> Option<f64>);
 
-const METRICS: [Metric; 10] = [
+const METRICS: [Metric; 13] = [
     ("lag", "Input offsets that the query has not read.", |it| {
         Some(it.lag? as f64)
     }),
-    ("state_bytes", "The memory of the state.", |it| {
-        Some(it.state_bytes? as f64)
+    (
+        "state_bytes",
+        "The size of the state, in memory or not.",
+        |it| Some(it.state_bytes? as f64),
+    ),
+    ("state_memory_bytes", "The memory of the state.", |it| {
+        Some(it.state_memory_bytes? as f64)
     }),
+    (
+        "state_disk_bytes",
+        "The files of the state's cache.",
+        |it| Some(it.state_disk_bytes? as f64),
+    ),
     (
         "state_entries",
         "Groups, windows and rows in the state.",
@@ -30,6 +40,11 @@ const METRICS: [Metric; 10] = [
         "restore_seconds",
         "The duration of the last recovery.",
         |it| Some(it.restore_time?.as_secs_f64()),
+    ),
+    (
+        "restore_records",
+        "State records that the last recovery read.",
+        |it| Some(it.restore_records? as f64),
     ),
     (
         "records_read_total",

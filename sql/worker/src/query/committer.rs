@@ -27,7 +27,8 @@ const QUEUED_JOBS: usize = 8;
 pub(super) enum Job {
     Output(Records),
     BadRecords(Vec<BadRecord>),
-    Commit(Commit, oneshot::Sender<()>),
+    /// The sender gets the offset of the progress record, if the commit has one.
+    Commit(Commit, oneshot::Sender<Option<i64>>),
 }
 
 /// Records for the output topic.
@@ -54,14 +55,20 @@ pub(super) struct Commit {
 pub(super) struct Outbox {
     jobs: mpsc::Sender<Job>,
     /// Completes when the last commit has succeeded.
-    committed: Option<oneshot::Receiver<()>>,
+    committed: Option<oneshot::Receiver<Option<i64>>>,
+    /// The offset of the last progress record that `await_commit` has seen.
+    pub progress_offset: Option<i64>,
 }
 
 impl Outbox {
     pub fn new() -> (Outbox, mpsc::Receiver<Job>) {
         let (jobs, receiver) = mpsc::channel(QUEUED_JOBS);
-        let committed = None;
-        (Outbox { jobs, committed }, receiver)
+        let outbox = Outbox {
+            jobs,
+            committed: None,
+            progress_offset: None,
+        };
+        (outbox, receiver)
     }
 
     pub async fn send(&self, job: Job) -> Result {
@@ -75,10 +82,11 @@ impl Outbox {
     }
 
     pub async fn await_commit(&mut self) -> Result {
-        match self.committed.take() {
-            Some(committed) => committed.await.map_err(|_| committer_ended()),
-            None => Ok(()),
+        if let Some(committed) = self.committed.take() {
+            let offset = committed.await.map_err(|_| committer_ended())?;
+            self.progress_offset = offset.or(self.progress_offset);
         }
+        Ok(())
     }
 }
 
@@ -147,9 +155,9 @@ impl<'a> Committer<'a> {
                 Job::Output(records) => self.write_output(&records).await?,
                 Job::BadRecords(records) => self.write_bad_records(&records).await?,
                 Job::Commit(commit, done) => {
-                    self.commit(&commit).await?;
+                    let progress_offset = self.commit(&commit).await?;
                     committed.send_replace(commit.offsets);
-                    let _processor_has_ended = done.send(());
+                    let _processor_has_ended = done.send(progress_offset);
                 }
             }
         }
@@ -176,13 +184,10 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    async fn commit(&mut self, commit: &Commit) -> Result {
-        let progress = commit
-            .progress
-            .as_ref()
-            .map(|it| (PROGRESS_KEY, it.encode()));
-        let files = commit.files.as_ref().map(|it| (FILES_KEY, it.encode()));
-        let own = progress.iter().chain(&files).map(|it| (it.0, Some(&*it.1)));
+    /// Returns the offset of the progress record.
+    async fn commit(&mut self, commit: &Commit) -> Result<Option<i64>> {
+        let files = commit.files.as_ref().map(|it| it.encode());
+        let own = files.iter().map(|it| (FILES_KEY, Some(&it[..])));
         let entries = commit
             .entries
             .iter()
@@ -191,6 +196,15 @@ impl<'a> Committer<'a> {
         for (key, value) in entries.chain(own) {
             self.write(&self.state_topic, &outgoing(key, value, now_ms))
                 .await?;
+        }
+        let mut delivery = None;
+        if let Some(progress) = commit.progress.as_ref().map(Progress::encode) {
+            let record = outgoing(PROGRESS_KEY, Some(&progress), now_ms);
+            delivery = Some(
+                self.producer
+                    .send_outgoing(&self.state_topic, &record)
+                    .await?,
+            );
         }
         // A sink that is paused or dropped still commits the rows that it has collected.
         if self.task.query.sink.is_none() {
@@ -201,13 +215,17 @@ impl<'a> Committer<'a> {
         }
         let transaction = self.open.take().expect("each job begins a transaction");
         transaction.commit().await?;
+        let offset = match delivery {
+            Some(delivery) => Some(delivery.await?.offset),
+            None => None,
+        };
         let mut report = self.task.report.lock();
         report.commits += 1;
         report.rows_committed += commit.rows;
         if let Some(progress) = &commit.progress {
             progress.report(&mut report);
         }
-        Ok(())
+        Ok(offset)
     }
 
     /// A failed delivery aborts the transaction, so no record needs a handle.

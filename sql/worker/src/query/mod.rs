@@ -6,11 +6,13 @@
 //!
 //! 1. The `committer` initializes the query's `transactional.id`, which fences all earlier runs and
 //!    ends their transaction. It then commits a marker to the state topic.
-//! 2. `restore` reads the committed records up to that marker into the dataflow.
+//! 2. `restore` reads the committed records up to that marker into the dataflow. With a local
+//!    `cache`, it reads only those that the cache does not have.
 //! 3. The `processor` feeds the dataflow from its stored offsets. The `committer` writes its output,
 //!    bad records and checkpoints in transactions, while the processor continues.
 
 mod bad_records;
+mod cache;
 mod committer;
 mod destination;
 mod offsets;

@@ -7,15 +7,17 @@ use std::time::{Duration, Instant};
 use ottla_client::admin::PartitionOffset;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::OnError;
-use ottla_sql_engine::{Dataflow, Output, PartitionId};
-use ottla_sql_query::{Feed, QueryState, Reservation};
+use ottla_sql_engine::{Output, PartitionId};
+use ottla_sql_query::{Feed, QueryState};
 use tokio::task::yield_now;
 
 use super::bad_records::BadRecord;
+use super::cache::Cache;
 use super::committer::{Commit, Job, Outbox};
 use super::destination::Destination;
 use super::offsets::Offsets;
 use super::progress::Progress;
+use super::restore::State;
 use super::task::Task;
 use crate::failure::{Failure, Result};
 
@@ -26,10 +28,9 @@ const HELD_BAD_RECORDS: usize = 10_000;
 
 /// A query as of its last commit.
 pub(super) struct Recovered {
-    pub dataflow: Dataflow,
+    pub state: State,
     pub feed: Feed,
     pub destination: Destination,
-    pub memory: Reservation,
     pub progress: Progress,
 }
 
@@ -69,10 +70,10 @@ impl<'a> Processor<'a> {
             // The steps must not see a later time than the partitions' ends, or they would take a
             // wait for the committer or a sink's target for idleness.
             let (wait, now_ms) = (self.wait(), now_ms());
-            let Recovered { feed, dataflow, .. } = &mut self.query;
-            let records = feed.pump(dataflow, wait).await?;
+            let Recovered { feed, state, .. } = &mut self.query;
+            let records = feed.pump(&mut state.dataflow, wait).await?;
             while !self.task.is_finishing()
-                && let Some(output) = self.query.dataflow.step(now_ms)?
+                && let Some(output) = self.query.state.dataflow.step(now_ms)?
             {
                 self.emit(output).await?;
                 self.checkpoint_if_due().await?;
@@ -99,9 +100,8 @@ impl<'a> Processor<'a> {
 
     async fn emit(&mut self, output: Output) -> Result {
         let Recovered {
-            dataflow,
+            state,
             destination,
-            memory,
             progress,
             ..
         } = &mut self.query;
@@ -114,10 +114,10 @@ impl<'a> Processor<'a> {
             self.rows += (rows.num_rows() - (bad_rows.len() - known)) as u64;
         }
         let sink = destination.unfinished_sink();
-        memory.resize(dataflow.status().state_bytes + sink.map_or(0, |it| it.buffered_bytes()))?;
+        state.reserve(sink.map_or(0, |it| it.buffered_bytes()))?;
 
         let (query, known) = (&self.task.query, self.bad_records.len());
-        let to_record = |row| BadRecord::new(&query.name, dataflow.sources(), row);
+        let to_record = |row| BadRecord::new(&query.name, state.dataflow.sources(), row);
         self.bad_records.extend(bad_rows.into_iter().map(to_record));
         let new = &self.bad_records[known..];
         if let Some((first, last)) = new.first().zip(new.last()) {
@@ -148,28 +148,60 @@ impl<'a> Processor<'a> {
             Some(_) => self.must_roll(),
             None => self.due <= Instant::now(),
         };
-        if is_due {
+        if is_due || self.query.state.dataflow.is_full() {
             self.checkpoint().await
         } else {
             Ok(())
         }
     }
 
-    /// Ends the transaction, unless nothing has changed.
+    /// Commits, and then saves the state to its cache if that is due.
     async fn checkpoint(&mut self) -> Result {
+        self.commit().await?;
+        // A sink's files may have left memory.
+        self.query.state.reserve(0)?;
+        let State {
+            dataflow, cache, ..
+        } = &mut self.query.state;
+        let is_stopping = self.task.is_finishing();
+        if let Some(cache) = cache
+            && cache.is_due(dataflow, is_stopping)
+        {
+            self.outbox.await_commit().await?;
+            let offset = self.outbox.progress_offset;
+            cache.save(
+                dataflow,
+                offset.expect("a cache adds to the progress"),
+                is_stopping,
+            )?;
+            self.due = self.due.max(Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Ends the transaction, unless nothing has changed.
+    async fn commit(&mut self) -> Result {
         let interval = self.task.worker.commit_interval;
         let is_late = self.due + interval < Instant::now();
         self.outbox.await_commit().await?;
         let started = Instant::now();
-        let checkpoint = self.query.dataflow.checkpoint()?;
+        let checkpoint = self.query.state.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
         let progress = &self.query.progress;
         let is_new = self.stored_progress.as_ref() != Some(progress);
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
             return Ok(());
         }
-        let progress = is_new.then(|| self.stored_progress.insert(progress.clone()).clone());
         let files = self.query.destination.stage(self.task).await?;
+        let Recovered {
+            state, progress, ..
+        } = &mut self.query;
+        if let Some(cache) = &mut state.cache {
+            cache.on_commit(progress, checkpoint.entries.len(), files.as_ref());
+        }
+        progress.count(state.dataflow.status().state_entries);
+        let is_new = self.stored_progress.as_ref() != Some(progress);
+        let progress = is_new.then(|| self.stored_progress.insert(progress.clone()).clone());
         self.send_bad_records().await?;
         let commit = Commit {
             entries: checkpoint.entries,
@@ -196,14 +228,16 @@ impl<'a> Processor<'a> {
     }
 
     fn topic(&self, id: PartitionId) -> &str {
-        &self.query.dataflow.sources()[id.source].relation.topic
+        &self.query.state.dataflow.sources()[id.source]
+            .relation
+            .topic
     }
 
     /// Two sources may read one topic, and then the slower one counts.
     fn offsets(&self) -> Offsets {
         let mut lowest = BTreeMap::new();
         for id in self.query.feed.partitions() {
-            if let Some(offset) = self.query.dataflow.offset(id) {
+            if let Some(offset) = self.query.state.dataflow.offset(id) {
                 let known = lowest
                     .entry((self.topic(id), id.partition))
                     .or_insert(offset);
@@ -221,7 +255,7 @@ impl<'a> Processor<'a> {
     }
 
     fn report(&self, records: usize) {
-        let (status, feed) = (self.query.dataflow.status(), &self.query.feed);
+        let (status, feed) = (self.query.state.dataflow.status(), &self.query.feed);
         let name = |id: PartitionId| format!("{}-{}", self.topic(id), id.partition);
         let mut report = self.task.report.lock();
         report.problem = feed.obstacle().map(str::to_owned);
@@ -233,6 +267,8 @@ impl<'a> Processor<'a> {
         report.lag = feed.lag();
         report.state_bytes = Some(status.state_bytes as u64);
         report.state_entries = Some(status.state_entries as u64);
+        report.state_memory_bytes = Some(status.memory_bytes as u64);
+        report.state_disk_bytes = self.query.state.cache.as_ref().map(Cache::disk_bytes);
         report.watermark_ms = status.watermark_ms;
         report.watermark_partition = status.watermark_partition.map(name);
     }

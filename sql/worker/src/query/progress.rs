@@ -20,6 +20,16 @@ pub(super) const START_OVER: &str = "to start again without state, drop the quer
                                      again, or use CREATE OR REPLACE with RESET=true";
 
 const VERSION: u32 = 1;
+/// The runs whose caches stay usable.
+const KEPT_RUNS: usize = 8;
+
+/// A commit of a run that has a local cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CommitId {
+    /// A random number.
+    pub run: u64,
+    pub number: u64,
+}
 
 /// The facts that commit with a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +43,12 @@ pub(super) struct Progress {
     /// The number of bad records.
     pub errors: u64,
     pub last_error: Option<String>,
+    /// The last commit of each recent run. Release 0.2.0 drops them, which invalidates the caches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    commits: Vec<CommitId>,
+    /// The number of state entries, if there are `commits`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries: Option<usize>,
 }
 
 impl Default for Progress {
@@ -43,6 +59,8 @@ impl Default for Progress {
             state_topic_id: None,
             errors: 0,
             last_error: None,
+            commits: Vec::new(),
+            entries: None,
         }
     }
 }
@@ -78,6 +96,27 @@ impl Progress {
         Ok(())
     }
 
+    /// Whether the state continues from that of a commit.
+    pub fn includes(&self, commit: CommitId) -> bool {
+        let mut known = self.commits.iter();
+        known.any(|it| it.run == commit.run && commit.number <= it.number)
+    }
+
+    /// Lists a commit, and makes its run the last one to be forgotten.
+    pub fn keep(&mut self, mut commit: CommitId) {
+        for known in self.commits.extract_if(.., |it| it.run == commit.run) {
+            commit.number = commit.number.max(known.number);
+        }
+        self.commits.push(commit);
+        self.commits
+            .drain(..self.commits.len().saturating_sub(KEPT_RUNS));
+    }
+
+    /// A worker without a cache keeps the count too, for the caches of other workers.
+    pub fn count(&mut self, entries: usize) {
+        self.entries = (!self.commits.is_empty()).then_some(entries);
+    }
+
     pub fn report(&self, report: &mut Report) {
         report.errors = Some(self.errors);
         report.last_bad_record.clone_from(&self.last_error);
@@ -106,6 +145,27 @@ mod tests {
             let result = Progress::decode(text.as_bytes());
             assert!(matches!(result, Err(Failure::Permanent(_))), "{text}");
         }
+    }
+
+    #[test]
+    fn progress_includes_the_earlier_commits_of_recent_runs() {
+        let commit = |run, number| CommitId { run, number };
+        let mut progress = Progress::default();
+        (0..KEPT_RUNS as u64).for_each(|run| progress.keep(commit(run, 5)));
+        progress.keep(commit(0, 3));
+        progress.keep(commit(100, 1));
+        let progress = Progress::decode(&progress.encode()).unwrap();
+        let asked = [
+            commit(0, 4),
+            commit(0, 5),
+            commit(0, 6),
+            commit(1, 5),
+            commit(2, 5),
+        ];
+        assert_eq!(
+            asked.map(|it| progress.includes(it)),
+            [true, true, false, false, true]
+        );
     }
 
     #[test]

@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use ottla_client::{Polled, Start, TopicPartition};
 use ottla_sql_engine::{Dataflow, StateEntry};
-use ottla_sql_query::Reservation;
+use ottla_sql_query::PersistentReservation;
 use ottla_sql_sink::Commit;
 
+use super::cache::Cache;
 use super::offsets;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress, START_OVER};
 use super::task::Task;
@@ -19,10 +20,48 @@ use crate::topics::{Configs, TOMBSTONE_RETENTION};
 const POLL_RECORDS: usize = 16_384;
 const FETCH_BYTES: usize = 4 << 20;
 
+/// A dataflow with the memory and the cache of its state.
+pub(super) struct State {
+    pub dataflow: Dataflow,
+    pub memory: PersistentReservation,
+    pub cache: Option<Cache>,
+}
+
+impl State {
+    pub fn new(task: &Task, mut dataflow: Dataflow) -> State {
+        State {
+            memory: task.worker.resources.reserve_persistent(),
+            cache: Cache::new(task, &mut dataflow),
+            dataflow,
+        }
+    }
+
+    /// Reserves the memory of the state and of a sink's files. With a cache, the state makes room
+    /// instead of failing.
+    pub fn reserve(&mut self, sink_bytes: usize) -> Result {
+        let bytes = self.dataflow.status().memory_bytes + sink_bytes;
+        if self.cache.is_none() {
+            return Ok(self.memory.resize(bytes)?);
+        }
+        self.memory.set(bytes);
+        let limit = self.memory.allowance().saturating_sub(sink_bytes);
+        self.dataflow.set_memory_limit(limit);
+        Ok(())
+    }
+
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result {
+        self.dataflow.restore(key, value)?;
+        let cache = self.cache.as_mut();
+        cache.map_or(Ok(()), |it| it.on_restored(&mut self.dataflow))
+    }
+}
+
 /// The worker's own records.
 pub(super) struct Stored {
     pub progress: Progress,
     pub files: Option<Commit>,
+    /// The number of all records that the restoration has read.
+    pub records: u64,
 }
 
 /// Their latest values.
@@ -30,14 +69,10 @@ pub(super) struct Stored {
 struct Values {
     progress: Option<Vec<u8>>,
     files: Option<Vec<u8>>,
+    records: u64,
 }
 
-pub(super) async fn restore(
-    task: &Task,
-    marker: i64,
-    dataflow: &mut Dataflow,
-    memory: &Reservation,
-) -> Result<Stored> {
+pub(super) async fn restore(task: &Task, marker: i64, state: &mut State) -> Result<Stored> {
     let topic = task.state_topic();
     let configs = Configs::of(&task.worker.cluster, &topic).await?;
     if configs.has_policy("delete") {
@@ -49,7 +84,7 @@ pub(super) async fn restore(
     let topic_id = Some(task.state_topic_id().await?);
     // The wall clock includes the time that the machine was suspended.
     let started = SystemTime::now();
-    let values = read(task, marker, dataflow, memory).await?;
+    let values = read(task, marker, state).await?;
     let retention = configs
         .number("delete.retention.ms")
         .map(Duration::from_millis);
@@ -60,7 +95,10 @@ pub(super) async fn restore(
         )));
     }
     let progress = values.progress.map(|it| Progress::decode(&it));
-    let progress = progress.transpose()?;
+    let mut progress = progress.transpose()?;
+    if let Some(cache) = &mut state.cache {
+        cache.verify(&state.dataflow, progress.as_mut(), values.files.clone())?;
+    }
     // A run may outlive its topic, and then commits only its changes to the new one.
     let is_lost = match &progress {
         Some(it) => it.state_topic_id.is_some() && it.state_topic_id != topic_id,
@@ -77,22 +115,29 @@ pub(super) async fn restore(
     Ok(Stored {
         progress,
         files: values.files.map(|it| Commit::decode(&it)).transpose()?,
+        records: values.records,
     })
 }
 
-async fn read(
-    task: &Task,
-    marker: i64,
-    dataflow: &mut Dataflow,
-    memory: &Reservation,
-) -> Result<Values> {
+async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
     let (cluster, topic) = (&task.worker.cluster, task.state_topic());
-    let consumer = cluster
+    let mut consumer = cluster
         .consumer()
         .set("max.partition.fetch.bytes", FETCH_BYTES);
-    let consumer = consumer.build()?;
-    consumer.assign([(TopicPartition::new(topic.as_str(), 0), Start::Earliest)])?;
     let (mut values, timeout) = (Values::default(), cluster.timeout());
+    let mut start = Start::Earliest;
+    state.reserve(0)?;
+    if let Some(cache) = &mut state.cache
+        && let Some(stamp) = cache.attach(&mut state.dataflow, marker)?
+    {
+        // Reading records that the cache already has changes nothing in the end.
+        consumer = consumer.set("auto.offset.reset", "earliest");
+        start = Start::Offset(stamp.offset.max(0));
+        values.files = stamp.files;
+    }
+    state.reserve(0)?;
+    let consumer = consumer.build()?;
+    consumer.assign([(TopicPartition::new(topic.as_str(), 0), start)])?;
     loop {
         let Some(Polled::Records(batch)) = consumer.poll(POLL_RECORDS, timeout).await? else {
             consumer.check_idle(timeout)?;
@@ -112,9 +157,10 @@ async fn read(
                         "another worker has taken the query over",
                     ));
                 }
+                values.records += 1;
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
                 match key.unwrap_or_default() {
-                    key if StateEntry::is_key(key) => dataflow.restore(key, value)?,
+                    key if StateEntry::is_key(key) => state.restore(key, value)?,
                     OWNER_KEY => {}
                     PROGRESS_KEY => values.progress = value.map(<[u8]>::to_vec),
                     FILES_KEY => values.files = value.map(<[u8]>::to_vec),
@@ -122,7 +168,7 @@ async fn read(
                 }
             }
         }
-        memory.resize(dataflow.status().state_bytes)?;
+        state.reserve(0)?;
     }
 }
 

@@ -7,11 +7,12 @@ use ottla_sql_engine::{Dataflow, Options};
 use ottla_sql_query::{Feed, QueryState};
 use tokio::sync::watch;
 
+use super::cache::Cache;
 use super::committer::{Committer, Outbox};
 use super::destination::Destination;
 use super::offsets;
 use super::processor::{Processor, Recovered};
-use super::restore::restore;
+use super::restore::{State, Stored, restore};
 use super::task::{Order, Task};
 use crate::failure::Result;
 use crate::log;
@@ -44,30 +45,61 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
         limits: worker.resources.limits().engine(),
     };
     let planner = worker.resources.state()?;
-    let mut dataflow = Dataflow::compile(&planner, &plan_stored(&planner, query)?, &options)?;
-    let mut destination = Destination::open(task, dataflow.schema(), marker).await?;
+    let plan = plan_stored(&planner, query)?;
+    let compile = || -> Result<State> {
+        Ok(State::new(
+            task,
+            Dataflow::compile(&planner, &plan, &options)?,
+        ))
+    };
+    let state = compile()?;
+    let mut destination = Destination::open(task, state.dataflow.schema(), marker).await?;
     task.report.lock().state = QueryState::Restoring;
-    let memory = worker.resources.reserve_persistent();
-    let mut stored = restore(task, marker, &mut dataflow, &memory).await?;
+    let (mut state, mut stored) = restore_or_rebuild(task, marker, state, compile).await?;
+    state.reserve(0)?;
+    state.memory.start();
     destination.publish(task, stored.files.as_ref()).await?;
-    let feed = Feed::start(&worker.cluster, &mut dataflow, query.options.start).await?;
+    let feed = Feed::start(&worker.cluster, &mut state.dataflow, query.options.start).await?;
     stored.progress.adopt_inputs(feed.topic_ids())?;
 
-    let (name, entries) = (&query.name, dataflow.status().state_entries);
+    let (name, entries) = (&query.name, state.dataflow.status().state_entries);
     let elapsed = started.elapsed();
     log::info(format_args!(
-        "query {name} is running: restored {entries} state entries in {} ms",
-        elapsed.as_millis()
+        "query {name} is running: restored {entries} state entries in {} ms, reading {} records",
+        elapsed.as_millis(),
+        stored.records
     ));
     let mut report = task.report.lock();
     report.restore_time = Some(elapsed);
+    report.restore_records = Some(stored.records);
     stored.progress.report(&mut report);
     let recovered = Recovered {
-        dataflow,
+        state,
         feed,
         destination,
-        memory,
         progress: stored.progress,
     };
     Ok((committer, recovered))
+}
+
+/// Restores a state, and starts again without its cache if that turns out to be invalid.
+async fn restore_or_rebuild(
+    task: &Task,
+    marker: i64,
+    mut state: State,
+    compile: impl Fn() -> Result<State>,
+) -> Result<(State, Stored)> {
+    match restore(task, marker, &mut state).await {
+        Err(why) if state.cache.as_ref().is_some_and(Cache::is_invalid) => {
+            let name = &task.query.name;
+            log::warn(format_args!(
+                "query {name} is rebuilding its local cache from the state topic: {why}"
+            ));
+        }
+        stored => return Ok((state, stored?)),
+    }
+    drop(state);
+    let mut state = compile()?;
+    let stored = restore(task, marker, &mut state).await?;
+    Ok((state, stored))
 }
