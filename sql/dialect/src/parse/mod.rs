@@ -3,6 +3,7 @@
 
 mod create;
 mod depth;
+mod digit_names;
 mod expression;
 mod properties;
 mod select;
@@ -77,7 +78,7 @@ impl StatementText<'_> {
         for TokenWithSpan { span, .. } in &mut tokens {
             *span = Span::new(shift(span.start), shift(span.end));
         }
-        Ok(tokens)
+        Ok(digit_names::join(tokens))
     }
 }
 

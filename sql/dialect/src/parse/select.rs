@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::expression::Ksql;
-use super::tokens::Tokens;
+use super::tokens::{Tokens, is_word, unspaced_duration};
 use crate::clauses::{Emit, Window, WindowShape, Within};
 use crate::error::{Error, Position, Result};
 use crate::name::Name;
@@ -89,14 +89,28 @@ fn extract(parser: &mut Parser) -> Result<(Vec<TokenWithSpan>, Clauses)> {
         }
         follows_from |= parser.is_word(0, "FROM");
         joins += usize::from(depth == 0 && parser.is_word(0, "JOIN"));
+        if is_bare_outer_join(parser, &tokens) {
+            tokens.push(TokenWithSpan::new(Token::make_keyword("FULL"), span));
+        }
         tokens.push(parser.next_token());
     }
     Ok((tokens, clauses))
 }
 
+/// In ksqlDB, `OUTER JOIN` is short for `FULL OUTER JOIN`.
+fn is_bare_outer_join(parser: &Parser, before: &[TokenWithSpan]) -> bool {
+    let is_side = |it: &TokenWithSpan| {
+        let mut sides = ["LEFT", "RIGHT", "FULL"].into_iter();
+        sides.any(|side| is_word(&it.token, side))
+    };
+    parser.is_word(0, "OUTER") && parser.is_word(1, "JOIN") && !before.last().is_some_and(is_side)
+}
+
 /// Looks far enough ahead to tell a clause from a column with the same name.
 fn next_clause(parser: &Parser) -> Option<Clause> {
-    let is_number = |n| matches!(parser.token(n), Token::Number(..));
+    let is_number = |n| {
+        matches!(parser.token(n), Token::Number(..)) || unspaced_duration(parser.token(n)).is_some()
+    };
     let is_shape = |n| {
         let mut shapes = ["TUMBLING", "HOPPING", "SESSION"].into_iter();
         shapes.any(|it| parser.is_word(n, it)) && *parser.token(n + 1) == Token::LParen
@@ -192,7 +206,7 @@ fn shape(parser: &mut Parser) -> Result<WindowShape> {
         let gap_ms = positive(parser)?;
         return Ok(WindowShape::Session { gap_ms });
     }
-    parser.require("SIZE")?;
+    parser.eat("SIZE");
     let size_ms = positive(parser)?;
     if !is_hopping {
         return Ok(WindowShape::Tumbling { size_ms });

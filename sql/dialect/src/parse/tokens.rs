@@ -107,6 +107,10 @@ pub(super) trait Tokens {
     /// Reads a duration such as `10 SECONDS`, in milliseconds.
     fn duration(&mut self) -> Result<i64> {
         let span = self.span();
+        if let Some(duration) = unspaced_duration(self.token(0)) {
+            self.skip();
+            return Ok(duration);
+        }
         let count = self.integer()?;
         let unit = match self.token(0) {
             Token::Word(word) => unit_ms(&word.value),
@@ -155,6 +159,16 @@ pub(super) fn is_word(token: &Token, word: &str) -> bool {
 pub(super) fn parse_duration(text: &str) -> Option<i64> {
     let (count, unit) = text.trim().split_once(' ')?;
     duration_ms(count.parse().ok()?, unit_ms(unit.trim())?)
+}
+
+/// Parses a duration such as `10SECONDS`, which has the form of a name.
+pub(super) fn unspaced_duration(token: &Token) -> Option<i64> {
+    let Token::Word(word) = token else {
+        return None;
+    };
+    let digits = word.value.find(|it: char| !it.is_ascii_digit())?;
+    let (count, unit) = word.value.split_at(digits);
+    duration_ms(count.parse().ok()?, unit_ms(unit)?)
 }
 
 fn duration_ms(count: i64, unit_ms: i64) -> Option<i64> {
