@@ -17,6 +17,15 @@ SELECT ROWTIME, id, id + 1, id, upper(customer) FROM orders WHERE id = 2;
 SELECT * FROM hourly;
 --> REGION STRING | WINDOWSTART BIGINT | WINDOWEND BIGINT | N BIGINT
 
+-- A name may start with a digit.
+SELECT 2way, t.2way * 2 AS 4Way, 1st.1e3x, STRUCT(3d := 1e3)->3D FROM (SELECT 1 AS 2WAY) t, (SELECT 5 1e3x) 1st
+  WHERE 2way = 1AND 1.5 > .5;
+--> 2way INT | 4Way INT | 1e3x INT | 3D DOUBLE
+--> 1 | 2 | 5 | 1000.0
+SELECT ID, RANK, VALUE, COUNT FROM (SELECT 1 AS ID, 2 AS RANK, 3 AS VALUE, COUNT(1) AS COUNT) WHERE RANK <= 10;
+--> ID INT | RANK INT | VALUE INT | COUNT BIGINT
+--> 1 | 2 | 3 | 1
+
 -- Aggregates
 SELECT customer, sum(total) AS total FROM orders GROUP BY customer ORDER BY total DESC;
 --> customer STRING | total DECIMAL(22, 2)
@@ -53,6 +62,9 @@ SELECT customer, WINDOWSTART, windowend, count(*) FROM orders WINDOW TUMBLING (S
 --> ann | 0 | 60000 | 1
 --> bob | 60000 | 120000 | 1
 --> ann | 1769860800000 | 1769860860000 | 1
+SELECT o.WINDOWEND FROM orders o WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY id ORDER BY o.WINDOWSTART LIMIT 1;
+--> WINDOWEND BIGINT
+--> 60000
 SELECT count(*) FROM orders WINDOW SESSION (1 MINUTE) GROUP BY customer;
 --> error: line 1, column 29: an ad-hoc query supports only a TUMBLING window over a source with ROWTIME; add EMIT CHANGES for other windows
 SELECT id, row_number() OVER (PARTITION BY customer ORDER BY id DESC) AS n,

@@ -39,8 +39,9 @@ CREATE TABLE e AS SELECT * FROM hourly WHERE n > 1;
 --> in E: Json, Json
 CREATE STREAM no AS SELECT total FROM orders;
 --> error: line 1, column 21: the select list must include the key, ORDERS.ID
-CREATE STREAM no AS SELECT id FROM orders;
---> error: line 1, column 15: the stream NO needs a value column; declare one, or copy a key into the value with AS_VALUE
+CREATE STREAM ids AS SELECT id FROM orders;
+--> stream (ID BIGINT Key)
+--> in IDS: Kafka, Json
 CREATE STREAM no AS SELECT id, ROWTIME FROM orders;
 --> error: line 1, column 32: ROWTIME is reserved in a persistent query; rename it with AS
 CREATE STREAM no AS SELECT id, note, total AS note FROM orders;
@@ -65,6 +66,21 @@ CREATE STREAM h WITH (KEY_FORMAT='JSON') AS SELECT * FROM payments PARTITION BY 
 CREATE STREAM i AS SELECT id, note FROM orders PARTITION BY NULL;
 --> stream (ID BIGINT, NOTE STRING)
 --> in I: Kafka, Json
+CREATE STREAM by_offset AS SELECT *, order_id + 1 FROM payments PARTITION BY ROWOFFSET;
+--> stream (ROWOFFSET BIGINT Key, ORDER_ID INT, METHOD STRING, paidAt BIGINT, KSQL_COL_0 INT)
+--> in BY_OFFSET: Kafka, Avro
+CREATE STREAM by_offset_again AS SELECT * FROM by_offset WHERE ROWOFFSET > ROWPARTITION;
+--> stream (ROWOFFSET BIGINT Key, ORDER_ID INT, METHOD STRING, paidAt BIGINT, KSQL_COL_0 INT)
+--> in BY_OFFSET_AGAIN: Kafka, Avro
+CREATE STREAM no AS SELECT * FROM by_offset PARTITION BY method;
+--> error: line 1, column 28: ROWOFFSET is reserved in a persistent query; rename it with AS
+-- A stream of release 0.2.0 keeps the generated name of its key.
+CREATE STREAM old (KSQL_COL_0 BIGINT KEY, order_id INT) WITH (KAFKA_TOPIC='OLD', VALUE_FORMAT='AVRO');
+--> stream (KSQL_COL_0 BIGINT Key, ORDER_ID INT)
+--> in OLD: Kafka, Avro
+CREATE OR REPLACE STREAM old AS SELECT *, order_id + 1 FROM payments PARTITION BY ROWOFFSET;
+--> stream (KSQL_COL_0 BIGINT Key, ORDER_ID INT, METHOD STRING, paidAt BIGINT, KSQL_COL_1 INT)
+--> in OLD: Kafka, Avro
 CREATE STREAM no AS SELECT * FROM payments PARTITION BY method, order_id;
 --> error: line 1, column 15: the stream NO has several key columns, but the format KAFKA holds only one; set KEY_FORMAT='JSON'
 CREATE STREAM no AS SELECT id, note FROM orders PARTITION BY customer;
@@ -83,9 +99,19 @@ EXPLAIN CREATE STREAM j AS SELECT EXPLODE(tags) AS tag, EXPLODE(address->lines)-
 -->           TableScan: ORDERS
 --> ORDERS needs ID, TAGS, ADDRESS
 SELECT EXPLODE(address) FROM orders EMIT CHANGES;
---> error: line 1, column 8: EXPLODE needs an ARRAY, and cannot be nested
+--> error: line 1, column 8: EXPLODE needs an ARRAY
 SELECT EXPLODE(tags), count(*) FROM orders GROUP BY id EMIT CHANGES;
---> error: line 1, column 8: EXPLODE is not supported together with aggregates
+--> error: line 1, column 8: this EXPLODE must be in GROUP BY, or in an aggregate
+SELECT EXPLODE(tags) AS tag, count(*) FROM orders GROUP BY tag HAVING EXPLODE(tags) <> '' EMIT CHANGES;
+--> table (tag STRING Key, KSQL_COL_0 BIGINT)
+SELECT id, sum(EXPLODE(MAP_VALUES(counts))) FROM orders GROUP BY id EMIT CHANGES;
+--> table (id BIGINT Key, KSQL_COL_0 BIGINT)
+SELECT EXPLODE(SPLIT(EXPLODE(address->lines)->text, ' ')) FROM orders EMIT CHANGES;
+--> stream (KSQL_COL_0 STRING)
+SELECT EXPLODE(collect_list(note)) FROM orders GROUP BY id EMIT CHANGES;
+--> error: line 1, column 8: an aggregate function is not supported in EXPLODE
+SELECT count(*) FROM customers GROUP BY EXPLODE(SPLIT(region, ',')) EMIT CHANGES;
+--> error: line 1, column 41: EXPLODE is not supported on a table; read a stream
 SELECT id FROM orders WHERE EXPLODE(tags) = 'a' EMIT CHANGES;
 --> error: line 1, column 29: EXPLODE is not supported in WHERE
 
@@ -115,6 +141,10 @@ EXPLAIN SELECT count(*) FROM orders WINDOW SESSION (1 SECOND, GRACE PERIOD 500 M
 -->       TableScan: ORDERS
 --> ORDERS needs ID
 --> Window { shape: Session { gap_ms: 1000 }, grace_ms: 500, retention_ms: None }, Final
+CREATE TABLE since AS SELECT customer, o.WINDOWSTART AS since, o.windowend, count(*) AS 24hours FROM orders o
+  WINDOW TUMBLING (24HOURS) GROUP BY customer, o.WINDOWSTART HAVING o.WINDOWEND > '2026';
+--> table (CUSTOMER STRING Key, SINCE BIGINT, 24HOURS BIGINT) Fixed { size_ms: 86400000 }
+--> in SINCE: Kafka, Json
 CREATE TABLE m AS SELECT 1 AS one, count(*) + 1 AS n FROM customers GROUP BY 1;
 --> table (ONE INT Key, N BIGINT)
 --> in M: Kafka, Json
@@ -230,10 +260,57 @@ SELECT 1 FROM orders o FULL JOIN customers c ON o.customer = c.id EMIT CHANGES;
 --> error: line 1, column 34: a RIGHT or FULL join of a stream with the table CUSTOMERS is not supported; use JOIN or LEFT JOIN
 SELECT 1 FROM customers c JOIN orders o ON o.customer = c.id EMIT CHANGES;
 --> error: line 1, column 32: a join of a table with a stream is not supported; put the stream ORDERS first
-SELECT 1 FROM customers c JOIN limits l ON c.region = l.id EMIT CHANGES;
---> error: line 1, column 44: foreign-key joins of tables are not supported; join on the primary key, c.id
 SELECT 1 FROM orders o JOIN hourly h ON o.note = h.region EMIT CHANGES;
---> error: line 1, column 29: windowed keys support only JOIN and LEFT JOIN, of two streams or two tables with windows of the same type and size
+--> error: line 1, column 29: HOURLY has windowed keys, so the rows before it must be a table with windows of the same type and size
+CREATE TABLE y AS SELECT ROWKEY, e.n FROM hourly h OUTER JOIN e ON h.region = e.region;
+--> table (ROWKEY STRING Key, E_N BIGINT) Fixed { size_ms: 3600000 }
+--> in Y: Json, Json
+SELECT 1 FROM customers c JOIN hourly h ON c.id = h.region EMIT CHANGES;
+--> error: line 1, column 32: HOURLY has windowed keys, so the rows before it must be a table with windows of the same type and size
+
+-- A foreign-key join keeps the key of its left side.
+CREATE TABLE fk AS SELECT * FROM customers c JOIN limits l ON l.id = c.region;
+--> table (C_id STRING Key, C_fullName STRING, C_REGION STRING, L_ID STRING, L_AMOUNT INT)
+--> in FK: Kafka, Json
+EXPLAIN CREATE TABLE no AS SELECT c.id, b.amount, d.region FROM customers c JOIN limits a ON c.id = a.id
+  LEFT JOIN limits b ON lower(c.region) = b.id JOIN customers d ON b.id = d.id;
+--> Projection: C.id AS C_ID, B.AMOUNT AS B_AMOUNT, D.REGION AS D_REGION
+-->   Inner Join: B.ID = D.id
+-->     Left Join: lower(C.REGION) = B.ID
+-->       Inner Join: C.id = A.ID
+-->         SubqueryAlias: C
+-->           TableScan: CUSTOMERS
+-->         SubqueryAlias: A
+-->           TableScan: LIMITS
+-->       SubqueryAlias: B
+-->         TableScan: LIMITS
+-->     SubqueryAlias: D
+-->       TableScan: CUSTOMERS
+--> C needs id, REGION
+--> A needs ID; TableTable
+--> B needs ID, AMOUNT; ForeignKey
+--> D needs id, REGION; ForeignKey
+CREATE TABLE fk_of_full AS SELECT ROWKEY, d.region FROM customers c FULL JOIN limits l ON c.id = l.id
+  JOIN customers d ON c.region = d.id;
+--> table (ROWKEY STRING Key, D_REGION STRING)
+--> in FK_OF_FULL: Kafka, Json
+CREATE TABLE fk_of_windows AS SELECT h.region, amount FROM hourly h JOIN limits l ON h.region = l.id;
+--> table (REGION STRING Key, AMOUNT INT) Fixed { size_ms: 3600000 }
+--> in FK_OF_WINDOWS: Json, Json
+CREATE TABLE cdc (k STRUCT<id INT> PRIMARY KEY, after STRUCT<parent BIGINT>) WITH (KAFKA_TOPIC='cdc', FORMAT='JSON');
+--> table (K STRUCT<ID INT> Key, AFTER STRUCT<PARENT BIGINT>)
+--> in cdc: Json, Json
+CREATE TABLE fk_of_fields AS SELECT * FROM cdc a JOIN cdc b ON a.after->parent = b.k->id;
+--> table (A_K STRUCT<ID INT> Key, A_AFTER STRUCT<PARENT BIGINT>, B_K STRUCT<ID INT>, B_AFTER STRUCT<PARENT BIGINT>)
+--> in FK_OF_FIELDS: Json, Json
+SELECT 1 FROM orders o JOIN cdc ON o.id = k->id EMIT CHANGES;
+--> stream (KSQL_COL_0 INT)
+CREATE TABLE no AS SELECT l.id, amount FROM customers c JOIN limits l ON c.region = l.id;
+--> error: line 1, column 20: the select list must include the key, C.id
+SELECT 1 FROM customers c FULL JOIN limits l ON c.region = l.id EMIT CHANGES;
+--> error: line 1, column 49: a RIGHT or FULL join on a foreign key is not supported; use JOIN or LEFT JOIN, or join on the primary key, c.id
+SELECT 1 FROM limits l JOIN customers c ON c.region = l.id EMIT CHANGES;
+--> error: line 1, column 44: a join with a table must compare exactly its primary key, c.id; for a foreign-key join, put CUSTOMERS first
 
 -- INSERT INTO and sinks
 INSERT INTO payments SELECT note AS method, 1 AS paidat, id AS order_id FROM orders;

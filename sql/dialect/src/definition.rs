@@ -72,7 +72,7 @@ pub(crate) fn complete(mut relation: Relation, properties: &TopicProperties) -> 
 fn check_columns(relation: &Relation) -> Result<()> {
     let mut names = HashSet::new();
     for Column { name, .. } in &relation.columns {
-        if RESERVED.contains(&name.as_str()) {
+        if RESERVED.contains(&name.as_str()) && !relation.hides(name) {
             return Err(Error::new(format!(
                 "the name {name} is reserved; rename the column"
             )));
@@ -81,7 +81,6 @@ fn check_columns(relation: &Relation) -> Result<()> {
         }
     }
     let (name, keys) = (&relation.name, relation.keys().count());
-    let has_values = relation.columns.iter().any(|it| it.role == Role::Value);
     let problem = match (relation.key_format, keys) {
         (_, 0) if relation.kind == Kind::Table => "needs a column with PRIMARY KEY",
         (_, 0) if relation.window.is_some() => "has a window, so it needs a key column",
@@ -89,9 +88,7 @@ fn check_columns(relation: &Relation) -> Result<()> {
         (Format::Kafka, 2..) => {
             "has several key columns, but the format KAFKA holds only one; set KEY_FORMAT='JSON'"
         }
-        _ if !has_values => {
-            "needs a value column; declare one, or copy a key into the value with AS_VALUE"
-        }
+        _ if relation.columns.is_empty() => "needs a column",
         _ => return Ok(()),
     };
     Err(Error::new(format!(

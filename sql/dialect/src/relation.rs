@@ -37,6 +37,10 @@ pub(crate) const RESERVED: [&str; 6] = [
     TOMBSTONE,
 ];
 
+/// The reserved names that a key column can have, as after `PARTITION BY ROWOFFSET`. The column
+/// then hides the pseudo-column.
+pub(crate) const POSITIONS: [&str; 2] = [ROW_PARTITION, ROW_OFFSET];
+
 /// A stream or a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relation {
@@ -179,6 +183,11 @@ impl Relation {
         self.columns.iter().filter(|it| it.role == Role::Key)
     }
 
+    /// Whether a key column has the name of `ROWPARTITION` or `ROWOFFSET`, and so hides it.
+    pub fn hides(&self, pseudo_column: &str) -> bool {
+        POSITIONS.contains(&pseudo_column) && self.keys().any(|it| it.name == pseudo_column)
+    }
+
     /// The schema of the rows that records decode to, and that encode to records: the columns, the
     /// bounds of the window if there is one, and the four pseudo-columns. Encoding ignores the
     /// partition and the offset, which may be null.
@@ -187,10 +196,14 @@ impl Relation {
         let columns = columns.map(|it| Field::new(&it.name, it.sql_type.to_arrow(), true));
         let bounds = self.window.iter().flat_map(|_| [WINDOW_START, WINDOW_END]);
         let bounds = bounds.map(|name| Field::new(name, DataType::Int64, true));
+        let position = |name: &str, data_type| match self.hides(name) {
+            true => Field::new(format!("${name}"), data_type, true),
+            false => Field::new(name, data_type, true),
+        };
         let pseudo = [
             Field::new(ROW_TIME, DataType::Int64, true),
-            Field::new(ROW_PARTITION, DataType::Int32, true),
-            Field::new(ROW_OFFSET, DataType::Int64, true),
+            position(ROW_PARTITION, DataType::Int32),
+            position(ROW_OFFSET, DataType::Int64),
             Field::new(TOMBSTONE, DataType::Boolean, false),
         ];
         let fields: Vec<Field> = columns.chain(bounds).chain(pseudo).collect();

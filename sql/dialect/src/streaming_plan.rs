@@ -1,17 +1,18 @@
 //! The planner's result for push and persistent queries.
 
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use crate::clauses::{Emit, QueryOptions, Window, Within};
 use crate::relation::Relation;
 
-/// A continuous query. Its [`LogicalPlan`] always has this shape, where `?` marks optional nodes:
+/// A continuous query. Its [`LogicalPlan`] always has this shape, where `?` marks optional nodes
+/// and `*` repeated ones:
 ///
 /// ```text
 /// Projection              SELECT
 ///   Filter?               HAVING; only above an Aggregate
 ///   Aggregate?            GROUP BY
-///   (Unnest, Projection)? EXPLODE; never with an Aggregate, and only on streams
+///   (Unnest, Projection)* EXPLODE, once for each level of nesting; only on streams
 ///   Filter?               WHERE
 ///   input
 ///
@@ -52,6 +53,9 @@ pub struct StreamingPlan {
     pub emit: Emit,
     /// The `LIMIT` of a push query. The caller stops after that many rows.
     pub limit: Option<u64>,
+    /// The start and the end of the output's window, over the input of the root `Projection`. It is
+    /// empty if the output has no window.
+    pub bounds: Vec<Expr>,
     /// The output. Its `window` is set if the query has a window, or if it passes on the windowed
     /// keys of its first source. For push queries and sinks, the topic is empty and the formats
     /// mean nothing. A push query may select a pseudo-column under its own name, so address the
@@ -75,15 +79,19 @@ pub struct Source {
     pub join: Option<JoinKind>,
 }
 
-/// The algorithm of a `Join` node. If both sides have windowed keys, the join is `Inner` or `Left`,
-/// and `on` ends with the pairs of their bounds. Otherwise only a stream may have windowed keys.
+/// The algorithm of a `Join` node. If both sides have windowed keys, `on` ends with the pairs of
+/// their bounds. Otherwise the right side has windowed keys only if it is a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
     /// An `Inner` or `Left` join of a stream with a table, which gives a stream. The right sides of
-    /// `on` are the table's key columns in their order, possibly cast to a wider type.
+    /// `on` are the table's key columns in their order, or all their fields, possibly cast to a
+    /// wider type.
     StreamTable,
     /// A join of two streams, which gives a stream.
     StreamStream(Within),
     /// A join of two tables, which gives a table. The sides of `on` are the keys of the two inputs.
     TableTable,
+    /// An `Inner` or `Left` join of two tables, which gives a table with the left input's key. The
+    /// left sides of `on` are any expressions, and the right sides are as for `StreamTable`.
+    ForeignKey,
 }

@@ -4,22 +4,23 @@ use std::collections::BTreeSet;
 
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::{self as logical, Expr, ExprSchemable};
+use datafusion::logical_expr::{self as logical, Expr};
 use ottla_sql_dialect::{JoinKind, Kind, Role, StreamingPlan};
 
 use crate::aggregate::Aggregate;
 use crate::codec::signatures;
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
+use crate::fingerprint::Fingerprint;
 use crate::input::Source;
 use crate::join::{Join, Side};
 use crate::merge::key_columns;
 use crate::operators::{Last, Operators};
 use crate::options::Limits;
-use crate::shape::{Shape, columns};
+use crate::shape::{Shape, arrays, columns};
 use crate::stateless::{Explode, Filter, Select};
 use crate::store::FIRST_SLAB;
-use crate::upserts::Upserts;
+use crate::upserts::{SHOWN_LAYOUT, Upserts};
 
 /// Each join takes two of the prefixes of state keys.
 const MAX_JOINS: usize = 32;
@@ -30,7 +31,7 @@ pub(crate) struct Compiled {
     /// The encoding of the state. It is stored, so it must not change between releases.
     pub(crate) layout: String,
     /// The meaning of the state.
-    pub(crate) fingerprint: String,
+    pub(crate) fingerprint: Fingerprint,
 }
 
 struct Compiler<'a> {
@@ -39,7 +40,7 @@ struct Compiler<'a> {
     shape: Shape<'a>,
     limits: &'a Limits,
     layout: Vec<String>,
-    fingerprint: Vec<String>,
+    fingerprint: Fingerprint,
 }
 
 pub(crate) fn compile(
@@ -47,7 +48,7 @@ pub(crate) fn compile(
     plan: &StreamingPlan,
     limits: &Limits,
 ) -> Result<Compiled> {
-    let shape = Shape::of(&plan.plan)?;
+    let shape = Shape::of(plan)?;
     if MAX_JOINS < shape.joins.len() {
         return Err(Error::Unsupported(format!(
             "a query can have at most {MAX_JOINS} joins"
@@ -68,17 +69,16 @@ pub(crate) fn compile(
     let operators = Operators {
         joins: joins.collect::<Result<_>>()?,
         filter: compiler.filter(compiler.shape.filter)?,
+        explodes: compiler.explodes()?,
         last: compiler.last()?,
         schema: plan.output.schema(),
         keeps_null_values: plan.sources.len() == 1 && !plan.output.topic.is_empty(),
     };
-    let layout = compiler.layout.join(";");
-    let fingerprint = format!("{}\n{layout}", compiler.fingerprint.join("\n"));
     Ok(Compiled {
         sources,
         operators,
-        layout,
-        fingerprint,
+        layout: compiler.layout.join(";"),
+        fingerprint: compiler.fingerprint,
     })
 }
 
@@ -86,7 +86,7 @@ impl Compiler<'_> {
     /// The distinct relations, and the index among them of each scan's relation.
     fn sources(&mut self) -> (Vec<Source>, Vec<usize>) {
         let (mut sources, mut indexes) = (Vec::<Source>::new(), Vec::new());
-        let (read, mut start) = (self.read_after(0), 0);
+        let (read, mut start) = (self.shape.columns_after(0), 0);
         for scan in &self.plan.sources {
             let relation = &scan.relation;
             let index = sources.iter().position(|it| it.relation == *relation);
@@ -110,38 +110,15 @@ impl Compiler<'_> {
                     .iter()
                     .position(|it| Some(&it.name) == time),
             );
-            let mut keys = Vec::new();
             if relation.kind == Kind::Table {
                 needed.extend(key_columns(source));
-                keys.extend(relation.columns.iter().filter(|it| it.role == Role::Key));
             }
             source.needed = needed.into_iter().collect();
-            let (kind, topic, time) = (relation.kind, &relation.topic, &relation.event_time);
-            self.fingerprint
-                .push(format!("{kind:?} {index} {topic} {time:?} {keys:?}"));
             indexes.push(index);
             start = end;
         }
+        self.fingerprint.add_sources(self.plan, &indexes);
         (sources, indexes)
-    }
-
-    /// The indexes of the output's window bounds in the input of the `SELECT` list.
-    fn bounds(&self) -> Vec<usize> {
-        let start = match self.shape.aggregate {
-            _ if self.plan.output.window.is_none() => return Vec::new(),
-            Some(aggregate) => aggregate.group_expr.len() - 2,
-            None => self.plan.sources[0].relation.columns.len(),
-        };
-        vec![start, start + 1]
-    }
-
-    /// The input columns that the operators after a number of joins read.
-    fn read_after(&self, joins: usize) -> BTreeSet<usize> {
-        let mut read = self.shape.columns_after(joins);
-        if self.shape.aggregate.is_none() {
-            read.extend(self.bounds());
-        }
-        read
     }
 
     fn join(&mut self, index: usize, source: usize) -> Result<Join> {
@@ -149,11 +126,16 @@ impl Compiler<'_> {
         let kind = self.plan.sources[index + 1]
             .join
             .expect("a later source has a join");
+        if kind == JoinKind::ForeignKey {
+            let text = "foreign-key joins of tables are not supported; join on the primary key";
+            return Err(Error::Unsupported(text.into()));
+        }
+        let keeps_right = matches!(kind, JoinKind::StreamStream(_) | JoinKind::TableTable);
         let is_outer = match node.join_type {
             JoinType::Inner => [false, false],
             JoinType::Left => [true, false],
-            JoinType::Right if kind != JoinKind::StreamTable => [false, true],
-            JoinType::Full if kind != JoinKind::StreamTable => [true, true],
+            JoinType::Right if keeps_right => [false, true],
+            JoinType::Full if keeps_right => [true, true],
             other => {
                 return Err(Error::Unsupported(format!(
                     "this {other} JOIN is not supported"
@@ -162,7 +144,7 @@ impl Compiler<'_> {
         };
         let (left, right): (Vec<Expr>, Vec<Expr>) = node.on.iter().cloned().unzip();
         let (read, width) = (
-            self.read_after(index + 1),
+            self.shape.columns_after(index + 1),
             node.left.schema().fields().len(),
         );
         let side = |keys: &[Expr], input: &DFSchema, start: usize, is_outer| -> Result<Side> {
@@ -182,27 +164,53 @@ impl Compiler<'_> {
             side(&left, node.left.schema(), 0, is_outer[0])?,
             side(&right, node.right.schema(), width, is_outer[1])?,
         ];
+        self.describe_join(index, kind, &sides)?;
+        let prefix = FIRST_SLAB + 2 + 2 * index as u8;
+        Ok(Join::new(kind, source, sides, prefix))
+    }
+
+    /// Adds a join to the layout and the fingerprint.
+    fn describe_join(&mut self, index: usize, kind: JoinKind, sides: &[Side; 2]) -> Result<()> {
+        let node = self.shape.joins[index];
+        let join = format!("the join with {}", self.plan.sources[index + 1].alias);
+        (self.fingerprint).add_join(join.clone(), kind, node.join_type);
         let (name, stored) = match kind {
             JoinKind::StreamTable => ("lookup", 1..2),
             JoinKind::StreamStream(_) => ("interval", 0..2),
             JoinKind::TableTable => ("tables", 0..2),
+            JoinKind::ForeignKey => ("foreign key", 0..2),
         };
-        for (side, (keys, input)) in
-            stored.map(|it| (&sides[it], [(&left, &node.left), (&right, &node.right)][it]))
-        {
+        for at in stored {
+            let side = &sides[at];
             let row = signatures(side.kept.iter().map(|it| &it.1))?;
-            self.layout
-                .push(format!("{name}{}{row}", signatures(&side.keys.types)?));
-            let kept = side.kept.iter().map(|it| column(input.schema(), it.0));
-            self.describe(
-                &keys.iter().cloned().chain(kept).collect::<Vec<_>>(),
-                input.schema(),
-            )?;
+            let key = signatures(&side.keys.types)?;
+            self.layout.push(format!("{name}{key}{row}"));
+
+            let input = [&node.left, &node.right][at].schema();
+            let keys = node.on.iter().map(|it| [&it.0, &it.1][at].clone());
+            let subject = format!("the values that {join} compares");
+            (self.fingerprint).add_values(subject, &keys.collect::<Vec<_>>(), input)?;
+            let kept = side.kept.iter().map(|it| column(input, it.0));
+            let subject = format!(
+                "the columns that {join} stores for the select list, WHERE and the other clauses"
+            );
+            (self.fingerprint).add_values(subject, &kept.collect::<Vec<_>>(), input)?;
         }
-        self.fingerprint
-            .push(format!("{kind:?} {}", node.join_type));
-        let prefix = FIRST_SLAB + 2 + 2 * index as u8;
-        Ok(Join::new(kind, source, sides, prefix))
+        Ok(())
+    }
+
+    fn explodes(&self) -> Result<Vec<Explode>> {
+        let mut explodes = Vec::new();
+        for (level, node) in self.shape.explodes.iter().enumerate() {
+            let input = node.input.schema();
+            let read = columns(self.shape.exprs_after(level + 1), input);
+            let is_read = (0..input.fields().len()).map(|it| read.contains(&it));
+            explodes.push(Explode {
+                arrays: Expressions::new(self.state, arrays(node), input)?,
+                is_read: is_read.collect(),
+            });
+        }
+        Ok(explodes)
     }
 
     fn filter(&self, node: Option<&logical::Filter>) -> Result<Option<Filter>> {
@@ -214,18 +222,14 @@ impl Compiler<'_> {
     fn select(&self, is_table: bool) -> Result<Select> {
         let (node, output) = (self.shape.select, &self.plan.output);
         let input = node.input.schema();
-        let bounds: Vec<Expr> = self
-            .bounds()
-            .into_iter()
-            .map(|it| column(input, it))
-            .collect();
+        let bounds = self.shape.bounds;
         let roles = output.columns.iter().map(|it| it.role == Role::Key);
         let is_key: Vec<bool> = roles
             .chain(bounds.iter().map(|_| true))
             .map(|it| it && is_table)
             .collect();
         let part = |wanted: bool| {
-            let exprs = node.expr.iter().chain(&bounds).zip(&is_key);
+            let exprs = node.expr.iter().chain(bounds).zip(&is_key);
             Expressions::new(
                 self.state,
                 exprs.filter(|it| *it.1 == wanted).map(|it| it.0),
@@ -241,49 +245,36 @@ impl Compiler<'_> {
 
     fn last(&mut self) -> Result<Last> {
         let is_table = self.plan.sources[0].relation.kind == Kind::Table;
+        (self.fingerprint).add_grouping(self.plan, self.shape.aggregate.is_some());
         if let Some(node) = self.shape.aggregate {
             let rest = (self.filter(self.shape.having)?, self.select(true)?);
             let aggregate = Aggregate::new(self.state, self.plan, node, rest, self.limits)?;
-            self.layout.push(aggregate.signature()?);
-            self.describe(&node.group_expr, self.shape.input)?;
-            self.describe(&node.aggr_expr, self.shape.input)?;
-            let window = self.plan.window.map(|it| (it.shape, it.grace_ms));
-            self.fingerprint
-                .push(format!("{window:?} {:?}", self.plan.emit));
+            self.describe_aggregate(node, aggregate.signature()?)?;
             return Ok(Last::Aggregate(Box::new(aggregate)));
         }
         if is_table {
             let has_filter = self.shape.filter.is_some();
-            self.layout.extend(has_filter.then(|| "shown".to_owned()));
+            self.layout
+                .extend(has_filter.then(|| SHOWN_LAYOUT.to_owned()));
             return Ok(Last::Table(
                 self.select(true)?,
                 Upserts::new(has_filter, self.limits),
             ));
         }
-        let mut explode = None;
-        if !self.shape.exploded.is_empty() {
-            let mut read = self.shape.selected_columns();
-            read.extend(self.bounds());
-            explode = Some(Explode {
-                arrays: Expressions::new(self.state, self.shape.exploded, self.shape.input)?,
-                is_read: (0..self.shape.input.fields().len())
-                    .map(|it| read.contains(&it))
-                    .collect(),
-            });
-        }
-        Ok(Last::Stream(explode, self.select(false)?))
+        Ok(Last::Stream(self.select(false)?))
     }
 
-    /// Adds expressions, with their types and those of their columns, to the fingerprint.
-    fn describe(&mut self, exprs: &[Expr], input: &DFSchema) -> Result<()> {
-        for expr in exprs {
-            let read = columns([expr], input).into_iter();
-            let types: Vec<_> = read
-                .map(|it| input.field(it).data_type().to_string())
-                .collect();
-            let (result, expr) = (expr.get_type(input)?, expr.clone().unalias_nested().data);
-            self.fingerprint.push(format!("{expr} {types:?} {result}"));
-        }
+    /// Adds the aggregate to the layout and the fingerprint.
+    fn describe_aggregate(&mut self, node: &logical::Aggregate, signature: String) -> Result<()> {
+        let input = node.input.schema();
+        let fingerprint = &mut self.fingerprint;
+        let exploded = self.shape.explodes.iter().flat_map(|it| arrays(it));
+        let exploded: Vec<Expr> = exploded.cloned().collect();
+        fingerprint.add_values("the arrays of its EXPLODE".into(), &exploded, input)?;
+        let keys = &node.group_expr[..node.group_expr.len() - self.shape.bounds.len()];
+        fingerprint.add_values("its GROUP BY".into(), keys, input)?;
+        fingerprint.add_aggregates(&node.aggr_expr, &signature, input)?;
+        self.layout.push(signature);
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
+use crate::fingerprint::Fingerprint;
 use crate::input::{Input, PartitionId, Source};
 use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
@@ -34,7 +35,7 @@ pub struct Dataflow {
     operators: Operators,
     options: Options,
     layout: String,
-    fingerprint: String,
+    fingerprint: Fingerprint,
     /// The rows that `LIMIT` still allows.
     remaining: Option<u64>,
     step_rows: usize,
@@ -78,9 +79,8 @@ impl Dataflow {
         &self.operators.schema
     }
 
-    /// A description of everything that the state depends on. `CREATE OR REPLACE` may keep the
-    /// state if both queries have the same one. It may change between releases: do not store it.
-    pub fn fingerprint(&self) -> &str {
+    /// Everything that the state depends on.
+    pub fn fingerprint(&self) -> &Fingerprint {
         &self.fingerprint
     }
 
@@ -107,6 +107,7 @@ impl Dataflow {
             )));
         }
         let layout = value.get(9..).ok_or_else(Error::corrupt)?;
+        self.operators.adopt_layout(&mut self.layout, layout);
         if layout != self.layout.as_bytes() {
             let stored = String::from_utf8_lossy(layout);
             let text = format!(

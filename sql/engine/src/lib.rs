@@ -8,6 +8,7 @@ mod compile;
 mod dataflow;
 mod error;
 mod expressions;
+mod fingerprint;
 mod input;
 mod join;
 mod merge;
@@ -24,6 +25,7 @@ mod upserts;
 
 pub use dataflow::Dataflow;
 pub use error::{Error, Result};
+pub use fingerprint::Fingerprint;
 pub use input::{Input, PartitionId, Source};
 pub use options::{Limits, Options};
 pub use output::{BadRow, Cause, Checkpoint, Output, Position, StateEntry, Status};

@@ -1,5 +1,5 @@
-//! The operators of a query, in the order in which rows pass them: the joins, `WHERE`, and the
-//! operator that produces the output.
+//! The operators of a query, in the order in which rows pass them: the joins, `WHERE`, `EXPLODE`,
+//! and the operator that produces the output.
 
 use datafusion::arrow::datatypes::SchemaRef;
 
@@ -17,6 +17,7 @@ use crate::upserts::Upserts;
 pub(crate) struct Operators {
     pub(crate) joins: Vec<Join>,
     pub(crate) filter: Option<Filter>,
+    pub(crate) explodes: Vec<Explode>,
     pub(crate) last: Last,
     pub(crate) schema: SchemaRef,
     /// Whether a stream's record with a null value gives an output record with a null value.
@@ -26,7 +27,7 @@ pub(crate) struct Operators {
 
 /// The operator that produces the output.
 pub(crate) enum Last {
-    Stream(Option<Explode>, Select),
+    Stream(Select),
     Table(Select, Upserts),
     Aggregate(Box<Aggregate>),
 }
@@ -65,6 +66,9 @@ impl Operators {
                 rows = rows.without_skipped()?;
             }
         }
+        for explode in &self.explodes {
+            rows = explode.apply(rows, budget, &mut output.bad_rows)?;
+        }
         match &mut self.last {
             Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, output)?,
             Last::Table(select, upserts) => {
@@ -72,10 +76,7 @@ impl Operators {
                 rows.report(failures, &mut output.bad_rows);
                 upserts.push(rows, &self.schema, output)?;
             }
-            Last::Stream(explode, select) => {
-                if let Some(explode) = explode {
-                    rows = explode.apply(rows, budget, &mut output.bad_rows)?;
-                }
+            Last::Stream(select) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
                 output.push(rows.into_batch(&self.schema)?);
@@ -95,12 +96,7 @@ impl Operators {
     pub(crate) fn restore(&mut self, prefix: u8, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let restored = match &mut self.last {
             Last::Aggregate(aggregate) => aggregate.restore(prefix, key, value),
-            Last::Table(
-                _,
-                Upserts {
-                    shown: Some(shown), ..
-                },
-            ) if shown.slab.prefix == prefix => {
+            Last::Table(_, Upserts { shown, .. }) if shown.slab.prefix == prefix => {
                 shown.restore(key, value);
                 Some(Ok(()))
             }
@@ -109,6 +105,13 @@ impl Operators {
         let mut joins = self.joins.iter_mut();
         let restored = restored.or_else(|| joins.find_map(|it| it.restore(prefix, key, value)));
         restored.unwrap_or_else(|| Err(Error::State("an entry belongs to another query".into())))
+    }
+
+    /// Changes the query's layout to the stored one, if the operators can use both.
+    pub(crate) fn adopt_layout(&mut self, layout: &mut String, stored: &[u8]) {
+        if let Last::Table(_, upserts) = &mut self.last {
+            upserts.adopt_layout(layout, stored);
+        }
     }
 
     /// Ends the restoration.
@@ -122,7 +125,7 @@ impl Operators {
     pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
         let mut slabs = match &mut self.last {
             Last::Stream(..) => Vec::new(),
-            Last::Table(_, upserts) => upserts.shown.iter_mut().map(|it| &mut it.slab).collect(),
+            Last::Table(_, upserts) => vec![&mut upserts.shown.slab],
             Last::Aggregate(aggregate) => aggregate.slabs(),
         };
         slabs.extend(self.joins.iter_mut().flat_map(Join::slabs));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, Join, LogicalPlan, Projection};
+use ottla_sql_dialect::StreamingPlan;
 
 use crate::error::{Error, Result};
 
@@ -12,13 +13,15 @@ pub(crate) struct Shape<'a> {
     pub(crate) select: &'a Projection,
     pub(crate) having: Option<&'a Filter>,
     pub(crate) aggregate: Option<&'a Aggregate>,
-    /// The arrays of `EXPLODE`, over the input.
-    pub(crate) exploded: &'a [Expr],
+    /// The projections with the arrays of `EXPLODE`, from the bottom up.
+    pub(crate) explodes: Vec<&'a Projection>,
     pub(crate) filter: Option<&'a Filter>,
     /// From the bottom up.
     pub(crate) joins: Vec<&'a Join>,
     /// The columns of all sources, in the order of `FROM`.
     pub(crate) input: &'a DFSchema,
+    /// The bounds of the output's window, over the input of `select`.
+    pub(crate) bounds: &'a [Expr],
 }
 
 fn unsupported(node: &LogicalPlan) -> Error {
@@ -29,9 +32,9 @@ fn unsupported(node: &LogicalPlan) -> Error {
 }
 
 impl<'a> Shape<'a> {
-    pub(crate) fn of(plan: &'a LogicalPlan) -> Result<Shape<'a>> {
-        let LogicalPlan::Projection(select) = plan else {
-            return Err(unsupported(plan));
+    pub(crate) fn of(plan: &'a StreamingPlan) -> Result<Shape<'a>> {
+        let LogicalPlan::Projection(select) = &plan.plan else {
+            return Err(unsupported(&plan.plan));
         };
         let mut node = select.input.as_ref();
         let take_filter = |node: &mut &'a LogicalPlan| {
@@ -41,17 +44,18 @@ impl<'a> Shape<'a> {
             *node = &filter.input;
             Some(filter)
         };
-        let (mut having, mut aggregate, mut exploded) = (None, None, &[][..]);
+        let (mut having, mut aggregate, mut explodes) = (None, None, Vec::new());
         let mut filter = take_filter(&mut node);
         if let LogicalPlan::Aggregate(found) = node {
             node = &found.input;
             (having, aggregate, filter) = (filter, Some(found), take_filter(&mut node));
-        } else if let (LogicalPlan::Unnest(unnest), None) = (node, filter) {
+        }
+        while let (LogicalPlan::Unnest(unnest), None) = (node, filter) {
             let LogicalPlan::Projection(arrays) = unnest.input.as_ref() else {
                 return Err(unsupported(node));
             };
             node = &arrays.input;
-            exploded = &arrays.expr[node.schema().fields().len()..];
+            explodes.insert(0, arrays);
             filter = take_filter(&mut node);
         }
         let (input, mut joins) = (node.schema(), Vec::new());
@@ -68,36 +72,37 @@ impl<'a> Shape<'a> {
             select,
             having,
             aggregate,
-            exploded,
+            explodes,
             filter,
             joins,
             input,
+            bounds: &plan.bounds,
         })
     }
 
-    /// The input columns that the `SELECT` list reads directly.
-    pub(crate) fn selected_columns(&self) -> BTreeSet<usize> {
-        match self.aggregate {
-            Some(_) => BTreeSet::new(),
-            None => columns(&self.select.expr, self.select.input.schema()),
-        }
+    /// The expressions of the operators after a number of levels of `EXPLODE`, up to the first
+    /// operator that replaces the columns.
+    pub(crate) fn exprs_after(&self, explodes: usize) -> impl Iterator<Item = &'a Expr> {
+        let last = match self.aggregate {
+            Some(aggregate) => aggregate.group_expr.iter().chain(&aggregate.aggr_expr[..]),
+            None => self.select.expr.iter().chain(self.bounds),
+        };
+        let later = self.explodes[explodes..].iter().copied();
+        later.flat_map(arrays).chain(last)
     }
 
     /// The input columns that the operators after a number of joins read.
     pub(crate) fn columns_after(&self, joins: usize) -> BTreeSet<usize> {
         let keys = self.joins[joins..].iter().flat_map(|it| &it.on);
-        let grouped = self
-            .aggregate
-            .iter()
-            .flat_map(|it| it.group_expr.iter().chain(&it.aggr_expr));
-        let exprs = keys
-            .flat_map(|(left, right)| [left, right])
-            .chain(grouped)
-            .chain(self.exploded);
-        let mut read = columns(exprs.chain(self.filter.map(|it| &it.predicate)), self.input);
-        read.extend(self.selected_columns());
-        read
+        let keys = keys.flat_map(|(left, right)| [left, right]);
+        let predicate = self.filter.map(|it| &it.predicate);
+        columns(keys.chain(predicate).chain(self.exprs_after(0)), self.input)
     }
+}
+
+/// The arrays of one level of `EXPLODE`.
+pub(crate) fn arrays(node: &Projection) -> &[Expr] {
+    &node.expr[node.input.schema().fields().len()..]
 }
 
 fn expect_source(node: &LogicalPlan) -> Result<()> {

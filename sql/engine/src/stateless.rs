@@ -48,7 +48,7 @@ impl Select {
 /// Repeats each row of a stream for the elements of some arrays, which it zips.
 pub(crate) struct Explode {
     pub(crate) arrays: Expressions,
-    /// For each input column, whether the `SELECT` list reads it.
+    /// For each input column, whether a later operator reads it.
     pub(crate) is_read: Vec<bool>,
 }
 

@@ -11,12 +11,17 @@ use crate::output::Output;
 use crate::rows::{Change, Rows};
 use crate::store::{FIRST_SLAB, Key, Map};
 
+/// The last part of the layout of a state that has the keys of the output.
+pub(crate) const SHOWN_LAYOUT: &str = "shown";
+
 pub(crate) struct Upserts {
     pending: Vec<Rows>,
     pending_bytes: usize,
     max_pending_bytes: usize,
-    /// With `WHERE`, the keys that the output has. The other keys need no tombstone.
-    pub(crate) shown: Option<Map>,
+    /// The keys that the output has, if `tracks_keys`. The other keys need no tombstone.
+    pub(crate) shown: Map,
+    /// Whether the query had a `WHERE` clause when its state was new.
+    tracks_keys: bool,
 }
 
 impl Upserts {
@@ -25,7 +30,23 @@ impl Upserts {
             pending: Vec::new(),
             pending_bytes: 0,
             max_pending_bytes: limits.held_bytes(),
-            shown: has_filter.then(|| Map::new(FIRST_SLAB)),
+            shown: Map::new(FIRST_SLAB),
+            tracks_keys: has_filter,
+        }
+    }
+
+    /// Follows the stored layout after `CREATE OR REPLACE` has added or removed `WHERE`. A state
+    /// without the keys of the output cannot get them later, so any key may then need a tombstone.
+    pub(crate) fn adopt_layout(&mut self, layout: &mut String, stored: &[u8]) {
+        fn without_keys(layout: &str) -> &str {
+            let joins = layout.strip_suffix(SHOWN_LAYOUT);
+            joins.map_or(layout, |it| it.trim_end_matches(';'))
+        }
+        if let Ok(stored) = str::from_utf8(stored)
+            && without_keys(stored) == without_keys(layout)
+        {
+            self.tracks_keys = stored.ends_with(SHOWN_LAYOUT);
+            stored.clone_into(layout);
         }
     }
 
@@ -71,12 +92,12 @@ impl Upserts {
 
     /// Records a change, and returns false if it deletes a key that the output does not have.
     fn is_needed(&mut self, key: Key, exists: bool) -> bool {
-        let Some(shown) = &mut self.shown else {
+        if !self.tracks_keys {
             return true;
-        };
-        let existed = shown.get(key).is_some();
+        }
+        let existed = self.shown.get(key).is_some();
         if existed != exists {
-            shown.set(key, exists.then_some(&[1]));
+            self.shown.set(key, exists.then_some(&[1]));
         }
         existed || exists
     }

@@ -1,7 +1,7 @@
 //! Translates joins. A join of a stream needs Flink's form that bounds its state by event time.
 
 use datafusion::common::JoinType;
-use datafusion::logical_expr::Join;
+use datafusion::logical_expr::{Expr, Join};
 use ottla_sql_dialect::{JoinKind, Result, Source, Within};
 
 use crate::expression::Scope;
@@ -46,6 +46,11 @@ pub(crate) fn join(
         right.time,
     ) {
         (Some((source, table)), Some(JoinKind::StreamTable), Some(Time::Attribute(own)), _) => {
+            if !node.on.iter().all(|it| is_column(&it.1)) {
+                return Err(untranslatable(
+                    "a join of a stream with the fields of a table's key; compare the key itself",
+                ));
+            }
             let (table_name, alias) = (name(&source.relation.name), name(&source.alias));
             joined = format!("{table_name} FOR SYSTEM_TIME AS OF {own} AS {alias}");
             on.extend(stored_key(table, &alias, &pairs)?);
@@ -58,7 +63,7 @@ pub(crate) fn join(
                 "COALESCE(GREATEST({own}, {other}), {own}, {other})"
             )));
         }
-        (_, None | Some(JoinKind::TableTable), ..) => {}
+        (_, None | Some(JoinKind::TableTable | JoinKind::ForeignKey), ..) => {}
         _ => {
             return Err(untranslatable(
                 "a join after a join of two streams; write the first join to a stream of its own",
@@ -78,6 +83,13 @@ pub(crate) fn join(
         time,
         ..Select::default()
     })
+}
+
+fn is_column(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast(cast) => is_column(&cast.expr),
+        other => matches!(other, Expr::Column(_)),
+    }
 }
 
 fn between(left: &str, right: &str, within: Within) -> Result<String> {

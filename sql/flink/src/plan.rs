@@ -79,6 +79,11 @@ impl<'a> Walker<'a> {
                 let input =
                     self.input(&node.input, |it| !it.is_closed() && it.group_by.is_none())?;
                 match self.continuous.and_then(|it| Some((it.window?, it))) {
+                    Some(_) if matches!(*node.input, LogicalPlan::Unnest(_)) => {
+                        Err(untranslatable(
+                            "a window over EXPLODE; write the exploded rows to a stream of their own",
+                        ))
+                    }
                     Some((window, plan)) => aggregate::windowed(input, node, window, plan),
                     None => aggregate::plain(input, node),
                 }

@@ -310,6 +310,12 @@ impl<'a> Table<'a> {
         own: Vec<String>,
     ) -> Result<String> {
         let relation = self.relation;
+        if self.part(Role::Value).next().is_none() {
+            let (kind, name) = (relation.kind, &relation.name);
+            return Err(untranslatable(format!(
+                "the {kind} {name}, which has no value column"
+            )));
+        }
         let is_table = relation.kind == Kind::Table;
         let mut options = vec![
             option("connector", if is_table { "upsert-kafka" } else { "kafka" }),

@@ -15,6 +15,7 @@ const DEFINITIONS: &str = "
     CREATE STREAM s (k STRING KEY, n INT, a ARRAY<INT>, b ARRAY<INT>, t TIME) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
     CREATE STREAM v (k STRING KEY, n INT) WITH (KAFKA_TOPIC='v', VALUE_FORMAT='AVRO');
     CREATE STREAM p (n INT) WITH (KAFKA_TOPIC='p', VALUE_FORMAT='PROTOBUF');
+    CREATE TABLE e (k STRING PRIMARY KEY, boss STRING) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');
     CREATE TABLE w (k STRING PRIMARY KEY, n INT)
         WITH (KAFKA_TOPIC='w', VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 HOUR');";
 
@@ -98,6 +99,11 @@ fn errors_name_what_has_no_equivalent() {
             "a join after a join",
         ),
         (
+            "SELECT COUNT(*) FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY EXPLODE(a) EMIT FINAL",
+            "a window over EXPLODE",
+        ),
+        ("CREATE STREAM o AS SELECT k FROM s", "no value column"),
+        (
             "CREATE SINK lake WITH (TARGET='x') AS SELECT k FROM s",
             "CREATE SINK",
         ),
@@ -109,6 +115,15 @@ fn errors_name_what_has_no_equivalent() {
             "{query}: {message}"
         );
     }
+}
+
+#[test]
+fn foreign_key_join_is_a_regular_join_with_the_left_key() {
+    let query = "CREATE TABLE o AS SELECT a.k, b.boss FROM e a LEFT JOIN e b ON b.k = a.boss";
+    let script = translate(query).unwrap();
+    let expected = "FROM `E` AS `A`\nLEFT JOIN `E` AS `B` ON `A`.`BOSS` = `B`.`K`";
+    assert!(script.contains(expected), "{script}");
+    assert!(script.contains("PRIMARY KEY (`A_K`)"), "{script}");
 }
 
 #[test]

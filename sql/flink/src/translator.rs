@@ -155,7 +155,7 @@ impl Translator {
         let graces = joins.iter().filter_map(|it| match it {
             JoinKind::StreamStream(within) => Some(within.grace_ms),
             JoinKind::StreamTable => Some(0),
-            JoinKind::TableTable => None,
+            JoinKind::TableTable | JoinKind::ForeignKey => None,
         });
         let grace_ms = graces.chain(plan.window.map(|it| it.grace_ms)).max();
         let reading = Reading {

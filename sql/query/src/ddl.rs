@@ -180,14 +180,8 @@ fn check_state(task: &Task, catalog: &Catalog, query: &Query, plan: &StreamingPl
         return Ok(());
     };
     let previous = task.compile(&plan_stored(&task.resources.state()?, previous)?)?;
-    if previous.fingerprint() == new.fingerprint() {
-        return Ok(());
-    }
-    Err(Error::invalid(format!(
-        "cannot keep the state of {}, because its sources, keys, windows, joins or aggregates \
-         change: add WITH (RESET=true) to process the input again",
-        query.name
-    )))
+    let previous = previous.fingerprint();
+    (previous.check_replacement(new.fingerprint(), &query.name)).map_err(Error::invalid)
 }
 
 /// Creates a relation's topic, or checks the existing one against the properties.

@@ -1,6 +1,8 @@
 //! `EXPLAIN`: plans a statement as running it would, and returns the plan's lines.
 
-use ottla_sql_dialect::{Catalog, Name, Query, Statement, StreamingPlan, plan_push, plan_stored};
+use ottla_sql_dialect::{
+    Catalog, JoinKind, Name, Query, Statement, StreamingPlan, plan_push, plan_stored,
+};
 
 use crate::error::{Error, Result};
 use crate::task::{Task, texts};
@@ -46,6 +48,9 @@ fn continuous(task: &Task, plan: &StreamingPlan) -> Result<String> {
             "\nRead {} {} from topic {}",
             relation.kind, relation.name, relation.topic
         );
+        if source.join == Some(JoinKind::ForeignKey) {
+            text += ", for a foreign-key join";
+        }
     }
     Ok(text + &format!("\nThe result is a {}", plan.output.kind))
 }

@@ -67,15 +67,9 @@ impl RunningQuery {
     ) -> Outcome<RunningQuery> {
         let plan = plan_stored(&env.state, query)?;
         let dataflow = compile(&env.state, &plan)?;
-        if previous
-            .as_ref()
-            .is_some_and(|it| it.dataflow.fingerprint() != dataflow.fingerprint())
-        {
-            return Err(Failure::error(format!(
-                "cannot keep the state of {}, because its sources, keys, windows, joins or \
-                 aggregates change: add WITH (RESET=true) to process the input again",
-                query.name
-            )));
+        if let Some(previous) = &previous {
+            let previous = previous.dataflow.fingerprint();
+            previous.check_replacement(dataflow.fingerprint(), &query.name)?;
         }
         let (state, mut offsets) = previous
             .map(|it| (it.state, it.offsets))

@@ -121,6 +121,17 @@ def table_join(kind: str) -> Case:
     return Case("tu", f"CREATE TABLE r AS SELECT {key} AS k, {rest.format('t', 'u')}", f"SELECT coalesce(t.k, u.k) AS k, {rest.format('t_now t', 'u_now u')}")
 
 
+def windowed_table_join(kind: str) -> Case:
+    key = "ROWKEY" if kind == "FULL OUTER" else "aas.k"
+    return Case(
+        "ab",
+        "".join(f"CREATE TABLE {it}s AS SELECT k, sum(n) AS n FROM {it[0]} WINDOW TUMBLING (SIZE 100 MILLISECONDS) GROUP BY k HAVING count(*) <> 2;" for it in ("aa", "bb"))
+        + f"CREATE TABLE r AS SELECT {key} AS k, aas.n AS x, bbs.n AS y FROM aas {kind} JOIN bbs ON aas.k = bbs.k",
+        f"""WITH sums AS (SELECT topic, k, ts // 100 * 100 AS windowstart, sum(n) AS n FROM merged GROUP BY ALL HAVING count(*) <> 2)
+            SELECT k, windowstart, x.n AS x, y.n AS y FROM (FROM sums WHERE topic = 'a') x {kind} JOIN (FROM sums WHERE topic = 'b') y USING (k, windowstart)""",
+    )
+
+
 def same(kind: str, topic: str, select: str) -> Case:
     """A query that DuckDB runs unchanged, on a table's final rows."""
     return Case(topic, f"CREATE {kind} r AS {select.format(topic)}", select.format(topic + "_now" * (topic in TABLES)))
@@ -162,12 +173,7 @@ CASES = {
     "self-join": Case(
         "a", "CREATE STREAM r AS SELECT p.k AS k, p.id AS x, q.id AS y FROM a p JOIN a q WITHIN 40 MILLISECONDS ON p.k = q.k WHERE p.id <= q.id",
         "SELECT p.k, p.id AS x, q.id AS y FROM a p JOIN a q ON p.k = q.k AND abs(p.ts - q.ts) <= 40 WHERE p.id <= q.id"),
-    "join of windowed tables": Case(
-        "ab",
-        "".join(f"CREATE TABLE {it}s AS SELECT k, sum(n) AS n FROM {it[0]} WINDOW TUMBLING (SIZE 100 MILLISECONDS) GROUP BY k HAVING count(*) <> 2;" for it in ("aa", "bb"))
-        + "CREATE TABLE r AS SELECT aas.k AS k, aas.n AS x, bbs.n AS y FROM aas LEFT JOIN bbs ON aas.k = bbs.k",
-        """WITH sums AS (SELECT topic, k, ts // 100 * 100 AS windowstart, sum(n) AS n FROM merged GROUP BY ALL HAVING count(*) <> 2)
-           SELECT k, windowstart, x.n AS x, y.n AS y FROM (FROM sums WHERE topic = 'a') x LEFT JOIN (FROM sums WHERE topic = 'b') y USING (k, windowstart)"""),
+    **{f"{kind.lower()} join of windowed tables": windowed_table_join(kind) for kind in ("LEFT", "FULL OUTER")},
     "aggregate of a table join": Case(
         "tu", "CREATE TABLE r AS SELECT t.g AS g, count(*) AS c, sum(u.n) AS total FROM t LEFT JOIN u ON t.k = u.k WHERE t.g IS NOT NULL GROUP BY t.g",
         "SELECT t.g, count(*) AS c, sum(u.n) AS total FROM t_now t LEFT JOIN u_now u USING (k) WHERE t.g IS NOT NULL GROUP BY ALL"),

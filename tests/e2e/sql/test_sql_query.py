@@ -82,6 +82,11 @@ def test_declared_event_time_is_not_sought_by_record_timestamp(broker: Broker, s
     assert sql.rows(stream(name, "at BIGINT", ", TIMESTAMP='at'") + "SELECT ROWOFFSET FROM s WHERE ROWTIME > 100") == [(0,)]
 
 
+def test_key_named_rowoffset_is_not_sought_as_an_offset(broker: Broker, sql: Sql, name: str) -> None:
+    fill(broker, name, [record({"n": 1}, "500")])
+    assert sql.rows(stream(name, "ROWOFFSET BIGINT KEY, n INT", ", KEY_FORMAT='JSON'") + "SELECT * FROM s WHERE ROWOFFSET > 100") == [(500, 1)]
+
+
 def test_queries_read_only_committed_records(broker: Broker, sql: Sql, name: str) -> None:
     fill(broker, name, [record({"n": 1}, "k")])
     in_transaction(broker, name, '{"n": 2}').abort_transaction(60)

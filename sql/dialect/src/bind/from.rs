@@ -8,6 +8,7 @@ use super::scope::{Computed, Field, Part, Table};
 use super::{Binder, Mode};
 use crate::error::{Error, Result};
 use crate::name::Name;
+use crate::relation::Kind;
 use crate::syntax;
 
 impl Binder<'_> {
@@ -36,8 +37,8 @@ impl Binder<'_> {
                 JoinConstraint::Natural | JoinConstraint::None => return Err(unsupported),
             }
         }
-        if let Some(last) = from.joins.last().filter(|_| self.mode != Mode::AdHoc) {
-            self.add_synthetic_key(&last.join_operator);
+        if self.mode != Mode::AdHoc {
+            self.add_synthetic_key(&from.joins);
         }
         Ok(())
     }
@@ -162,7 +163,15 @@ impl Binder<'_> {
     }
 
     /// As in ksqlDB, `ROWKEY` is the key of a join whose key is no column of either side.
-    fn add_synthetic_key(&mut self, join: &JoinOperator) {
+    fn add_synthetic_key(&mut self, joins: &[ast::Join]) {
+        let is_full = |it: &JoinOperator| matches!(it, JoinOperator::FullOuter(_));
+        let is_table = self.sources.iter().all(|it| it.1.kind == Kind::Table);
+        // Of the joins of tables, only a FULL JOIN has such a key. Later joins keep it.
+        let mut operators = joins.iter().map(|it| &it.join_operator);
+        let Some(index) = operators.rposition(|it| !is_table || is_full(it)) else {
+            return;
+        };
+        let join = &joins[index].join_operator;
         let Some(Expr::BinaryOp {
             left,
             op: BinaryOperator::Eq,
@@ -171,11 +180,10 @@ impl Binder<'_> {
         else {
             return;
         };
-        let is_full = matches!(join, JoinOperator::FullOuter(_));
         let has_column = syntax::is_column(left) || syntax::is_column(right);
         let terms = self.terms;
         let scope = self.scope_mut();
-        if (has_column && !is_full) || !scope.computed.is_empty() {
+        if (has_column && !is_full(join)) || !scope.computed.is_empty() {
             return;
         }
         let numbered = (1..).map(|n| format!("ROWKEY_{n}"));
@@ -185,7 +193,7 @@ impl Binder<'_> {
             name,
             expr: syntax::call("coalesce", vec![(**left).clone(), (**right).clone()]),
             terms: 2 * terms,
-            is_in_star: true,
+            is_in_star: index + 1 == joins.len(),
         });
     }
 }

@@ -41,6 +41,7 @@ pub(crate) struct Bound {
 struct Clauses {
     window: Option<(Window, Span)>,
     partition_by: Vec<Expr>,
+    names_positions: bool,
 }
 
 struct Binder<'a> {
@@ -63,17 +64,21 @@ struct WithQuery {
     terms: usize,
 }
 
+/// With `names_positions`, the key that `*` adds for `PARTITION BY ROWOFFSET` or `ROWPARTITION` has
+/// that name. Otherwise it has a generated one.
 pub(crate) fn select(
     state: &SessionState,
     select: &Select,
     sources: &[&Relation],
     mode: Mode,
+    names_positions: bool,
 ) -> Result<Bound> {
     let mut binder = Binder::new(state, mode);
     binder.sources = select.sources.iter().zip(sources.iter().copied()).collect();
     let mut clauses = Clauses {
         window: select.window,
         partition_by: flatten(select.partition_by.clone()),
+        names_positions,
     };
     let mut query = select.query.clone();
     binder.query(&mut query, &mut clauses)?;
@@ -232,7 +237,7 @@ impl Binder<'_> {
             None => None,
         };
         let list = std::mem::take(&mut select.projection);
-        self.scope_mut().outputs = self.select_list(list, &clauses.partition_by)?;
+        self.scope_mut().outputs = self.select_list(list, clauses)?;
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
             *keys = flatten(std::mem::take(keys));
             for key in keys.iter_mut().filter(|it| !is_position(it)) {

@@ -75,6 +75,7 @@ impl Table {
             field(ROW_PARTITION, SqlType::Int, Part::Hidden),
             field(ROW_OFFSET, SqlType::BigInt, Part::Hidden),
         ];
+        let pseudo = pseudo.into_iter().filter(|it| !relation.hides(&it.name));
         columns.chain(bounds).chain(pseudo).collect()
     }
 
@@ -100,8 +101,11 @@ impl Scope {
         let (first, span) = (Name::from(&parts[0]), parts[0].span);
         let qualified = parts.get(1).and_then(|second| {
             let table = self.table(&first)?;
-            let field = table.field(&second.into())?;
-            Some((table.column(&field.name, span), field.terms))
+            let name = Name::from(second);
+            match table.field(&name) {
+                Some(field) => Some((table.column(&field.name, span), field.terms)),
+                None => self.bound(&name),
+            }
         });
         let ((root, terms), fields) = match qualified {
             Some(found) => (found, &parts[2..]),
@@ -111,6 +115,13 @@ impl Scope {
             },
         };
         Ok(Some((fields.iter().fold(root, syntax::field), terms)))
+    }
+
+    /// A bound of the query's `WINDOW`. As in ksqlDB, any source may qualify it.
+    fn bound(&self, name: &Name) -> Option<(Expr, usize)> {
+        let found = name.find(&self.computed, |it| &it.name)?;
+        let is_bound = [WINDOW_START, WINDOW_END].contains(&found.name.as_str());
+        is_bound.then(|| (found.expr.clone(), found.terms))
     }
 
     fn unqualified(&self, name: &Name, span: Span) -> Result<Option<(Expr, usize)>> {

@@ -6,10 +6,11 @@ use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SelectItemQualifiedWildc
 use datafusion::sql::sqlparser::tokenizer::Span;
 
 use super::scope::{Computed, Part, Table};
-use super::{Binder, Mode};
+use super::{Binder, Clauses, Mode};
 use crate::error::{Error, Result};
 use crate::limits::MAX_COLUMNS;
 use crate::name::Name;
+use crate::relation::POSITIONS;
 use crate::syntax;
 use crate::types::SqlType;
 
@@ -35,12 +36,13 @@ enum Label {
 }
 
 impl Binder<'_> {
-    /// `partition_by` has the bound keys, which `*` includes.
+    /// The clauses have the bound keys of `PARTITION BY`, which `*` includes.
     pub(super) fn select_list(
         &mut self,
         list: Vec<SelectItem>,
-        partition_by: &[Expr],
+        clauses: &Clauses,
     ) -> Result<Vec<Computed>> {
+        let partition_by = &clauses.partition_by;
         let mut items = Vec::new();
         let mut has_star = false;
         for item in list {
@@ -81,14 +83,34 @@ impl Binder<'_> {
                 return Err(Error::new(message));
             }
         }
-        for key in partition_by.iter().filter(|_| has_star) {
-            if *key != syntax::null() && items.iter().all(|it| it.expr != *key) {
-                let (expr, label) = (key.clone(), self.label(key, None));
-                let terms = 1;
-                items.insert(0, Item { expr, terms, label });
-            }
+        if has_star {
+            self.add_keys(clauses, &mut items);
         }
         self.name(items)
+    }
+
+    /// Adds the keys of `PARTITION BY` that are not selected.
+    fn add_keys(&self, clauses: &Clauses, items: &mut Vec<Item>) {
+        let names_positions = clauses.names_positions && self.scope().tables.len() == 1;
+        for key in &clauses.partition_by {
+            if *key == syntax::null() || items.iter().any(|it| it.expr == *key) {
+                continue;
+            }
+            let label = match key {
+                Expr::CompoundIdentifier(parts)
+                    if names_positions && POSITIONS.contains(&parts[1].value.as_str()) =>
+                {
+                    Label::Fixed(parts[1].value.clone())
+                }
+                _ => self.label(key, None),
+            };
+            let item = Item {
+                expr: key.clone(),
+                terms: 1,
+                label,
+            };
+            items.insert(0, item);
+        }
     }
 
     fn item(&mut self, mut expr: Expr, alias: Option<Name>) -> Result<Item> {

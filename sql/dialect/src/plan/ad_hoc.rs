@@ -31,7 +31,7 @@ pub(super) fn plan(
         return Err(Error::spanning(key.span(), message));
     }
     let relations: Vec<&Relation> = sources.iter().map(|(relation, _)| relation).collect();
-    let query = bind::select(state, select, &relations, Mode::AdHoc)?.query;
+    let query = bind::select(state, select, &relations, Mode::AdHoc, false)?.query;
     let mut context = Context::new(state);
     for (relation, provider) in sources {
         let source = provider_as_source(Arc::clone(provider));

@@ -23,6 +23,9 @@ use crate::streaming_plan::Source;
 use crate::syntax::BOUNDS;
 use crate::types::describe;
 
+/// The start of the names of the columns that replace the calls of `EXPLODE`.
+const ELEMENT: &str = "$element";
+
 /// A query before its output is chosen.
 pub(super) struct Body {
     /// The input of the final projection.
@@ -31,6 +34,8 @@ pub(super) struct Body {
     pub(super) items: Vec<Item>,
     pub(super) kind: Kind,
     pub(super) window: Option<WindowKey>,
+    /// The start and the end of the window, if there is one.
+    pub(super) bounds: Vec<Expr>,
     /// The columns of the key, each with the position of its item if the query selects it.
     pub(super) keys: Vec<(Key, Option<usize>)>,
     pub(super) limit: Option<u64>,
@@ -49,9 +54,10 @@ pub(super) fn body(
     select: &Select,
     relations: &[&Relation],
     mode: Mode,
+    names_positions: bool,
 ) -> Result<Body> {
     check_clauses(&select.query, mode)?;
-    let bound = bind::select(context.state, select, relations, mode)?;
+    let bound = bind::select(context.state, select, relations, mode, names_positions)?;
     let (query, from) = check_clauses(&bound.query, mode)?;
     let mut input = Input::scan(&from.relation, relations)?;
     for (join, number) in from.joins.iter().zip(1..) {
@@ -74,32 +80,31 @@ pub(super) fn body(
         items: items(context, query, &schema)?,
         kind: input.kind,
         window: input.window,
+        bounds: input.bounds,
         keys: input.keys.into_iter().map(|it| (it, None)).collect(),
         limit: limit(&bound.query)?,
     };
-    let group_by = body.group_keys(context, query, &schema)?;
+    let mut group_by = body.group_keys(context, query, &schema)?;
     let having = query.having.as_ref().map(|it| context.expr(it, &schema));
-    let having = having.transpose()?;
-    let selected = body.items.iter().map(|it| &it.value.expr);
-    let aggregates = find_aggregate_exprs(selected.chain(having.iter().map(|it| &it.expr)));
-    if group_by.is_empty() && aggregates.is_empty() {
+    let mut having = having.transpose()?;
+    let mut values = body.items.iter().map(|it| &it.value).chain(&having);
+    if group_by.is_empty() && !values.any(|it| has_aggregate(&it.expr)) {
         if having.is_some() || select.window.is_some() {
             return Err(Error::new("WINDOW and HAVING need GROUP BY"));
         }
         body.partition_by(context, &bound.partition_by, &schema)?;
         body.choose_keys(mode);
-        body.explode()?;
+        body.explode(Vec::new())?;
     } else if let Some(key) = bound.partition_by.first() {
         let message = "PARTITION BY cannot be combined with GROUP BY, which already sets the key";
         return Err(Error::spanning(key.span(), message));
     } else {
-        body.set_window(select)?;
-        body.keys = group_by
-            .iter()
-            .map(|it| (Key::new(it.clone()), None))
-            .collect();
+        let keys = group_by.iter().map(|it| (Key::new(it.expr.clone()), None));
+        body.keys = keys.collect();
         body.choose_keys(mode);
-        body.aggregate(group_by, aggregates, having)?;
+        body.explode(group_by.iter_mut().chain(&mut having).collect())?;
+        body.set_window(select)?;
+        body.aggregate(group_by.into_iter().map(|it| it.expr).collect(), having)?;
     }
     Ok(body)
 }
@@ -191,10 +196,16 @@ fn has_bound(expr: &Expr) -> bool {
 
 /// Checks that an expression has one value for each input row.
 fn scalar(value: Located, clause: &str) -> Result<Located> {
+    if has_explode(&value.expr) {
+        return Err(value.error(format!("EXPLODE is not supported in {clause}")));
+    }
+    ungrouped(value, clause)
+}
+
+/// Checks that an expression does not depend on groups.
+fn ungrouped(value: Located, clause: &str) -> Result<Located> {
     let found = if has_aggregate(&value.expr) {
         "an aggregate function"
-    } else if has_explode(&value.expr) {
-        "EXPLODE"
     } else if has_bound(&value.expr) {
         "WINDOWSTART or WINDOWEND"
     } else if contains(&value.expr, |it| matches!(it, Expr::GroupingSet(_))) {
@@ -221,13 +232,13 @@ impl Body {
         context: &Context,
         query: &ast::Select,
         schema: &DFSchema,
-    ) -> Result<Vec<Expr>> {
+    ) -> Result<Vec<Located>> {
         let GroupByExpr::Expressions(expressions, _) = &query.group_by else {
             return Err(Error::new(
                 "GROUP BY ALL is not supported in continuous queries",
             ));
         };
-        let mut keys = Vec::new();
+        let mut keys: Vec<Located> = Vec::new();
         for expression in expressions {
             let mut key = context.expr(expression, schema)?;
             // In ksqlDB, `SELECT COUNT(*) ... GROUP BY 1` groups by a constant.
@@ -243,9 +254,9 @@ impl Body {
                 let constant = i32::try_from(*number).map_or(lit(*number), lit);
                 key.expr = item.cloned().unwrap_or(constant);
             }
-            if !matches!(&key.expr, Expr::Column(it) if BOUNDS.contains(&&*it.name)) {
-                let key = scalar(key, "GROUP BY")?.expr;
-                keys.extend((!keys.contains(&key)).then_some(key));
+            let is_bound = matches!(&key.expr, Expr::Column(it) if BOUNDS.contains(&&*it.name));
+            if !is_bound && keys.iter().all(|it| it.expr != key.expr) {
+                keys.push(ungrouped(key, "GROUP BY")?);
             }
         }
         Ok(keys)
@@ -264,7 +275,9 @@ impl Body {
             let message = "PARTITION BY is not supported on a table; use GROUP BY";
             return Err(Error::spanning(first.span(), message));
         }
-        (self.keys, self.window) = (Vec::new(), None);
+        self.keys.clear();
+        self.window = None;
+        self.bounds.clear();
         for key in keys {
             let key = context.expr(key, schema)?;
             let is_null = key.expr == lit(ScalarValue::Null);
@@ -319,63 +332,29 @@ impl Body {
         }
     }
 
-    fn explode(&mut self) -> Result<()> {
-        let mut arrays: Vec<Expr> = Vec::new();
-        let name = |index: usize| format!("$element{index}");
-        for Item { value, .. } in self
-            .items
-            .iter_mut()
-            .filter(|it| has_explode(&it.value.expr))
-        {
+    /// Replaces each `EXPLODE` in the select list and in `others` with the column of its elements.
+    fn explode<'a>(&'a mut self, others: Vec<&'a mut Located>) -> Result<()> {
+        let items = self.items.iter_mut().map(|it| &mut it.value);
+        let mut values: Vec<&mut Located> = items.chain(others).collect();
+        let mut known = 0;
+        while let Some(first) = values.iter().find(|it| has_explode(&it.expr)) {
             if self.kind == Kind::Table {
-                return Err(value.error("EXPLODE is not supported on a table; read a stream"));
+                return Err(first.error("EXPLODE is not supported on a table; read a stream"));
             }
-            let replaced = value.expr.clone().transform_down(|expr| {
-                let Expr::Unnest(unnest) = expr else {
-                    return Ok(Transformed::no(expr));
-                };
-                let known = arrays.iter().position(|it| *it == *unnest.expr);
-                let column = Column::new_unqualified(name(known.unwrap_or(arrays.len())));
-                arrays.extend(known.is_none().then_some(*unnest.expr));
-                Ok(Transformed::yes(Expr::Column(column)))
-            })?;
-            value.expr = replaced.data;
-            for array in &arrays {
-                let is_array = matches!(array.get_type(self.plan.schema())?, DataType::List(_));
-                if has_explode(array) || !is_array {
-                    return Err(value.error("EXPLODE needs an ARRAY, and cannot be nested"));
-                }
+            let mut arrays = Vec::new();
+            for value in &mut values {
+                replace_innermost_explodes(value, known, &mut arrays)?;
             }
+            let count = arrays.len();
+            self.plan = unnest(self.plan.clone(), known, arrays)?;
+            known += count;
         }
-        if arrays.is_empty() {
-            return Ok(());
-        }
-        let elements = (0..arrays.len()).map(|it| Column::new_unqualified(name(it)));
-        let elements = elements.collect();
-        let arrays = arrays
-            .into_iter()
-            .enumerate()
-            .map(|(n, it)| it.alias(name(n)));
-        let columns = self
-            .plan
-            .schema()
-            .iter()
-            .map(Expr::from)
-            .chain(arrays)
-            .collect();
-        let projection = Projection::try_new(columns, Arc::new(self.plan.clone()))?;
-        let options = UnnestOptions::new().with_preserve_nulls(false);
-        let input = Arc::new(LogicalPlan::Projection(projection));
-        self.plan = LogicalPlan::Unnest(Unnest::try_new(input, elements, options)?);
         Ok(())
     }
 
-    fn aggregate(
-        &mut self,
-        keys: Vec<Expr>,
-        aggregates: Vec<Expr>,
-        having: Option<Located>,
-    ) -> Result<()> {
+    fn aggregate(&mut self, keys: Vec<Expr>, having: Option<Located>) -> Result<()> {
+        let values = self.items.iter().map(|it| &it.value).chain(&having);
+        let aggregates = find_aggregate_exprs(values.map(|it| &it.expr));
         let named_keys = keys.iter().enumerate().map(|(index, key)| match key {
             Expr::Column(_) => key.clone(),
             _ => key.clone().alias(format!("$key{index}")),
@@ -399,6 +378,10 @@ impl Body {
         self.plan = LogicalPlan::Aggregate(node);
         let outputs = computed.into_iter().zip(self.plan.schema().columns());
         let outputs: Vec<(Expr, Column)> = outputs.collect();
+        let bounds = self.window.iter().flat_map(|_| [WINDOW_START, WINDOW_END]);
+        self.bounds = bounds
+            .map(|it| Column::new_unqualified(it).into())
+            .collect();
         for item in &mut self.items {
             rebase(&mut item.value, &outputs)?;
         }
@@ -410,10 +393,52 @@ impl Body {
     }
 }
 
-fn check_aggregates(value: &Located) -> Result<()> {
-    if has_explode(&value.expr) {
-        return Err(value.error("EXPLODE is not supported together with aggregates"));
+fn element(number: usize) -> Column {
+    Column::new_unqualified(format!("{ELEMENT}{number}"))
+}
+
+/// Replaces the calls of `EXPLODE` that contain no other, and adds their distinct arguments to
+/// `arrays`. Earlier levels have `known` arrays.
+fn replace_innermost_explodes(
+    value: &mut Located,
+    known: usize,
+    arrays: &mut Vec<Located>,
+) -> Result<()> {
+    let position = value.position;
+    let replaced = value.expr.clone().transform_down(|expr| match expr {
+        Expr::Unnest(unnest) if !has_explode(&unnest.expr) => {
+            let expr = *unnest.expr;
+            let index = arrays.iter().position(|it| it.expr == expr);
+            let index = index.unwrap_or_else(|| {
+                arrays.push(Located { expr, position });
+                arrays.len() - 1
+            });
+            Ok(Transformed::yes(element(known + index).into()))
+        }
+        other => Ok(Transformed::no(other)),
+    })?;
+    value.expr = replaced.data;
+    Ok(())
+}
+
+/// Adds one level of `EXPLODE`, whose arrays are zipped.
+fn unnest(input: LogicalPlan, known: usize, arrays: Vec<Located>) -> Result<LogicalPlan> {
+    let mut columns: Vec<Expr> = input.schema().iter().map(Expr::from).collect();
+    let elements: Vec<Column> = (known..known + arrays.len()).map(element).collect();
+    for (array, element) in arrays.into_iter().zip(&elements) {
+        let array = ungrouped(array, "EXPLODE")?;
+        if !matches!(array.expr.get_type(input.schema())?, DataType::List(_)) {
+            return Err(array.error("EXPLODE needs an ARRAY"));
+        }
+        columns.push(array.expr.alias(&element.name));
     }
+    let projection = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(input))?);
+    let options = UnnestOptions::new().with_preserve_nulls(false);
+    let node = Unnest::try_new(Arc::new(projection), elements, options)?;
+    Ok(LogicalPlan::Unnest(node))
+}
+
+fn check_aggregates(value: &Located) -> Result<()> {
     for aggregate in find_aggregate_exprs([&value.expr]) {
         if has_bound(&aggregate) {
             let message = "WINDOWSTART and WINDOWEND are not supported in an aggregate's arguments";
@@ -445,7 +470,9 @@ fn rebase(value: &mut Located, outputs: &[(Expr, Column)]) -> Result<()> {
         }
         Ok(Transformed::no(expr))
     })?;
-    if let Some(name) = ungrouped {
+    if ungrouped.as_ref().is_some_and(|it| it.starts_with(ELEMENT)) {
+        return Err(value.error("this EXPLODE must be in GROUP BY, or in an aggregate"));
+    } else if let Some(name) = ungrouped {
         return Err(value.error(format!(
             "the column {name} must be in GROUP BY, or in an aggregate such as \
              LATEST_BY_OFFSET({name})"

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{
     Column, DFSchema, JoinConstraint, JoinType, NullEquality, TableReference,
 };
+use datafusion::functions::core::expr_fn::{coalesce, get_field};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, LogicalTableSource,
@@ -27,7 +29,12 @@ pub(super) struct Input {
     pub(super) kind: Kind,
     pub(super) keys: Vec<Key>,
     pub(super) window: Option<WindowKey>,
+    /// The start and the end of a row's window, if there is one.
+    pub(super) bounds: Vec<Expr>,
 }
+
+/// An equality of `ON`: an expression of the left input, and one of the right.
+type Pair = (Expr, Expr);
 
 /// A column of the rows' key.
 pub(super) struct Key {
@@ -84,7 +91,11 @@ impl Input {
         let needed = relation.columns.iter().map(|it| {
             (relation.kind == Kind::Table && it.role == Role::Key) || event_time == Some(&it.name)
         });
+        let bounds = relation
+            .window
+            .map(|_| [WINDOW_START, WINDOW_END].map(column));
         Ok(Input {
+            bounds: bounds.map(Vec::from).unwrap_or_default(),
             keys: relation
                 .keys()
                 .map(|it| Key::new(column(&it.name)))
@@ -119,18 +130,33 @@ impl Input {
             let message = "CROSS JOIN is not supported in continuous queries; use JOIN ... ON";
             return Err(fail(message.to_owned()));
         };
-        let kind = self.join_kind(&right, join_type, within).map_err(fail)?;
+        let mut kind = self.join_kind(&right, join_type, within).map_err(fail)?;
         let (left_schema, right_schema) = (self.plan.schema(), right.plan.schema());
         let condition = context.expr(condition, &left_schema.join(right_schema)?)?;
         let mut on = equalities(&condition, left_schema, right_schema)?;
         if right.kind == Kind::Table {
-            on = self
-                .order_by_key(&right, on)
-                .map_err(|it| condition.error(it))?;
+            let ordered = right.order_by_key(&on);
+            on = ordered.ok_or_else(|| condition.error(self.describe_wrong_key(&right, &on)))?;
         }
-        let keys = on.iter().map(|it| self.key_of(context, it, join_type));
-        self.keys = keys.collect::<Result<_>>()?;
-        on.extend(self.match_windows(&right, join_type).map_err(fail)?);
+        // A windowed table has several rows for each row of a table without windows.
+        let is_one_to_one = self.is_key(&on) && self.window.is_some() == right.window.is_some();
+        if kind == JoinKind::TableTable && !is_one_to_one {
+            kind = JoinKind::ForeignKey;
+        }
+        on.extend(self.match_windows(&right, kind, join_type).map_err(fail)?);
+        if kind != JoinKind::ForeignKey {
+            let compared = &on[..on.len() - self.bounds.len()];
+            let keys = compared
+                .iter()
+                .map(|it| self.key_of(context, it, join_type));
+            self.keys = keys.collect::<Result<_>>()?;
+        } else if !matches!(join_type, JoinType::Inner | JoinType::Left) {
+            return Err(condition.error(format!(
+                "a RIGHT or FULL join on a foreign key is not supported; use JOIN or LEFT JOIN, or \
+                 join on the primary key, {}",
+                self.key_labels()
+            )));
+        }
         self.plan = LogicalPlan::Join(Join::try_new(
             Arc::new(self.plan),
             Arc::new(right.plan),
@@ -176,64 +202,90 @@ impl Input {
         }
     }
 
-    /// As in ksqlDB, rows with windowed keys match only within the same window. A windowed stream
-    /// may also join rows without a window, and then loses its own.
+    /// As in ksqlDB, rows with windowed keys match only within the same window. They may also join
+    /// rows without a window: a stream then loses its own, and a table keeps it.
     fn match_windows(
         &mut self,
         right: &Input,
+        kind: JoinKind,
         join_type: JoinType,
-    ) -> std::result::Result<Vec<(Expr, Expr)>, String> {
-        let is_windowed_table = |it: &Input| it.window.is_some() && it.kind == Kind::Table;
-        let has_both = self.window.is_some() && right.window.is_some();
-        if !has_both && !is_windowed_table(self) && !is_windowed_table(right) {
-            self.window = None;
+    ) -> std::result::Result<Vec<Pair>, String> {
+        if right.window.is_none() && kind == JoinKind::ForeignKey {
             return Ok(Vec::new());
         }
-        let keeps_left = matches!(join_type, JoinType::Inner | JoinType::Left);
-        if self.window != right.window || self.kind != right.kind || !keeps_left {
-            let message = "windowed keys support only JOIN and LEFT JOIN, of two streams or two \
-                           tables with windows of the same type and size";
-            return Err(message.to_owned());
+        if right.window.is_none() || (self.window.is_none() && right.kind == Kind::Stream) {
+            self.window = None;
+            self.bounds.clear();
+            return Ok(Vec::new());
         }
-        let bound = |input: &Input, name| {
-            let table = TableReference::bare(input.sources[0].alias.as_str());
-            Expr::Column(Column::new(Some(table), name))
-        };
-        let pairs = [WINDOW_START, WINDOW_END].map(|it| (bound(self, it), bound(right, it)));
-        Ok(pairs.into())
+        if self.window != right.window || self.kind != right.kind {
+            let (name, kind) = (&right.sources[0].relation.name, right.kind);
+            return Err(format!(
+                "{name} has windowed keys, so the rows before it must be a {kind} with windows of \
+                 the same type and size"
+            ));
+        }
+        let pairs = self.bounds.iter().cloned().zip(right.bounds.clone());
+        let pairs: Vec<Pair> = pairs.collect();
+        let bounds = pairs.iter().cloned().map(|(left, right)| match join_type {
+            JoinType::Right => right,
+            JoinType::Full => coalesce(vec![left, right]),
+            _ => left,
+        });
+        self.bounds = bounds.collect();
+        Ok(pairs)
     }
 
-    /// Checks that the pairs are exactly the table's key, and puts them in its order.
-    fn order_by_key(
-        &self,
-        table: &Input,
-        on: Vec<(Expr, Expr)>,
-    ) -> std::result::Result<Vec<(Expr, Expr)>, String> {
-        let labels = |input: &Input| {
-            let labels: Vec<&str> = input.keys.iter().map(|it| it.label.as_str()).collect();
-            labels.join(" and ")
-        };
-        let pair_of = |key: &Key| on.iter().find(|(_, it)| key.equal.contains(it)).cloned();
-        let ordered: Option<Vec<_>> = table.keys.iter().map(pair_of).collect();
-        let Some(ordered) = ordered.filter(|it| it.len() == on.len()) else {
-            return Err(format!(
-                "a join with a table must compare exactly its primary key, {}",
-                labels(table)
-            ));
-        };
-        let is_compared = |key: &Key| on.iter().any(|(it, _)| key.equal.contains(it));
-        let is_key_join = self.keys.len() == on.len() && self.keys.iter().all(is_compared);
-        if self.kind == Kind::Table && !is_key_join {
-            return Err(format!(
-                "foreign-key joins of tables are not supported; join on the primary key, {}",
-                labels(self)
-            ));
+    /// Puts the pairs in the order of this table's key. Returns `None` unless their right sides are
+    /// exactly that key.
+    fn order_by_key(&self, on: &[Pair]) -> Option<Vec<Pair>> {
+        let mut ordered = Vec::new();
+        for key in &self.keys {
+            self.find_pairs(&key.equal[0], on, &mut ordered)?;
         }
-        Ok(ordered)
+        (ordered.len() == on.len()).then_some(ordered)
+    }
+
+    /// Finds the pair for a part of the key, or those for all its fields. The keys of change data
+    /// capture are structs.
+    fn find_pairs(&self, part: &Expr, on: &[Pair], found: &mut Vec<Pair>) -> Option<()> {
+        if let Some(pair) = on.iter().find(|it| it.1 == *part) {
+            found.push(pair.clone());
+            return Some(());
+        }
+        let DataType::Struct(fields) = part.get_type(self.plan.schema()).ok()? else {
+            return None;
+        };
+        fields.iter().try_for_each(|field| {
+            self.find_pairs(&get_field(part.clone(), field.name().as_str()), on, found)
+        })
+    }
+
+    /// Whether the left sides of the pairs are exactly the key.
+    fn is_key(&self, on: &[Pair]) -> bool {
+        let is_compared = |key: &Key| on.iter().any(|it| key.equal.contains(&it.0));
+        self.keys.len() == on.len() && self.keys.iter().all(is_compared)
+    }
+
+    fn key_labels(&self) -> String {
+        let labels: Vec<&str> = self.keys.iter().map(|it| it.label.as_str()).collect();
+        labels.join(" and ")
+    }
+
+    fn describe_wrong_key(&self, table: &Input, on: &[Pair]) -> String {
+        let mut message = format!(
+            "a join with a table must compare exactly its primary key, {}",
+            table.key_labels()
+        );
+        if self.kind == Kind::Table && self.is_key(on) {
+            let name = &table.sources[0].relation.name;
+            message += &format!("; for a foreign-key join, put {name} first");
+        }
+        message
     }
 
     /// As in ksqlDB, the compared value becomes the key of the joined rows.
-    fn key_of(&self, context: &Context, on: &(Expr, Expr), join_type: JoinType) -> Result<Key> {
+    fn key_of(&self, context: &Context, on: &Pair, join_type: JoinType) -> Result<Key> {
         let (left, right) = on.clone();
         let coalesce = context.state.scalar_functions().get("coalesce");
         let coalesce = coalesce.ok_or_else(|| Error::new("the function COALESCE is missing"))?;
@@ -268,7 +320,7 @@ impl Input {
 }
 
 /// Splits `ON` into pairs of an expression of the left input and one of the right.
-fn equalities(on: &Located, left: &DFSchema, right: &DFSchema) -> Result<Vec<(Expr, Expr)>> {
+fn equalities(on: &Located, left: &DFSchema, right: &DFSchema) -> Result<Vec<Pair>> {
     let is_over = |expr: &Expr, side: &DFSchema| {
         let columns = expr.column_refs();
         !columns.is_empty() && columns.iter().all(|it| side.has_column(it))

@@ -22,7 +22,7 @@ use crate::catalog::{Catalog, Query};
 use crate::clauses::{Emit, QueryOptions};
 use crate::error::{Error, Result};
 use crate::limits::with_deep_stack;
-use crate::relation::{Kind, Relation};
+use crate::relation::{Kind, POSITIONS, Relation};
 use crate::script::split;
 use crate::statement::{Destination, Insert, Persist, Select, Statement};
 use crate::streaming_plan::StreamingPlan;
@@ -46,7 +46,7 @@ pub fn plan_push(
 ) -> Result<StreamingPlan> {
     let options = QueryOptions::default();
     let output = |body: &mut Body| body.unstored_output(String::new());
-    plan_continuous(state, select, sources, Mode::Push, options, output)
+    plan_continuous(state, select, sources, Mode::Push, true, options, output)
 }
 
 /// Plans a new persistent query. The catalog supplies the target of `INSERT INTO`. Pass the
@@ -58,8 +58,11 @@ pub fn plan_persistent(
     catalog: &Catalog,
 ) -> Result<StreamingPlan> {
     let (select, options) = (&statement.select, statement.options);
-    plan_continuous(state, select, sources, Mode::Persistent, options, |body| {
-        body.remove_reserved_columns()?;
+    let is_sink = matches!(statement.into, Destination::Sink(_));
+    let existing = catalog.relation(&statement.name);
+    let names_positions = !is_sink && existing.is_none_or(|it| has_position_key(&it.relation));
+    let output = |body: &mut Body| {
+        body.remove_reserved_columns(!is_sink)?;
         match &statement.into {
             Destination::New(kind) => body.new_output(statement, *kind),
             Destination::Existing(_) => {
@@ -76,7 +79,22 @@ pub fn plan_persistent(
             }
             Destination::Sink(_) => body.unstored_output(statement.name.folded()),
         }
-    })
+    };
+    let mode = Mode::Persistent;
+    plan_continuous(
+        state,
+        select,
+        sources,
+        mode,
+        names_positions,
+        options,
+        output,
+    )
+}
+
+/// Release 0.2.0 generated a name for such a key, and a stream that it created must keep that name.
+fn has_position_key(relation: &Relation) -> bool {
+    POSITIONS.iter().any(|it| relation.hides(it))
 }
 
 /// Plans a query of the catalog again, as a worker does before it runs the query.
@@ -95,6 +113,7 @@ pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan>
         select,
         sources,
         Mode::Persistent,
+        has_position_key(&query.output),
         query.options,
         output,
     )
@@ -105,13 +124,14 @@ fn plan_continuous(
     select: &Select,
     sources: &[Relation],
     mode: Mode,
+    names_positions: bool,
     options: QueryOptions,
     output: impl FnOnce(&mut Body) -> Result<Relation>,
 ) -> Result<StreamingPlan> {
     let context = Context::new(state);
     let sources: Vec<&Relation> = sources.iter().collect();
     let plan = with_deep_stack(|| {
-        let mut body = continuous::body(&context, select, &sources, mode)?;
+        let mut body = continuous::body(&context, select, &sources, mode, names_positions)?;
         let output = output(&mut body)?;
         body.finish(&context, select, output, options)
     });

@@ -12,7 +12,7 @@ use super::continuous::{Body, Item};
 use crate::clauses::{Emit, QueryOptions};
 use crate::error::{Error, Result};
 use crate::name::{Name, is_topic_name};
-use crate::relation::{Column, Format, Kind, RESERVED, Relation, Role};
+use crate::relation::{Column, Format, Kind, POSITIONS, RESERVED, Relation, Role};
 use crate::statement::{Persist, Select};
 use crate::streaming_plan::{Source, StreamingPlan};
 use crate::types::{SqlType, describe};
@@ -50,13 +50,9 @@ impl Body {
     }
 
     /// Removes the selected bounds of a windowed output, whose keys carry them anyway, and rejects
-    /// the other reserved names.
-    pub(super) fn remove_reserved_columns(&mut self) -> Result<()> {
-        while let Some(index) = self
-            .items
-            .iter()
-            .position(|it| RESERVED.contains(&&*it.name))
-        {
+    /// the other reserved names. With `allows_positions`, a key may be `ROWPARTITION` or `ROWOFFSET`.
+    pub(super) fn remove_reserved_columns(&mut self, allows_positions: bool) -> Result<()> {
+        while let Some(index) = self.find_reserved_column(allows_positions) {
             let item = self.items.remove(index);
             let is_key = self.keys.iter().any(|(_, it)| *it == Some(index));
             if !item.is_bound || self.window.is_none() || is_key {
@@ -70,6 +66,14 @@ impl Body {
             }
         }
         Ok(())
+    }
+
+    fn find_reserved_column(&self, allows_positions: bool) -> Option<usize> {
+        (0..self.items.len()).find(|index| {
+            let name = self.items[*index].name.as_str();
+            let is_key = self.keys.iter().any(|(_, it)| *it == Some(*index));
+            RESERVED.contains(&name) && !(allows_positions && is_key && POSITIONS.contains(&name))
+        })
     }
 
     /// The output of `CREATE STREAM` or `CREATE TABLE`, which has its keys first.
@@ -187,6 +191,7 @@ impl Body {
             window: select.window.map(|(window, _)| window),
             emit: select.emit.unwrap_or(Emit::Changes),
             limit: self.limit,
+            bounds: self.bounds,
             output,
             options,
         })

@@ -17,6 +17,10 @@ pub(super) fn check(state: &SessionState, plan: &StreamingPlan) -> Result<()> {
         let found = compiled.data_type(root.input.schema().as_arrow())?;
         assert_eq!(found, column.sql_type.to_arrow(), "the type of {expr}");
     }
+    assert_eq!(plan.bounds.len(), 2 * plan.output.window.iter().count());
+    for bound in &plan.bounds {
+        physical_expr(state, bound, root.input.schema())?;
+    }
     let mut node = &*root.input;
     if let LogicalPlan::Filter(having) = node
         && let LogicalPlan::Aggregate(_) = &*having.input
@@ -34,7 +38,8 @@ pub(super) fn check(state: &SessionState, plan: &StreamingPlan) -> Result<()> {
             assert!(matches!(expr.clone().unalias(), Expr::AggregateFunction(_)));
         }
         node = &aggregate.input;
-    } else if let LogicalPlan::Unnest(unnest) = node {
+    }
+    while let LogicalPlan::Unnest(unnest) = node {
         let LogicalPlan::Projection(arrays) = &*unnest.input else {
             panic!("an Unnest has no projection: {node}");
         };

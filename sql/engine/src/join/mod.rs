@@ -35,6 +35,7 @@ impl Join {
         let state = match kind {
             JoinKind::StreamTable => State::StreamTable(Map::new(prefix + 1)),
             JoinKind::TableTable => State::TableTable([prefix, prefix + 1].map(Map::new).into()),
+            JoinKind::ForeignKey => unreachable!("the compiler rejects it"),
             JoinKind::StreamStream(it) => State::StreamStream(IntervalJoin::new(it, prefix).into()),
         };
         Join {

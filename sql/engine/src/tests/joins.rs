@@ -146,6 +146,33 @@ fn windowed_keys_match_only_within_their_window() {
 }
 
 #[test]
+fn unmatched_right_row_keeps_its_window() {
+    let mut run = Run::new(
+        "CREATE TABLE o AS SELECT ROWKEY, a.n AS a, b.n AS b
+         FROM windowed a FULL JOIN others b ON a.k = b.k",
+    );
+    assert_eq!(
+        run.send("others", &["1 a 1 0 1000"]),
+        ["a null 1 0 1000 @1"]
+    );
+    let rows = run.send("windowed", &["2 a 2 0 1000", "3 a 3 1000 2000"]);
+    assert_eq!(rows, ["a 2 1 0 1000 @2", "a 3 null 1000 2000 @3"]);
+    run.send("windowed", &["4 a - 0 1000"]);
+    assert_eq!(
+        run.send("others", &["5 a - 0 1000"]),
+        ["-a null null 0 1000 @5"]
+    );
+
+    let mut run = Run::new(
+        "SELECT b.k, a.n FROM counts a RIGHT JOIN counts b WITHIN 1 SECOND ON a.n = b.n + 1
+         EMIT CHANGES",
+    );
+    let rows = run.send("counts", &["1 a 1 0 1000", "2 b 2 0 1000"]);
+    assert_eq!(rows, ["a 2 0 1000 @2"]);
+    assert_eq!(run.finish(), ["b null 0 1000 @2"]);
+}
+
+#[test]
 fn tables_join_on_the_key_of_an_earlier_full_join() {
     let mut run = Run::new(
         "SELECT t.x, y, c.x FROM t FULL JOIN u ON t.k = u.k JOIN t c ON COALESCE(t.k, u.k) = c.k

@@ -5,5 +5,6 @@ mod encoding;
 mod joins;
 mod merging;
 mod recovery;
+mod replacing;
 mod run;
 mod stateless;

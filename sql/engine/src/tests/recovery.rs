@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_sql_dialect::{Emit, Kind, StreamingPlan};
 
-use super::run::{Random, Run, compile, input, plan};
+use super::run::{Random, Run, input, plan};
 use crate::{Error, Limits, PartitionId, StateEntry};
 
 /// The first column of each result is its key, if it has one.
@@ -232,33 +232,6 @@ fn state_of_another_query_or_a_later_release_is_rejected() {
             .to_string()
             .contains("later release")
     );
-}
-
-#[test]
-fn fingerprint_changes_only_with_the_meaning_of_the_state() {
-    let fingerprint = |sql: &str| {
-        let plan = plan(&format!("CREATE TABLE o AS SELECT {sql}"));
-        compile(&plan, Limits::default())
-            .unwrap()
-            .fingerprint()
-            .to_owned()
-    };
-    let original = fingerprint("k, sum(v) AS n FROM s GROUP BY k");
-    for sql in [
-        "k, sum(v) AS total, sum(v) * 2 AS twice FROM s GROUP BY k",
-        "k, sum(v) AS n FROM s WHERE v > 0 GROUP BY k HAVING sum(v) > 1",
-    ] {
-        assert_eq!(fingerprint(sql), original, "{sql}");
-    }
-    for sql in [
-        "k, max(v) AS n FROM s GROUP BY k",
-        "k, sum(v + 1) AS n FROM s GROUP BY k",
-        "k, sum(w) AS n FROM r GROUP BY k",
-        "upper(k) AS k, sum(v) AS n FROM s GROUP BY upper(k)",
-        "k, sum(v) AS n FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY k",
-    ] {
-        assert_ne!(fingerprint(sql), original, "{sql}");
-    }
 }
 
 /// Queries, their first record, their next record and its output. `version_1.txt` has the state

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
+use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray, new_null_array};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::execution::SessionState;
@@ -26,6 +26,8 @@ const DECLARATIONS: &str = "
     CREATE TABLE u (k STRING PRIMARY KEY, y BIGINT) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');
     CREATE TABLE windowed (k STRING PRIMARY KEY, n BIGINT) WITH (KAFKA_TOPIC='windowed',
         VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
+    CREATE TABLE others (k STRING PRIMARY KEY, n BIGINT) WITH (KAFKA_TOPIC='others',
+        VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
     CREATE STREAM counts (k STRING KEY, n BIGINT) WITH (KAFKA_TOPIC='counts',
         VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
     CREATE STREAM typed (k STRING KEY, i INT, f DOUBLE, d DECIMAL(6,2), t TIMESTAMP, day DATE)
@@ -37,20 +39,31 @@ fn statements(script: &str) -> impl Iterator<Item = Statement> {
         .map(|it| it.parse(MAX_STATEMENT_BYTES).unwrap())
 }
 
-static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| {
+static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| declare(DECLARATIONS));
+
+fn declare(script: &str) -> Vec<Relation> {
     let relation = |statement| match statement {
         Statement::Declare(it) => it.relation(Vec::new()).unwrap(),
         other => panic!("{other:?} is not a declaration"),
     };
-    statements(DECLARATIONS).map(relation).collect()
-});
+    statements(script).map(relation).collect()
+}
 
 /// Plans a push query or a persistent query.
 pub(super) fn plan(sql: &str) -> StreamingPlan {
+    plan_over(&RELATIONS, sql)
+}
+
+/// Plans a query whose sources a script declares.
+pub(super) fn plan_declared(declarations: &str, sql: &str) -> StreamingPlan {
+    plan_over(&declare(declarations), sql)
+}
+
+fn plan_over(relations: &[Relation], sql: &str) -> StreamingPlan {
     let resolve = |names: &[ottla_sql_dialect::Name]| -> Vec<Relation> {
         names
             .iter()
-            .map(|name| name.find(RELATIONS.iter(), |it| &it.name).unwrap().clone())
+            .map(|name| name.find(relations, |it| &it.name).unwrap().clone())
             .collect()
     };
     let plan = match statements(sql).next().unwrap() {
@@ -104,6 +117,9 @@ pub(super) fn input(
         rows.push(row);
     }
     let column = |index: usize| -> ArrayRef {
+        if schema.field(index).data_type().is_nested() {
+            return new_null_array(schema.field(index).data_type(), rows.len());
+        }
         let values = rows
             .iter()
             .map(|it| Some(&it[index]).filter(|it| *it != "null" && *it != "-"));
@@ -236,6 +252,16 @@ impl Run {
         self.flow = compile(&self.plan, Limits::default())?;
         let mut entries = self.state_topic.iter();
         entries.try_for_each(|it| self.flow.restore(&it.key, it.value.as_deref()))
+    }
+
+    /// Continues with another query, as after `CREATE OR REPLACE`.
+    pub(super) fn replace(&mut self, plan: StreamingPlan) -> Result<()> {
+        let new = compile(&plan, Limits::default())?;
+        (self.flow.fingerprint()).check_replacement(new.fingerprint(), "O")?;
+        self.plan = plan;
+        self.restart()?;
+        self.catch_up();
+        Ok(())
     }
 
     /// Keeps only the last record of each key in the state topic, and no tombstones.

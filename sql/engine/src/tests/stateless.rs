@@ -62,6 +62,26 @@ fn explode_zips_arrays_and_pads_the_shorter() {
 }
 
 #[test]
+fn nested_explode_repeats_the_outer_elements() {
+    let mut run = Run::new(
+        "SELECT v, EXPLODE(SPLIT(k, ';')), EXPLODE(SPLIT(EXPLODE(SPLIT(k, ';')), ',')) FROM s
+         EMIT CHANGES",
+    );
+    let rows = run.send("s", &["1 a,b;c 7", "2 null 8"]);
+    assert_eq!(rows, ["7 a,b a @1", "7 a,b b @1", "7 c c @1"]);
+}
+
+#[test]
+fn groups_count_the_exploded_rows() {
+    let mut run = Run::new(
+        "SELECT EXPLODE(SPLIT(k, ',')) AS tag, count(*), sum(v) FROM s
+         WINDOW TUMBLING (SIZE 1 SECOND) WHERE v > 0 GROUP BY tag EMIT FINAL",
+    );
+    assert_eq!(run.send("s", &["1 a,b 2", "2 b,b 3", "3 a 0"]), NONE);
+    assert_eq!(run.finish(), ["a 1 2 0 1000 @1", "b 3 8 0 1000 @2"]);
+}
+
+#[test]
 fn explode_stops_at_the_memory_limit() {
     let plan = plan("SELECT k, EXPLODE(SPLIT(k, ',')) FROM s EMIT CHANGES");
     let mut run = Run::without_partitions(

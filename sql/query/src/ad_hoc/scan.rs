@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::Column;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -120,9 +121,13 @@ impl TableProvider for Provider {
 
 impl Provider {
     async fn seek(&self, filters: &[Expr]) -> Result<Ranges> {
+        // A key column may have the name of a pseudo-column, and says nothing about positions.
+        let is_key = |it: &Column| self.source.relation.hides(&it.name);
+        let mut filters = filters.to_vec();
+        filters.retain(|it| !it.column_refs().into_iter().any(is_key));
         let (mut ranges, mut times) = (Ranges::new(), ListPartitionOffsets::default().committed());
         for (id, stored) in &self.source.stored {
-            let bounds = Bounds::of(filters, id.partition);
+            let bounds = Bounds::of(&filters, id.partition);
             let end = stored.end.min(bounds.last_offset.saturating_add(1));
             let range = stored.start.max(bounds.first_offset)..end;
             if range.is_empty() {
