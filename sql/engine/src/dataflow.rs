@@ -10,6 +10,7 @@ use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
+use crate::fingerprint::Fingerprint;
 use crate::input::{Input, PartitionId, Source};
 use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
@@ -39,7 +40,7 @@ pub struct Dataflow {
     operators: Operators,
     options: Options,
     layout: String,
-    fingerprint: String,
+    fingerprint: Fingerprint,
     /// The rows that `LIMIT` still allows.
     remaining: Option<u64>,
     step_rows: usize,
@@ -103,9 +104,8 @@ impl Dataflow {
         &self.operators.schema
     }
 
-    /// A description of everything that the state depends on. `CREATE OR REPLACE` may keep the
-    /// state if both queries have the same one. It may change between releases: do not store it.
-    pub fn fingerprint(&self) -> &str {
+    /// Everything that the state depends on.
+    pub fn fingerprint(&self) -> &Fingerprint {
         &self.fingerprint
     }
 
@@ -118,7 +118,7 @@ impl Dataflow {
     /// state and returns its stamp, and the caller restores only the later records.
     pub fn attach(&mut self, store: Arc<dyn Store>) -> Result<Option<Vec<u8>>> {
         assert!(!self.is_started && self.cache.is_none());
-        let (mut cache, stamp) = Cache::open(store, &self.layout, self.operators.slabs())?;
+        let (mut cache, stamp) = Cache::open(store, self.operators.slabs())?;
         cache.read_records(&mut |key, value| self.restore_record(key, Some(value)))?;
         let slabs = self.operators.slabs();
         if slabs.iter().map(|it| it.size().bytes).sum::<usize>() <= self.memory_limit / 4 * 3 {
@@ -223,6 +223,7 @@ impl Dataflow {
             )));
         }
         let layout = value.get(9..).ok_or_else(Error::corrupt)?;
+        self.operators.adopt_layout(&mut self.layout, layout);
         if layout != self.layout.as_bytes() {
             let stored = String::from_utf8_lossy(layout);
             let text = format!(

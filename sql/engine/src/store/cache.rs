@@ -3,7 +3,7 @@
 //! | Key in the store | Value |
 //! |---|---|
 //! | 0 | the caller's stamp |
-//! | 1 | the version of this format, and the layout of the state |
+//! | 1 | the version of this format |
 //! | a key of the state topic before those of the slabs | its value |
 //! | a slab's prefix, then `ENTRIES` or `TIMERS` | see `Layout` |
 //! | a slab's prefix, then `SUMMARY` | its entries, bytes, greatest time and sequence number |
@@ -29,7 +29,6 @@ pub(crate) type Restore<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 
 pub(crate) struct Cache {
     store: Arc<dyn Store>,
-    format: Vec<u8>,
     /// The records outside of slabs that the store does not have yet.
     records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The memory that the store may use. It is zero until entries are only there.
@@ -40,14 +39,11 @@ impl Cache {
     /// Returns the cache, and the stamp of its last save.
     pub(crate) fn open(
         store: Arc<dyn Store>,
-        layout: &str,
         slabs: Vec<&mut Slab>,
     ) -> Result<(Cache, Option<Vec<u8>>)> {
-        let format = [&[VERSION], layout.as_bytes()].concat();
         let stamp = store.get(STAMP)?;
-        if stamp.is_some() && store.get(FORMAT)?.as_ref() != Some(&format) {
-            let text = "another release or another definition of the query wrote it";
-            return Err(Error::State(text.into()));
+        if stamp.is_some() && store.get(FORMAT)? != Some(vec![VERSION]) {
+            return Err(Error::Store("another release wrote the cache".into()));
         }
         for slab in slabs {
             slab.spill.store = Some(store.clone());
@@ -59,7 +55,6 @@ impl Cache {
         }
         let cache = Cache {
             store,
-            format,
             records: BTreeMap::new(),
             store_bytes: 0,
         };
@@ -119,7 +114,7 @@ impl Cache {
         slabs.sort_by_key(|it| it.prefix);
         self.store.write(&mut |put| {
             put(STAMP, Some(stamp))?;
-            put(FORMAT, Some(&self.format))?;
+            put(FORMAT, Some(&[VERSION]))?;
             for (key, value) in &self.records {
                 put(key, value.as_deref())?;
             }

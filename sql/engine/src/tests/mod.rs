@@ -5,6 +5,7 @@ mod encoding;
 mod joins;
 mod merging;
 mod recovery;
+mod replacing;
 mod run;
 mod spilling;
 mod stateless;
