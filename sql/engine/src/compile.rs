@@ -13,17 +13,13 @@ use crate::error::{Error, Result};
 use crate::expressions::Expressions;
 use crate::fingerprint::Fingerprint;
 use crate::input::Source;
-use crate::join::{Join, Side};
+use crate::join::{Join, MAX_JOINS, Side};
 use crate::merge::key_columns;
 use crate::operators::{Last, Operators};
 use crate::options::Limits;
 use crate::shape::{Shape, arrays, columns};
 use crate::stateless::{Explode, Filter, Select};
-use crate::store::FIRST_SLAB;
 use crate::upserts::{SHOWN_LAYOUT, Upserts};
-
-/// Each join takes two of the prefixes of state keys.
-const MAX_JOINS: usize = 32;
 
 pub(crate) struct Compiled {
     pub(crate) sources: Vec<Source>,
@@ -126,10 +122,6 @@ impl Compiler<'_> {
         let kind = self.plan.sources[index + 1]
             .join
             .expect("a later source has a join");
-        if kind == JoinKind::ForeignKey {
-            let text = "foreign-key joins of tables are not supported; join on the primary key";
-            return Err(Error::Unsupported(text.into()));
-        }
         let keeps_right = matches!(kind, JoinKind::StreamStream(_) | JoinKind::TableTable);
         let is_outer = match node.join_type {
             JoinType::Inner => [false, false],
@@ -158,6 +150,7 @@ impl Compiler<'_> {
                 kept,
                 width,
                 is_outer,
+                has_foreign_key: kind == JoinKind::ForeignKey && start == 0,
             })
         };
         let sides = [
@@ -165,8 +158,12 @@ impl Compiler<'_> {
             side(&right, node.right.schema(), width, is_outer[1])?,
         ];
         self.describe_join(index, kind, &sides)?;
-        let prefix = FIRST_SLAB + 2 + 2 * index as u8;
-        Ok(Join::new(kind, source, sides, prefix))
+        Ok(Join::new(
+            kind,
+            source,
+            sides,
+            (index, self.shape.joins.len()),
+        ))
     }
 
     /// Adds a join to the layout and the fingerprint.

@@ -49,6 +49,7 @@ impl Operators {
             let right = inputs[join.source].clone();
             rows = join.apply([rows, right], &mut watermarks, budget, &mut output.bad_rows)?;
         }
+        self.joins.iter_mut().for_each(|it| it.end_step(budget));
         for tag in rows
             .tags
             .iter_mut()

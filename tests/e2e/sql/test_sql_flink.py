@@ -68,6 +68,8 @@ PERSISTENT = {
     "stream_stream_full": ("STREAM", STRICT, """SELECT ROWKEY, o.quantity, p.cents FROM orders o
         FULL JOIN payments p WITHIN 10 SECONDS GRACE PERIOD 1 MINUTE ON o.id = p.order_id WHERE o.quantity > 0 OR p.cents > 0"""),
     "table_table": ("TABLE", STRICT, "SELECT c.name, c.credit * r.stars AS score FROM customers c LEFT JOIN ratings r ON c.name = r.name"),
+    "foreign_key": ("TABLE", STRICT, """SELECT c.name, c.credit, r.stars FROM customers c
+        LEFT JOIN ratings r ON 'c' || CAST(c.credit % 5 AS STRING) = r.name"""),
     "table_group": ("TABLE", STRICT, "SELECT region, SUM(credit) AS credit, COUNT(*) AS n FROM customers WHERE credit > 10 GROUP BY region"),
 }
 

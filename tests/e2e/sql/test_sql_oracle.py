@@ -8,6 +8,7 @@ A failure prints the path of its script. `SEED=n` runs other seeds.
 import json
 import os
 import random
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
@@ -121,6 +122,12 @@ def table_join(kind: str) -> Case:
     return Case("tu", f"CREATE TABLE r AS SELECT {key} AS k, {rest.format('t', 'u')}", f"SELECT coalesce(t.k, u.k) AS k, {rest.format('t_now t', 'u_now u')}")
 
 
+def foreign(select: str, topics: str = "tu") -> Case:
+    """A query over `{t}` and `{u}` that DuckDB runs on their final rows. `key(n)` is a foreign key."""
+    select = re.sub(r"key\((.*?)\)", r"('k' || CAST(\1 AS STRING))", select)
+    return Case(topics, f"CREATE TABLE r AS {select.format(t='t', u='u')}", select.format(t="t_now", u="u_now"))
+
+
 def windowed_table_join(kind: str) -> Case:
     key = "ROWKEY" if kind == "FULL OUTER" else "aas.k"
     return Case(
@@ -170,6 +177,19 @@ CASES = {
     **{f"{kind.lower()} stream join": interval_join(kind, *bounds) for kind, bounds in zip(JOINS, [(20, 20, 0), (0, 10, 10), (10, 0, 10), (20, 10, 0)])},
     **{f"{kind.lower()} stream-table join{' with preload' * preload}": stream_table_join(kind, preload) for kind in JOINS[:2] for preload in (False, True)},
     **{f"{kind.lower()} table join": table_join(kind) for kind in JOINS},
+    **{f"{kind.lower()} foreign-key join": foreign(f"SELECT p.k AS k, p.id AS x, q.id AS y FROM {{t}} p {kind} JOIN {{u}} q ON q.k = key(p.n)") for kind in JOINS[:2]},
+    "foreign-key self-join": foreign("SELECT p.k AS k, p.id AS x, q.id AS y FROM {t} p LEFT JOIN {t} q ON key(p.n) = q.k WHERE p.id % 4 <> 0", "t"),
+    "foreign and primary keys": foreign("""SELECT p.k AS k, q.id AS x, v.id AS y, w.id AS z FROM {t} p LEFT JOIN {u} q ON key(p.n % 5) = q.k
+                                           JOIN {u} v ON p.k = v.k LEFT JOIN {t} w ON key(q.n) = w.k"""),
+    "aggregate of a foreign-key join": foreign("SELECT q.g AS g, count(*) AS c, sum(p.n * q.id) AS total FROM {t} p JOIN {u} q ON key(p.n % 4) = q.k WHERE q.g IS NOT NULL GROUP BY q.g"),
+    "failing foreign key": Case(
+        "tu", "CREATE TABLE r AS SELECT t.k AS k, u.id AS y FROM t LEFT JOIN u ON 'k' || CAST(7 / (t.n % 4) AS STRING) = u.k",
+        "SELECT t.k, u.id AS y FROM t_now t LEFT JOIN u_now u ON 'k' || (7 // (t.n % 4)) = u.k WHERE t.n % 4 IS DISTINCT FROM 0",
+        "SELECT topic, part, pos, 'failed' FROM t WHERE n % 4 = 0"),
+    "composite foreign key": Case(
+        "tu", """CREATE TABLE pairs WITH (KEY_FORMAT='JSON') AS SELECT g, id % 2 AS odd, sum(id) AS total FROM u WHERE g IS NOT NULL GROUP BY g, id % 2;
+                 CREATE TABLE r AS SELECT k, total FROM t LEFT JOIN pairs ON odd = t.n % 2 AND t.g = pairs.g""",
+        "SELECT k, total FROM t_now t LEFT JOIN (SELECT g, id % 2 AS odd, sum(id) AS total FROM u_now GROUP BY ALL) p ON odd = t.n % 2 AND t.g = p.g"),
     "self-join": Case(
         "a", "CREATE STREAM r AS SELECT p.k AS k, p.id AS x, q.id AS y FROM a p JOIN a q WITHIN 40 MILLISECONDS ON p.k = q.k WHERE p.id <= q.id",
         "SELECT p.k, p.id AS x, q.id AS y FROM a p JOIN a q ON p.k = q.k AND abs(p.ts - q.ts) <= 40 WHERE p.id <= q.id"),

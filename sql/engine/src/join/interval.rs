@@ -18,7 +18,7 @@ use crate::rows::{Change, Tag, Watermarks};
 use crate::store::Key;
 
 /// The value of an unmatched outer row ends in its position, for later errors.
-const POSITION: usize = 13;
+pub(super) const POSITION: usize = 13;
 
 pub(super) struct IntervalJoin {
     pub(super) buffers: [Buffer; 2],
@@ -223,15 +223,15 @@ impl IntervalJoin {
     }
 }
 
-fn encode_position(position: Option<Position>) -> [u8; POSITION] {
-    let Position { id, offset } = position.expect("the rows of a stream have a position");
+pub(super) fn encode_position(position: Option<Position>) -> [u8; POSITION] {
+    let Position { id, offset } = position.expect("the rows of a source have a position");
     let mut bytes = [id.source as u8; POSITION];
     bytes[1..5].copy_from_slice(&id.partition.to_be_bytes());
     bytes[5..].copy_from_slice(&offset.to_be_bytes());
     bytes
 }
 
-fn decode_position(bytes: &[u8; POSITION]) -> Position {
+pub(super) fn decode_position(bytes: &[u8; POSITION]) -> Position {
     let partition = (read_i64(bytes, 1) >> 32) as i32;
     let id = PartitionId {
         source: bytes[0].into(),

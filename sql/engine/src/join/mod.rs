@@ -1,6 +1,7 @@
 //! The joins. Each adds one source to the rows of the sources before it.
 
 mod buffer;
+mod foreign_key;
 mod interval;
 mod side;
 mod table;
@@ -11,10 +12,14 @@ use crate::budget::Budget;
 use crate::error::Result;
 use crate::output::BadRow;
 use crate::rows::{Rows, Watermarks};
-use crate::store::{Map, Slab};
+use crate::store::{FIRST_SLAB, Map, Slab};
+use foreign_key::ForeignKeyJoin;
 use interval::IntervalJoin;
 use side::Joined;
 pub(crate) use side::Side;
+
+/// Each join has three of the prefixes of state keys.
+pub(crate) const MAX_JOINS: usize = 32;
 
 pub(crate) struct Join {
     /// The source of the right input.
@@ -28,15 +33,29 @@ pub(crate) struct Join {
 enum State {
     StreamTable(Map),
     TableTable(Box<[Map; 2]>),
+    ForeignKey(Box<ForeignKeyJoin>),
     StreamStream(Box<IntervalJoin>),
 }
 
 impl Join {
-    pub(crate) fn new(kind: JoinKind, source: usize, sides: [Side; 2], prefix: u8) -> Join {
+    /// Creates the join number `index` of `count`.
+    pub(crate) fn new(
+        kind: JoinKind,
+        source: usize,
+        sides: [Side; 2],
+        (index, count): (usize, usize),
+    ) -> Join {
+        let prefix = FIRST_SLAB + 2 + 2 * index as u8;
         let state = match kind {
             JoinKind::StreamTable => State::StreamTable(Map::new(prefix + 1)),
             JoinKind::TableTable => State::TableTable([prefix, prefix + 1].map(Map::new).into()),
-            JoinKind::ForeignKey => unreachable!("the compiler rejects it"),
+            JoinKind::ForeignKey => {
+                let third = FIRST_SLAB + 2 + (2 * MAX_JOINS + index) as u8;
+                let prefixes = [prefix, prefix + 1, third];
+                let is_last = index + 1 == count;
+                let join = ForeignKeyJoin::new(prefixes, source, sides[0].is_outer, is_last);
+                State::ForeignKey(join.into())
+            }
             JoinKind::StreamStream(it) => {
                 State::StreamStream(IntervalJoin::new(it, &sides, prefix).into())
             }
@@ -67,11 +86,22 @@ impl Join {
             State::TableTable(tables) => {
                 table::join_tables(sides, tables, inputs, Joined::new(sides, budget))
             }
+            State::ForeignKey(join) => {
+                let last_tick = watermarks.0.len() as u32 - 2;
+                join.apply(sides, &inputs, last_tick, Joined::new(sides, budget))
+            }
             State::StreamStream(join) => {
                 let mut joined = Joined::new(sides, budget);
                 join.apply(&inputs, watermarks, &mut joined, bad_rows)?;
                 joined.finish(sides, None)
             }
+        }
+    }
+
+    /// Follows `apply` of all joins.
+    pub(crate) fn end_step(&mut self, budget: &Budget) {
+        if let State::ForeignKey(join) = &mut self.state {
+            join.end_step(budget.used_bytes);
         }
     }
 
@@ -90,6 +120,7 @@ impl Join {
                 (State::StreamTable(table), 1) => table.restore(key, value),
                 (State::TableTable(tables), side @ 0..2) => tables[side].restore(key, value),
                 (State::StreamStream(join), side @ 0..2) => join.restore(side, key, value),
+                (State::ForeignKey(join), _) => join.restore(prefix, key, value)?,
                 _ => return None,
             },
         )
@@ -109,6 +140,7 @@ impl Join {
         match &mut self.state {
             State::StreamTable(table) => table.evict(),
             State::TableTable(tables) => tables.iter_mut().for_each(Map::evict),
+            State::ForeignKey(join) => join.evict(),
             State::StreamStream(join) => join.evict(),
         }
     }
@@ -124,6 +156,7 @@ impl Join {
         match &mut self.state {
             State::StreamTable(table) => vec![&mut table.slab],
             State::TableTable(tables) => tables.iter_mut().map(|it| &mut it.slab).collect(),
+            State::ForeignKey(join) => join.slabs(),
             State::StreamStream(join) => join.buffers.iter_mut().map(|it| &mut it.slab).collect(),
         }
     }

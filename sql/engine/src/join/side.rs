@@ -22,6 +22,8 @@ pub(crate) struct Side {
     pub(crate) width: usize,
     /// Whether the result includes rows without a match.
     pub(crate) is_outer: bool,
+    /// Whether `keys` is a value of a table's row. A deletion has none, and a failure deletes the row.
+    pub(crate) has_foreign_key: bool,
 }
 
 /// The rows of an input in one step.
@@ -34,7 +36,11 @@ pub(super) struct Prepared {
 impl Side {
     pub(super) fn prepare(&self, mut rows: Rows, bad_rows: &mut Vec<BadRow>) -> Result<Prepared> {
         let mut failures = Vec::new();
-        let keys = Keys::new(&self.keys.keys(&mut rows, &mut failures)?, rows.len())?;
+        let keys = match self.has_foreign_key {
+            true => self.keys.values(&mut rows, &mut failures)?,
+            false => self.keys.keys(&mut rows, &mut failures)?,
+        };
+        let keys = Keys::new(&keys, rows.len())?;
         rows.report(failures, bad_rows);
         let encoder = Encoder::new(self.kept.iter().map(|it| &rows.columns[it.0]))?;
         Ok(Prepared {

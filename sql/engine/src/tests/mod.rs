@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod encoding;
+mod foreign_keys;
 mod joins;
 mod merging;
 mod recovery;

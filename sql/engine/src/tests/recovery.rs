@@ -8,7 +8,7 @@ use super::run::{Random, Run, input, plan};
 use crate::{Error, Limits, PartitionId, StateEntry};
 
 /// The first column of each result is its key, if it has one.
-const QUERIES: [&str; 13] = [
+const QUERIES: [&str; 14] = [
     "SELECT k, 12 / v FROM s WHERE v <> 1 AND 6 / (v - 1) > 0 EMIT CHANGES",
     "SELECT k, count(*), sum(12 / v), avg(v / 7e0), latest_by_offset(v) FROM s GROUP BY k
      HAVING sum(v) % 3 <> 0 EMIT CHANGES",
@@ -32,6 +32,8 @@ const QUERIES: [&str; 13] = [
     "CREATE TABLE o AS SELECT t.k, x, y FROM t JOIN u ON t.k = u.k WHERE x <= y",
     "SELECT y, count(*), sum(12 / x), collect_list(x) FROM t FULL JOIN u ON t.k = u.k
      GROUP BY y EMIT CHANGES",
+    "CREATE TABLE o AS SELECT t.k, x, y FROM t JOIN u ON SUBSTRING('abcd', 4 / x, 1) = u.k
+     WHERE x <> y",
 ];
 
 type Log = (PartitionId, Vec<String>);

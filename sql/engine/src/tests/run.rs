@@ -141,6 +141,8 @@ pub(super) fn input(
 pub(super) struct Run {
     plan: StreamingPlan,
     pub(super) flow: Dataflow,
+    /// The limits after a restart.
+    pub(super) limits: Limits,
     pub(super) now_ms: i64,
     pub(super) state_topic: Vec<StateEntry>,
     /// The columns, any window, and the time after an `@`. A tombstone starts with `-`.
@@ -168,6 +170,7 @@ impl Run {
         Run {
             plan,
             flow,
+            limits: Limits::default(),
             now_ms: NOW_MS,
             state_topic,
             rows,
@@ -287,7 +290,7 @@ impl Run {
 
     /// Replaces the dataflow with one that is restored from the cache and the state topic.
     pub(super) fn restart(&mut self) -> Result<()> {
-        self.flow = compile(&self.plan, Limits::default())?;
+        self.flow = compile(&self.plan, self.limits)?;
         let mut start = 0;
         if let Some((store, memory_bytes)) = &self.cache {
             self.flow.set_memory_limit(*memory_bytes);
