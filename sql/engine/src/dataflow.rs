@@ -51,7 +51,7 @@ pub struct Dataflow {
     cache: Option<Cache>,
     /// The memory that the state may use at the moment.
     memory_limit: usize,
-    /// Whether the memory was full before the last checkpoint.
+    /// Whether the memory was full before the last checkpoint, if no step has followed that.
     was_full: bool,
 }
 
@@ -377,7 +377,12 @@ impl Dataflow {
     }
 
     fn budget(&self) -> Budget {
-        Budget::new(self.options.limits.state_bytes, self.step_bytes())
+        // Without a store, entries that wait for their slice count towards the limit.
+        let slice_bytes = match self.cache {
+            Some(_) => self.step_bytes(),
+            None => PRODUCED_BYTES,
+        };
+        Budget::new(self.options.limits.state_bytes, slice_bytes)
     }
 
     fn apply(&mut self, merged: Merged, output: &mut Output) -> Result<()> {
@@ -386,6 +391,7 @@ impl Dataflow {
         let mut budget = self.budget();
         self.operators.apply(merged, &mut budget, output)?;
         self.is_unfinished = budget.is_unfinished;
+        self.was_full = false;
         self.apply_limit(output);
         self.operators.slabs().into_iter().for_each(Slab::reclaim);
         self.measure()?;

@@ -19,7 +19,7 @@ pub(crate) struct Upserts {
     pending_bytes: usize,
     max_pending_bytes: usize,
     /// The keys that the output has, if `tracks_keys`. The other keys need no tombstone.
-    pub(crate) shown: Map,
+    pub(crate) shown: Box<Map>,
     /// Whether the query had a `WHERE` clause when its state was new.
     tracks_keys: bool,
 }
@@ -30,7 +30,7 @@ impl Upserts {
             pending: Vec::new(),
             pending_bytes: 0,
             max_pending_bytes: limits.held_bytes(),
-            shown: Map::new(FIRST_SLAB),
+            shown: Map::new(FIRST_SLAB).into(),
             tracks_keys: has_filter,
         }
     }

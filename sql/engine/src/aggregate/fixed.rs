@@ -126,11 +126,15 @@ impl FixedWindows {
             }
             let spilled = order.is_ge().then(|| self.spilled.pop());
             let slot = match spilled {
-                Some((key, value)) if order.is_gt() => slab.adopt(&key[8..], &key[..8], &value),
-                _ => self.closing.pop_front().expect("a group is in memory"),
+                Some((key, value)) if order.is_gt() => {
+                    slab.adopt_if_live(&key[8..], &key[..8], &value)
+                }
+                _ => self.closing.pop_front(),
             };
-            groups.close(slot, budget);
-            groups.slab.remove(slot);
+            if let Some(slot) = slot {
+                groups.close(slot, budget);
+                groups.slab.remove(slot);
+            }
         }
     }
 

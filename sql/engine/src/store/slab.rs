@@ -52,7 +52,7 @@ pub(crate) struct Slab {
     size: Size,
     /// The memory that an index spends on the entries in the store.
     pub(super) index_bytes: usize,
-    pub(super) spill: Spill,
+    pub(super) spill: Box<Spill>,
 }
 
 impl Slab {
@@ -67,7 +67,7 @@ impl Slab {
             changed_bytes: 0,
             size: Size::default(),
             index_bytes: 0,
-            spill: Spill::new(prefix, layout),
+            spill: Spill::new(prefix, layout).into(),
         }
     }
 
@@ -174,8 +174,19 @@ impl Slab {
         Ok(value.map(|it| self.adopt(key, suffix, &it)))
     }
 
+    /// Takes an entry that a cursor has read and that memory does not have, unless it is deleted.
+    pub(crate) fn adopt_if_live(
+        &mut self,
+        key: &[u8],
+        suffix: &[u8],
+        value: &[u8],
+    ) -> Option<Slot> {
+        let is_live = !self.spill.is_deleted(key, suffix);
+        is_live.then(|| self.adopt(key, suffix, value))
+    }
+
     /// Takes an entry that was only in the store.
-    pub(crate) fn adopt(&mut self, key: &[u8], suffix: &[u8], value: &[u8]) -> Slot {
+    pub(super) fn adopt(&mut self, key: &[u8], suffix: &[u8], value: &[u8]) -> Slot {
         let slot = self.allocate(key, suffix, value);
         let entry = &mut self.entries[slot as usize];
         entry.is_stored = true;

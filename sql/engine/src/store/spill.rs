@@ -74,9 +74,13 @@ impl Spill {
         self.size.entries > 0 && self.filter.may_have(self.filtered(key, suffix))
     }
 
+    pub(super) fn is_deleted(&self, key: &[u8], suffix: &[u8]) -> bool {
+        self.deleted.contains(&[key, suffix].concat()[..])
+    }
+
     /// The value of an entry that is not in memory.
     pub(super) fn get(&mut self, key: &[u8], suffix: &[u8]) -> Result<Option<Vec<u8>>> {
-        if !self.may_have(key, suffix) || self.deleted.contains(&[key, suffix].concat()[..]) {
+        if !self.may_have(key, suffix) || self.is_deleted(key, suffix) {
             return Ok(None);
         }
         let mut stored = vec![self.prefix, ENTRIES];

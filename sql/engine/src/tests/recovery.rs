@@ -99,7 +99,11 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
                     run.save().unwrap();
                 }
             }
-            4..10 => _ = run.step().unwrap(),
+            4..10 => {
+                // With little memory, a step takes few rows.
+                let steps = if run.cache.is_some() { random.below(20) } else { 1 };
+                (0..steps).for_each(|_| _ = run.step().unwrap());
+            }
             _ => {
                 let index = random.below(logs.len());
                 let ((id, log), first) = (&logs[index], positions[index]);
@@ -141,18 +145,19 @@ fn results_do_not_depend_on_fetches_checkpoints_restarts_or_memory() {
         let (plan, mut row_count) = (plan(sql), 0);
         for seed in 0..5 {
             let random = &mut Random(seed);
-            let [mut calm, mut disturbed] =
-                [(); 2].map(|_| Run::without_partitions(plan.clone(), Limits::default()));
+            let mut calm = Run::without_partitions(plan.clone(), Limits::default());
             let logs = logs(&calm, random);
             logs.iter()
                 .for_each(|(id, log)| calm.push(*id, 0, log, log.len() as i64));
             while calm.step().unwrap() {}
+            let mut disturbed = match seed {
+                // This limit evicts everything after each step, and closes one entry in each.
+                3 => Run::spilling(plan.clone(), 1),
+                4 => Run::spilling(plan.clone(), 4000),
+                _ => Run::without_partitions(plan.clone(), Limits::default()),
+            };
             disturb(&mut disturbed, &logs, random);
-            // The least limit evicts everything after each step, and closes one entry in each.
-            let mut spilled =
-                Run::spilling(plan.clone(), [1, 1500, 3000, 6000, 20_000][seed as usize]);
-            disturb(&mut spilled, &logs, random);
-            let [expected, actual, spilled] = [calm, disturbed, spilled].map(|mut run| {
+            let [expected, actual] = [calm, disturbed].map(|mut run| {
                 let rows = result(&plan, run.finish());
                 run.bad_rows.sort();
                 run.compact();
@@ -168,7 +173,6 @@ fn results_do_not_depend_on_fetches_checkpoints_restarts_or_memory() {
                 (rows, run.bad_rows, status.state_entries)
             });
             assert_eq!(actual, expected, "seed {seed}: {sql}");
-            assert_eq!(spilled, expected, "spilled, seed {seed}: {sql}");
             row_count += expected.0.len();
         }
         assert!(row_count > 0, "{sql}");

@@ -255,7 +255,6 @@ impl Run {
             self.checkpoint()?;
         }
         if self.flow.must_save() {
-            self.checkpoint()?;
             self.save()?;
         }
         let output = self.flow.step(self.now_ms)?;

@@ -20,8 +20,8 @@ fn drain(run: &mut Run) -> (usize, usize) {
 
 #[test]
 fn entries_that_close_together_stay_within_the_memory_limit() {
-    const LIMIT: usize = 40_000;
-    const KEYS: usize = 4000;
+    const LIMIT: usize = 20_000;
+    const KEYS: usize = 2200;
     for sql in [
         "SELECT k, sum(v) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL",
         "SELECT k, count(*) FROM s WINDOW SESSION (1 SECOND) GROUP BY k EMIT FINAL",
@@ -45,8 +45,9 @@ fn entries_that_close_together_stay_within_the_memory_limit() {
         });
         assert_eq!(actual.0.len(), KEYS, "{sql}");
         assert!(actual.0 == expected.0, "{sql}");
+        // A step may use the eighth that is reserved for the sort of a save.
         assert!(
-            actual.1 <= LIMIT && actual.2 <= 10,
+            actual.1 <= LIMIT + LIMIT / 8 && actual.2 <= 10,
             "{sql}: {} {}",
             actual.1,
             actual.2
