@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::expressions::Expressions;
 use crate::input::Source;
 use crate::join::{Join, Side};
-use crate::merge::key_columns;
+use crate::merge::{Rules, key_columns};
 use crate::operators::{Last, Operators};
 use crate::options::Limits;
 use crate::shape::{Shape, columns};
@@ -26,6 +26,8 @@ const MAX_JOINS: usize = 32;
 
 pub(crate) struct Compiled {
     pub(crate) sources: Vec<Source>,
+    /// For each source.
+    pub(crate) rules: Vec<Rules>,
     pub(crate) operators: Operators,
     /// The encoding of the state. It is stored, so it must not change between releases.
     pub(crate) layout: String,
@@ -70,12 +72,15 @@ pub(crate) fn compile(
         filter: compiler.filter(compiler.shape.filter)?,
         last: compiler.last()?,
         schema: plan.output.schema(),
-        keeps_null_values: plan.sources.len() == 1 && !plan.output.topic.is_empty(),
+        keeps_null_values: !plan.output.topic.is_empty(),
     };
+    let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind);
+    let rules = sources.iter().map(rules).collect();
     let layout = compiler.layout.join(";");
     let fingerprint = format!("{}\n{layout}", compiler.fingerprint.join("\n"));
     Ok(Compiled {
         sources,
+        rules,
         operators,
         layout,
         fingerprint,
@@ -110,6 +115,10 @@ impl Compiler<'_> {
                     .iter()
                     .position(|it| Some(&it.name) == time),
             );
+            if Rules::new(self.plan, &self.shape, relation.kind).needs_time {
+                // With `ROWTIME`, the decoder rejects a record without a valid time.
+                needed.insert(end - start - 4);
+            }
             let mut keys = Vec::new();
             if relation.kind == Kind::Table {
                 needed.extend(key_columns(source));

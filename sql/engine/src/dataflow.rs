@@ -13,6 +13,7 @@ use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
 use crate::options::Options;
 use crate::output::{Checkpoint, Output, Status};
+use crate::promise::{Delay, Disorder, OutputTime, Promise};
 use crate::store::{HEADER, PARTITION, Size, Slab, Writer};
 
 /// The version of the state's format.
@@ -32,6 +33,7 @@ const PRODUCED_BYTES: usize = 8 << 20;
 pub struct Dataflow {
     merge: Merge,
     operators: Operators,
+    delay: Delay,
     options: Options,
     layout: String,
     fingerprint: String,
@@ -51,12 +53,14 @@ impl Dataflow {
     ) -> Result<Dataflow> {
         let Compiled {
             sources,
+            rules,
             operators,
             layout,
             fingerprint,
         } = compile(state, plan, &options.limits)?;
         Ok(Dataflow {
-            merge: Merge::new(sources, &plan.options),
+            merge: Merge::new(sources, rules, &plan.options),
+            delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
             operators,
             options: options.clone(),
             layout,
@@ -148,6 +152,38 @@ impl Dataflow {
         self.merge.set_progress(id, position, end);
     }
 
+    /// Reports whether the partition's unread records cannot be fetched, because of an open
+    /// transaction or an outage. A query without a window or join then continues without them.
+    pub fn set_blocked(&mut self, id: PartitionId, is_blocked: bool) {
+        self.merge.set_blocked(id, is_blocked);
+    }
+
+    /// Limits the watermark to the current promise of the queries that write the partition's topic.
+    pub fn set_promise(&mut self, id: PartitionId, promise: Promise) {
+        self.merge.set_promise(id, promise);
+    }
+
+    /// Reports a high watermark that was requested after a promise with this watermark.
+    pub fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {
+        self.merge.confirm_promise(id, watermark_ms, end);
+    }
+
+    /// The event time that the output has reached. Call it directly after `checkpoint`, and report
+    /// it only once that has committed.
+    pub fn output_time(&self, disorder: &Disorder) -> OutputTime {
+        self.merge.output_time(&self.delay, disorder)
+    }
+
+    /// Whether the watermark affects the query's own results.
+    pub fn needs_watermark(&self) -> bool {
+        self.merge.rules.iter().any(|it| it.needs_time)
+    }
+
+    /// Whether the output gets the headers of a source's records.
+    pub fn passes_headers(&self, source: usize) -> bool {
+        self.merge.rules[source].passes_headers
+    }
+
     /// Processes a few thousand queued rows, or the passing of time. Returns `None` if there is
     /// nothing to do. `now_ms` is the wall clock from before the last `set_progress`, because a
     /// partition at its end counts as idle up to that time.
@@ -210,12 +246,17 @@ impl Dataflow {
 
     /// The size of the state, and the watermark.
     pub fn status(&self) -> Status {
-        Status {
+        let mut status = Status {
             state_bytes: self.size.bytes,
             state_entries: self.size.entries,
-            watermark_ms: Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN),
-            watermark_partition: self.merge.watermark_partition(),
+            ..Status::default()
+        };
+        if self.merge.has_stream() {
+            status.watermark_ms = Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN);
+            status.watermark_partition = self.merge.watermark_partition();
+            status.is_held_by_writers = self.merge.is_held_by_writers();
         }
+        status
     }
 
     fn start(&mut self) {

@@ -3,6 +3,8 @@
 use datafusion::arrow::array::RecordBatch;
 use ottla_sql_dialect::Relation;
 
+use crate::headers::Headers;
+
 /// A stream or table that a query reads. A relation that is joined with itself is one source. Two
 /// sources may have the same topic, and then each has its own offsets.
 #[derive(Clone, Debug)]
@@ -31,4 +33,7 @@ pub struct Input {
     /// The offset and the reason of each undecodable record. They come back as bad rows when the
     /// partition's offset passes them, so that they commit with that offset.
     pub undecodable: Vec<(i64, String)>,
+    /// The offset and the headers of each record that has any, in offset order. It is empty unless
+    /// `Dataflow::passes_headers` is true for the source.
+    pub headers: Vec<(i64, Headers)>,
 }

@@ -19,8 +19,8 @@ pub(crate) struct Operators {
     pub(crate) filter: Option<Filter>,
     pub(crate) last: Last,
     pub(crate) schema: SchemaRef,
-    /// Whether a stream's record with a null value gives an output record with a null value.
-    /// Otherwise it is a row whose value columns are null.
+    /// Whether a stream's record with a null value, which only a plain projection gets, gives an
+    /// output record with a null value. In a sink it is a row whose value columns are null.
     pub(crate) keeps_null_values: bool,
 }
 
@@ -42,11 +42,18 @@ impl Operators {
         let Merged {
             rows: inputs,
             mut watermarks,
+            mut headers,
         } = merged;
         let mut rows = inputs[0].clone();
         for join in &mut self.joins {
             let right = inputs[join.source].clone();
-            rows = join.apply([rows, right], &mut watermarks, budget, &mut output.bad_rows)?;
+            rows = join.apply(
+                [rows, right],
+                &mut watermarks,
+                &mut headers,
+                budget,
+                &mut output.bad_rows,
+            )?;
         }
         for tag in rows
             .tags
@@ -70,7 +77,7 @@ impl Operators {
             Last::Table(select, upserts) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                upserts.push(rows, &self.schema, output)?;
+                upserts.push(rows, headers, &self.schema, output)?;
             }
             Last::Stream(explode, select) => {
                 if let Some(explode) = explode {
@@ -78,7 +85,8 @@ impl Operators {
                 }
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                output.push(rows.into_batch(&self.schema)?);
+                let headers = headers.of_rows(&rows.tags);
+                output.push_with_headers(rows.into_batch(&self.schema)?, headers);
             }
         }
         Ok(())

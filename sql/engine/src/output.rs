@@ -1,8 +1,11 @@
 //! The data that a dataflow returns to its caller.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 
+use crate::headers::Headers;
 use crate::input::PartitionId;
 
 /// Results, which belong to the transaction of the next checkpoint.
@@ -12,9 +15,24 @@ pub struct Output {
     pub rows: Vec<RecordBatch>,
     /// The rows that the query could not process.
     pub bad_rows: Vec<BadRow>,
+    /// By the index of a batch, for the batches that have any.
+    headers: BTreeMap<usize, Vec<Option<Headers>>>,
 }
 
 impl Output {
+    /// The headers of each row of a batch. The slice may be empty if no row has any.
+    pub fn headers(&self, batch: usize) -> &[Option<Headers>] {
+        self.headers.get(&batch).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn push_with_headers(&mut self, rows: RecordBatch, headers: Vec<Option<Headers>>) {
+        if !headers.is_empty() {
+            assert_eq!(headers.len(), rows.num_rows(), "each row has an entry");
+            self.headers.insert(self.rows.len(), headers);
+        }
+        self.push(rows);
+    }
+
     pub(crate) fn push(&mut self, rows: RecordBatch) {
         if rows.num_rows() > 0 {
             self.rows.push(rows);
@@ -34,7 +52,7 @@ pub struct BadRow {
 }
 
 /// The position of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// The source and the partition.
     pub id: PartitionId,
@@ -100,6 +118,8 @@ pub struct Status {
     pub state_entries: usize,
     /// The watermark, once there is one.
     pub watermark_ms: Option<i64>,
-    /// The active partition with the lowest event time, which holds the watermark back.
+    /// The partition that holds the watermark back.
     pub watermark_partition: Option<PartitionId>,
+    /// Whether the cause is the `Promise` of that partition's writers, rather than its own time.
+    pub is_held_by_writers: bool,
 }

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::error::Result;
+use crate::headers::HeadersByRecord;
 use crate::options::Limits;
 use crate::output::Output;
 use crate::rows::{Change, Rows};
@@ -13,6 +14,7 @@ use crate::store::{FIRST_SLAB, Key, Map};
 
 pub(crate) struct Upserts {
     pending: Vec<Rows>,
+    pending_headers: HeadersByRecord,
     pending_bytes: usize,
     max_pending_bytes: usize,
     /// With `WHERE`, the keys that the output has. The other keys need no tombstone.
@@ -23,6 +25,7 @@ impl Upserts {
     pub(crate) fn new(has_filter: bool, limits: &Limits) -> Upserts {
         Upserts {
             pending: Vec::new(),
+            pending_headers: HeadersByRecord::default(),
             pending_bytes: 0,
             max_pending_bytes: limits.held_bytes(),
             shown: has_filter.then(|| Map::new(FIRST_SLAB)),
@@ -32,6 +35,7 @@ impl Upserts {
     pub(crate) fn push(
         &mut self,
         rows: Rows,
+        headers: HeadersByRecord,
         schema: &SchemaRef,
         output: &mut Output,
     ) -> Result<()> {
@@ -39,6 +43,8 @@ impl Upserts {
             let columns = rows.columns.iter().map(|it| it.get_array_memory_size());
             self.pending_bytes += columns.sum::<usize>() + size_of_val(&rows.tags[..]);
             self.pending.push(rows);
+            self.pending_bytes += headers.bytes();
+            self.pending_headers.extend(headers);
         }
         if self.max_pending_bytes < self.pending_bytes {
             self.on_checkpoint(schema, output)?;
@@ -49,6 +55,7 @@ impl Upserts {
     pub(crate) fn on_checkpoint(&mut self, schema: &SchemaRef, output: &mut Output) -> Result<()> {
         self.pending_bytes = 0;
         let mut pending = std::mem::take(&mut self.pending);
+        let headers = std::mem::take(&mut self.pending_headers);
         let keys: Vec<_> = pending
             .iter_mut()
             .filter_map(|it| it.table_keys.take())
@@ -64,7 +71,8 @@ impl Upserts {
                     tag.change = Change::Skip;
                 }
             }
-            output.push(rows.into_batch(schema)?);
+            let headers = headers.of_rows(&rows.tags);
+            output.push_with_headers(rows.into_batch(schema)?, headers);
         }
         Ok(())
     }

@@ -33,6 +33,8 @@ pub struct Decoder {
     bounds: [Builder; 2],
     /// The column, its part, and its position in that part.
     event_time: Option<(EventTimeColumn, Part, usize)>,
+    /// Whether a record without a valid event time is undecodable. Otherwise its time is -1.
+    needs_time: bool,
     /// For each column that is not needed, nulls that all batches share.
     nulls: Vec<Option<ArrayRef>>,
 }
@@ -81,7 +83,8 @@ pub struct Undecodable {
 impl Decoder {
     /// Creates a decoder without making a request. `needed` has indexes into `Relation::schema()`;
     /// the other declared columns are skipped, and are null in the result. `None` needs them all.
-    /// Window bounds and pseudo-columns are always filled.
+    /// Window bounds and pseudo-columns are always filled, but `ROWTIME` is -1 for a record without
+    /// a valid event time unless it is needed.
     pub fn new(
         relation: &Relation,
         needed: Option<&[usize]>,
@@ -119,6 +122,8 @@ impl Decoder {
             window: relation.window,
             bounds: [(); 2].map(|()| Builder::new(&SqlType::BigInt)),
             event_time,
+            needs_time: needed
+                .is_none_or(|it| it.contains(&(relation.schema().fields().len() - 4))),
             nulls: vec![None; relation.columns.len()],
         })
     }
@@ -203,7 +208,10 @@ impl Decoder {
         let value = part.columns.builders[*position]
             .as_ref()
             .and_then(Builder::last);
-        Ok(column.milliseconds(value)?)
+        match column.milliseconds(value) {
+            Err(_) if !self.needs_time => Ok(-1),
+            time => Ok(time?),
+        }
     }
 
     /// Appends the bounds of the window, and returns the key without them.

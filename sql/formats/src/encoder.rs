@@ -206,6 +206,10 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) -> Converted<Option<Range<usize>>> {
         let (start, has_columns) = (out.len(), !rows.key.is_empty());
+        // Otherwise all records without a key would share the key of nulls.
+        if self.key.layout.is_wrapped && !self.requires_key && rows.has_no_key(row) {
+            return Ok(None);
+        }
         if has_columns && !self.key.write(&rows.key, row, out)? {
             return match self.requires_key {
                 true => Err(Invalid::new("the key is null, and a table's row needs one")),
@@ -227,6 +231,14 @@ impl Encoder {
             out.extend_from_slice(&time.to_be_bytes());
         }
         Ok((has_columns || !rows.suffix.is_empty()).then_some(start..out.len()))
+    }
+}
+
+impl Rows<'_> {
+    /// Whether there are key columns, and they and the bounds of the window are all null.
+    fn has_no_key(&self, row: usize) -> bool {
+        let mut views = self.key.iter().map(|it| &it.view).chain(&self.suffix);
+        !self.key.is_empty() && views.all(|it| matches!(it.get(row), Cell::Null))
     }
 }
 

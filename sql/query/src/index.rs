@@ -101,7 +101,9 @@ impl Index {
         if let Some((id, range)) = stored.first_key_value().filter(|_| total == 0) {
             return reader::check_readable(cluster, id, range.end).await;
         }
-        let mut decoder = Decoder::new(&self.relation, None, schemas)?;
+        // Without `ROWTIME`, so that an update applies even if it has no valid event time.
+        let columns: Vec<usize> = (0..self.relation.columns.len()).collect();
+        let mut decoder = Decoder::new(&self.relation, Some(&columns), schemas)?;
         let mut reader = Reader::new(cluster, missing)?;
         while let Some(runs) = reader.next().await? {
             for run in runs {

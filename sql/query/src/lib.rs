@@ -29,6 +29,7 @@ mod sources;
 mod status;
 mod task;
 mod threads;
+mod writers;
 
 pub use catalog_topic::CatalogTopic;
 pub use cluster::Cluster;
@@ -43,3 +44,4 @@ pub use service::Service;
 pub use session::{Events, Session};
 pub use status::{QueryReport, QueryState, QueryStatus};
 pub use threads::runtime;
+pub use writers::{WriterWatch, Writers, writes_row_time};

@@ -1,27 +1,38 @@
 //! Push queries: a dataflow without durable state, whose rows go to the caller.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use ottla_operations::units::now_ms;
-use ottla_sql_dialect::{Kind, Start, StreamingPlan};
+use ottla_sql_dialect::{Catalog, Kind, Start, StreamingPlan};
 use ottla_sql_engine::{BadRow, Dataflow, Output};
+use tokio::sync::watch;
 
-use crate::error::{Error, Result};
+use crate::catalog_topic::CatalogTopic;
+use crate::error::{Error, ErrorKind, Result};
 use crate::event::{Event, PROGRESS_INTERVAL};
 use crate::feed::Feed;
 use crate::skipped::{self, Skipped};
 use crate::task::Task;
+use crate::writers::{WriterWatch, Writers};
 
 /// A table emits each changed key once in this time, as it does in a persistent query.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
 /// The least time between two warnings of one kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval between checks of the queries that write the sources.
+const WRITERS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until the query's `LIMIT`, an error, or until the future is dropped.
-pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Result {
+pub(crate) async fn run(
+    task: &Task,
+    catalog: &Catalog,
+    plan: &StreamingPlan,
+    start: Start,
+) -> Result {
     let limit = task.resources.limits().max_push_queries;
     let _permit = task.resources.0.push_queries.try_acquire().map_err(|_| {
         Error::failed(format!(
@@ -31,6 +42,12 @@ pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Resu
     let mut dataflow = task.compile(plan)?;
     let feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
     let fields = &dataflow.schema().fields()[..plan.output.columns.len()];
+    let needs_watermark = dataflow.needs_watermark();
+    let mut known = Writers::default();
+    if needs_watermark {
+        known = WriterWatch::new(&task.cluster).writers(catalog);
+    }
+    let (sender, writers) = watch::channel(known);
     let mut push = Push {
         task,
         schema: Arc::new(Schema::new(fields)),
@@ -40,10 +57,53 @@ pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Resu
         feed,
         skipped: Skipped::default(),
         is_waiting: false,
+        writers,
+        stopped_writer: None,
     };
-    let result = push.run().await;
+    let result = tokio::select! {
+        result = push.run() => result,
+        Err(error) = watch_writers(task, plan, &sender), if needs_watermark => Err(error),
+    };
     task.warn(push.skipped.take_all()).await?;
     result
+}
+
+/// Keeps `known` current. A caller that may not read the service's topics gets no writers.
+async fn watch_writers(
+    task: &Task,
+    plan: &StreamingPlan,
+    known: &watch::Sender<Writers>,
+) -> Result<Infallible> {
+    let mut topic = CatalogTopic::new(&task.cluster);
+    let mut statuses = WriterWatch::new(&task.cluster);
+    let mut has_warned = false;
+    loop {
+        let mut sources = plan.sources.iter();
+        let has_writers = sources.any(|it| known.borrow().writes(&it.relation));
+        let mut result = topic.refresh().await.map(drop);
+        if result.is_ok() {
+            if has_writers {
+                result = statuses.poll();
+            }
+            known.send_replace(statuses.writers(topic.catalog()));
+        }
+        match result {
+            Err(error) if error.kind == ErrorKind::Denied => {
+                known.send_replace(Writers::default());
+                let warning = format!("rows that an earlier query delays may be late: {error}");
+                task.warn(has_writers.then_some(warning)).await?;
+                return std::future::pending().await;
+            }
+            // The feed reports an outage.
+            Err(error) if error.kind != ErrorKind::Unavailable && !has_warned => {
+                has_warned = true;
+                task.warn([format!("windows may close later: {error}")])
+                    .await?;
+            }
+            _ => {}
+        }
+        tokio::time::sleep(WRITERS_INTERVAL).await;
+    }
 }
 
 struct Push<'a> {
@@ -56,6 +116,9 @@ struct Push<'a> {
     skipped: Skipped,
     /// Whether the caller has been warned of an outage that continues.
     is_waiting: bool,
+    writers: watch::Receiver<Writers>,
+    /// The writer of which the caller has been warned, as long as it holds the watermark back.
+    stopped_writer: Option<String>,
 }
 
 impl Push<'_> {
@@ -70,6 +133,7 @@ impl Push<'_> {
             // wait for the reader for idleness.
             let now_ms = now_ms();
             records += self.feed.pump(&mut self.dataflow, wait).await? as u64;
+            self.feed.follow(&self.writers.borrow(), &mut self.dataflow);
             while 0 < self.rows_left
                 && let Some(output) = self.dataflow.step(now_ms)?
             {
@@ -93,9 +157,12 @@ impl Push<'_> {
                     .skipped
                     .take_all()
                     .into_iter()
-                    .chain(self.outage_warning());
+                    .chain(self.outage_warning())
+                    .chain(self.writer_warning());
                 self.task.warn(warnings).await?;
             }
+            // `watch_writers` shares this thread.
+            tokio::task::yield_now().await;
         }
         Ok(())
     }
@@ -109,6 +176,15 @@ impl Push<'_> {
             (None, true) => Some("the query is reading again".into()),
             _ => None,
         }
+    }
+
+    /// Reports a writer of a source that holds the watermark back because it is not running.
+    fn writer_warning(&mut self) -> Option<String> {
+        let holder = self.writers.borrow().holder(&self.dataflow, now_ms());
+        let stopped = holder.filter(|it| !it.is_running).map(|it| it.to_string());
+        let is_new = std::mem::replace(&mut self.stopped_writer, stopped.clone()) != stopped;
+        let warning = format!("the watermark waits for query {}", stopped?);
+        is_new.then_some(warning)
     }
 
     async fn forward(&mut self, output: Output) -> Result {

@@ -149,7 +149,7 @@ impl Session {
                 if select.emit.is_some() {
                     let relations = sources::relations(task, &catalog, &select.sources).await?;
                     let plan = plan_push(&self.resources.state()?, select, &relations)?;
-                    push::run(task, &plan, start).await?;
+                    push::run(task, &catalog, &plan, start).await?;
                 } else {
                     let sources = sources::resolve_all(task, &catalog, &select.sources).await?;
                     ad_hoc::run(task, select, sources).await?;

@@ -90,6 +90,7 @@ pub(crate) fn reports<'a>(
 ) -> Vec<QueryReport> {
     let report = |query: &Query| {
         let mut status = statuses.remove(&query.id).unwrap_or_default();
+        status.output_time = None;
         match (query.paused, status.state) {
             (true, _) => status.state = QueryState::Paused,
             (false, QueryState::Paused) => status.state = QueryState::Waiting,
@@ -123,6 +124,10 @@ async fn queries(task: &Task, queries: Vec<&Query>) -> Result {
             texts(&all, |it| it.status.watermark_partition.clone()),
         ),
         ("last_error", texts(&all, |it| it.status.last_error.clone())),
+        (
+            "watermark_held_by",
+            texts(&all, |it| it.status.watermark_held_by.clone()),
+        ),
     ];
     task.table(columns).await
 }

@@ -21,6 +21,8 @@ const SAMPLE_FETCH_BYTES: usize = 128 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     pub(crate) relation: Relation,
+    /// False if the relation is inferred from its topic.
+    pub(crate) is_declared: bool,
     pub(crate) topic: TopicDescription,
     /// The committed offsets when the statement started.
     pub(crate) stored: Ranges,
@@ -64,6 +66,7 @@ pub(crate) async fn resolve(task: &Task, catalog: &Catalog, name: &Name) -> Resu
     };
     Ok(Source {
         relation,
+        is_declared: declared.is_some(),
         topic,
         stored,
     })

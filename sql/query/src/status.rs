@@ -2,12 +2,14 @@
 //!
 //! The topic is compacted. A record's key is a query's id, and its value is a [`QueryStatus`] as
 //! JSON. A tombstone removes the status of a dropped query. Keys that start with `_` are
-//! reserved for workers. No result depends on this topic.
+//! reserved for workers. A query limits its watermark by the status of the queries that write its
+//! input, so a missing status delays its results.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::Message;
+use ottla_sql_engine::OutputTime;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
@@ -74,6 +76,11 @@ pub struct QueryStatus {
     pub watermark_ms: Option<i64>,
     /// The partition that holds the watermark back, as `TOPIC-INDEX`.
     pub watermark_partition: Option<String>,
+    /// The query that holds the watermark back because it writes that partition, with its state.
+    pub watermark_held_by: Option<String>,
+    /// The event time that its committed output has reached. It is only for the output's readers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub output_time: Option<OutputTime>,
 }
 
 /// A persistent query with its status: an element of the response to `GET /queries`.

@@ -6,8 +6,11 @@ use datafusion::execution::SessionState;
 use ottla_sql_dialect::{
     Format, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_stored,
 };
-use ottla_sql_engine::{BadRow, Dataflow, Input, Options, Output, PartitionId};
+use ottla_sql_engine::{
+    BadRow, Dataflow, Disorder, Input, Options, Output, OutputTime, PartitionId, Promise,
+};
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
+use ottla_sql_query::{Writers, writes_row_time};
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -34,6 +37,11 @@ pub(super) struct RunningQuery {
     state: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The offset at which the query has started on each partition, and the next one to fetch.
     offsets: BTreeMap<PartitionId, (usize, usize)>,
+    /// The promise of each source's writers.
+    promises: Vec<Promise>,
+    disorder: Disorder,
+    /// As of the last commit.
+    pub(super) output_time: Option<OutputTime>,
 }
 
 /// The relation with a query's results. A sink writes JSON to a topic whose name no other has.
@@ -77,6 +85,8 @@ impl RunningQuery {
                 query.name
             )));
         }
+        let disorder = previous.as_ref().map_or(Disorder::NEW, |it| it.disorder);
+        let output_time = previous.as_ref().and_then(|it| it.output_time);
         let (state, mut offsets) = previous
             .map(|it| (it.state, it.offsets))
             .unwrap_or_default();
@@ -105,11 +115,14 @@ impl RunningQuery {
         let mut running = RunningQuery {
             query,
             plan,
+            promises: vec![Promise::NO_WRITER; decoders.len()],
             dataflow,
             decoders,
             encoder,
             state,
             offsets,
+            disorder,
+            output_time,
         };
         running.restore()?;
         Ok(running)
@@ -132,10 +145,22 @@ impl RunningQuery {
         Ok(())
     }
 
-    /// Processes all records that are waiting, and returns whether there were any.
-    pub(super) fn catch_up(&mut self, pace: Pace, env: &mut Environment) -> Outcome<bool> {
+    /// Processes all records that are waiting, and the progress of the queries that write them.
+    /// Returns whether there was any.
+    pub(super) fn catch_up(
+        &mut self,
+        pace: Pace,
+        writers: &Writers,
+        env: &mut Environment,
+    ) -> Outcome<bool> {
+        if self.query.paused {
+            return Ok(false);
+        }
+        let sources = self.dataflow.sources().iter();
+        let promises = sources.map(|it| writers.promise(&it.relation, env.now_ms));
+        let previous = std::mem::replace(&mut self.promises, promises.collect());
         let (mut has_worked, mut restored) = (false, None);
-        while !self.query.paused && self.fetch(pace.records, env)? {
+        while self.fetch(pace.records, env)? {
             has_worked = true;
             self.commit(env)?;
             if pace.restarts {
@@ -143,6 +168,11 @@ impl RunningQuery {
                 let previous = restored.replace(self.offsets.clone());
                 assert!(previous != restored, "each commit moves an offset");
             }
+        }
+        // The readers of an empty stream need a first report too.
+        if !has_worked && (previous != self.promises || self.output_time.is_none()) {
+            has_worked = true;
+            self.commit(env)?;
         }
         Ok(has_worked)
     }
@@ -172,6 +202,10 @@ impl RunningQuery {
                 if *next < end {
                     let offsets = *next..end.min(next.saturating_add(records));
                     (*next, has_fetched) = (offsets.end, true);
+                    let mut headers = Vec::new();
+                    if self.dataflow.passes_headers(source) {
+                        headers = env.topics.headers(&topic, index, offsets.clone());
+                    }
                     let decoded =
                         env.topics
                             .decode(&topic, index, offsets, &mut self.decoders[source])?;
@@ -182,11 +216,16 @@ impl RunningQuery {
                     let input = Input {
                         rows: decoded.rows,
                         undecodable: undecodable.collect(),
+                        headers,
                     };
                     self.dataflow.push(id, input, env.now_ms)?;
                 }
                 self.dataflow
                     .set_progress(id, *next as i64, Some(end as i64));
+                let promise = self.promises[source];
+                self.dataflow.set_promise(id, promise);
+                self.dataflow
+                    .confirm_promise(id, promise.watermark_ms, end as i64);
             }
         }
         Ok(has_fetched)
@@ -203,15 +242,28 @@ impl RunningQuery {
                 None => self.state.remove(&entry.key[..]),
             };
         }
-        self.write(checkpoint.output, env)
+        self.write(checkpoint.output, env)?;
+        self.output_time = Some(self.dataflow.output_time(&self.disorder));
+        Ok(())
     }
 
     fn write(&mut self, output: Output, env: &mut Environment) -> Outcome {
         let mut errors: Vec<_> = output.bad_rows.iter().map(|it| self.describe(it)).collect();
-        for rows in &output.rows {
+        let promised_ms = match self.output_time {
+            Some(time) if writes_row_time(&self.query) => time.watermark_ms,
+            _ => i64::MIN,
+        };
+        for (batch, rows) in output.rows.iter().enumerate() {
             let encoded = self.encoder.encode(rows)?;
-            env.topics
-                .append(&output_of(&self.query).topic, &encoded, env.now_ms);
+            let with_values = encoded.records(env.now_ms).filter(|it| it.value.is_some());
+            self.disorder
+                .add(with_values.map(|it| it.timestamp), promised_ms, env.now_ms);
+            env.topics.append(
+                &output_of(&self.query).topic,
+                &encoded,
+                output.headers(batch),
+                env.now_ms,
+            );
             let name = &self.query.name;
             let failed = encoded.unencodable.iter();
             errors.extend(failed.map(|it| format!("{name}: failed result: {}", it.reason)));

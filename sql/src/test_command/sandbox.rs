@@ -13,7 +13,7 @@ use ottla_sql_dialect::{
     plan_persistent, split,
 };
 use ottla_sql_formats::{Encoder, Schemas};
-use ottla_sql_query::declared_relation;
+use ottla_sql_query::{QueryState, Writers, declared_relation};
 
 use super::assertions::{self, Expected, check_definition};
 use super::command::{self, Command, Pace};
@@ -314,7 +314,7 @@ impl Sandbox {
         }
         self.env
             .topics
-            .append(&relation.topic, &encoded, self.time_ms);
+            .append(&relation.topic, &encoded, &[], self.time_ms);
         let times = encoded.records(self.time_ms).map(|it| it.timestamp);
         self.time_ms = times.fold(self.time_ms, i64::max);
         Ok(())
@@ -324,8 +324,12 @@ impl Sandbox {
     fn catch_up(&mut self, pace: Pace) -> Outcome {
         for _ in 0..=self.queries.len() {
             let mut has_worked = false;
-            for query in &mut self.queries {
-                has_worked |= query.catch_up(pace, &mut self.env)?;
+            for index in 0..self.queries.len() {
+                let mut writers = Writers::default();
+                for it in &self.queries {
+                    writers.add(&it.query, QueryState::Running, it.output_time);
+                }
+                has_worked |= self.queries[index].catch_up(pace, &writers, &mut self.env)?;
             }
             if !has_worked {
                 return Ok(());

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_client::RecordHeader;
-use ottla_sql_formats::{Decoded, Decoder, Encoded, Headers, Record};
+use ottla_sql_engine::Headers as Packed;
+use ottla_sql_formats::{Decoded, Decoder, Encoded, Headers, Record, pack_headers, unpack_headers};
 
 use super::failure::Outcome;
 
@@ -35,13 +36,28 @@ impl Topics {
         partitions.map_or(vec![0], |it| it.iter().map(Vec::len).collect())
     }
 
-    /// Appends to the first partition.
-    pub(super) fn append(&mut self, topic: &str, encoded: &Encoded, now_ms: i64) {
-        let messages = encoded.records(now_ms).map(|it| Message {
+    /// Appends to the first partition. `headers` has those of each row, or is empty.
+    pub(super) fn append(
+        &mut self,
+        topic: &str,
+        encoded: &Encoded,
+        headers: &[Option<Packed>],
+        now_ms: i64,
+    ) {
+        let is_encoded = |row: &usize| encoded.unencodable.iter().all(|it| it.row != *row);
+        let unpack = |row: usize| {
+            let packed = headers.get(row).and_then(Option::as_deref);
+            let name = |it: &[u8]| String::from_utf8_lossy(it).into_owned();
+            let all = unpack_headers(packed.unwrap_or_default());
+            all.map(|it| (name(it.key), it.value.map(Vec::from)))
+                .collect()
+        };
+        let records = encoded.records(now_ms).zip((0..).filter(is_encoded));
+        let messages = records.map(|(it, row)| Message {
             timestamp: it.timestamp,
             key: it.key.map(Vec::from),
             value: it.value.map(Vec::from),
-            headers: Vec::new(),
+            headers: unpack(row),
         });
         self.partition(topic, 0).extend(messages);
     }
@@ -57,22 +73,41 @@ impl Topics {
         offsets: Range<usize>,
         decoder: &mut Decoder,
     ) -> Outcome<Decoded> {
+        Ok(self.read(topic, partition, offsets, |it| decoder.decode(it))?)
+    }
+
+    /// The offset and the headers of each record that has any.
+    pub(super) fn headers(
+        &self,
+        topic: &str,
+        partition: usize,
+        offsets: Range<usize>,
+    ) -> Vec<(i64, Packed)> {
+        self.read(topic, partition, offsets, |it| pack_headers(it))
+    }
+
+    fn read<T>(
+        &self,
+        topic: &str,
+        partition: usize,
+        offsets: Range<usize>,
+        take: impl FnOnce(Vec<Record<'_>>) -> T,
+    ) -> T {
         let messages = self
             .0
             .get(topic)
             .map_or(&[][..], |it| &it[partition][offsets.clone()]);
         let headers: Vec<Vec<_>> = messages.iter().map(Message::headers).collect();
         let records = offsets.zip(messages).zip(&headers);
-        Ok(
-            decoder.decode(records.map(|((offset, message), headers)| Record {
-                partition: partition as i32,
-                offset: offset as i64,
-                timestamp: message.timestamp,
-                key: message.key.as_deref(),
-                value: message.value.as_deref(),
-                headers: Headers::Listed(headers),
-            }))?,
-        )
+        let records = records.map(|((offset, message), headers)| Record {
+            partition: partition as i32,
+            offset: offset as i64,
+            timestamp: message.timestamp,
+            key: message.key.as_deref(),
+            value: message.value.as_deref(),
+            headers: Headers::Listed(headers),
+        });
+        take(records.collect())
     }
 }
 

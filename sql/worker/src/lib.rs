@@ -62,6 +62,7 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
         session_timeout_ms: session_timeout_ms.unwrap_or(SESSION_TIMEOUT_MS).to_owned(),
         runtime: runtime.handle().clone(),
         reports: reports::Reports::default(),
+        writers: Default::default(),
     });
     let created = runtime.block_on(topics::ensure_shared(&worker.cluster));
     created.map_err(Error::failed)?;

@@ -129,6 +129,7 @@ fn resume(
         let input = Input {
             rows: decoder.decode(records.clone()).unwrap().rows,
             undecodable: Vec::new(),
+            headers: Vec::new(),
         };
         let (partition, end) = (0, start + RECORDS);
         let id = PartitionId { source, partition };

@@ -1,5 +1,5 @@
 //! Copies the reports of this worker's queries to the status topic, outside of any transaction.
-//! No result depends on that topic, so a failed write only waits for the next one.
+//! A failed write only waits for the next one, which delays the watermark of the output's readers.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -69,7 +69,10 @@ impl<'a> Publisher<'a> {
                     true => QueryStatus::HEARTBEAT,
                     false => INTERVAL,
                 };
-                status.state != last.state || delay <= at.elapsed()
+                let is_caught_up = |it: &QueryStatus| it.output_time.map(|it| it.is_caught_up);
+                status.state != last.state
+                    || is_caught_up(&status) != is_caught_up(last)
+                    || delay <= at.elapsed()
             });
             if is_due {
                 due.push(status.to_message(&id));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_sql_engine::OutputTime;
 use ottla_sql_query::{QueryState, QueryStatus};
 
 /// The condition of one query. `None` is unknown. The counters start when the worker gets the query.
@@ -19,6 +20,9 @@ pub(crate) struct Report {
     pub state_entries: Option<u64>,
     pub watermark_ms: Option<i64>,
     pub watermark_partition: Option<String>,
+    pub watermark_held_by: Option<String>,
+    /// As of the last commit.
+    pub output_time: Option<OutputTime>,
     /// The committed bad records since the query was created.
     pub errors: Option<u64>,
     pub last_bad_record: Option<String>,
@@ -40,6 +44,8 @@ impl Report {
             last_error: (self.problem.clone()).or_else(|| self.last_bad_record.clone()),
             watermark_ms: self.watermark_ms,
             watermark_partition: self.watermark_partition.clone(),
+            watermark_held_by: self.watermark_held_by.clone(),
+            output_time: self.output_time,
         }
     }
 

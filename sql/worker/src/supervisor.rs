@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use ottla_sql_dialect::Query;
-use ottla_sql_query::{CatalogTopic, Result};
+use ottla_sql_query::{CatalogTopic, Result, WriterWatch};
 use tokio::time::sleep;
 
 use crate::group::{Change, Member};
@@ -34,6 +34,7 @@ pub(crate) struct Supervisor<'a> {
     worker: &'a Arc<Worker>,
     publisher: &'a Publisher<'a>,
     catalog: CatalogTopic,
+    statuses: WriterWatch,
     /// `None` while there is no query to run.
     member: Option<Member>,
     subscribed: BTreeSet<String>,
@@ -51,6 +52,7 @@ impl<'a> Supervisor<'a> {
             worker,
             publisher,
             catalog: CatalogTopic::new(&worker.cluster),
+            statuses: WriterWatch::new(&worker.cluster),
             member: None,
             subscribed: BTreeSet::new(),
             assigned: BTreeSet::new(),
@@ -65,12 +67,13 @@ impl<'a> Supervisor<'a> {
         loop {
             // Each part continues while another one fails.
             let catalog = self.catalog.refresh().await.map(drop);
+            let writers = self.follow_writers();
             self.stop_outdated().await;
             let subscription = self.subscribe().await;
             self.start_assigned();
             self.clean_up().await;
             let group = self.follow_group().await;
-            let problem = catalog.and(subscription).and(group).err();
+            let problem = catalog.and(subscription).and(group).and(writers).err();
             let problem = problem.map(|it| it.message);
             let is_new = self.worker.reports.set_problem(problem.clone());
             if let Some(problem) = problem {
@@ -88,6 +91,13 @@ impl<'a> Supervisor<'a> {
         if let Some(member) = self.member {
             member.leave().await;
         }
+    }
+
+    fn follow_writers(&mut self) -> Result {
+        let polled = self.statuses.poll();
+        let writers = self.statuses.writers(self.catalog.catalog());
+        self.worker.writers.send_replace(writers);
+        polled
     }
 
     fn active(&self) -> impl Iterator<Item = &Query> {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use ottla_sql_query::{Cluster, Resources};
+use ottla_sql_query::{Cluster, Resources, Writers};
 use ottla_sql_sink::Targets;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use crate::reports::Reports;
 
@@ -20,6 +21,8 @@ pub(crate) struct Worker {
     pub session_timeout_ms: String,
     pub runtime: Handle,
     pub reports: Reports,
+    /// The queries that write each topic. It has every query before that query starts here.
+    pub writers: watch::Sender<Writers>,
 }
 
 impl Worker {

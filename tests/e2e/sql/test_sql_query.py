@@ -184,16 +184,18 @@ def test_push_query_merges_skewed_partitions_by_event_time(broker: Broker, sql: 
     assert sql.rows(stream(name, "n INT, pad STRING") + "SELECT n FROM s WHERE pad <> '' EMIT CHANGES LIMIT 10000") == [(n,) for n in range(10_000)]
 
 
-def test_open_transaction_holds_back_later_records(broker: Broker, sql: Sql, name: str) -> None:
+def test_open_transaction_holds_back_only_its_partition_without_a_window_or_join(broker: Broker, sql: Sql, name: str) -> None:
     fill(broker, name, [], [])
     pending = in_transaction(broker, name, '{"n": 1, "at": 1000}')
     append(broker, name, [{"n": 2, "at": 2000}], partition=1)
     sql(stream(name, "n INT, at BIGINT", ", TIMESTAMP='at'"))
-    with sql.push("SELECT n FROM s EMIT CHANGES") as push:
-        # This query starts later, so the first one has fetched by the time it ends.
+    join = "SELECT a.n AS n FROM s a JOIN s b WITHIN 1 SECOND ON a.n = b.n EMIT CHANGES"
+    with sql.push(join) as joined, sql.push("SELECT n FROM s EMIT CHANGES") as copied:
+        assert copied.take(1) == [{"n": 2}]
+        # This query starts later, so the join has fetched by the time it ends.
         assert sql.rows("SELECT n FROM s") == [(2,)]
         pending.commit_transaction(60)
-        assert push.take(2) == [{"n": 1}, {"n": 2}]
+        assert (joined.take(2), copied.take(1)) == ([{"n": 1}, {"n": 2}], [{"n": 1}])
 
 
 @pytest.mark.nightly

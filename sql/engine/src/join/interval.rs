@@ -10,6 +10,7 @@ use ottla_sql_dialect::Within;
 use super::side::{Joined, LEFT, Prepared, Side, in_order};
 use crate::codec::read_i64;
 use crate::error::{Error, Result};
+use crate::headers::HeadersByRecord;
 use crate::input::PartitionId;
 use crate::output::{BadRow, Cause, Position};
 use crate::rows::{Change, Tag, Watermarks};
@@ -17,7 +18,7 @@ use crate::store::{Key, Slab, Slot, Timeline, Timers};
 
 /// A key ends in the row's time and a sequence number.
 const SUFFIX: usize = 16;
-/// The first byte of a value. An unmatched outer row has its position next, for later errors.
+/// The first byte of a value. An unmatched outer row is followed by its headers and its position.
 const SETTLED: u8 = 0;
 const UNMATCHED: u8 = 1;
 const POSITION: usize = 13;
@@ -75,6 +76,7 @@ impl IntervalJoin {
         sides: &[Side; 2],
         inputs: &[Prepared; 2],
         watermarks: &mut Watermarks,
+        headers: &mut HeadersByRecord,
         joined: &mut Joined,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<()> {
@@ -87,7 +89,7 @@ impl IntervalJoin {
             } = &inputs[side];
             let (tag, is_outer) = (rows.tags[row], sides[side].is_outer);
             let watermark = watermarks.before(tag.tick);
-            self.close(watermark, watermarks, joined)?;
+            self.close(watermark, watermarks, headers, joined)?;
             if self.deadline(side, tag.time) <= watermark {
                 let reason = format!(
                     "the join window of event time {} had closed, because the watermark was \
@@ -110,6 +112,7 @@ impl IntervalJoin {
             let key = Key::new(keys.key(row));
             if !self.probe(side, key, &value[1..], tag, joined)? && is_outer {
                 value[0] = UNMATCHED;
+                value.extend_from_slice(headers.get(&tag).map_or(&[], |it| it));
                 value.extend_from_slice(&encode_position(tag.origin));
             }
             let suffix = (i128::from(tag.time) << 64 | i128::from(self.sequence)).to_be_bytes();
@@ -117,11 +120,16 @@ impl IntervalJoin {
             let slot = index.insert(slab, key, &suffix, &value);
             self.schedule(side, (tag.time, self.sequence, slot));
         }
-        self.close(watermarks.last(), watermarks, joined)?;
+        self.close(watermarks.last(), watermarks, headers, joined)?;
         self.expire(watermarks.last());
-        let outer = (0..2).filter(|it| sides[*it].is_outer);
-        watermarks.delay(outer.map(|it| self.deadline(it, 0)).max().unwrap_or(0));
+        watermarks.delay(self.delay_ms(sides));
         Ok(())
+    }
+
+    /// The time for which it holds unmatched rows back.
+    pub(super) fn delay_ms(&self, sides: &[Side; 2]) -> i64 {
+        let outer = (0..2).filter(|it| sides[*it].is_outer);
+        outer.map(|it| self.deadline(it, 0)).max().unwrap_or(0)
     }
 
     /// Joins a row with the other input's rows, and returns whether there were any.
@@ -170,6 +178,7 @@ impl IntervalJoin {
         &mut self,
         watermark: i64,
         watermarks: &Watermarks,
+        headers: &mut HeadersByRecord,
         joined: &mut Joined,
     ) -> Result<()> {
         loop {
@@ -190,7 +199,7 @@ impl IntervalJoin {
                     time: suffix(slab, slot).0,
                     origin: value.last_chunk().map(decode_position),
                 };
-                joined.push(side, Some(&value[1..]), None, tag)?;
+                joined.push_unmatched(side, &value[1..value.len() - POSITION], tag, headers)?;
                 slab.value_mut(slot)[0] = SETTLED;
             }
         }

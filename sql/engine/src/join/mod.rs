@@ -8,6 +8,7 @@ use ottla_sql_dialect::JoinKind;
 
 use crate::budget::Budget;
 use crate::error::Result;
+use crate::headers::HeadersByRecord;
 use crate::output::BadRow;
 use crate::rows::{Rows, Watermarks};
 use crate::store::{Map, Slab};
@@ -50,6 +51,7 @@ impl Join {
         &mut self,
         [left, right]: [Rows; 2],
         watermarks: &mut Watermarks,
+        headers: &mut HeadersByRecord,
         budget: &mut Budget,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Rows> {
@@ -65,9 +67,17 @@ impl Join {
             }
             State::StreamStream(join) => {
                 let mut joined = Joined::new(sides, budget);
-                join.apply(sides, &inputs, watermarks, &mut joined, bad_rows)?;
+                join.apply(sides, &inputs, watermarks, headers, &mut joined, bad_rows)?;
                 joined.finish(sides, None)
             }
+        }
+    }
+
+    /// The time for which it holds unmatched rows back.
+    pub(crate) fn delay_ms(&self) -> i64 {
+        match &self.state {
+            State::StreamStream(join) => join.delay_ms(&self.sides),
+            _ => 0,
         }
     }
 

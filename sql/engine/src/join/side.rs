@@ -7,6 +7,7 @@ use crate::budget::Budget;
 use crate::codec::{Decoder, Encoder, Keys};
 use crate::error::Result;
 use crate::expressions::Expressions;
+use crate::headers::HeadersByRecord;
 use crate::output::BadRow;
 use crate::rows::{Change, Rows, Tag, unused};
 
@@ -110,6 +111,23 @@ impl<'a> Joined<'a> {
             1,
             own.unwrap_or_default().len() + other.unwrap_or_default().len(),
         )
+    }
+
+    /// Adds a stored row without a match. The headers of its record follow the row.
+    pub(super) fn push_unmatched(
+        &mut self,
+        side: usize,
+        stored: &[u8],
+        tag: Tag,
+        headers: &mut HeadersByRecord,
+    ) -> Result<()> {
+        let own_headers = self.decoders[side].read(stored)?;
+        if let (Some(origin), [_, ..]) = (tag.origin, own_headers) {
+            headers.insert(origin, own_headers.into());
+        }
+        self.decoders[1 - side].push_nulls();
+        self.tags.push(tag);
+        self.budget.spend(1, stored.len())
     }
 
     pub(super) fn finish(self, sides: &[Side; 2], table_keys: Option<Keys>) -> Result<Rows> {

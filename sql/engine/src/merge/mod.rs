@@ -1,9 +1,13 @@
 //! Merges the input partitions into one sequence, by the event time of each partition's next row.
 //! Ties go to tables, then to the earlier source and the lower partition. The merge waits for a
 //! partition with unread records, so the sequence does not depend on the timing of fetches.
+//! Only a query without a window or join passes over a partition that cannot be fetched.
 
+mod activity;
 mod clock;
+mod hold;
 mod partition;
+mod rules;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,18 +21,23 @@ use ottla_sql_dialect::{Kind, QueryOptions, Role};
 
 use crate::codec::Keys;
 use crate::error::{Error, Result};
+use crate::headers::HeadersByRecord;
 use crate::input::{Input, PartitionId, Source};
 use crate::output::{BadRow, Position};
+use crate::promise::{Delay, Disorder, OutputTime, Promise};
 use crate::rows::{Change, Rows, Tag, Watermarks, unused};
 use crate::store::Writer;
 use clock::Clock;
 use partition::{Chunk, Head, Partition};
+pub(crate) use rules::Rules;
 
 /// The decoded rows that all partitions together may queue before the caller pauses them.
 const QUEUE_BYTES: usize = 16 << 20;
 
 pub(crate) struct Merge {
     pub(crate) sources: Vec<Source>,
+    /// For each source.
+    pub(crate) rules: Vec<Rules>,
     schemas: Vec<SchemaRef>,
     /// Ordered by id.
     partitions: Vec<Partition>,
@@ -41,6 +50,7 @@ pub(crate) struct Merged {
     /// The rows of each source.
     pub(crate) rows: Vec<Rows>,
     pub(crate) watermarks: Watermarks,
+    pub(crate) headers: HeadersByRecord,
 }
 
 /// The rows that a step takes from one source.
@@ -53,11 +63,12 @@ struct Picked {
 }
 
 impl Merge {
-    pub(crate) fn new(sources: Vec<Source>, options: &QueryOptions) -> Merge {
+    pub(crate) fn new(sources: Vec<Source>, rules: Vec<Rules>, options: &QueryOptions) -> Merge {
         let has_stream = sources.iter().any(|it| it.relation.kind == Kind::Stream);
         Merge {
             schemas: sources.iter().map(|it| it.relation.schema()).collect(),
             sources,
+            rules,
             partitions: Vec::new(),
             preloads: options.preload && has_stream,
             clock: Clock::new(options.idle_timeout_ms),
@@ -71,8 +82,8 @@ impl Merge {
     /// Returns the index of a partition, which it adds if it is new.
     pub(crate) fn add(&mut self, id: PartitionId) -> usize {
         self.find(id).unwrap_or_else(|index| {
-            let is_stream = self.sources[id.source].relation.kind == Kind::Stream;
-            let partition = Partition::new(id, is_stream, is_stream || !self.preloads);
+            let rules = self.rules[id.source];
+            let partition = Partition::new(id, rules, rules.is_stream || !self.preloads);
             self.partitions.insert(index, partition);
             index
         })
@@ -110,18 +121,75 @@ impl Merge {
         self.partitions[index].set_progress(position, end);
     }
 
+    pub(crate) fn set_blocked(&mut self, id: PartitionId, is_blocked: bool) {
+        let index = self.add(id);
+        self.partitions[index].set_blocked(is_blocked);
+    }
+
+    pub(crate) fn set_promise(&mut self, id: PartitionId, promise: Promise) {
+        let index = self.add(id);
+        if self.rules[id.source].sets_watermark {
+            self.partitions[index].hold.set_promise(promise);
+        }
+    }
+
+    pub(crate) fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {
+        let index = self.add(id);
+        self.partitions[index].hold.add_mark(watermark_ms, end);
+    }
+
+    pub(crate) fn output_time(&self, delay: &Delay, disorder: &Disorder) -> OutputTime {
+        let clock = &self.clock;
+        let counted = || self.partitions.iter().filter(|it| it.rules.sets_watermark);
+        let watermark_ms = delay.output_watermark(clock.watermark_ms.min(clock.limit_ms));
+        let is_emitted = |it: &Partition| {
+            it.progress.greatest_ms == i64::MIN || it.progress.greatest_ms < watermark_ms
+        };
+        let holds_no_rows = delay.longest_ms() == 0 || counted().all(is_emitted);
+        let mut running_watermark_ms = watermark_ms;
+        if clock.is_idle() && holds_no_rows {
+            let current_ms = delay.output_watermark(clock.now_ms.min(clock.limit_ms));
+            running_watermark_ms = watermark_ms.max(current_ms);
+        }
+        let input_delay_ms = counted().map(|it| it.hold.promise.delay_ms).max();
+        let delay_ms = delay
+            .longest_ms()
+            .saturating_add(input_delay_ms.unwrap_or(0));
+        let is_caught_up =
+            |it: &Partition| it.activity.is_caught_up(clock.now_ms) && it.hold.promise.is_caught_up;
+        OutputTime {
+            watermark_ms,
+            running_watermark_ms,
+            delay_ms,
+            disorder_ms: match disorder.covers_all_records {
+                true => disorder.disorder_ms,
+                false => disorder.disorder_ms.max(delay_ms),
+            },
+            is_caught_up: counted().all(is_caught_up),
+            now_ms: clock.now_ms,
+        }
+    }
+
+    pub(crate) fn has_stream(&self) -> bool {
+        self.rules.iter().any(|it| it.is_stream)
+    }
+
+    pub(crate) fn is_held_by_writers(&self) -> bool {
+        self.clock.limiter().is_some()
+    }
+
     pub(crate) fn watermark_ms(&self) -> i64 {
         self.clock.watermark_ms
     }
 
     pub(crate) fn watermark_partition(&self) -> Option<PartitionId> {
-        Some(self.partitions[self.clock.holder()?].id)
+        Some(self.partitions[self.clock.limiter().or_else(|| self.clock.holder())?].id)
     }
 
     /// A step without rows.
     pub(crate) fn advance_watermark(&mut self, watermark_ms: i64) -> Result<Merged> {
         let before = self.clock.watermark_ms;
-        self.clock.watermark_ms = before.max(watermark_ms);
+        self.clock.advance(&mut self.partitions, watermark_ms);
         let picked = self.sources.iter().map(|_| Picked::default()).collect();
         self.assemble(picked, vec![before, self.clock.watermark_ms])
     }
@@ -162,7 +230,7 @@ impl Merge {
         for (index, partition) in self.partitions.iter().enumerate() {
             match partition.head(is_loading) {
                 _ if is_loading && partition.progress.is_loaded => {}
-                Head::Row(time) => heads.push(Reverse((time, partition.is_stream, index))),
+                Head::Row(time) => heads.push(Reverse((time, partition.rules.is_stream, index))),
                 Head::Unread => return picked,
                 Head::End => {}
             }
@@ -173,7 +241,7 @@ impl Merge {
             let Some(mut head) = heads.peek_mut() else {
                 break;
             };
-            let Reverse((time, is_stream, index)) = *head;
+            let Reverse((_, is_stream, index)) = *head;
             let partition = &mut self.partitions[index];
             let (id, chunk, row) = (partition.id, &partition.chunks[0], partition.row);
             let picked = &mut picked[id.source];
@@ -194,13 +262,13 @@ impl Merge {
             picked.tags.push(Tag {
                 tick,
                 change,
-                time,
+                time: chunk.times[row],
                 origin,
             });
             if partition.pop() {
                 places[index] = None;
             }
-            self.clock.on_row(index, time);
+            self.clock.on_row(index, partition.progress.greatest_ms);
             watermarks.push(self.clock.watermark_ms);
             match partition.head(is_loading) {
                 Head::Row(time) => head.0.0 = time,
@@ -211,12 +279,17 @@ impl Merge {
         picked
     }
 
-    fn assemble(&self, picked: Vec<Picked>, watermarks: Vec<i64>) -> Result<Merged> {
+    fn assemble(&mut self, picked: Vec<Picked>, watermarks: Vec<i64>) -> Result<Merged> {
+        let mut headers = HeadersByRecord::default();
+        for partition in &mut self.partitions {
+            partition.take_headers(&mut headers);
+        }
         let sources = self.sources.iter().zip(&self.schemas).zip(picked);
         let rows = sources.map(|((source, schema), picked)| picked.into_rows(source, schema));
         Ok(Merged {
             rows: rows.collect::<Result<_>>()?,
             watermarks: Watermarks(watermarks),
+            headers,
         })
     }
 
@@ -227,7 +300,7 @@ impl Merge {
     }
 
     pub(crate) fn restore_watermark(&mut self, watermark_ms: i64) {
-        self.clock.watermark_ms = watermark_ms;
+        self.clock.restore(watermark_ms);
     }
 
     pub(crate) fn restore_partition(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<()> {

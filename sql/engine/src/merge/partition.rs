@@ -3,19 +3,21 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch};
 use datafusion::arrow::buffer::{BooleanBuffer, ScalarBuffer};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::Int64Type;
 
+use super::activity::{Activity, SKEW_MS};
+use super::hold::Hold;
+use super::rules::Rules;
 use crate::codec::read_i64;
 use crate::error::{Error, Result};
+use crate::headers::{Headers, HeadersByRecord};
 use crate::input::{Input, PartitionId};
 use crate::output::{BadRow, Cause, Position};
+use crate::promise::MAX_FUTURE_MS;
 use crate::store::{PARTITION, Writer};
-
-/// A later event time would close the windows of all other rows, so it is a bad record.
-const MAX_FUTURE_MS: i64 = 3_600_000;
 
 /// The rows of one `Input`.
 pub(super) struct Chunk {
@@ -23,7 +25,16 @@ pub(super) struct Chunk {
     pub(super) times: ScalarBuffer<i64>,
     pub(super) offsets: ScalarBuffer<i64>,
     pub(super) tombstones: BooleanBuffer,
+    /// The wall clock at which the query has read them.
+    read_ms: i64,
     bytes: usize,
+}
+
+impl Chunk {
+    /// Whether a row's time is ahead of the wall clock.
+    fn is_early(&self, row: usize) -> bool {
+        self.read_ms < self.times[row].saturating_sub(SKEW_MS)
+    }
 }
 
 /// The part of a partition's progress that checkpoints store.
@@ -31,7 +42,7 @@ pub(super) struct Chunk {
 pub(super) struct Progress {
     /// The first offset that the query has not processed.
     pub(super) offset: Option<i64>,
-    /// The greatest event time of the processed rows, or `i64::MIN`.
+    /// The greatest event time of the processed rows that count, or `i64::MIN`.
     pub(super) greatest_ms: i64,
     /// Whether streams no longer wait for the partition to load.
     pub(super) is_loaded: bool,
@@ -39,7 +50,7 @@ pub(super) struct Progress {
 
 pub(super) struct Partition {
     pub(super) id: PartitionId,
-    pub(super) is_stream: bool,
+    pub(super) rules: Rules,
     pub(super) progress: Progress,
     stored: Progress,
     pub(super) chunks: VecDeque<Arc<Chunk>>,
@@ -48,17 +59,21 @@ pub(super) struct Partition {
     pub(super) queued_bytes: usize,
     /// Records that are not rows, in offset order.
     undecodable: VecDeque<(i64, String)>,
+    /// The headers of the queued records, in offset order.
+    headers: VecDeque<(i64, Headers)>,
     /// The offset after the queued records.
     position: Option<i64>,
     end: Option<i64>,
     /// The first end that the caller reported.
     load_until: Option<i64>,
-    /// The wall clock since which the partition has had nothing to process.
-    pub(super) drained_since_ms: Option<i64>,
+    /// Whether its unread records cannot be fetched now, and the merge continues without them.
+    is_passed_over: bool,
+    pub(super) activity: Activity,
+    pub(super) hold: Hold,
 }
 
 impl Partition {
-    pub(super) fn new(id: PartitionId, is_stream: bool, is_loaded: bool) -> Partition {
+    pub(super) fn new(id: PartitionId, rules: Rules, is_loaded: bool) -> Partition {
         let progress = Progress {
             offset: None,
             greatest_ms: i64::MIN,
@@ -66,17 +81,20 @@ impl Partition {
         };
         Partition {
             id,
-            is_stream,
+            rules,
             progress,
             stored: progress,
             chunks: VecDeque::new(),
             row: 0,
             queued_bytes: 0,
             undecodable: VecDeque::new(),
+            headers: VecDeque::new(),
             position: None,
             end: None,
             load_until: None,
-            drained_since_ms: None,
+            is_passed_over: false,
+            activity: Activity::default(),
+            hold: Hold::new(),
         }
     }
 
@@ -84,12 +102,10 @@ impl Partition {
         let Input {
             mut rows,
             mut undecodable,
+            headers,
         } = input;
-        // The pseudo-columns are last: the time, the partition, the offset and the tombstone.
-        let at = rows.num_columns() - 4;
-        let times = rows.column(at).as_primitive::<Int64Type>();
-        let offsets = rows.column(at + 2).as_primitive::<Int64Type>().values();
-        let ends = offsets.first().into_iter().chain(offsets.last());
+        let decoded = offsets(&rows);
+        let ends = decoded.first().into_iter().chain(decoded.last());
         let all = ends.chain(undecodable.iter().map(|it| &it.0));
         let (Some(&first), Some(&last)) = (all.clone().min(), all.max()) else {
             return Ok(());
@@ -99,31 +115,54 @@ impl Partition {
             let text = format!("offset {first} of partition {partition} was read out of order");
             return Err(Error::Failed(text));
         }
-        (self.position, self.drained_since_ms) = (Some(last + 1), None);
-        let valid = 0..=now_ms.saturating_add(MAX_FUTURE_MS);
-        if times.null_count() > 0 || !times.values().iter().all(|it| valid.contains(it)) {
-            let is_valid = |time: Option<i64>| time.is_some_and(|it| valid.contains(&it));
-            let invalid = times.iter().zip(offsets).filter(|it| !is_valid(it.0));
-            undecodable.extend(invalid.map(|(time, offset)| (*offset, invalid_time(time))));
-            let mask: Vec<bool> = times.iter().map(is_valid).collect();
-            rows = filter_record_batch(&rows, &BooleanArray::from(mask))?;
+        self.position = Some(last + 1);
+        self.activity.on_unread_records();
+        if self.rules.skips_null_values && 0 < tombstones(&rows).count_set_bits() {
+            rows = filter_record_batch(&rows, &BooleanArray::new(!tombstones(&rows), None))?;
+        }
+        if self.rules.needs_time {
+            rows = with_valid_times(rows, now_ms, &mut undecodable)?;
         }
         undecodable.sort_by_key(|it| it.0);
         self.queued_bytes += undecodable.iter().map(|it| it.1.len()).sum::<usize>();
         self.undecodable.extend(undecodable);
-        if rows.num_rows() > 0 {
-            let integers = |at: usize| rows.column(at).as_primitive::<Int64Type>().values().clone();
-            let chunk = Chunk {
-                columns: rows.columns().to_vec(),
-                times: integers(at),
-                offsets: integers(at + 2),
-                tombstones: rows.column(at + 3).as_boolean().values().clone(),
-                bytes: rows.get_array_memory_size(),
-            };
-            self.queued_bytes += chunk.bytes;
-            self.chunks.push_back(Arc::new(chunk));
+        if rows.num_rows() == 0 {
+            self.activity.on_uncounted_record(now_ms);
+            return Ok(());
         }
+        self.queued_bytes += headers.iter().map(|it| it.1.len()).sum::<usize>();
+        self.headers.extend(headers);
+        let chunk = Chunk {
+            columns: rows.columns().to_vec(),
+            times: self.fill_in(times(&rows)),
+            offsets: offsets(&rows).clone(),
+            tombstones: tombstones(&rows).clone(),
+            read_ms: now_ms,
+            bytes: rows.get_array_memory_size(),
+        };
+        self.queued_bytes += chunk.bytes;
+        self.chunks.push_back(Arc::new(chunk));
         Ok(())
+    }
+
+    /// Gives a row without a time that of its neighbor, or -1. The wall clock would move the
+    /// watermark of the output's readers, which may be reading old rows.
+    fn fill_in(&self, times: &Int64Array) -> ScalarBuffer<i64> {
+        if times.null_count() == 0 && times.values().iter().all(|it| 0 <= *it) {
+            return times.values().clone();
+        }
+        let queued = self.chunks.back().and_then(|it| it.times.last());
+        let known = queued
+            .copied()
+            .into_iter()
+            .chain([self.progress.greatest_ms]);
+        let mut all = known.chain(times.iter().flatten());
+        let mut previous = all.find(|it| 0 <= *it).unwrap_or(-1);
+        let filled = times.iter().map(|time| {
+            previous = time.filter(|it| 0 <= *it).unwrap_or(previous);
+            previous
+        });
+        filled.collect()
     }
 
     pub(super) fn set_progress(&mut self, position: i64, end: Option<i64>) {
@@ -131,8 +170,51 @@ impl Partition {
         self.end = end;
         self.load_until = self.load_until.or(end);
         if !self.has_read(end) {
-            self.drained_since_ms = None;
+            self.activity.on_unread_records();
         }
+    }
+
+    pub(super) fn set_blocked(&mut self, is_blocked: bool) {
+        self.is_passed_over = is_blocked && !self.rules.needs_order;
+    }
+
+    /// Returns the time for which the partition has been quiet, if it has nothing to process.
+    pub(super) fn on_step(&mut self, now_ms: i64) -> Option<i64> {
+        if !self.is_drained() {
+            self.activity.on_unread_records();
+            return None;
+        }
+        if let Some(passed_ms) = self.activity.passed_early_ms(now_ms) {
+            self.progress.greatest_ms = self.progress.greatest_ms.max(passed_ms);
+        }
+        Some(now_ms.saturating_sub(self.activity.on_drained(now_ms)))
+    }
+
+    /// Turns a restored time that is ahead of the wall clock into that of an early row.
+    pub(super) fn forget_future(&mut self, now_ms: i64) {
+        if now_ms.saturating_add(SKEW_MS) < self.progress.greatest_ms {
+            self.activity.on_early_row(self.progress.greatest_ms);
+            self.progress.greatest_ms = i64::MIN;
+            self.stored.greatest_ms = i64::MIN;
+        }
+    }
+
+    /// The greatest event time, which with `looks_ahead` includes that of the next row.
+    pub(super) fn reached_ms(&self, looks_ahead: bool) -> i64 {
+        let greatest_ms = self.progress.greatest_ms;
+        match self.chunks.front() {
+            Some(chunk) if looks_ahead && self.counts(chunk) => {
+                greatest_ms.max(chunk.times[self.row])
+            }
+            _ => greatest_ms,
+        }
+    }
+
+    /// Whether the next row moves the watermark. A null value has no `TIMESTAMP` column, so its
+    /// time may be unrelated to that of the other rows.
+    fn counts(&self, chunk: &Chunk) -> bool {
+        let is_null_value = self.rules.is_stream && chunk.tombstones.value(self.row);
+        !is_null_value && 0 <= chunk.times[self.row] && !chunk.is_early(self.row)
     }
 
     fn has_read(&self, end: Option<i64>) -> bool {
@@ -144,7 +226,7 @@ impl Partition {
         self.chunks.is_empty() && self.has_read(self.end)
     }
 
-    /// The next row's time. While tables load, only the rows of the load count.
+    /// The next row's place in the merge. While tables load, only the rows of the load count.
     pub(super) fn head(&self, is_loading: bool) -> Head {
         let until = if is_loading {
             self.load_until
@@ -152,7 +234,7 @@ impl Partition {
             self.end
         };
         let Some(chunk) = self.chunks.front() else {
-            return if self.has_read(until) {
+            return if self.has_read(until) || self.is_passed_over {
                 Head::End
             } else {
                 Head::Unread
@@ -161,13 +243,26 @@ impl Partition {
         if is_loading && until.is_some_and(|it| it <= chunk.offsets[self.row]) {
             return Head::End;
         }
+        // A fast clock must not keep the table's later updates from the stream's rows.
+        if !self.rules.sets_watermark && chunk.is_early(self.row) {
+            return Head::Row(i64::MIN);
+        }
         Head::Row(chunk.times[self.row])
     }
 
     /// Moves past the next row, and returns true if that ends its chunk.
     pub(super) fn pop(&mut self) -> bool {
         let chunk = &self.chunks[0];
-        self.progress.greatest_ms = self.progress.greatest_ms.max(chunk.times[self.row]);
+        let time = chunk.times[self.row];
+        if self.counts(chunk) {
+            self.progress.greatest_ms = self.progress.greatest_ms.max(time);
+            self.activity.on_punctual_row();
+        } else {
+            self.activity.on_uncounted_record(chunk.read_ms);
+            if chunk.is_early(self.row) && time <= chunk.read_ms.saturating_add(MAX_FUTURE_MS) {
+                self.activity.on_early_row(time);
+            }
+        }
         self.row += 1;
         if self.row < chunk.times.len() {
             return false;
@@ -201,6 +296,16 @@ impl Partition {
         }
     }
 
+    /// Moves the headers of the processed records.
+    pub(super) fn take_headers(&mut self, taken: &mut HeadersByRecord) {
+        let next = self.progress.offset;
+        while let Some((offset, headers)) = self.headers.pop_front_if(|it| Some(it.0) < next) {
+            self.queued_bytes -= headers.len();
+            let id = self.id;
+            taken.insert(Position { id, offset }, headers);
+        }
+    }
+
     pub(super) fn flush(&mut self, writer: &mut Writer) -> Result<()> {
         let Progress {
             offset,
@@ -211,6 +316,11 @@ impl Partition {
             return Ok(());
         };
         self.stored = self.progress;
+        // Without any time, the windows of the early rows would never close after a restart.
+        let greatest_ms = match greatest_ms {
+            i64::MIN => self.activity.greatest_early_ms().unwrap_or(i64::MIN),
+            known => known,
+        };
         let key = [
             &[self.id.source as u8][..],
             &self.id.partition.to_be_bytes(),
@@ -236,12 +346,50 @@ impl Partition {
 
 /// The next record of a partition.
 pub(super) enum Head {
-    /// A row with this event time.
+    /// A row that is merged at this event time.
     Row(i64),
     /// Unknown, so the merge must wait.
     Unread,
     /// There is none.
     End,
+}
+
+/// The pseudo-columns are last: the time, the partition, the offset and the tombstone.
+fn pseudo_column(rows: &RecordBatch, index: usize) -> &ArrayRef {
+    rows.column(rows.num_columns() - 4 + index)
+}
+
+fn times(rows: &RecordBatch) -> &Int64Array {
+    pseudo_column(rows, 0).as_primitive()
+}
+
+fn offsets(rows: &RecordBatch) -> &ScalarBuffer<i64> {
+    pseudo_column(rows, 2).as_primitive::<Int64Type>().values()
+}
+
+fn tombstones(rows: &RecordBatch) -> &BooleanBuffer {
+    pseudo_column(rows, 3).as_boolean().values()
+}
+
+/// Moves the rows whose time no window or join accepts to `undecodable`.
+fn with_valid_times(
+    rows: RecordBatch,
+    now_ms: i64,
+    undecodable: &mut Vec<(i64, String)>,
+) -> Result<RecordBatch> {
+    let times = times(&rows);
+    let valid = 0..=now_ms.saturating_add(MAX_FUTURE_MS);
+    if times.null_count() == 0 && times.values().iter().all(|it| valid.contains(it)) {
+        return Ok(rows);
+    }
+    let is_valid = |time: Option<i64>| time.is_some_and(|it| valid.contains(&it));
+    let invalid = times
+        .iter()
+        .zip(offsets(&rows))
+        .filter(|it| !is_valid(it.0));
+    undecodable.extend(invalid.map(|(time, offset)| (*offset, invalid_time(time))));
+    let mask: Vec<bool> = times.iter().map(is_valid).collect();
+    Ok(filter_record_batch(&rows, &BooleanArray::from(mask))?)
 }
 
 fn invalid_time(time: Option<i64>) -> String {

@@ -30,6 +30,23 @@ fn merge_waits_for_a_partition_with_unread_records() {
 }
 
 #[test]
+fn blocked_partition_stops_only_windows_and_joins() {
+    for (sql, offset) in [
+        ("SELECT k FROM s EMIT CHANGES", 1),
+        ("SELECT k, count(*) FROM s GROUP BY k EMIT CHANGES", 1),
+        (COUNT, 0),
+    ] {
+        let (mut run, [open, blocked]) = with_two_partitions(sql);
+        run.push(open, 0, &["10 a 1"], 1);
+        run.flow.set_progress(blocked, 0, None);
+        run.flow.set_blocked(blocked, true);
+        run.commit();
+        assert_eq!(run.flow.offset(open), Some(offset), "{sql}");
+        assert_eq!(run.flow.status().watermark_ms, None);
+    }
+}
+
+#[test]
 fn offset_passes_transaction_markers() {
     let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
     run.send("s", &["1 a 1"]);

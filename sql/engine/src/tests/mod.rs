@@ -1,6 +1,7 @@
 //! Tests that drive a dataflow as a worker does, with statements, records and a state topic.
 
 mod aggregates;
+mod clocks;
 mod encoding;
 mod joins;
 mod merging;

@@ -117,6 +117,7 @@ pub(super) fn input(
     Input {
         rows: RecordBatch::try_new(schema, columns).unwrap(),
         undecodable,
+        headers: Vec::new(),
     }
 }
 

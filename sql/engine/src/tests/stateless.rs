@@ -17,7 +17,8 @@ fn failing_rows_are_reported_and_their_neighbors_pass() {
 
 #[test]
 fn records_without_a_row_or_a_valid_time_advance_the_offset() {
-    let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
+    let mut run =
+        Run::new("SELECT a.k FROM s a JOIN s b WITHIN 1 SECOND ON a.k = b.k EMIT CHANGES");
     let future = format!("{} c 1", NOW_MS + 3_600_001);
     assert_eq!(
         run.send("s", &["?", "1 a 1", "null b 1", &future, "-1 d 1", "?"]),
@@ -33,6 +34,18 @@ fn records_without_a_row_or_a_valid_time_advance_the_offset() {
 }
 
 #[test]
+fn rows_without_a_usable_time_pass_and_leave_the_watermark_alone() {
+    let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
+    let future = NOW_MS + 3_600_001;
+    let rows = run.send(
+        "s",
+        &["-1 a 1", "5 b 1", "null c 1", &format!("{future} d 1")],
+    );
+    assert_eq!(rows, ["a @5", "b @5", "c @5", &format!("d @{future}")]);
+    assert_eq!(run.flow.status().watermark_ms, Some(5));
+}
+
+#[test]
 fn persistent_stream_passes_null_values_on() {
     let mut run = Run::new("CREATE STREAM o AS SELECT * FROM s");
     assert_eq!(
@@ -40,7 +53,7 @@ fn persistent_stream_passes_null_values_on() {
         ["-a null @1", "a null @2"]
     );
     let mut run = Run::new("SELECT * FROM s EMIT CHANGES");
-    assert_eq!(run.send("s", &["1 a -"]), ["a null @1"]);
+    assert_eq!(run.send("s", &["1 a -"]), NONE);
 }
 
 #[test]

@@ -191,7 +191,11 @@ impl Provider {
                 let runs = reader.next().await?;
                 this.work.lock().done += before.saturating_sub(reader.remaining());
                 let Some(runs) = runs else { return Ok(None) };
-                let decoded = decoder.decode(runs.iter().flat_map(|it| it.records()))?;
+                let records = runs.iter().flat_map(|it| it.records());
+                // A null value is no row of a stream. A query on a topic shows every record.
+                let is_topic = !this.source.is_declared;
+                let decoded =
+                    decoder.decode(records.filter(|it| is_topic || it.value.is_some()))?;
                 let topic = &this.source.topic.name;
                 this.work
                     .lock()

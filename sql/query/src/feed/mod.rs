@@ -3,6 +3,7 @@
 //! Its futures run on any executor. They block the thread while a decoder requests a schema.
 
 mod partition;
+mod promises;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -15,9 +16,11 @@ use ottla_sql_dialect::{Kind, Start};
 use ottla_sql_engine::{Dataflow, PartitionId};
 use ottla_sql_formats::Schemas;
 
+use self::promises::Promises;
 use self::topic::TopicFeed;
 use crate::cluster::Cluster;
 use crate::error::Result;
+use crate::writers::Writers;
 
 /// A response with end offsets does not end a wait for records, so waits are short.
 const MAX_WAIT: Duration = Duration::from_millis(100);
@@ -27,6 +30,7 @@ pub struct Feed {
     admin: Admin,
     /// One for each source. Two sources may read one topic at different offsets.
     topics: Vec<TopicFeed>,
+    promises: Promises,
 }
 
 impl Feed {
@@ -45,7 +49,12 @@ impl Feed {
             topic.seek(dataflow, skips_history).await?;
         }
         let admin = cluster.admin().clone();
-        Ok(Feed { admin, topics })
+        let promises = Promises::default();
+        Ok(Feed {
+            admin,
+            topics,
+            promises,
+        })
     }
 
     /// The id of each source topic, by name. Store them with the offsets, and compare them after a
@@ -83,6 +92,12 @@ impl Feed {
         waits.push(self.admin.sleep(wait).map(drop).boxed());
         select_all(waits).await;
         Ok(self.advance(dataflow)?.0)
+    }
+
+    /// Limits the dataflow's watermark by the queries that write its sources. Call it between each
+    /// pump and its steps.
+    pub fn follow(&mut self, writers: &Writers, dataflow: &mut Dataflow) {
+        self.promises.pass_on(writers, &self.topics, dataflow);
     }
 
     /// Returns the number of records that it has pushed, and whether it has fetched any.

@@ -20,6 +20,8 @@ pub(super) struct Partition {
     pub(super) fetched: i64,
     /// The last stable offset in the latest fetch response.
     pub(super) stable_end: i64,
+    /// Whether the consumer has returned all records before that offset.
+    pub(super) is_at_stable_end: bool,
     /// The high watermark, and when it was requested.
     pub(super) high_watermark: Option<(i64, Instant)>,
 }
@@ -55,6 +57,13 @@ impl Partition {
     pub(super) fn position(&self) -> i64 {
         let first = self.front().and_then(|it| it.entries().first());
         first.map_or(self.fetched, |it| it.offset)
+    }
+
+    /// Whether no further record can be fetched now, as behind an open transaction or without a
+    /// leader. A slow query lets the end expire too, so that counts only while fetches fail.
+    pub(super) fn is_blocked(&self, has_outage: bool) -> bool {
+        let is_unreachable = self.high_watermark.is_none() || (has_outage && self.end().is_none());
+        self.queue.is_empty() && (self.is_at_stable_end || is_unreachable)
     }
 
     /// The end, including open transactions, if it is recent.

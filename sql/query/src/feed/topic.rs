@@ -12,7 +12,7 @@ use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescr
 use ottla_client::{Consumer, ErrorCode, Polled, Recovery, Start, TopicPartition};
 use ottla_operations::units::now_ms;
 use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
-use ottla_sql_formats::{Decoder, Record, Schemas};
+use ottla_sql_formats::{Decoder, Record, Schemas, pack_headers};
 
 use super::partition::{MAX_END_AGE, Partition};
 use crate::cluster::Cluster;
@@ -123,6 +123,11 @@ impl TopicFeed {
         (0..self.partitions.len()).map(|it| self.id(it))
     }
 
+    /// The high watermark of each partition, and when it was requested.
+    pub(super) fn high_watermarks(&self) -> impl Iterator<Item = Option<(i64, Instant)>> {
+        self.partitions.iter().map(|it| it.high_watermark)
+    }
+
     pub(super) fn name_and_id(&self) -> (String, String) {
         (self.topic.name.clone(), self.topic.id.clone())
     }
@@ -211,6 +216,7 @@ impl TopicFeed {
             }
             partition.fetched = position;
             partition.stable_end = partition.fetched + it.lag.unwrap_or(0);
+            partition.is_at_stable_end = it.lag == Some(0);
         }
         let stall = self.consumer.check_idle(Duration::ZERO).err();
         let since = self
@@ -283,11 +289,15 @@ impl TopicFeed {
             };
             self.registry_outage = None;
             records += slice.entries().len();
+            let has_headers = dataflow.passes_headers(id.source)
+                && slice.entries().iter().any(|it| 0 < it.header_count);
+            let headers = has_headers.then(|| pack_headers(Record::all(slice)));
             partition.pop_front();
             let undecodable = decoded.undecodable.into_iter();
             let input = Input {
                 rows: decoded.rows,
                 undecodable: undecodable.map(|it| (it.offset, it.reason)).collect(),
+                headers: headers.unwrap_or_default(),
             };
             dataflow.push(id, input, now_ms)?;
         }
@@ -314,6 +324,7 @@ impl TopicFeed {
             let (id, position) = (self.id(index), partition.position());
             let end = partition.end().filter(|_| self.cluster_outage.is_none());
             dataflow.set_progress(id, position, end);
+            dataflow.set_blocked(id, partition.is_blocked(self.cluster_outage.is_some()));
             let behind = end.map(|end| end - dataflow.offset(id).unwrap_or(position));
             self.lag = self.lag.zip(behind).map(|(sum, it)| sum + it.max(0) as u64);
         }

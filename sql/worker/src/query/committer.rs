@@ -9,8 +9,7 @@
 //!   therefore processes no new record, and writes nothing to a topic that was created again.
 
 use ottla_client::{Error, Message, Outgoing, Producer, Transaction};
-use ottla_sql_engine::StateEntry;
-use ottla_sql_formats::Encoded;
+use ottla_sql_engine::{OutputTime, StateEntry};
 use ottla_sql_query::CatalogTopic;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -18,6 +17,7 @@ use super::bad_records::BadRecord;
 use super::offsets::Offsets;
 use super::output_topic::MAX_RECORD_BYTES;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress};
+use super::records::Records;
 use super::task::Task;
 use crate::failure::{Failure, Result};
 
@@ -30,15 +30,6 @@ pub(super) enum Job {
     Commit(Commit, oneshot::Sender<()>),
 }
 
-/// Records for the output topic.
-pub(super) struct Records {
-    pub encoded: Encoded,
-    /// The time of their encoding.
-    pub now_ms: i64,
-    /// The ascending indexes of the records that the topic would reject.
-    pub skipped: Vec<usize>,
-}
-
 /// The end of a transaction.
 pub(super) struct Commit {
     pub entries: Vec<StateEntry>,
@@ -48,6 +39,8 @@ pub(super) struct Commit {
     pub offsets: Offsets,
     /// The number of output rows in the transaction.
     pub rows: u64,
+    /// The event time that the output reaches with the transaction.
+    pub output_time: Option<OutputTime>,
 }
 
 /// The processor's end of the queue. Dropping it ends the committer after the queued jobs.
@@ -158,8 +151,10 @@ impl<'a> Committer<'a> {
 
     async fn write_output(&self, records: &Records) -> Result {
         let mut skipped = records.skipped.iter().peekable();
-        for (index, record) in records.encoded.records(records.now_ms).enumerate() {
+        let mut headers = Vec::new();
+        for (index, record) in records.without_headers().enumerate() {
             if skipped.next_if_eq(&&index).is_none() {
+                let record = records.with_headers(index, record, &mut headers);
                 self.write(&self.task.query.output.topic, &record).await?;
             }
         }
@@ -203,6 +198,7 @@ impl<'a> Committer<'a> {
         transaction.commit().await?;
         let mut report = self.task.report.lock();
         report.commits += 1;
+        report.output_time = commit.output_time;
         report.rows_committed += commit.rows;
         if let Some(progress) = &commit.progress {
             progress.report(&mut report);

@@ -6,13 +6,13 @@ use datafusion::arrow::array::{Array, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Int32Type, Int64Type, Schema};
 use ottla_client::Producer;
 use ottla_sql_dialect::{Kind, Relation};
-use ottla_sql_engine::{BadRow, Cause, PartitionId, Position};
+use ottla_sql_engine::{BadRow, Cause, Headers, PartitionId, Position};
 use ottla_sql_formats::{Encoder, Schemas};
 use ottla_sql_query::QueryState;
 use ottla_sql_sink::{Commit, Definition, Sink};
 
-use super::committer::Records;
 use super::output_topic::OutputTopic;
+use super::records::Records;
 use super::task::Task;
 use crate::backoff::Backoff;
 use crate::failure::{Failure, Result};
@@ -74,6 +74,7 @@ impl Destination {
     pub fn write(
         &mut self,
         rows: &RecordBatch,
+        headers: &[Option<Headers>],
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Records>> {
         let (encoder, topic, origin) = match self {
@@ -90,20 +91,27 @@ impl Destination {
                 .clone()
                 .map(|it| bad_row(rows, it.row, origin, it.reason.clone())),
         );
-        let mut gaps = unencodable.map(|it| it.row).peekable();
-        let encoded_rows = (0..rows.num_rows()).filter(|it| gaps.next_if_eq(it).is_none());
+        let gaps: Vec<usize> = unencodable.map(|it| it.row).collect();
+        let encoded_rows = || (0..rows.num_rows()).filter(|it| gaps.binary_search(it).is_err());
+        let headers = encoded_rows().map_while(|it| headers.get(it).cloned());
+        let mut records = Records {
+            encoded,
+            headers: headers.collect(),
+            now_ms,
+            latest_ms: topic.latest_timestamp(now_ms),
+            skipped: Vec::new(),
+        };
         let mut skipped = Vec::new();
-        for (index, (record, row)) in encoded.records(now_ms).zip(encoded_rows).enumerate() {
+        let mut headers = Vec::new();
+        for (index, (record, row)) in records.without_headers().zip(encoded_rows()).enumerate() {
+            let record = records.with_headers(index, record, &mut headers);
             if let Some(reason) = topic.rejection(&record, now_ms) {
                 skipped.push(index);
                 bad_rows.push(bad_row(rows, row, origin, reason));
             }
         }
-        Ok(Some(Records {
-            encoded,
-            now_ms,
-            skipped,
-        }))
+        records.skipped = skipped;
+        Ok(Some(records))
     }
 
     /// The sink, if it has rows. Until they are staged, the query must commit nothing.

@@ -17,6 +17,7 @@ mod offsets;
 mod output_topic;
 mod processor;
 mod progress;
+mod records;
 mod restore;
 mod run;
 mod task;

@@ -11,6 +11,8 @@ use crate::topics::{BATCH_OVERHEAD, Configs, DEFAULT_MESSAGE_BYTES};
 pub(super) const MAX_RECORD_BYTES: usize = 16 << 20;
 /// The default of `message.timestamp.after.max.ms` since Kafka 4.0.
 const DEFAULT_FUTURE_MS: u64 = 3_600_000;
+/// The broker's clock may be this far behind the worker's.
+const BROKER_SKEW_MS: u64 = 60_000;
 
 pub(super) struct OutputTopic {
     max_bytes: usize,
@@ -37,15 +39,16 @@ impl OutputTopic {
         }
     }
 
+    /// The greatest timestamp to write. A later event time is no reason to lose the row.
+    pub fn latest_timestamp(&self, now_ms: i64) -> i64 {
+        now_ms.saturating_add_unsigned(self.max_future_ms.saturating_sub(BROKER_SKEW_MS))
+    }
+
     /// The reason that the topic would reject a record.
     #[inline]
     pub fn rejection(&self, record: &Outgoing<'_>, now_ms: i64) -> Option<String> {
         let bytes = record.max_size() + BATCH_OVERHEAD;
         let (time, max_bytes) = (record.timestamp, self.max_bytes);
-        let (limit_ms, side) = match time < now_ms {
-            true => (self.max_age_ms, "before"),
-            false => (self.max_future_ms, "after"),
-        };
         if max_bytes < bytes {
             Some(format!(
                 "the output record needs {bytes} bytes, and its topic accepts {max_bytes} \
@@ -57,10 +60,10 @@ impl OutputTopic {
             Some(format!(
                 "the output record's timestamp {time} is before 1970"
             ))
-        } else if limit_ms < time.abs_diff(now_ms) {
+        } else if time < now_ms.saturating_sub_unsigned(self.max_age_ms) {
             Some(format!(
                 "the output record's timestamp {time} is outside of its topic's \
-                 message.timestamp.{side}.max.ms"
+                 message.timestamp.before.max.ms"
             ))
         } else {
             None
@@ -92,7 +95,8 @@ mod tests {
         assert_eq!(rejection(&[], 1_000_000, 0), "");
         assert!(rejection(&[], 1 << 20, 0).contains("max.message.bytes"));
         assert!(rejection(&[], 1, -1).contains("before 1970"));
-        assert!(rejection(&[], 1, NOW_MS + 3_600_001).contains("after.max.ms"));
+        let topic = OutputTopic::new(&Configs::default());
+        assert_eq!(topic.latest_timestamp(NOW_MS), NOW_MS + 3_540_000);
     }
 
     #[test]

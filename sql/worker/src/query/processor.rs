@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use ottla_client::admin::PartitionOffset;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::OnError;
-use ottla_sql_engine::{Dataflow, Output, PartitionId};
-use ottla_sql_query::{Feed, QueryState, Reservation};
+use ottla_sql_engine::{Dataflow, Output, OutputTime, PartitionId};
+use ottla_sql_query::{Feed, QueryState, Reservation, writes_row_time};
 use tokio::task::yield_now;
 
 use super::bad_records::BadRecord;
@@ -44,6 +44,8 @@ pub(super) struct Processor<'a> {
     bad_records: Vec<BadRecord>,
     /// The output rows since the last checkpoint.
     rows: u64,
+    /// The watermark of the output as of the last checkpoint, if it applies to its timestamps.
+    promised_ms: i64,
     /// The earliest time for the next checkpoint. It stays in the past while nothing changes, so
     /// that the next record commits without delay.
     due: Instant,
@@ -58,6 +60,7 @@ impl<'a> Processor<'a> {
             stored_progress: None,
             bad_records: Vec::new(),
             rows: 0,
+            promised_ms: i64::MIN,
             due: Instant::now(),
         }
     }
@@ -71,6 +74,7 @@ impl<'a> Processor<'a> {
             let (wait, now_ms) = (self.wait(), now_ms());
             let Recovered { feed, dataflow, .. } = &mut self.query;
             let records = feed.pump(dataflow, wait).await?;
+            feed.follow(&self.task.worker.writers.borrow(), dataflow);
             while !self.task.is_finishing()
                 && let Some(output) = self.query.dataflow.step(now_ms)?
             {
@@ -97,7 +101,7 @@ impl<'a> Processor<'a> {
         sink.is_some_and(|it| is_full || it.is_due(Instant::now()))
     }
 
-    async fn emit(&mut self, output: Output) -> Result {
+    async fn emit(&mut self, mut output: Output) -> Result {
         let Recovered {
             dataflow,
             destination,
@@ -105,10 +109,13 @@ impl<'a> Processor<'a> {
             progress,
             ..
         } = &mut self.query;
-        let mut bad_rows = output.bad_rows;
-        for rows in &output.rows {
+        let mut bad_rows = std::mem::take(&mut output.bad_rows);
+        for (batch, rows) in output.rows.iter().enumerate() {
             let known = bad_rows.len();
-            if let Some(records) = destination.write(rows, &mut bad_rows)? {
+            if let Some(records) = destination.write(rows, output.headers(batch), &mut bad_rows)? {
+                progress
+                    .disorder
+                    .add(records.times(), self.promised_ms, records.now_ms);
                 self.outbox.send(Job::Output(records)).await?;
             }
             self.rows += (rows.num_rows() - (bad_rows.len() - known)) as u64;
@@ -163,9 +170,11 @@ impl<'a> Processor<'a> {
         let started = Instant::now();
         let checkpoint = self.query.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
+        let output_time = self.output_time();
         let progress = &self.query.progress;
         let is_new = self.stored_progress.as_ref() != Some(progress);
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
+            self.task.report.lock().output_time = output_time;
             return Ok(());
         }
         let progress = is_new.then(|| self.stored_progress.insert(progress.clone()).clone());
@@ -177,6 +186,7 @@ impl<'a> Processor<'a> {
             files: files.clone(),
             offsets: self.offsets(),
             rows: std::mem::take(&mut self.rows),
+            output_time,
         };
         self.outbox.commit(commit).await?;
         self.due = started + interval;
@@ -193,6 +203,19 @@ impl<'a> Processor<'a> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// The event time that the output has reached at a checkpoint. A sink has no readers.
+    fn output_time(&mut self) -> Option<OutputTime> {
+        let query = &self.task.query;
+        let time = self
+            .query
+            .dataflow
+            .output_time(&self.query.progress.disorder);
+        if writes_row_time(query) {
+            self.promised_ms = time.watermark_ms;
+        }
+        query.sink.is_none().then_some(time)
     }
 
     fn topic(&self, id: PartitionId) -> &str {
@@ -223,6 +246,7 @@ impl<'a> Processor<'a> {
     fn report(&self, records: usize) {
         let (status, feed) = (self.query.dataflow.status(), &self.query.feed);
         let name = |id: PartitionId| format!("{}-{}", self.topic(id), id.partition);
+        let holder = (self.task.worker.writers.borrow()).holder(&self.query.dataflow, now_ms());
         let mut report = self.task.report.lock();
         report.problem = feed.obstacle().map(str::to_owned);
         report.state = match report.problem {
@@ -235,5 +259,6 @@ impl<'a> Processor<'a> {
         report.state_entries = Some(status.state_entries as u64);
         report.watermark_ms = status.watermark_ms;
         report.watermark_partition = status.watermark_partition.map(name);
+        report.watermark_held_by = holder.map(|it| it.to_string());
     }
 }

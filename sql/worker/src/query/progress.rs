@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_sql_engine::Disorder;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Failure, Result};
@@ -33,6 +34,9 @@ pub(super) struct Progress {
     /// The number of bad records.
     pub errors: u64,
     pub last_error: Option<String>,
+    /// The disorder of the output's timestamps.
+    #[serde(default, skip_serializing_if = "Disorder::is_unmeasured")]
+    pub disorder: Disorder,
 }
 
 impl Default for Progress {
@@ -43,6 +47,7 @@ impl Default for Progress {
             state_topic_id: None,
             errors: 0,
             last_error: None,
+            disorder: Disorder::NEW,
         }
     }
 }

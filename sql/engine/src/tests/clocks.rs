@@ -1,0 +1,183 @@
+//! Fast clocks, and the promises between a query and the readers of its output.
+
+use super::run::{NONE, NOW_MS, Run};
+use crate::{Disorder, Promise};
+
+const COUNT: &str =
+    "SELECT k, count(*) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL";
+const OUTER_JOIN: &str = "CREATE STREAM o AS SELECT s.k, v, w FROM s
+    LEFT JOIN r WITHIN 1 SECOND GRACE PERIOD 0 SECONDS ON s.k = r.k";
+const FAST_MS: i64 = NOW_MS + 3_000_000;
+
+fn send_at(run: &mut Run, topic: &str, time_ms: i64) -> Vec<String> {
+    run.send(topic, &[&format!("{time_ms} a 1")])
+}
+
+fn wait(run: &mut Run, elapsed_ms: i64) -> Vec<String> {
+    run.now_ms += elapsed_ms;
+    run.commit()
+}
+
+fn promise(watermark_ms: i64, disorder_ms: i64) -> Promise {
+    Promise {
+        watermark_ms,
+        disorder_ms,
+        ..Promise::NO_WRITER
+    }
+}
+
+#[test]
+fn fast_clock_makes_no_punctual_row_late() {
+    for sql in [
+        COUNT,
+        "SELECT k, count(*) FROM s WINDOW SESSION (1 SECOND) GROUP BY k EMIT FINAL",
+        "SELECT a.v FROM s a JOIN s b WITHIN 1 SECOND GRACE PERIOD 0 SECONDS ON a.k = b.k
+         EMIT CHANGES",
+    ] {
+        // The query may be an hour behind when it reads the record.
+        for first_ms in [NOW_MS, NOW_MS - 3_600_000] {
+            let mut run = Run::new(sql);
+            send_at(&mut run, "s", first_ms);
+            send_at(&mut run, "s", FAST_MS);
+            wait(&mut run, 10_000);
+            wait(&mut run, 5000);
+            run.restart().unwrap();
+            run.catch_up();
+            send_at(&mut run, "s", first_ms + 15_000);
+            assert_eq!(run.bad_rows, NONE, "{sql}");
+            assert_eq!(run.flow.status().watermark_ms, Some(first_ms + 15_000));
+        }
+    }
+}
+
+#[test]
+fn window_of_an_early_row_closes_after_the_wall_clock_has_passed_it() {
+    let mut run = Run::new(COUNT);
+    send_at(&mut run, "s", FAST_MS);
+    run.restart().unwrap();
+    run.catch_up();
+    assert_eq!(run.commit(), NONE);
+    assert_eq!(wait(&mut run, FAST_MS - NOW_MS), NONE);
+    assert_eq!(run.flow.status().watermark_ms, None);
+    assert_eq!(wait(&mut run, 10_000), NONE);
+    assert_eq!(wait(&mut run, 1000).len(), 1);
+}
+
+#[test]
+fn watermark_advances_if_all_clocks_are_fast() {
+    let mut run = Run::new(COUNT);
+    let mut closed = 0;
+    for second in 0..80 {
+        run.now_ms = NOW_MS + 1000 * second;
+        closed += send_at(&mut run, "s", NOW_MS + 1000 * second + 60_000).len();
+    }
+    assert_eq!((closed, run.bad_rows.len()), (9, 0));
+}
+
+#[test]
+fn partition_with_only_early_rows_becomes_idle() {
+    let mut run = Run::new(COUNT);
+    let fast = run.id("s", 1);
+    for second in 0..=10 {
+        run.now_ms = NOW_MS + 1000 * second;
+        run.push(fast, second, &[format!("{FAST_MS} b 1")], second + 1);
+        send_at(&mut run, "s", NOW_MS + 1000 * second);
+    }
+    assert_eq!(run.flow.status().watermark_ms, Some(run.now_ms));
+}
+
+#[test]
+fn stored_watermark_in_the_future_is_withdrawn() {
+    let mut run = Run::new(COUNT);
+    run.now_ms = FAST_MS;
+    send_at(&mut run, "s", FAST_MS);
+    run.now_ms = NOW_MS;
+    run.restart().unwrap();
+    send_at(&mut run, "s", NOW_MS - 30_000);
+    assert_eq!(run.bad_rows, NONE);
+    assert_eq!(run.finish().len(), 2);
+}
+
+#[test]
+fn table_applies_an_update_from_a_fast_clock_and_those_after_it() {
+    let mut run = Run::new("SELECT v, x FROM s JOIN t ON s.k = t.k EMIT CHANGES");
+    run.commit();
+    let ahead = format!("{} a 7", NOW_MS + 7_200_000);
+    run.push(run.id("t", 0), 0, &[&ahead, "5 b 8"], 2);
+    assert_eq!(run.send("s", &["10 a 1", "11 b 2"]), ["1 7 @10", "2 8 @11"]);
+}
+
+#[test]
+fn promise_applies_once_the_records_before_it_are_read() {
+    let mut run = Run::new(COUNT);
+    let id = run.id("s", 0);
+    run.flow.set_promise(id, promise(8000, 5000));
+    run.flow.confirm_promise(id, 8000, 3);
+    run.send("s", &["9000 a 1"]);
+    assert_eq!(run.flow.status().watermark_ms, Some(4000));
+    assert_eq!(run.send("s", &["4000 a 1"]), NONE);
+    assert_eq!(run.send("s", &["4001 a 1"]), ["a 2 4000 5000 @4001"]);
+    assert_eq!(run.flow.status().watermark_ms, Some(8000));
+    assert_eq!(run.bad_rows, NONE);
+}
+
+#[test]
+fn stopped_writer_keeps_idle_time_from_passing_until_it_is_dropped() {
+    let mut run = Run::new(COUNT);
+    let id = run.id("s", 0);
+    run.flow.set_promise(id, promise(400, 0));
+    run.send("s", &["400 a 1"]);
+    for _ in 0..3 {
+        assert_eq!(wait(&mut run, 60_000), NONE);
+    }
+    assert!(run.flow.status().is_held_by_writers);
+    run.flow.set_promise(id, Promise::NO_WRITER);
+    run.flow.confirm_promise(id, i64::MAX, 1);
+    assert_eq!(wait(&mut run, 600), ["a 1 0 1000 @400"]);
+    assert!(!run.flow.status().is_held_by_writers);
+}
+
+#[test]
+fn writer_promises_no_time_after_a_row_that_it_holds() {
+    let mut run = Run::new(OUTER_JOIN);
+    let watermarks = |run: &Run| {
+        let time = run.flow.output_time(&Disorder::NEW);
+        (time.watermark_ms, time.running_watermark_ms)
+    };
+    run.send("s", &["5000 a 1"]);
+    run.send("r", &["5500 b 1"]);
+    assert_eq!(wait(&mut run, 10_000), NONE);
+    assert_eq!(watermarks(&run), (4499, 4499));
+    // Without rows to emit, it holds its readers back only if it stops.
+    assert_eq!(wait(&mut run, 2000).len(), 1);
+    assert_eq!(watermarks(&run), (6499, run.now_ms - 1001));
+
+    let mut run = Run::new(COUNT);
+    run.send("s", &["5300 a 1"]);
+    assert_eq!(watermarks(&run), (5000, 5000));
+}
+
+#[test]
+fn idle_writer_passes_on_the_promise_and_the_delay_of_its_input() {
+    let mut run = Run::new("CREATE STREAM o AS SELECT * FROM s");
+    let paused = Promise {
+        delay_ms: 70,
+        is_caught_up: false,
+        ..promise(300, 0)
+    };
+    run.flow.set_promise(run.id("s", 0), paused);
+    run.send("s", &["400 a 1"]);
+    wait(&mut run, 60_000);
+    let time = run.flow.output_time(&Disorder::default());
+    assert_eq!(time.running_watermark_ms, 300);
+    assert_eq!((time.disorder_ms, time.is_caught_up), (70, false));
+}
+
+#[test]
+fn disorder_ignores_what_is_behind_the_promise() {
+    let mut disorder = Disorder::NEW;
+    disorder.add([100, 900, 600].into_iter(), i64::MIN, NOW_MS);
+    assert_eq!(disorder.disorder_ms, 300);
+    disorder.add([0].into_iter(), 500, NOW_MS);
+    assert_eq!(disorder.disorder_ms, 400);
+}
