@@ -89,7 +89,7 @@ impl Clock {
 
     /// Moves the watermark as if all partitions had reached this time.
     pub(super) fn advance(&mut self, partitions: &mut [Partition], watermark_ms: i64) {
-        self.is_restored = false;
+        self.is_restored &= watermark_ms <= self.watermark_ms;
         self.find_limit(partitions, false);
         self.raise(watermark_ms);
     }

@@ -31,7 +31,7 @@ impl Rules {
         let is_projection = !has_join
             && shape.filter.is_none()
             && shape.aggregate.is_none()
-            && shape.exploded.is_empty();
+            && shape.explodes.is_empty();
         let is_push = plan.output.name.is_empty();
         // In a join with a stream, the records of a table cause no output.
         let causes_output = is_stream || !has_stream;
