@@ -170,7 +170,8 @@ impl Dataflow {
     }
 
     /// The event time that the output has reached. Call it directly after `checkpoint`, and report
-    /// it only once that has committed.
+    /// it only once that has committed. It relies on the operators having emitted all that the
+    /// watermark has closed.
     pub fn output_time(&self, disorder: &Disorder) -> OutputTime {
         self.merge.output_time(&self.delay, disorder)
     }

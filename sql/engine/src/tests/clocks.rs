@@ -1,7 +1,7 @@
 //! Fast clocks, and the promises between a query and the readers of its output.
 
-use super::run::{NONE, NOW_MS, Run};
-use crate::{Disorder, Promise};
+use super::run::{NONE, NOW_MS, Run, plan};
+use crate::{Disorder, Limits, Promise};
 
 const COUNT: &str =
     "SELECT k, count(*) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL";
@@ -180,4 +180,26 @@ fn disorder_ignores_what_is_behind_the_promise() {
     assert_eq!(disorder.disorder_ms, 300);
     disorder.add([0].into_iter(), 500, NOW_MS);
     assert_eq!(disorder.disorder_ms, 400);
+}
+
+#[test]
+fn no_row_breaks_a_promise_when_many_close_together() {
+    for sql in [COUNT, OUTER_JOIN] {
+        let limits = Limits {
+            state_bytes: 400_000,
+            ..Limits::default()
+        };
+        let mut run = Run::without_partitions(plan(sql), limits);
+        run.catch_up();
+        let records: Vec<_> = (0..1000).map(|it| format!("{it} k{it} 1")).collect();
+        run.send("s", &records.iter().map(String::as_str).collect::<Vec<_>>());
+        wait(&mut run, 10_000);
+        run.now_ms += 60_000;
+        while run.step().unwrap() {
+            run.checkpoint().unwrap();
+            let promised_ms = run.flow.output_time(&Disorder::NEW).running_watermark_ms;
+            assert!(promised_ms <= 0 || run.rows.len() == 1000, "{sql}");
+        }
+        assert_eq!(run.rows.len(), 1000, "{sql}");
+    }
 }
