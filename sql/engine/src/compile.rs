@@ -267,7 +267,7 @@ impl Compiler<'_> {
                 .extend(has_filter.then(|| SHOWN_LAYOUT.to_owned()));
             return Ok(Last::Table(
                 self.select(true)?,
-                Upserts::new(has_filter, self.limits),
+                Box::new(Upserts::new(has_filter, self.limits)),
             ));
         }
         Ok(Last::Stream(self.select(false)?))

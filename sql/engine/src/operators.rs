@@ -28,7 +28,7 @@ pub(crate) struct Operators {
 /// The operator that produces the output.
 pub(crate) enum Last {
     Stream(Select),
-    Table(Select, Upserts),
+    Table(Select, Box<Upserts>),
     Aggregate(Box<Aggregate>),
 }
 
@@ -104,8 +104,8 @@ impl Operators {
     pub(crate) fn restore(&mut self, prefix: u8, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let restored = match &mut self.last {
             Last::Aggregate(aggregate) => aggregate.restore(prefix, key, value),
-            Last::Table(_, Upserts { shown, .. }) if shown.slab.prefix == prefix => {
-                shown.restore(key, value);
+            Last::Table(_, upserts) if upserts.shown.slab.prefix == prefix => {
+                upserts.shown.restore(key, value);
                 Some(Ok(()))
             }
             _ => None,
