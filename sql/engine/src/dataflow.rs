@@ -16,6 +16,7 @@ use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
 use crate::options::Options;
 use crate::output::{Checkpoint, Output, Status};
+use crate::promise::{Delay, Disorder, OutputTime, Promise};
 use crate::store::{Cache, FIRST_SLAB, HEADER, PARTITION, Size, Slab, Store, Writer};
 
 /// The version of the state's format.
@@ -38,6 +39,7 @@ const PRODUCED_BYTES: usize = 8 << 20;
 pub struct Dataflow {
     merge: Merge,
     operators: Operators,
+    delay: Delay,
     options: Options,
     layout: String,
     fingerprint: Fingerprint,
@@ -47,6 +49,8 @@ pub struct Dataflow {
     is_started: bool,
     /// Whether an operator may have work left, which precedes further input.
     is_unfinished: bool,
+    /// The last watermark at which none had.
+    emitted_ms: i64,
     usage: Usage,
     cache: Option<Cache>,
     /// The memory that the state may use at the moment.
@@ -73,12 +77,14 @@ impl Dataflow {
     ) -> Result<Dataflow> {
         let Compiled {
             sources,
+            rules,
             operators,
             layout,
             fingerprint,
         } = compile(state, plan, &options.limits)?;
         Ok(Dataflow {
-            merge: Merge::new(sources, &plan.options),
+            merge: Merge::new(sources, rules, &plan.options),
+            delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
             operators,
             options: options.clone(),
             layout,
@@ -87,6 +93,7 @@ impl Dataflow {
             step_rows: 64,
             is_started: false,
             is_unfinished: true,
+            emitted_ms: i64::MIN,
             usage: Usage::default(),
             cache: None,
             memory_limit: options.limits.state_bytes,
@@ -265,6 +272,39 @@ impl Dataflow {
         self.merge.set_progress(id, position, end);
     }
 
+    /// Reports whether the partition's unread records cannot be fetched, because of an open
+    /// transaction or an outage. A query without a window or join then continues without them.
+    pub fn set_blocked(&mut self, id: PartitionId, is_blocked: bool) {
+        self.merge.set_blocked(id, is_blocked);
+    }
+
+    /// Limits the watermark to the current promise of the queries that write the partition's topic.
+    pub fn set_promise(&mut self, id: PartitionId, promise: Promise) {
+        self.merge.set_promise(id, promise);
+    }
+
+    /// Reports a high watermark that was requested after a promise with this watermark.
+    pub fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {
+        self.merge.confirm_promise(id, watermark_ms, end);
+    }
+
+    /// The event time that the output has reached. Call it directly after `checkpoint`, and report
+    /// it only once that has committed.
+    pub fn output_time(&self, disorder: &Disorder) -> OutputTime {
+        let emitted_ms = self.emitted_ms.min(self.merge.watermark_ms());
+        self.merge.output_time(emitted_ms, &self.delay, disorder)
+    }
+
+    /// Whether the watermark affects the query's own results.
+    pub fn needs_watermark(&self) -> bool {
+        self.merge.rules.iter().any(|it| it.needs_time)
+    }
+
+    /// Whether the output gets the headers of a source's records.
+    pub fn passes_headers(&self, source: usize) -> bool {
+        self.merge.rules[source].passes_headers
+    }
+
     /// Processes a few thousand queued rows, or the passing of time. Returns `None` if there is
     /// nothing to do. `now_ms` is the wall clock from before the last `set_progress`, because a
     /// partition at its end counts as idle up to that time.
@@ -276,9 +316,7 @@ impl Dataflow {
         let mut output = Output::default();
         if self.is_unfinished {
             let before = self.usage.changed_bytes;
-            let mut merged = self.merge.advance_watermark(i64::MIN)?;
-            // The work that is left belongs to the tick that moved the watermark.
-            merged.watermarks.0[0] = i64::MIN;
+            let merged = self.merge.repeat_last_tick(now_ms)?;
             self.apply(merged, &mut output)?;
             let has_output = !output.rows.is_empty() || !output.bad_rows.is_empty();
             if self.is_unfinished || has_output || before != self.usage.changed_bytes {
@@ -356,13 +394,18 @@ impl Dataflow {
     /// The size of the state, and the watermark.
     pub fn status(&self) -> Status {
         let reserved = self.cache.as_ref().map_or(0, Cache::reserved_bytes);
-        Status {
+        let mut status = Status {
             state_bytes: self.usage.size.bytes,
             memory_bytes: self.usage.memory_bytes + reserved,
             state_entries: self.usage.size.entries,
-            watermark_ms: Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN),
-            watermark_partition: self.merge.watermark_partition(),
+            ..Status::default()
+        };
+        if self.merge.has_stream() {
+            status.watermark_ms = Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN);
+            status.watermark_partition = self.merge.watermark_partition();
+            status.is_held_by_writers = self.merge.is_held_by_writers();
         }
+        status
     }
 
     fn start(&mut self) {
@@ -391,6 +434,9 @@ impl Dataflow {
         let mut budget = self.budget();
         self.operators.apply(merged, &mut budget, output)?;
         self.is_unfinished = budget.is_unfinished;
+        if !self.is_unfinished {
+            self.emitted_ms = self.merge.watermark_ms();
+        }
         self.was_full = false;
         self.apply_limit(output);
         self.operators.slabs().into_iter().for_each(Slab::reclaim);

@@ -20,15 +20,15 @@ pub(crate) struct Operators {
     pub(crate) explodes: Vec<Explode>,
     pub(crate) last: Last,
     pub(crate) schema: SchemaRef,
-    /// Whether a stream's record with a null value gives an output record with a null value.
-    /// Otherwise it is a row whose value columns are null.
+    /// Whether a stream's record with a null value, which only a plain projection gets, gives an
+    /// output record with a null value. In a sink it is a row whose value columns are null.
     pub(crate) keeps_null_values: bool,
 }
 
 /// The operator that produces the output.
 pub(crate) enum Last {
     Stream(Select),
-    Table(Select, Upserts),
+    Table(Select, Box<Upserts>),
     Aggregate(Box<Aggregate>),
 }
 
@@ -43,11 +43,18 @@ impl Operators {
         let Merged {
             rows: inputs,
             mut watermarks,
+            mut headers,
         } = merged;
         let mut rows = inputs[0].clone();
         for join in &mut self.joins {
             let right = inputs[join.source].clone();
-            rows = join.apply([rows, right], &mut watermarks, budget, &mut output.bad_rows)?;
+            rows = join.apply(
+                [rows, right],
+                &mut watermarks,
+                &mut headers,
+                budget,
+                &mut output.bad_rows,
+            )?;
         }
         for tag in rows
             .tags
@@ -74,12 +81,13 @@ impl Operators {
             Last::Table(select, upserts) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                upserts.push(rows, &self.schema, output)?;
+                upserts.push(rows, headers, &self.schema, output)?;
             }
             Last::Stream(select) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                output.push(rows.into_batch(&self.schema)?);
+                let headers = headers.of_rows(&rows.tags);
+                output.push_with_headers(rows.into_batch(&self.schema)?, headers);
             }
         }
         Ok(())
@@ -96,8 +104,8 @@ impl Operators {
     pub(crate) fn restore(&mut self, prefix: u8, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let restored = match &mut self.last {
             Last::Aggregate(aggregate) => aggregate.restore(prefix, key, value),
-            Last::Table(_, Upserts { shown, .. }) if shown.slab.prefix == prefix => {
-                Some(shown.restore(key, value))
+            Last::Table(_, upserts) if upserts.shown.slab.prefix == prefix => {
+                Some(upserts.shown.restore(key, value))
             }
             _ => None,
         };

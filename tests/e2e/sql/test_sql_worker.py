@@ -169,7 +169,7 @@ def test_rejected_row_of_a_join_names_no_wrong_record(service: Service, broker: 
 
 def test_query_waits_for_memory_that_a_statement_holds(service: Service, broker: Broker, name: str) -> None:
     fill(broker, name, numbers(*range(500)))
-    worker, counts = service.worker("--max-total-memory", "80KiB"), "SELECT n, count(*) AS c FROM source GROUP BY n"
+    worker, counts = service.worker("--in-memory", "--max-total-memory", "80KiB"), "SELECT n, count(*) AS c FROM source GROUP BY n"
     worker.http.run(declare(name))
     with worker.http.open("POST", "/query", {"sql": f"{counts} EMIT CHANGES"}) as response:
         assert len(list(islice((it for it in response if b'"row"' in it), 500))) == 500
@@ -179,12 +179,14 @@ def test_query_waits_for_memory_that_a_statement_holds(service: Service, broker:
     assert len(service.await_values(f"{name}-out", lambda it: len(it) >= 500)) == 500
 
     worker.http.run(f"CREATE TABLE more WITH (KAFKA_TOPIC='{name}-more') AS {counts}")
-    assert "--max-total-memory" in worker.http.await_status("MORE", state="failed")["last_error"]
+    assert "--max-total-memory" in worker.http.await_status("MORE", state="retrying")["last_error"]
+    worker.http.run("PAUSE counts")
+    assert len(service.await_values(f"{name}-more", lambda it: len(it) >= 500)) == 500
 
 
 def test_failing_queries_stop_alone(service: Service, broker: Broker, name: str) -> None:
     fill(broker, name, numbers(*range(5000)))
-    worker = service.worker("--max-query-memory", "50KiB")
+    worker = service.worker("--in-memory", "--max-query-memory", "50KiB")
     worker.http.run(f"""{declare(name)} CREATE {copy(name, "10 / n AS n", ", ON_ERROR='fail'")}
         CREATE TABLE large WITH (KAFKA_TOPIC='{name}-large') AS SELECT n, count(*) AS c FROM source GROUP BY n;
         CREATE STREAM small WITH (KAFKA_TOPIC='{name}-small') AS SELECT n FROM source WHERE n < 0""")

@@ -12,12 +12,13 @@ use super::side::{Joined, Prepared, Side, in_order};
 use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::error::{Error, Result};
+use crate::headers::HeadersByRecord;
 use crate::input::PartitionId;
 use crate::output::{BadRow, Cause, Position};
 use crate::rows::{Change, Tag, Watermarks};
 use crate::store::Key;
 
-/// The value of an unmatched outer row ends in its position, for later errors.
+/// An unmatched outer row is followed by its headers, and by its position for later errors.
 const POSITION: usize = 13;
 
 pub(super) struct IntervalJoin {
@@ -47,7 +48,7 @@ impl IntervalJoin {
     }
 
     /// The time by which the join holds back the watermark of later operators.
-    fn delay_ms(&self) -> i64 {
+    pub(super) fn delay_ms(&self) -> i64 {
         let outer = (0..2).filter(|it| self.buffers[*it].is_outer);
         outer.map(|it| self.deadline(it, 0)).max().unwrap_or(0)
     }
@@ -66,6 +67,7 @@ impl IntervalJoin {
         &mut self,
         inputs: &[Prepared; 2],
         watermarks: &mut Watermarks,
+        headers: &mut HeadersByRecord,
         joined: &mut Joined,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<()> {
@@ -78,7 +80,7 @@ impl IntervalJoin {
             } = &inputs[side];
             let (tag, is_outer) = (rows.tags[row], self.buffers[side].is_outer);
             let watermark = watermarks.before(tag.tick);
-            self.close(watermark, false, watermarks, joined)?;
+            self.close(watermark, false, watermarks, headers, joined)?;
             if self.deadline(side, tag.time) <= watermark {
                 let reason = format!(
                     "the join window of event time {} had closed, because the watermark was \
@@ -101,6 +103,7 @@ impl IntervalJoin {
             let key = Key::new(keys.key(row));
             if !self.probe(side, key, &value[1..], tag, joined)? && is_outer {
                 value[0] = UNMATCHED;
+                value.extend_from_slice(headers.get(&tag).map_or(&[], |it| it));
                 value.extend_from_slice(&encode_position(tag.origin));
             }
             self.buffers[side].insert(key, (tag.time, self.sequence), &value);
@@ -110,9 +113,10 @@ impl IntervalJoin {
             watermarks.before(watermarks.last_tick()),
             false,
             watermarks,
+            headers,
             joined,
         )?;
-        if self.close(watermarks.last(), true, watermarks, joined)? {
+        if self.close(watermarks.last(), true, watermarks, headers, joined)? {
             self.expire(watermarks.last(), joined.budget)?;
         } else {
             watermarks.hold();
@@ -157,6 +161,7 @@ impl IntervalJoin {
         watermark: i64,
         is_sliced: bool,
         watermarks: &Watermarks,
+        headers: &mut HeadersByRecord,
         joined: &mut Joined,
     ) -> Result<bool> {
         loop {
@@ -187,7 +192,7 @@ impl IntervalJoin {
                     time,
                     origin: value.last_chunk().map(decode_position),
                 };
-                joined.push(side, Some(&value[1..]), None, tag)?;
+                joined.push_unmatched(side, &value[1..value.len() - POSITION], tag, headers)?;
                 buffer.slab.value_mut(slot)[0] = SETTLED;
             }
         }

@@ -101,7 +101,11 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
             }
             4..10 => {
                 // With little memory, a step takes few rows.
-                let steps = if run.cache.is_some() { random.below(20) } else { 1 };
+                let steps = if run.cache.is_some() {
+                    random.below(20)
+                } else {
+                    1
+                };
                 (0..steps).for_each(|_| _ = run.step().unwrap());
             }
             _ => {

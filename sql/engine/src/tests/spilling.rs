@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::run::{Random, Run, plan};
-use crate::Limits;
+use crate::{Disorder, Limits};
 
 /// Steps to the end, and returns the greatest memory and the most rows that one step emitted.
 fn drain(run: &mut Run) -> (usize, usize) {
@@ -66,6 +66,8 @@ fn restart_between_two_slices_emits_each_row_once() {
     }
     assert_eq!(run.rows.len(), 1);
     run.checkpoint().unwrap();
+    // Readers must not take the rest of the window for late.
+    assert!(run.flow.output_time(&Disorder::NEW).watermark_ms <= 2);
     run.restart().unwrap();
     assert_eq!(
         run.commit(),
