@@ -5,8 +5,10 @@ before a query starts. Two last events in each topic, hours later, close all win
 """
 
 import json
+import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -25,6 +27,8 @@ GENERATOR = ROOT / ".cache" / "nexmark"
 COMMIT_INTERVAL = "1s"
 HOUR_MS = 3_600_000
 KEYS = 1_000_000
+# The state of a key takes 104 bytes, or 112 in a window.
+SPILLED_KEYS = 3_300_000
 FLINK_FLAGS = ("-Xmx1g",)
 # The columns of the outputs that show whether a row stems from the last events.
 TIMES = ("date_time", "at_ms", "first_ms")
@@ -52,9 +56,13 @@ class Events:
         self.cli = Cli(directory, self.node.address)
         start = (time.time_ns() // 1_000_000 // HOUR_MS - 24) * HOUR_MS
         self.end = start + 6 * HOUR_MS
-        file = directory / "events.json"
+        if count:
+            self.generate(start)
+
+    def generate(self, start: int) -> None:
+        file = self.directory / "events.json"
         with file.open("wb") as out:
-            subprocess.run([GENERATOR / "bin" / "nexmark", "--no-wait", "--number", str(count)], stdout=out, check=True)
+            subprocess.run([GENERATOR / "bin" / "nexmark", "--no-wait", "--number", str(self.count)], stdout=out, check=True)
         self.db.execute(f"CREATE TABLE events AS FROM read_json('{file}')")
         for name in STREAMS:
             self.db.execute(f"""CREATE TABLE {name} AS SELECT * REPLACE (date_time - (SELECT min(Person.date_time) FROM events) + {start} AS date_time)
@@ -94,8 +102,9 @@ class Events:
         subprocess.run(self.command(service, statements), stdout=subprocess.DEVNULL, check=True)
 
     @contextmanager
-    def worker(self, service: str, interval: str = COMMIT_INTERVAL) -> Iterator[int]:
-        command = self.command(service, "serve", "--listen", "127.0.0.1:0", "--commit-interval", interval)
+    def worker(self, service: str, interval: str = COMMIT_INTERVAL, *flags: str) -> Iterator[int]:
+        state = flags if "--in-memory" in flags else ("--state-dir", str(self.directory / "state"), *flags)
+        command = self.command(service, "serve", "--listen", "127.0.0.1:0", "--commit-interval", interval, *state)
         with (self.directory / "worker.log").open("a") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
             try:
                 yield process.pid
@@ -175,6 +184,7 @@ def measure_restoration(events: Events) -> None:
         events.await_rows("TALLY", KEYS)
     seconds, megabytes = [], []
     for count in range(2, 5):
+        shutil.rmtree(events.directory / "state")
         events.cli("produce", "names", stdin='{"name": "key-7"}')
         with events.node.connect() as raw:
             end, start = raw.list_offset("TALLY", -1).offset, time.perf_counter()
@@ -185,6 +195,48 @@ def measure_restoration(events: Events) -> None:
         assert json.loads(events.cli("consume", "TALLY", "--from", end, "--count", 1)) == {"NUM": count}
     show("restoring a million keys", seconds, "s", "<= 5")
     show("  memory", megabytes, "MB")
+
+
+def time_to_output(events: Events, service: str, topic: str, flags: tuple[str, ...]) -> float:
+    """The seconds from the start of a worker until it has committed the output of one more record."""
+    events.cli("produce", "unique", stdin=json.dumps({"name": "key-7", "at_ms": events.end}))
+    with events.node.connect() as raw:
+        end, start = raw.list_offset(topic, -1).offset, time.perf_counter()
+        with events.worker(service, "100ms", *flags):
+            wait_until(lambda: end < raw.list_offset(topic, -1, isolation=1).offset, "the output", 600, 0.01)
+            return time.perf_counter() - start
+
+
+def measure_spilling(events: Events, keys: int = SPILLED_KEYS) -> None:
+    """The cost of queries whose state is ten times --max-query-memory, and of the same queries in memory."""
+    file, at = events.directory / "keys.json", events.end - 2 * HOUR_MS
+    shuffled = f"SELECT 'key-' || (1000000 + range * {{}} % {keys}) AS name, {at} AS at_ms FROM range({keys})"
+    last = f"SELECT 'last', {events.end}"
+    for topic, rows in ("unique", [shuffled.format(982_451_653)]), ("repeated", [shuffled.format(it) for it in (982_451_653, 15_485_863)]):
+        events.db.execute(f"COPY ({' UNION ALL '.join([*rows, last])}) TO '{file}'")
+        events.load(topic, file)
+    small = ("--max-query-memory", str(keys * 10))
+    window = "WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY name EMIT FINAL"
+    queries = [("each key twice, at random", "repeated", "GROUP BY name HAVING COUNT(*) = 2", keys),
+               ("a window whose groups close together", "unique", window, keys),
+               ("each key once", "unique", "GROUP BY name", keys + 1)]
+    service = ""
+    for index, (title, source, clauses, rows) in enumerate(queries):
+        costs = []
+        for place, flags in ("memory", ("--in-memory", "--max-query-memory", "2GiB")), ("disk", small):
+            service = f"{place}{index}"
+            events.sql(service, f"""CREATE STREAM names (name STRING, at_ms BIGINT) WITH (KAFKA_TOPIC='{source}', VALUE_FORMAT='JSON', TIMESTAMP='at_ms');
+                                    CREATE TABLE {service} AS SELECT name, COUNT(*) AS num FROM names {clauses}""")
+            with events.worker(service, COMMIT_INTERVAL, *flags) as pid:
+                events.await_rows(service.upper(), rows)
+                costs.append(cost_of(pid))
+        show(f"{title}: speed", [costs[0].seconds / costs[1].seconds], "of memory", ">= 0.5")
+        show("  CPU time in memory", [costs[0].seconds], "s")
+        show("  peak memory with the state in memory", [costs[0].megabytes], "MB")
+        show(f"  peak memory with a limit of {keys * 10 / 1e6:.0f} MB", [costs[1].megabytes], "MB")
+    show("restart with the cache", [time_to_output(events, service, service.upper(), small)], "s")
+    shutil.rmtree(events.directory / "state")
+    show("restart without the cache", [time_to_output(events, service, service.upper(), small)], "s")
 
 
 @contextmanager
@@ -209,9 +261,16 @@ def measure(directory: Path, count: int) -> None:
         ours = {name: run_ottla(events, name, query) for name, query in QUERIES.items()}
         show("q5 memory with ten times the input", [ours["q5"].megabytes / small.megabytes], "times", "flat")
         measure_restoration(events)
+        measure_spilling(events)
         theirs = run_flink(events)
     print("\n| Query | Events per CPU-second | Flink | Ratio | Memory | Flink | Ratio |\n|---|---:|---:|---:|---:|---:|---:|")
     for name, (seconds, megabytes) in ours.items():
         rival = theirs[name]
         print(f"| {name} | {round(count / seconds, -3):,.0f} | {round(count / rival.seconds, -3):,.0f} | {rival.seconds / seconds:.1f} "
               f"| {megabytes:.0f} MB | {rival.megabytes:,.0f} MB | {megabytes / rival.megabytes:.2f} |")
+
+
+if __name__ == "__main__":
+    # PYTHONPATH=tests/support python bench/figures_of_sql.py [KEYS] measures only the spilling.
+    with tempfile.TemporaryDirectory() as scratch, generated(Path(scratch) / "spilling", 0) as empty:
+        measure_spilling(empty, *map(int, sys.argv[1:]))

@@ -14,7 +14,7 @@ use crate::expressions::Expressions;
 use crate::fingerprint::Fingerprint;
 use crate::input::Source;
 use crate::join::{Join, MAX_JOINS, Side};
-use crate::merge::key_columns;
+use crate::merge::{Rules, key_columns};
 use crate::operators::{Last, Operators};
 use crate::options::Limits;
 use crate::shape::{Shape, arrays, columns};
@@ -23,6 +23,8 @@ use crate::upserts::{SHOWN_LAYOUT, Upserts};
 
 pub(crate) struct Compiled {
     pub(crate) sources: Vec<Source>,
+    /// For each source.
+    pub(crate) rules: Vec<Rules>,
     pub(crate) operators: Operators,
     /// The encoding of the state. It is stored, so it must not change between releases.
     pub(crate) layout: String,
@@ -68,10 +70,13 @@ pub(crate) fn compile(
         explodes: compiler.explodes()?,
         last: compiler.last()?,
         schema: plan.output.schema(),
-        keeps_null_values: plan.sources.len() == 1 && !plan.output.topic.is_empty(),
+        keeps_null_values: !plan.output.topic.is_empty(),
     };
+    let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind);
+    let rules = sources.iter().map(rules).collect();
     Ok(Compiled {
         sources,
+        rules,
         operators,
         layout: compiler.layout.join(";"),
         fingerprint: compiler.fingerprint,
@@ -106,6 +111,10 @@ impl Compiler<'_> {
                     .iter()
                     .position(|it| Some(&it.name) == time),
             );
+            if Rules::new(self.plan, &self.shape, relation.kind).needs_time {
+                // With `ROWTIME`, the decoder rejects a record without a valid time.
+                needed.insert(end - start - 4);
+            }
             if relation.kind == Kind::Table {
                 needed.extend(key_columns(source));
             }
@@ -255,7 +264,7 @@ impl Compiler<'_> {
                 .extend(has_filter.then(|| SHOWN_LAYOUT.to_owned()));
             return Ok(Last::Table(
                 self.select(true)?,
-                Upserts::new(has_filter, self.limits),
+                Box::new(Upserts::new(has_filter, self.limits)),
             ));
         }
         Ok(Last::Stream(self.select(false)?))

@@ -13,6 +13,7 @@ use super::interval::{POSITION, decode_position, encode_position};
 use super::side::{Joined, LEFT, Prepared, Side, in_order};
 use crate::codec::{Keys, read_i64};
 use crate::error::{Error, Result};
+use crate::headers::HeadersByRecord;
 use crate::rows::{Change, Rows, Tag};
 use crate::store::{Key, Map, Slab, SortedMap};
 
@@ -56,6 +57,7 @@ struct FanOut {
 struct Changes<'a> {
     joined: Joined<'a>,
     keys: Keys,
+    headers: &'a mut HeadersByRecord,
 }
 
 impl Changes<'_> {
@@ -82,15 +84,20 @@ impl ForeignKeyJoin {
     }
 
     /// Applies the changes of a step, and continues the unfinished fan-outs in its `last_tick`.
-    pub(super) fn apply(
+    pub(super) fn apply<'a>(
         &mut self,
         sides: &[Side; 2],
         inputs: &[Prepared; 2],
         last_tick: u32,
-        joined: Joined,
+        headers: &'a mut HeadersByRecord,
+        joined: Joined<'a>,
     ) -> Result<Rows> {
         let keys = Keys::default();
-        let mut changes = Changes { joined, keys };
+        let mut changes = Changes {
+            joined,
+            keys,
+            headers,
+        };
         if let Some(bytes) = &mut self.later_row_bytes
             && inputs[1].rows.len() > 0
         {
@@ -192,7 +199,7 @@ impl ForeignKeyJoin {
             after: key.bytes.to_vec(),
         };
         if !self.advance(&mut fan_out, changes)? {
-            self.suspend(&fan_out)?;
+            self.suspend(&fan_out, changes.headers)?;
         }
         Ok(())
     }
@@ -233,10 +240,13 @@ impl ForeignKeyJoin {
         }
     }
 
-    fn suspend(&mut self, fan_out: &FanOut) -> Result<()> {
+    fn suspend(&mut self, fan_out: &FanOut, headers: &HeadersByRecord) -> Result<()> {
+        let headers: &[u8] = headers.get(&fan_out.tag).map_or(&[], |it| it);
         let value = [
             &fan_out.tag.time.to_be_bytes()[..],
             &encode_position(fan_out.tag.origin),
+            &(headers.len() as u32).to_be_bytes(),
+            headers,
             &fan_out.after[fan_out.key.len()..],
         ];
         self.may_have_fan_outs = true;
@@ -254,10 +264,10 @@ impl ForeignKeyJoin {
             if !changes.joined.budget.has_room() {
                 break;
             }
-            let fan_out = self.decode_fan_out(&key[1..], &value, tick);
+            let fan_out = self.decode_fan_out(&key[1..], &value, tick, changes.headers);
             let mut fan_out = fan_out.ok_or_else(Error::corrupt)?;
             if !self.advance(&mut fan_out, changes)? {
-                return self.suspend(&fan_out);
+                return self.suspend(&fan_out, changes.headers);
             }
             self.left.set(&key, None)?;
             previous = Some(key);
@@ -265,10 +275,22 @@ impl ForeignKeyJoin {
         Ok(())
     }
 
-    fn decode_fan_out(&self, key: &[u8], value: &[u8], tick: u32) -> Option<FanOut> {
+    /// Reads a suspended fan-out, and adds the headers of its record to those of the step.
+    fn decode_fan_out(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        tick: u32,
+        headers: &mut HeadersByRecord,
+    ) -> Option<FanOut> {
         let (time, rest) = value.split_first_chunk::<8>()?;
-        let (position, left_key) = rest.split_first_chunk::<POSITION>()?;
+        let (position, rest) = rest.split_first_chunk::<POSITION>()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (own_headers, left_key) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
         let position = decode_position(position);
+        if !own_headers.is_empty() {
+            headers.insert(position, own_headers.into());
+        }
         let is_valid = key.first() == Some(&1) && position.id.source == self.source;
         is_valid.then(|| FanOut {
             key: key.to_vec(),

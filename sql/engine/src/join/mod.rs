@@ -10,6 +10,7 @@ use ottla_sql_dialect::JoinKind;
 
 use crate::budget::Budget;
 use crate::error::Result;
+use crate::headers::HeadersByRecord;
 use crate::output::BadRow;
 use crate::rows::{Rows, Watermarks};
 use crate::store::{FIRST_SLAB, Map, Slab};
@@ -73,6 +74,7 @@ impl Join {
         &mut self,
         [left, right]: [Rows; 2],
         watermarks: &mut Watermarks,
+        headers: &mut HeadersByRecord,
         budget: &mut Budget,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Rows> {
@@ -87,12 +89,12 @@ impl Join {
                 table::join_tables(sides, tables, inputs, Joined::new(sides, budget))
             }
             State::ForeignKey(join) => {
-                let last_tick = watermarks.0.len() as u32 - 2;
-                join.apply(sides, &inputs, last_tick, Joined::new(sides, budget))
+                let joined = Joined::new(sides, budget);
+                join.apply(sides, &inputs, watermarks.last_tick(), headers, joined)
             }
             State::StreamStream(join) => {
                 let mut joined = Joined::new(sides, budget);
-                join.apply(&inputs, watermarks, &mut joined, bad_rows)?;
+                join.apply(&inputs, watermarks, headers, &mut joined, bad_rows)?;
                 joined.finish(sides, None)
             }
         }
@@ -102,6 +104,14 @@ impl Join {
     pub(crate) fn end_step(&mut self, budget: &Budget) {
         if let State::ForeignKey(join) = &mut self.state {
             join.end_step(budget.used_bytes);
+        }
+    }
+
+    /// The time for which it holds unmatched rows back.
+    pub(crate) fn delay_ms(&self) -> i64 {
+        match &self.state {
+            State::StreamStream(join) => join.delay_ms(),
+            _ => 0,
         }
     }
 

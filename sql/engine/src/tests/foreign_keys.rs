@@ -106,7 +106,7 @@ fn windowed_table_keeps_its_windows() {
 fn stored_fan_out_continues_after_a_restart() {
     let mut run = start("i.k, o.n FROM items i JOIN orders o ON i.fk = o.k");
     let position = [&[1, 0, 0, 0, 0][..], &4_i64.to_be_bytes()].concat();
-    let fan_out = [&9_i64.to_be_bytes()[..], &position, b"\x01\x01a"].concat();
+    let fan_out = [&9_i64.to_be_bytes()[..], &position, &[0; 4], b"\x01\x01a"].concat();
     let records: [(&[u8], &[u8]); 6] = [
         (b"\x84\x01\x01a", b"\x01\x01x"),
         (b"\x84\x01\x01b", b"\x01\x01x"),

@@ -134,6 +134,7 @@ pub(super) fn input(
     Input {
         rows: RecordBatch::try_new(schema, columns).unwrap(),
         undecodable,
+        headers: Vec::new(),
     }
 }
 
@@ -258,7 +259,6 @@ impl Run {
             self.checkpoint()?;
         }
         if self.flow.must_save() {
-            self.checkpoint()?;
             self.save()?;
         }
         let output = self.flow.step(self.now_ms)?;

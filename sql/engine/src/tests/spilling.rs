@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::run::{Random, Run, plan};
-use crate::Limits;
+use crate::{Disorder, Limits};
 
 /// Steps to the end, and returns the greatest memory and the most rows that one step emitted.
 fn drain(run: &mut Run) -> (usize, usize) {
@@ -20,8 +20,8 @@ fn drain(run: &mut Run) -> (usize, usize) {
 
 #[test]
 fn entries_that_close_together_stay_within_the_memory_limit() {
-    const LIMIT: usize = 40_000;
-    const KEYS: usize = 4000;
+    const LIMIT: usize = 20_000;
+    const KEYS: usize = 2200;
     for sql in [
         "SELECT k, sum(v) FROM s WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL",
         "SELECT k, count(*) FROM s WINDOW SESSION (1 SECOND) GROUP BY k EMIT FINAL",
@@ -45,8 +45,9 @@ fn entries_that_close_together_stay_within_the_memory_limit() {
         });
         assert_eq!(actual.0.len(), KEYS, "{sql}");
         assert!(actual.0 == expected.0, "{sql}");
+        // A step may use the eighth that is reserved for the sort of a save.
         assert!(
-            actual.1 <= LIMIT && actual.2 <= 10,
+            actual.1 <= LIMIT + LIMIT / 8 && actual.2 <= 10,
             "{sql}: {} {}",
             actual.1,
             actual.2
@@ -65,6 +66,8 @@ fn restart_between_two_slices_emits_each_row_once() {
     }
     assert_eq!(run.rows.len(), 1);
     run.checkpoint().unwrap();
+    // Readers must not take the rest of the window for late.
+    assert!(run.flow.output_time(&Disorder::NEW).watermark_ms <= 2);
     run.restart().unwrap();
     assert_eq!(
         run.commit(),
