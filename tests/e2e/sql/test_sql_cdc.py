@@ -102,6 +102,20 @@ def test_joins_of_debezium_topics_agree_with_duckdb(tmp_path: Path, count: int) 
     assert result.stdout.splitlines()[-1] == f"{count} tests passed", result.stdout + result.stderr
 
 
+def test_all_slices_of_an_update_have_the_headers_of_its_record(tmp_path: Path) -> None:
+    # The first slice of a join that another one follows has 128 rows.
+    (tmp_path / "headers.sql").write_text(f"""
+        CREATE TABLE t (id INT PRIMARY KEY, parent INT) WITH (KAFKA_TOPIC='t', FORMAT='JSON');
+        CREATE TABLE r AS SELECT a.id, c.parent FROM t a JOIN t b ON a.parent = b.id LEFT JOIN t c ON b.parent = c.id;
+        CREATE STREAM log (trace BYTES HEADER('trace')) WITH (KAFKA_TOPIC='R', VALUE_FORMAT='JSON');
+        CREATE TABLE traces AS SELECT FROM_BYTES(trace, 'utf8') AS trace, count(*) AS n FROM log GROUP BY FROM_BYTES(trace, 'utf8');
+        BEGIN; INSERT INTO t VALUES {values((it, 0) for it in range(1, 201))}; COMMIT;
+        BEGIN; PRODUCE 't' HEADER 'trace' 'abc' KEY '0' VALUE '{{}}'; COMMIT;
+        ASSERT ROWS traces VALUES ('abc', 200);""")
+    with offline(tmp_path) as sql:
+        sql.run("test", tmp_path / "headers.sql")
+
+
 def declare(name: str) -> str:
     return f"""CREATE TABLE children (id STRING PRIMARY KEY, parent STRING) WITH (KAFKA_TOPIC='{name}-children', VALUE_FORMAT='JSON');
                CREATE TABLE parents (id STRING PRIMARY KEY, color STRING) WITH (KAFKA_TOPIC='{name}-parents', VALUE_FORMAT='JSON');"""

@@ -130,7 +130,7 @@ fn stored_fan_out_continues_after_a_restart() {
 #[test]
 fn fan_out_to_wide_rows_stays_within_the_memory_limit() {
     const LIMIT: usize = 100_000;
-    const ITEMS: usize = 1500;
+    const ITEMS: usize = 2000;
     let select = "LEN(c.fk) AS size, count(*) AS n FROM items i JOIN orders o ON i.fk = o.k
                   JOIN customers c ON o.fk = c.k GROUP BY LEN(c.fk)";
     let mut run = Run::spilling(plan(select), LIMIT);
@@ -145,13 +145,13 @@ fn fan_out_to_wide_rows_stays_within_the_memory_limit() {
     run.commit();
     assert!(4 * LIMIT < run.flow.status().state_bytes);
     let rows = run.send("orders", &["3 o narrow 0"]);
-    assert_eq!(rows.last().unwrap(), "1 1500 @3");
+    assert_eq!(rows.last().unwrap(), "1 2000 @3");
     run.push(run.id("orders", 0), 1, &["4 o wide 0"], 2);
     while run.step().unwrap() {
         assert!(run.flow.status().memory_bytes <= LIMIT);
     }
     let result = current(&run.commit());
-    assert_eq!(Vec::from_iter(result.into_values()), ["10000 1500"]);
+    assert_eq!(Vec::from_iter(result.into_values()), ["10000 2000"]);
 }
 
 /// The rows of a table by their first column, after some changes.
