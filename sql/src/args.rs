@@ -43,9 +43,12 @@ pub(crate) struct Script {
     /// Run the statements in a file, or in standard input for `-`
     #[arg(short, long, value_name = "FILE", conflicts_with = "statements")]
     pub(crate) file: Option<PathBuf>,
-    /// Print the rows as CSV
+    /// Print the rows as CSV, with an apostrophe before text that a spreadsheet would convert
     #[arg(long, conflicts_with = "json")]
     pub(crate) csv: bool,
+    /// Print CSV, or write a .csv file, without those apostrophes
+    #[arg(long, conflicts_with_all = ["json", "flink"])]
+    pub(crate) raw_csv: bool,
     /// Write the rows to a .csv, .jsonl or .parquet file
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["csv", "json"])]
     pub(crate) output: Option<PathBuf>,

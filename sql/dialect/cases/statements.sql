@@ -28,9 +28,9 @@ CREATE STREAM no (a ARRAY<INT>>) WITH (KAFKA_TOPIC='no', FORMAT='JSON');
 --> error: line 1, column 30: the type has an extra >
 CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='a/b', FORMAT='JSON');
 --> error: line 1, column 32: KAFKA_TOPIC does not support 'a/b'; it takes a name of 1 to 249 letters, digits, '.', '_' and '-'
-CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='PROTOBUF_NOSR');
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='THRIFT');
 --> error: line 1, column 50: FORMAT does not support 'PROTOBUF_NOSR'; it takes 'JSON', 'JSON_SR', 'AVRO', 'PROTOBUF', 'DELIMITED', 'KAFKA' or 'NONE'
-CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='AVRO', VALUE_SCHEMA_ID=1);
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='AVRO', KEY='a');
 --> error: line 1, column 65: the property VALUE_SCHEMA_ID is not supported in a declaration, which takes KAFKA_TOPIC, FORMAT, KEY_FORMAT, VALUE_FORMAT, KEY_DELIMITER, VALUE_DELIMITER, PARTITIONS, REPLICAS, RETENTION_MS, CLEANUP_POLICY, WRAP_SINGLE_VALUE, TIMESTAMP, TIMESTAMP_FORMAT, WINDOW_TYPE, WINDOW_SIZE
 CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', TIMESTAMP='a');
 --> error: line 1, column 65: the TIMESTAMP column a has the type INT; it must be a BIGINT or TIMESTAMP without a TIMESTAMP_FORMAT, or a STRING with one
@@ -40,6 +40,8 @@ CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', WINDOW_TYPE='HOP
 --> error: line 1, column 15: this WINDOW_TYPE needs a WINDOW_SIZE
 CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='JSON', VALUE_DELIMITER=';');
 --> error: line 1, column 15: VALUE_DELIMITER needs the format 'DELIMITED'
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='AVRO', VALUE_AVRO_SCHEMA_FULL_NAME='a.B {}');
+CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', FORMAT='AVRO', KEY_PROTOBUF_NULLABLE_REPRESENTATION='WRAPPER');
 CREATE STREAM no (a INT) WITH (KAFKA_TOPIC='no', KAFKA_TOPIC='no');
 --> error: line 1, column 50: the property KAFKA_TOPIC appears twice
 

@@ -166,6 +166,9 @@ impl Catalog {
         if old.kind != new.kind {
             return Err(name.error(format!("{name} is a {}; drop it first", old.kind)));
         }
+        if self.exact_query(&old.name).is_some() || !self.users(old).is_empty() {
+            crate::encoding::check_field_numbers(old, new).map_err(|it| it.at(name.position))?;
+        }
         let Some(difference) = difference(old, new) else {
             return Ok(());
         };

@@ -22,6 +22,8 @@ impl Declare {
             columns: [keys, self.columns.clone(), values].concat(),
             key_format: self.properties.key_format.unwrap_or(Format::Kafka),
             value_format: self.properties.value_format.unwrap_or(Format::Json),
+            key_schema: Default::default(),
+            value_schema: Default::default(),
             wraps_single_value: true,
             window: self.properties.window,
             event_time: None,
@@ -33,6 +35,7 @@ impl Declare {
 /// Applies the properties that depend on the columns, and validates the result.
 pub(crate) fn complete(mut relation: Relation, properties: &TopicProperties) -> Result<Relation> {
     check_columns(&relation)?;
+    crate::encoding::apply(&mut relation, properties)?;
     if let Some(wraps) = properties.wraps_single_value {
         let values = relation.columns.iter().filter(|it| it.role == Role::Value);
         if values.count() != 1 {

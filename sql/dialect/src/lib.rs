@@ -8,6 +8,7 @@ mod catalog;
 mod changes;
 mod clauses;
 mod definition;
+mod encoding;
 mod error;
 mod fields;
 pub mod functions;
@@ -27,6 +28,7 @@ mod types;
 
 pub use catalog::{Catalog, Change, Definition, Query};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
+pub use encoding::{PartSchema, ProtobufNulls, SchemaProperties};
 pub use error::{Error, Position, Result};
 pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::PartSchema;
 use crate::error::Result;
 use crate::name::Name;
 use crate::types::SqlType;
@@ -52,6 +53,12 @@ pub struct Relation {
     pub key_format: Format,
     /// The encoding of the value columns.
     pub value_format: Format,
+    /// The schema of the keys, if their format has one.
+    #[serde(default, skip_serializing_if = "PartSchema::is_default")]
+    pub key_schema: PartSchema,
+    /// The schema of the values, if their format has one.
+    #[serde(default, skip_serializing_if = "PartSchema::is_default")]
+    pub value_schema: PartSchema,
     /// False if the value is its only column, without an enclosing object.
     pub wraps_single_value: bool,
     /// The suffix of the keys, if they have a window.
@@ -114,6 +121,20 @@ pub enum Format {
     Avro,
     /// `PROTOBUF`, with a schema in the registry.
     Protobuf,
+    /// `PROTOBUF_NOSR`: a message without a schema id, whose fields are the columns in their order.
+    BareProtobuf,
+}
+
+impl Format {
+    /// Whether the format keeps its schemas in the registry.
+    pub fn has_schema(self) -> bool {
+        matches!(self, Format::Avro | Format::Protobuf | Format::JsonSchema)
+    }
+
+    /// Whether it is `PROTOBUF` or `PROTOBUF_NOSR`.
+    pub fn is_protobuf(self) -> bool {
+        matches!(self, Format::Protobuf | Format::BareProtobuf)
+    }
 }
 
 /// The suffix that Kafka Streams appends to the key of a window.
@@ -158,6 +179,7 @@ impl fmt::Display for Format {
             Format::JsonSchema => "JSON_SR",
             Format::Avro => "AVRO",
             Format::Protobuf => "PROTOBUF",
+            Format::BareProtobuf => "PROTOBUF_NOSR",
         })
     }
 }

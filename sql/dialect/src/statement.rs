@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::clauses::{Emit, QueryOptions, Start, Window, Within};
+use crate::encoding::SchemaProperties;
 use crate::error::Position;
 use crate::name::Name;
 use crate::relation::{Column, Format, Kind, WindowKey};
@@ -78,10 +79,18 @@ pub struct TopicProperties {
     pub retention_ms: Option<i64>,
     /// `CLEANUP_POLICY`.
     pub cleanup_policy: Option<String>,
-    /// `KEY_FORMAT` or `FORMAT`, with `KEY_DELIMITER`.
+    /// `KEY_FORMAT` or `FORMAT`.
     pub key_format: Option<Format>,
-    /// `VALUE_FORMAT` or `FORMAT`, with `VALUE_DELIMITER`.
+    /// `VALUE_FORMAT` or `FORMAT`.
     pub value_format: Option<Format>,
+    /// `KEY_DELIMITER`.
+    pub key_delimiter: Option<char>,
+    /// `VALUE_DELIMITER`.
+    pub value_delimiter: Option<char>,
+    /// The properties of the key's schema.
+    pub key_schema: SchemaProperties,
+    /// The properties of the value's schema.
+    pub value_schema: SchemaProperties,
     /// `WRAP_SINGLE_VALUE`.
     pub wraps_single_value: Option<bool>,
     /// `WINDOW_TYPE` and `WINDOW_SIZE`.

@@ -46,6 +46,9 @@ impl Field {
             (Format::JsonSchema | Format::Protobuf, _) => {
                 return unsupported(&format!("Flink has no format for {format} with a registry"));
             }
+            (Format::BareProtobuf, _) => {
+                return unsupported("Flink needs a generated class for PROTOBUF_NOSR");
+            }
             (Format::Json, SqlType::Boolean | SqlType::Int | SqlType::BigInt | SqlType::String)
                 if is_bare =>
             {

@@ -206,6 +206,7 @@ impl<'a> Table<'a> {
         bounds: Option<&[String; 2]>,
         time: Option<String>,
     ) -> Result<(String, Vec<String>)> {
+        check_generated_schemas(self.relation)?;
         let (mut key, mut rest) = (Vec::new(), Vec::new());
         for ((column, field), value) in self.relation.columns.iter().zip(&self.fields).zip(values) {
             let field = field.clone()?;
@@ -353,6 +354,21 @@ impl<'a> Table<'a> {
             name(&relation.name)
         ))
     }
+}
+
+fn check_generated_schemas(relation: &Relation) -> Result<()> {
+    for (part, schema) in [
+        ("key", &relation.key_schema),
+        ("value", &relation.value_schema),
+    ] {
+        if !schema.stated.is_empty() {
+            return Err(untranslatable(format!(
+                "the {part}'s {}, because Flink writes with a schema of its own",
+                schema.stated
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn windowed_source() -> Error {

@@ -57,6 +57,14 @@ fn errors_name_what_has_no_equivalent() {
     let cases = [
         ("SELECT MASK(k) FROM s EMIT CHANGES", "function MASK"),
         (
+            "CREATE STREAM o WITH (VALUE_SCHEMA_ID=1) AS SELECT * FROM v",
+            "value's SCHEMA_ID=1",
+        ),
+        (
+            "CREATE STREAM o WITH (VALUE_FORMAT='PROTOBUF_NOSR') AS SELECT * FROM v",
+            "PROTOBUF_NOSR",
+        ),
+        (
             "SELECT k, TOPK(n, 2) FROM s GROUP BY k EMIT CHANGES",
             "function TOPK",
         ),

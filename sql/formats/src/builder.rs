@@ -20,12 +20,15 @@ use datafusion::arrow::datatypes::{
 use datafusion::arrow::error::ArrowError;
 use ottla_sql_dialect::SqlType;
 
-use crate::error::{Converted, Invalid};
+use crate::error::{Converted, Invalid, excerpt};
 use crate::layout::find_name;
 use crate::scalar::{Misfit, Scalar};
 
 /// The members of an object whose order is remembered, and the size of their labels.
 const REMEMBERED: usize = 256;
+
+/// The names of unknown fields that are reported for one object.
+const MAX_UNKNOWN: usize = 10;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
@@ -41,6 +44,8 @@ pub struct Builder {
     nulls: Vec<usize>,
     /// The end of each string, array or map, after a leading zero.
     offsets: Vec<i32>,
+    /// Whether the type is a guess from sampled JSON, which must not change a value.
+    is_guessed: bool,
     pub values: Values,
 }
 
@@ -69,6 +74,10 @@ pub struct Fields {
     /// The label and the field of each member of the previous object. The records of a topic
     /// nearly always have their members in the same order, which saves the search by name.
     order: Vec<(Vec<u8>, Option<usize>)>,
+    /// Whether an object has had a member with a field's exact name, and one in another case.
+    pub has_twins: bool,
+    /// The names of members that have had no field, if the fields come from a sample.
+    unknown: Option<Vec<String>>,
 }
 
 /// Evaluates `$body` with `$it` as the vector of a type with a fixed size.
@@ -110,6 +119,7 @@ impl Builder {
             len: 0,
             nulls: Vec::new(),
             offsets: vec![0],
+            is_guessed: false,
             values,
         }
     }
@@ -121,6 +131,25 @@ impl Builder {
 
     pub fn sql_type(&self) -> &SqlType {
         &self.sql_type
+    }
+
+    fn mark_sampled(&mut self, is_guessed: bool) {
+        self.is_guessed = is_guessed && self.sql_type != SqlType::String;
+        match &mut self.values {
+            Values::Array(elements) => elements.mark_sampled(is_guessed),
+            Values::Map(entries) => entries[1].mark_sampled(is_guessed),
+            Values::Struct(fields) => fields.mark_sampled(is_guessed),
+            _ => {}
+        }
+    }
+
+    fn list_unknown(&self, path: &str, out: &mut Vec<String>) {
+        match &self.values {
+            Values::Array(elements) => elements.list_unknown(path, out),
+            Values::Map(entries) => entries[1].list_unknown(path, out),
+            Values::Struct(fields) => fields.list_unknown(&format!("{path}->"), out),
+            _ => {}
+        }
     }
 
     pub fn reserve(&mut self, rows: usize) {
@@ -142,6 +171,9 @@ impl Builder {
     /// Appends a scalar, coerced to this type.
     #[inline(always)] // Each caller passes a known variant, which removes most branches.
     pub fn push(&mut self, scalar: Scalar<'_>) -> Converted {
+        if self.is_guessed {
+            self.check_guess(scalar)?;
+        }
         let pushed = match &mut self.values {
             Values::Boolean(values) => scalar.boolean().map(|it| values.push(it)),
             Values::Int(values) => scalar.integer().map(|it| values.push(it)),
@@ -166,6 +198,17 @@ impl Builder {
         pushed.map_err(|misfit| self.misfit(scalar, misfit))?;
         self.len += 1;
         Ok(())
+    }
+
+    /// Rejects the conversions that only a declared type justifies.
+    fn check_guess(&self, scalar: Scalar<'_>) -> Converted {
+        match (scalar, &self.values) {
+            (Scalar::String(_), _) => Err(self.expected(scalar)),
+            (_, Values::Double(_)) if !scalar.fits_double() => Err(Invalid::new(format!(
+                "{scalar} has more digits than DOUBLE keeps"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Completes a string, array, map or struct whose content the caller has appended to `values`.
@@ -204,6 +247,10 @@ impl Builder {
             (Misfit::Type, SqlType::Bytes) => self.expected(format_args!("{scalar}, not Base64")),
             (Misfit::Type, _) => self.expected(scalar),
             (Misfit::Range, _) => Invalid::new(format!("{scalar} is out of range for {sql_type}")),
+            (Misfit::Ambiguous, _) => Invalid::new(format!(
+                "{scalar} could be milliseconds, or a {sql_type} without separators: declare the \
+                 column as STRING, and parse it with a pattern"
+            )),
             (Misfit::Fraction, _) => Invalid::new(format!(
                 "{scalar} has more decimal places than {sql_type} allows"
             )),
@@ -343,6 +390,37 @@ impl Fields {
             names: fields.iter().map(|it| it.0.clone()).collect(),
             builders: builders.collect(),
             order: Vec::new(),
+            has_twins: false,
+            unknown: None,
+        }
+    }
+
+    /// Starts to collect unknown fields. `is_guessed` means that no schema has given the types.
+    pub fn mark_sampled(&mut self, is_guessed: bool) {
+        self.unknown = Some(Vec::new());
+        self.needed().for_each(|it| it.mark_sampled(is_guessed));
+    }
+
+    #[inline]
+    pub fn note_unknown(&mut self, name: &str) {
+        if let Some(unknown) = &mut self.unknown
+            && unknown.len() < MAX_UNKNOWN
+            && !unknown.contains(&excerpt(name))
+        {
+            unknown.push(excerpt(name));
+        }
+    }
+
+    /// Appends the paths of the unknown fields, where the query reads all the known ones.
+    pub fn list_unknown(&self, prefix: &str, out: &mut Vec<String>) {
+        let Some(unknown) = &self.unknown else { return };
+        if self.builders.iter().all(Option::is_some) {
+            out.extend(unknown.iter().map(|it| format!("{prefix}{it}")));
+        }
+        for (name, builder) in self.names.iter().zip(&self.builders) {
+            if let Some(builder) = builder {
+                builder.list_unknown(&format!("{prefix}{name}"), out);
+            }
         }
     }
 
@@ -368,6 +446,9 @@ impl Fields {
     /// The field for a member's name. `label` is the member's name as the format spells it.
     pub fn find(&mut self, position: usize, name: &str, label: &[u8]) -> Option<usize> {
         let field = find_name(self.names.iter().map(String::as_str), name);
+        if field.is_none() {
+            self.note_unknown(name);
+        }
         if position == self.order.len() && position < REMEMBERED && label.len() < REMEMBERED {
             self.order.push((label.to_vec(), field));
         } else if let Some(entry) = self.order.get_mut(position)

@@ -14,11 +14,11 @@ use ottla_sql_dialect::{Format, Kind, Relation, Role, SqlType, WindowKey};
 use crate::builder::{Builder, Fields, Values};
 use crate::error::{Converted, Error, Failure, Invalid, Result};
 use crate::event_time::EventTimeColumn;
-use crate::layout::Layout;
+use crate::layout::{Layout, ROW_KEY};
 use crate::record::{Headers, Record};
 use crate::scalar::Scalar;
 use crate::schemas::Schemas;
-use crate::{delimited, json, kafka, registry};
+use crate::{delimited, json, kafka, registry, sampling};
 
 /// Decodes the records of one relation.
 pub struct Decoder {
@@ -76,6 +76,8 @@ pub struct Undecodable {
     pub timestamp: i64,
     /// The column that failed, and why.
     pub reason: String,
+    /// Whether the record is well-formed, and only the types from a sample were too narrow for it.
+    pub is_misguessed: bool,
 }
 
 impl Decoder {
@@ -92,8 +94,8 @@ impl Decoder {
             needed.is_none_or(|it| it.contains(&index))
                 || event_time.as_ref().is_some_and(|it| it.index == index)
         };
-        let key = PartDecoder::new(Layout::new(relation, Part::Key)?, &is_needed, schemas);
-        let value = PartDecoder::new(Layout::new(relation, Part::Value)?, &is_needed, schemas);
+        let key = PartDecoder::new(relation, Part::Key, &is_needed, schemas)?;
+        let value = PartDecoder::new(relation, Part::Value, &is_needed, schemas)?;
         let mut headers = Vec::new();
         let columns = relation.columns.iter().enumerate();
         for (index, column) in columns.filter(|it| is_needed(it.0)) {
@@ -130,6 +132,18 @@ impl Decoder {
         self.decode_all(&mut records.into_iter())
     }
 
+    /// The fields that records have had so far, and that the sample of an undeclared topic has
+    /// missed. It lists those next to which the query reads all known fields.
+    pub fn unknown_fields(&self) -> Vec<String> {
+        let mut paths = Vec::new();
+        let reads_all = self.value.columns.builders.iter().all(Option::is_some);
+        if reads_all || self.key.layout.format != Format::None {
+            self.key.columns.list_unknown("", &mut paths);
+        }
+        self.value.columns.list_unknown("", &mut paths);
+        paths
+    }
+
     fn decode_all(&mut self, records: &mut dyn Iterator<Item = Record<'_>>) -> Result<Decoded> {
         let capacity = records.size_hint().0;
         self.builders().for_each(|it| it.reserve(capacity));
@@ -156,6 +170,8 @@ impl Decoder {
                         offset: record.offset,
                         timestamp: record.timestamp,
                         reason: invalid.to_string(),
+                        is_misguessed: self.value.could_guess(record.value)
+                            && (!self.key.is_read || self.key.could_guess(record.key)),
                     });
                 }
                 Err(Failure::Error(error)) => {
@@ -268,17 +284,38 @@ impl Decoder {
 }
 
 impl PartDecoder {
-    fn new(layout: Layout, is_needed: &dyn Fn(usize) -> bool, schemas: &Schemas) -> PartDecoder {
+    fn new(
+        relation: &Relation,
+        part: Part,
+        is_needed: &dyn Fn(usize) -> bool,
+        schemas: &Schemas,
+    ) -> Result<PartDecoder> {
+        let layout = Layout::new(relation, part)?;
         let mut columns = Fields::new(&layout.columns, |it| is_needed(layout.indexes[it]));
+        if layout.schema.is_sampled {
+            columns.mark_sampled(layout.format == Format::Json);
+        }
         // A malformed value is no row, even for a query that only counts rows.
         let is_validated = layout.part == Part::Value && !layout.columns.is_empty();
-        PartDecoder {
-            is_read: is_validated || columns.needed().next().is_some(),
+        let may_miss_key = layout.schema.is_sampled && layout.format == Format::None;
+        let registry = registry::Reader::new(schemas, &layout);
+        Ok(PartDecoder {
+            is_read: is_validated || may_miss_key || columns.needed().next().is_some(),
+            registry: registry.map_err(|it| layout.unsupported(relation, it))?,
             layout,
             columns,
-            registry: registry::Reader::new(schemas),
             scratch: String::new(),
-        }
+        })
+    }
+
+    /// Whether the columns are guessed, and a sample with these bytes would have had room for them.
+    #[cold]
+    fn could_guess(&self, bytes: Option<&[u8]>) -> bool {
+        self.layout.schema.is_sampled
+            && match self.layout.format {
+                Format::Json => bytes.is_none_or(|it| sampling::json_object(it).is_some()),
+                format => !format.has_schema(),
+            }
     }
 
     #[inline]
@@ -317,7 +354,7 @@ impl PartDecoder {
             SchemaId::split(bytes, header).map_err(Invalid::new)
         };
         match self.layout.format {
-            Format::None => {}
+            Format::None => columns.note_unknown(ROW_KEY),
             Format::Kafka => drop(columns.fill(0, row, |it| kafka::read(bytes, it))?),
             Format::Delimited(delimiter) => {
                 delimited::read(bytes, delimiter, columns, row, scratch)?
@@ -327,9 +364,9 @@ impl PartDecoder {
             Format::JsonSchema => json::read(&split()?.1, columns, row, is_wrapped, scratch)?,
             Format::Avro | Format::Protobuf => {
                 let (id, payload) = split()?;
-                self.registry
-                    .read((id, &payload), columns, row, is_wrapped)?;
+                self.registry.read((id, &payload), columns, row)?;
             }
+            Format::BareProtobuf => self.registry.read_bare(bytes, columns, row)?,
         }
         Ok(())
     }

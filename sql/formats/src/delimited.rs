@@ -1,6 +1,6 @@
 //! The format `DELIMITED`: one line of CSV as in RFC 4180. An empty field without quotes is null.
 
-use crate::builder::Fields;
+use crate::builder::{Builder, Fields, Values};
 use crate::error::{Converted, Invalid};
 use crate::json::{Style, write_plain};
 use crate::scalar::Scalar;
@@ -23,7 +23,7 @@ pub fn read(
         let field;
         (field, rest) = next_field(text, delimiter, scratch)?;
         if let Some(field) = field.filter(|_| found < expected) {
-            columns.fill(found, row, |it| it.push(Scalar::String(field)))?;
+            columns.fill(found, row, |it| push(field, it))?;
         }
         found += 1;
     }
@@ -32,6 +32,15 @@ pub fn read(
         false => Err(Invalid::new(format!(
             "expected {expected} fields, found {found}"
         ))),
+    }
+}
+
+fn push(field: &str, builder: &mut Builder) -> Converted {
+    let is_number = || !field.starts_with('0') && field.parse::<u32>().is_ok();
+    match builder.values {
+        // This format writes a time as its milliseconds, so these digits are not ambiguous.
+        Values::Time(_) if is_number() => builder.push(Scalar::Number(field)),
+        _ => builder.push(Scalar::String(field)),
     }
 }
 

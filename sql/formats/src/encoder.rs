@@ -5,7 +5,7 @@ use std::ops::Range;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use ottla_client::Outgoing;
-use ottla_schema_client::{Definition, Part};
+use ottla_schema_client::Part;
 use ottla_sql_dialect::{Format, Kind, Relation, SqlType, WindowKey};
 
 use crate::error::{Converted, Error, Invalid, Result};
@@ -39,8 +39,7 @@ pub struct Encoder {
 /// Encodes the keys or the values.
 struct PartEncoder {
     layout: Layout,
-    /// The schema to register, if the format has one.
-    definition: Option<Definition>,
+    needs_writer: bool,
     writer: Option<registry::Writer>,
 }
 
@@ -92,7 +91,7 @@ impl Encoder {
             schema: relation.schema(),
             schemas: schemas.clone(),
             requires_key: relation.kind == Kind::Table && !key.layout.columns.is_empty(),
-            may_truncate_key: key.layout.format != Format::Protobuf
+            may_truncate_key: !key.layout.format.is_protobuf()
                 && contains(&key.layout.sql_type(), &is_time),
             key,
             value: PartEncoder::new(relation, Part::Value)?,
@@ -106,9 +105,8 @@ impl Encoder {
     /// meanwhile. [`Encoder::encode`] does this on its first call.
     pub fn register(&mut self) -> Result<()> {
         for part in [&mut self.key, &mut self.value] {
-            if let (Some(definition), None) = (&part.definition, &part.writer) {
-                let writer = registry::writer(&self.schemas, &self.topic, &part.layout, definition);
-                part.writer = Some(writer?);
+            if part.needs_writer && part.writer.is_none() {
+                part.writer = Some(registry::writer(&self.schemas, &part.layout)?);
             }
         }
         Ok(())
@@ -233,17 +231,16 @@ impl Encoder {
 impl PartEncoder {
     fn new(relation: &Relation, part: Part) -> Result<PartEncoder> {
         let layout = Layout::new(relation, part)?;
-        let definition = match part == Part::Key && layout.columns.is_empty() {
-            true => None,
-            false => {
-                registry::definition(&layout).map_err(|it| layout.unsupported(relation, it))?
-            }
+        let is_absent = part == Part::Key && layout.columns.is_empty();
+        // A stated schema may have columns for which none can be generated.
+        let needs_writer = layout.schema.stated.id.is_some() || {
+            let definition = registry::definition(&layout, &[]);
+            !is_absent && (definition.map_err(|it| layout.unsupported(relation, it))?).is_some()
         };
-        let writer = None;
         Ok(PartEncoder {
             layout,
-            definition,
-            writer,
+            needs_writer,
+            writer: None,
         })
     }
 

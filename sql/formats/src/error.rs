@@ -9,29 +9,43 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     message: String,
-    is_retriable: bool,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Statement,
+    Outage,
+    Other,
 }
 
 impl Error {
+    fn with_cause(cause: Cause, message: impl fmt::Display) -> Error {
+        let message = message.to_string();
+        Error { message, cause }
+    }
+
     pub(crate) fn new(message: impl fmt::Display) -> Error {
-        Error {
-            message: message.to_string(),
-            is_retriable: false,
-        }
+        Error::with_cause(Cause::Other, message)
     }
 
-    /// Whether the Schema Registry is unavailable, so that the same call may succeed later.
+    pub(crate) fn invalid(message: impl fmt::Display) -> Error {
+        Error::with_cause(Cause::Statement, message)
+    }
+
+    pub(crate) fn outage(message: impl fmt::Display) -> Error {
+        Error::with_cause(Cause::Outage, message)
+    }
+
+    /// Whether the Schema Registry is unavailable or denies access, so that the same call may
+    /// succeed later.
     pub fn is_retriable(&self) -> bool {
-        self.is_retriable
+        self.cause == Cause::Outage
     }
-}
 
-impl From<ottla_schema_client::Error> for Error {
-    fn from(error: ottla_schema_client::Error) -> Error {
-        Error {
-            is_retriable: error.is_retriable(),
-            message: error.message,
-        }
+    /// Whether the statement contradicts its schemas.
+    pub fn is_invalid(&self) -> bool {
+        self.cause == Cause::Statement
     }
 }
 

@@ -1,201 +1,286 @@
-//! Finds the columns that a statement does not declare.
+//! Finds the columns of an undeclared topic from its records.
 
 use ottla_schema_client::{Part, SchemaId};
 use ottla_sql_dialect::{
-    Column, Format, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME, Relation, Role, SqlType, TOMBSTONE,
+    Column, Format, Kind, PartSchema, ROW_OFFSET, ROW_PARTITION, ROW_TIME, Relation, Role, SqlType,
+    TOMBSTONE,
 };
 
 use crate::error::Result;
+use crate::layout::ROW_KEY;
 use crate::record::Record;
-use crate::registry::{Shape, format_of, shape_of};
-use crate::sampling;
+use crate::registry::{Shape, format_of, outermost, shape_of, unread_fields};
+use crate::sampling::Guesses;
 use crate::schemas::{Schemas, Shared};
 
-/// The column of a key that has no field names.
-const ROW_KEY: &str = "ROWKEY";
 /// The column of a value that has no field names.
 const ROW_VALUE: &str = "ROWVAL";
 /// The distinct schemas that are requested for one topic's samples.
-const MAX_SAMPLED_SCHEMAS: usize = 16;
+const MAX_SAMPLED_SCHEMAS: usize = 32;
+/// The payloads that are kept for one schema, to find its Protobuf messages.
+const MAX_PAYLOADS: usize = 32;
 
-/// The columns of a key or a value, according to the Schema Registry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Registered {
-    /// The schema's format.
+/// Collects what some records of a topic reveal about its columns. It keeps few of their bytes.
+#[derive(Default)]
+pub struct Sampler {
+    records: usize,
+    key: PartSampler,
+    value: PartSampler,
+}
+
+#[derive(Default)]
+struct PartSampler {
+    guesses: Guesses,
+    /// The number of samples in the wire format.
+    framed: usize,
+    uses: Vec<Use>,
+}
+
+/// The samples that name one schema.
+struct Use {
+    id: SchemaId,
+    count: usize,
+    /// They start in different ways.
+    payloads: Vec<Vec<u8>>,
+}
+
+/// A schema and a Protobuf message, with which a sample can be decoded.
+pub(crate) type Named = (SchemaId, Shared, Option<String>);
+
+/// The columns of a key or a value.
+pub(crate) struct Inferred {
     pub format: Format,
-    /// The columns. A key is one column `ROWKEY`, except in Protobuf. A value that is not a record
-    /// is one column `ROWVAL`.
     pub columns: Vec<Column>,
-    /// The value for `Relation::wraps_single_value`.
-    pub wraps_single_value: bool,
+    pub is_wrapped: bool,
+    /// The id of the schema that has the columns.
+    pub origin: Option<i32>,
 }
 
-/// The columns of the latest version of the subject `TOPIC-key` or `TOPIC-value`, or `None` if that
-/// subject does not exist. It blocks.
-pub fn registered_columns(
-    schemas: &Schemas,
-    topic: &str,
-    part: Part,
-) -> Result<Option<Registered>> {
-    let columns = |id: i32| columns_of(schemas, &schemas.by_id(id.into())?, None, part);
-    schemas
-        .latest(&part.subject(topic))?
-        .map(columns)
-        .transpose()
-}
-
-/// A stream for an undeclared topic, from some of its records: the columns of the schemas that they
-/// name, else the fields of their JSON, else one column of strings or bytes. It blocks if the
-/// records name a schema, or if there are none.
-pub fn infer_relation(schemas: &Schemas, topic: &str, samples: &[Record<'_>]) -> Result<Relation> {
-    let mut value = infer(schemas, topic, samples, Part::Value)?;
-    let mut key = infer(schemas, topic, samples, Part::Key)?;
-    if !samples.is_empty() && samples.iter().all(|it| it.key.is_none()) {
-        (key.format, key.columns) = (Format::None, Vec::new());
+impl Sampler {
+    /// Adds a record.
+    pub fn add(&mut self, record: &Record<'_>) {
+        self.records += 1;
+        if let Some(key) = record.key {
+            self.key.add(key, record.headers.last(Part::Key.header()));
+        }
+        if let Some(value) = record.value {
+            (self.value).add(value, record.headers.last(Part::Value.header()));
+        }
     }
-    let pseudo = [ROW_TIME, ROW_PARTITION, ROW_OFFSET, TOMBSTONE];
-    value.columns.retain(|it| !pseudo.contains(&&*it.name));
-    let is_taken = |name: &str| value.columns.iter().any(|it| it.name == name);
-    key.columns
-        .retain(|it| !pseudo.contains(&&*it.name) && !is_taken(&it.name));
-    Ok(Relation {
-        name: topic.to_owned(),
-        kind: Kind::Stream,
-        topic: topic.to_owned(),
-        columns: [key.columns, value.columns].concat(),
-        key_format: key.format,
-        value_format: value.format,
-        wraps_single_value: value.wraps_single_value,
-        window: None,
-        event_time: None,
-    })
-}
 
-/// A key or a value, with the header that may name its schema.
-type Sample<'a> = (&'a [u8], Option<&'a [u8]>);
-
-fn infer(schemas: &Schemas, topic: &str, records: &[Record<'_>], part: Part) -> Result<Registered> {
-    let samples = records.iter().filter_map(|record| {
-        let bytes = if part == Part::Key {
-            record.key
-        } else {
-            record.value
+    /// A stream for the topic: the columns of the schemas that the records name, else the fields of
+    /// their JSON, else one column of strings or bytes. It blocks if the records name a schema, or
+    /// if there are none.
+    pub fn relation(mut self, schemas: &Schemas, topic: &str) -> Result<Relation> {
+        let mut value = self.value.infer(schemas, topic, Part::Value)?;
+        let mut key = match (self.records, self.key.guesses.count) {
+            (1.., 0) => wrapped(Format::None, Vec::new(), Part::Key),
+            _ => self.key.infer(schemas, topic, Part::Key)?,
         };
-        Some((bytes?, record.headers.last(part.header())))
-    });
-    let samples: Vec<Sample<'_>> = samples.collect();
-    let registered = match schemas.is_configured() {
-        true if samples.is_empty() && (part == Part::Value || records.is_empty()) => {
-            registered_columns(schemas, topic, part)?
-        }
-        true => named_columns(schemas, topic, &samples, part)?,
-        false => None,
-    };
-    if let Some(registered) = registered {
-        return Ok(registered);
-    }
-    let samples: Vec<_> = samples.iter().map(|it| it.0).collect();
-    Ok(match (sampling::json_fields(&samples), part) {
-        (Some(fields), Part::Value) => wrapped(Format::Json, fields, part),
-        (Some(fields), Part::Key) => anonymous(Format::Json, SqlType::Struct(fields), part),
-        (None, _) => anonymous(Format::Kafka, sampling::primitive_type(&samples), part),
-    })
-}
-
-/// The columns of all schemas that the samples name, if most of them name one. The subject's
-/// latest version decides their order and types, because the samples may be older.
-fn named_columns(
-    schemas: &Schemas,
-    topic: &str,
-    samples: &[Sample<'_>],
-    part: Part,
-) -> Result<Option<Registered>> {
-    // Small integers start like the wire format, with the id 0 that no registry assigns.
-    let framed = samples
-        .iter()
-        .filter_map(|it| SchemaId::split(it.0, it.1).ok());
-    let framed: Vec<_> = framed.filter(|it| it.0 != SchemaId::Id(0)).collect();
-    if framed.len() * 2 < samples.len() {
-        return Ok(None);
-    }
-    let (mut ids, mut found) = (Vec::new(), Vec::<(SchemaId, Shared, Option<String>)>::new());
-    for (id, payload) in framed.iter().rev() {
-        if !ids.contains(id) && ids.len() < MAX_SAMPLED_SCHEMAS {
-            ids.push(*id);
-        }
-        let schema = match ids.contains(id).then(|| schemas.by_id(*id)) {
-            Some(Ok(schema)) => schema,
-            Some(Err(error)) if !error.concerns_record() => return Err(error.into()),
-            _ => continue,
+        let pseudo = [ROW_TIME, ROW_PARTITION, ROW_OFFSET, TOMBSTONE];
+        value.columns.retain(|it| !pseudo.contains(&&*it.name));
+        let is_taken = |name: &str| value.columns.iter().any(|it| it.name == name);
+        key.columns
+            .retain(|it| !pseudo.contains(&&*it.name) && !is_taken(&it.name));
+        let sampled = |origin| PartSchema {
+            origin,
+            is_sampled: true,
+            ..PartSchema::default()
         };
-        let message = schema.split_message(payload).ok().map(|it| it.0);
-        let is_new = found.iter().all(|it| (it.0, &it.2) != (*id, &message));
-        if is_new && schema.decode(payload, None).is_ok() {
-            found.push((*id, schema, message));
+        Ok(Relation {
+            name: topic.to_owned(),
+            kind: Kind::Stream,
+            topic: topic.to_owned(),
+            columns: [key.columns, value.columns].concat(),
+            key_format: key.format,
+            value_format: value.format,
+            key_schema: sampled(key.origin),
+            value_schema: sampled(value.origin),
+            wraps_single_value: value.is_wrapped,
+            window: None,
+            event_time: None,
+        })
+    }
+
+    /// The schemas and messages of the samples, the highest id first.
+    pub(crate) fn named(&self, schemas: &Schemas, part: Part) -> Result<Vec<Named>> {
+        match part {
+            Part::Key => self.key.named(schemas),
+            Part::Value => self.value.named(schemas),
         }
     }
-    let Some((_, newest, message)) = found.first().cloned() else {
-        return Ok(None);
-    };
-    let latest = schemas.latest(&part.subject(topic))?;
-    let latest = latest.map(|id| schemas.by_id(id.into())).transpose()?;
-    let has_message =
-        |it: &Shared| message.is_none() || it.descriptor(message.as_deref()).is_some();
-    let latest = latest.filter(|it| it.format() == newest.format() && has_message(it));
-    let mut all = columns_of(schemas, &latest.unwrap_or(newest), message.as_deref(), part)?;
-    for (_, schema, message) in found {
-        let mut more = columns_of(schemas, &schema, message.as_deref(), part)?;
-        if all.wraps_single_value && more.wraps_single_value {
-            more.columns
-                .retain(|new| all.columns.iter().all(|it| it.name != new.name));
-            all.columns.append(&mut more.columns);
-        }
-    }
-    Ok(Some(all))
 }
 
-fn columns_of(
-    schemas: &Schemas,
-    schema: &Shared,
-    message: Option<&str>,
-    part: Part,
-) -> Result<Registered> {
-    let (format, shape) = (format_of(schema), shape_of(schemas, schema, message)?);
-    let is_wrapped = part == Part::Value || format == Format::Protobuf;
-    Ok(match (&shape, shape.sql_type()) {
+impl PartSampler {
+    fn add(&mut self, bytes: &[u8], header: Option<&[u8]>) {
+        self.guesses.add(bytes);
+        // Small integers start like the wire format, with the id 0 that no registry assigns.
+        if SchemaId::of(bytes, header).is_some_and(|it| it != SchemaId::Id(0))
+            && let Ok((id, payload)) = SchemaId::split(bytes, header)
+        {
+            self.add_framed(id, &payload);
+        }
+    }
+
+    fn add_framed(&mut self, id: SchemaId, payload: &[u8]) {
+        self.framed += 1;
+        if let Some(known) = self.uses.iter_mut().find(|it| it.id == id) {
+            known.count += 1;
+            // In Protobuf, the first byte is twice the number of the message's indexes.
+            let indexes = payload.first().map_or(0, |it| usize::from(it / 2) + 1);
+            let start = &payload[..indexes.min(payload.len())];
+            let is_new = known.payloads.iter().all(|it| !it.starts_with(start));
+            if is_new && known.payloads.len() < MAX_PAYLOADS {
+                known.payloads.push(payload.to_vec());
+            }
+            return;
+        }
+        // The rarest id is the most likely one to come from a malformed record.
+        if self.uses.len() == MAX_SAMPLED_SCHEMAS {
+            self.uses.sort_by_key(|it| std::cmp::Reverse(it.count));
+            self.uses.pop();
+        }
+        self.uses.push(Use {
+            id,
+            count: 1,
+            payloads: vec![payload.to_vec()],
+        });
+    }
+
+    fn named(&self, schemas: &Schemas) -> Result<Vec<Named>> {
+        let mut found = Vec::<Named>::new();
+        for Use { id, payloads, .. } in &self.uses {
+            let Ok(schema) = schemas.find(*id)? else {
+                continue;
+            };
+            for payload in payloads {
+                let message = schema.split_message(payload).ok().map(|it| it.0);
+                let is_new = found.iter().all(|it| (it.0, &it.2) != (*id, &message));
+                if is_new && schema.decode(payload, None).is_ok() {
+                    found.push((*id, schema.clone(), message));
+                }
+            }
+        }
+        found.sort_by_key(|it| number(it.0));
+        found.reverse();
+        Ok(found)
+    }
+
+    fn infer(&mut self, schemas: &Schemas, topic: &str, part: Part) -> Result<Inferred> {
+        if schemas.is_configured()
+            && self.guesses.count <= self.framed * 2
+            && let Some(registered) = self.registered(schemas, topic, part)?
+        {
+            return Ok(registered);
+        }
+        Ok(match (self.guesses.json_fields(), part) {
+            (Some(fields), Part::Value) => wrapped(Format::Json, fields, part),
+            (Some(fields), Part::Key) => anonymous(Format::Json, SqlType::Struct(fields), part),
+            (None, _) => anonymous(Format::Kafka, self.guesses.primitive_type(), part),
+        })
+    }
+
+    /// The columns of all schemas that the samples name. The subject's latest version decides their
+    /// order, names and types, because the samples may be older.
+    fn registered(&self, schemas: &Schemas, topic: &str, part: Part) -> Result<Option<Inferred>> {
+        let found = self.named(schemas)?;
+        if found.is_empty() && 0 < self.guesses.count {
+            return Ok(None);
+        }
+        let latest = schemas.latest(&part.subject(topic))?;
+        let latest = latest.map(|id| schemas.by_id(id).map(|it| (Some(id), it)));
+        let (id, schema, message) = match (latest.transpose()?, found.first()) {
+            (None, None) => return Ok(None),
+            (Some((id, latest)), None) => {
+                let message = outermost(&latest);
+                (id, latest, message.map(|it| it.full_name().to_owned()))
+            }
+            (Some((id, latest)), Some((_, newest, message)))
+                if latest.format() == newest.format()
+                    && (message.is_none() || latest.descriptor(message.as_deref()).is_some()) =>
+            {
+                (id, latest, message.clone())
+            }
+            (_, Some((id, newest, message))) => (number(*id), newest.clone(), message.clone()),
+        };
+        let shape = shape_of(schemas, &schema, message.as_deref())?;
+        let mut all = columns_of(format_of(&schema), &shape, part, true);
+        all.origin = id;
+        if all.is_wrapped {
+            for (_, writer, message) in &found {
+                let versions = std::iter::once(&schema).chain(found.iter().map(|it| &it.1));
+                let versions = versions.map(|it| shape_of(schemas, it, message.as_deref()));
+                let versions = versions.collect::<Result<Vec<_>>>()?;
+                all.extend(
+                    &shape_of(schemas, writer, message.as_deref())?,
+                    &versions,
+                    part,
+                );
+            }
+        }
+        Ok(Some(all))
+    }
+}
+
+impl Inferred {
+    /// Adds a writer's fields that are not columns yet, under any of their names.
+    fn extend(&mut self, writer: &Shape, versions: &[Shape], part: Part) {
+        let columns = self.columns.iter();
+        let columns: Vec<_> = columns
+            .map(|it| (it.name.clone(), it.sql_type.clone()))
+            .collect();
+        let unread = unread_fields(&columns, writer, versions);
+        let mut more = columns_of(self.format, writer, part, true).columns;
+        more.retain(|new| unread.contains(&new.name) && columns.iter().all(|it| it.0 != new.name));
+        self.columns.append(&mut more);
+    }
+}
+
+fn number(id: SchemaId) -> Option<i32> {
+    match id {
+        SchemaId::Id(number) => Some(number),
+        SchemaId::Guid(_) => None,
+    }
+}
+
+/// The fields of a record. A key, a value that is not a record, or one that must not be wrapped,
+/// is one column `ROWKEY` or `ROWVAL`, except in Protobuf.
+pub(crate) fn columns_of(format: Format, shape: &Shape, part: Part, may_wrap: bool) -> Inferred {
+    let is_wrapped = format == Format::Protobuf || (part == Part::Value && may_wrap);
+    match (shape, shape.sql_type()) {
         (Shape::Record(_), SqlType::Struct(fields)) if is_wrapped => wrapped(format, fields, part),
         (_, sql_type) => anonymous(format, sql_type, part),
-    })
+    }
 }
 
-fn wrapped(format: Format, fields: Vec<(String, SqlType)>, part: Part) -> Registered {
-    let role = || {
-        if part == Part::Key {
-            Role::Key
-        } else {
-            Role::Value
-        }
-    };
+fn wrapped(format: Format, fields: Vec<(String, SqlType)>, part: Part) -> Inferred {
     let columns = fields.into_iter().map(|(name, sql_type)| Column {
         name,
         sql_type,
-        role: role(),
+        role: role(part),
     });
-    Registered {
+    Inferred {
         format,
         columns: columns.collect(),
-        wraps_single_value: true,
+        is_wrapped: true,
+        origin: None,
     }
 }
 
-fn anonymous(format: Format, sql_type: SqlType, part: Part) -> Registered {
-    let name = if part == Part::Key {
-        ROW_KEY
-    } else {
-        ROW_VALUE
+fn anonymous(format: Format, sql_type: SqlType, part: Part) -> Inferred {
+    let name = match part {
+        Part::Key => ROW_KEY,
+        Part::Value => ROW_VALUE,
     };
-    Registered {
-        wraps_single_value: false,
+    Inferred {
+        is_wrapped: false,
         ..wrapped(format, vec![(name.to_owned(), sql_type)], part)
+    }
+}
+
+pub(crate) fn role(part: Part) -> Role {
+    match part {
+        Part::Key => Role::Key,
+        Part::Value => Role::Value,
     }
 }

@@ -1,15 +1,20 @@
 //! The columns in the key or the value of a relation, and whether its format can represent them.
 
 use ottla_schema_client::Part;
-use ottla_sql_dialect::{Format, Relation, Role, SqlType};
+use ottla_sql_dialect::{Format, PartSchema, Relation, Role, SqlType};
 
 use crate::error::{Error, Result};
+
+/// The column of a key that has no field names.
+pub const ROW_KEY: &str = "ROWKEY";
 
 /// How the key or the value of a record maps to columns.
 #[derive(Clone, Debug)]
 pub struct Layout {
     pub part: Part,
     pub format: Format,
+    pub subject: String,
+    pub schema: PartSchema,
     /// The index of each column in the relation.
     pub indexes: Vec<usize>,
     pub columns: Vec<(String, SqlType)>,
@@ -27,6 +32,10 @@ impl Layout {
                 relation.wraps_single_value,
             ),
         };
+        let schema = match part {
+            Part::Key => &relation.key_schema,
+            Part::Value => &relation.value_schema,
+        };
         let own = relation.columns.iter().enumerate();
         let own = own.filter(|(_, column)| column.role == role);
         let own = own.map(|(index, it)| (index, (it.name.clone(), it.sql_type.clone())));
@@ -34,7 +43,9 @@ impl Layout {
         let layout = Layout {
             part,
             format,
-            is_wrapped: wraps_single || columns.len() != 1 || format == Format::Protobuf,
+            subject: part.subject(&relation.topic),
+            schema: schema.clone(),
+            is_wrapped: wraps_single || columns.len() != 1 || format.is_protobuf(),
             indexes,
             columns,
         };
@@ -46,10 +57,13 @@ impl Layout {
 
     /// "key" or "value".
     pub fn noun(&self) -> &'static str {
-        match self.part {
-            Part::Key => "key",
-            Part::Value => "value",
-        }
+        noun(self.part)
+    }
+
+    /// The Protobuf message that the statement has named or inferred.
+    pub fn message(&self) -> Option<&str> {
+        let stated = self.schema.stated.full_name.as_deref();
+        stated.or(self.schema.message.as_deref())
     }
 
     /// The type of the whole key or value.
@@ -96,6 +110,14 @@ impl Layout {
     }
 }
 
+/// "key" or "value".
+pub fn noun(part: Part) -> &'static str {
+    match part {
+        Part::Key => "key",
+        Part::Value => "value",
+    }
+}
+
 pub fn is_nested(sql_type: &SqlType) -> bool {
     matches!(
         sql_type,
@@ -124,6 +146,18 @@ pub fn find_name<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str) -
             false => names.position(|it| upper(it).eq(upper(name))),
         }
     })
+}
+
+/// Like [`find_name`], for one of `columns`. A name that another column has exactly is not found.
+pub fn find_column<'a>(
+    mut names: impl Iterator<Item = &'a str> + Clone,
+    columns: &[(String, SqlType)],
+    column: &str,
+) -> Option<usize> {
+    let position = find_name(names.clone(), column)?;
+    let name = names.nth(position)?;
+    let is_taken = name != column && columns.iter().any(|it| it.0 == name);
+    (!is_taken).then_some(position)
 }
 
 fn upper(name: &str) -> impl Iterator<Item = char> {

@@ -2,12 +2,13 @@
 //!
 //! A [`Decoder`] turns records into rows in the layout of `Relation::schema()`, and an [`Encoder`]
 //! does the reverse. Both report a bad record or row with its reason, and continue with the next.
-//! [`infer_relation`] and [`registered_columns`] find the columns that a statement does not
+//! [`Sampler`] and [`declared_relation`] find the columns that a statement does not
 //! declare, and [`display`] prints values.
 //!
 //! The only I/O is that of [`Schemas`]. Its requests block the thread, and are cached.
 
 mod builder;
+mod declare;
 mod decoder;
 mod delimited;
 pub mod display;
@@ -27,10 +28,11 @@ mod schemas;
 mod tests;
 mod view;
 
+pub use declare::{declared_relation, needs_samples};
 pub use decoder::{Decoded, Decoder, Undecodable};
 pub use encoder::{Encoded, Encoder, Unencodable};
 pub use error::{Error, Result};
-pub use infer::{Registered, infer_relation, registered_columns};
+pub use infer::Sampler;
 pub use ottla_schema_client::Part;
 pub use record::{Headers, Record};
 pub use schemas::Schemas;

@@ -1,103 +1,165 @@
-//! Guesses the types of keys and values that have no schema.
+//! Guesses the types of keys and values that have no schema. A guess holds every sampled value
+//! without changing it.
 
-use ottla_schema_client::Value;
+use std::collections::HashMap;
+
 use ottla_sql_dialect::SqlType;
+
+use crate::error::Converted;
+use crate::json::Scanner;
+use crate::scalar::{Digits, Scalar};
 
 /// An object with more distinct names is a map. At the top, further names are left out.
 const MAX_FIELDS: usize = 100;
 const MAX_COLUMNS: usize = 1000;
 /// Deeper values are JSON text.
 const MAX_DEPTH: usize = 16;
+const MAX_DECIMAL_DIGITS: i64 = 38;
 
-/// The narrowest type of the values so far.
-#[derive(Clone, Debug, PartialEq)]
+/// The keys or the values so far.
+#[derive(Default)]
+pub struct Guesses {
+    pub count: usize,
+    /// The number of JSON objects, and their type.
+    objects: usize,
+    json: Guess,
+    has_binary: bool,
+    /// The least and the greatest size.
+    sizes: Option<(usize, usize)>,
+    scratch: String,
+}
+
+/// The narrowest type of some JSON values.
+#[derive(Default)]
 enum Guess {
+    #[default]
     Null,
     Boolean,
-    Integer,
-    LargeInteger,
-    Double,
+    Number(Numbers),
     Array(Box<Guess>),
-    Object(Vec<(String, Guess)>),
+    Object(Members),
     /// Strings, or values of different types, which a string has as JSON.
     Text,
 }
 
-/// The fields of the samples in order of appearance, if at least half of them are JSON objects.
-pub fn json_fields(samples: &[&[u8]]) -> Option<Vec<(String, SqlType)>> {
-    let (mut guess, mut objects) = (Guess::Null, 0);
-    for sample in samples {
-        if let Ok(object @ Value::Object(_)) = Value::from_json(sample) {
-            guess.widen(&object, 0);
-            objects += 1;
+#[derive(Clone, Copy, Default)]
+struct Numbers {
+    /// Whether a number has a decimal point or an exponent.
+    has_fraction: bool,
+    exceeds_bigint: bool,
+    exceeds_double: bool,
+    /// The most digits before and after the decimal point.
+    whole: i64,
+    scale: i64,
+}
+
+/// In order of appearance.
+#[derive(Default)]
+struct Members {
+    fields: Vec<(String, Guess)>,
+    positions: HashMap<String, usize>,
+}
+
+impl Guesses {
+    pub fn add(&mut self, sample: &[u8]) {
+        self.count += 1;
+        let (least, greatest) = self.sizes.unwrap_or((usize::MAX, 0));
+        self.sizes = Some((least.min(sample.len()), greatest.max(sample.len())));
+        self.has_binary = self.has_binary || !is_text(sample);
+        if let Some(mut object) = json_object(sample) {
+            self.objects += 1;
+            let widened = self.json.widen(&mut object, &mut self.scratch, 0);
+            widened.expect("the object is valid");
         }
     }
-    match guess {
-        Guess::Object(fields) if samples.len() <= objects * 2 && !fields.is_empty() => {
-            Some(typed(fields))
+
+    /// The fields in order of appearance, if at least half of the samples are JSON objects.
+    pub fn json_fields(&mut self) -> Option<Vec<(String, SqlType)>> {
+        match std::mem::take(&mut self.json) {
+            Guess::Object(it) if self.count <= self.objects * 2 && !it.fields.is_empty() => {
+                Some(it.typed())
+            }
+            _ => None,
         }
-        _ => None,
+    }
+
+    /// The type in the format `KAFKA` that all samples have.
+    pub fn primitive_type(&self) -> SqlType {
+        match (self.has_binary, self.sizes) {
+            (false, _) => SqlType::String,
+            (true, Some((4, 4))) => SqlType::Int,
+            (true, Some((8, 8))) => SqlType::BigInt,
+            (true, _) => SqlType::Bytes,
+        }
     }
 }
 
-/// The type in the format `KAFKA` that all samples have.
-pub fn primitive_type(samples: &[&[u8]]) -> SqlType {
+fn is_text(bytes: &[u8]) -> bool {
     let is_printable = |it: char| !it.is_control() || it.is_ascii_whitespace() || it == '\x1b';
-    let is_text = |it: &&[u8]| str::from_utf8(it).is_ok_and(|it| it.chars().all(is_printable));
-    let have_size = |size| samples.iter().all(|it| it.len() == size);
-    match samples.iter().all(is_text) {
-        true => SqlType::String,
-        false if have_size(4) => SqlType::Int,
-        false if have_size(8) => SqlType::BigInt,
-        false => SqlType::Bytes,
-    }
+    str::from_utf8(bytes).is_ok_and(|it| it.chars().all(is_printable))
+}
+
+/// A scanner at the start of the object, if the bytes are one.
+pub fn json_object(bytes: &[u8]) -> Option<Scanner<'_>> {
+    let text = str::from_utf8(bytes).ok()?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let mut input = Scanner::new(text);
+    let is_object = input.peek() == Some(b'{') && input.skip().is_ok() && input.peek().is_none();
+    is_object.then(|| Scanner::new(text))
 }
 
 impl Guess {
-    fn widen(&mut self, value: &Value, depth: usize) {
-        let own = match value {
-            Value::Null => return,
+    /// Consumes one value.
+    fn widen(&mut self, input: &mut Scanner<'_>, scratch: &mut String, depth: usize) -> Converted {
+        let own = match input.peek() {
+            Some(b'n') => Guess::Null,
             _ if depth == MAX_DEPTH => Guess::Text,
-            Value::Bool(_) => Guess::Boolean,
-            Value::Int(it) if i64::try_from(*it).is_ok() => Guess::Integer,
-            Value::Int(it) if it.unsigned_abs() < 10_u128.pow(38) => Guess::LargeInteger,
-            Value::Int(_) | Value::Float(_) | Value::Number(_) => Guess::Double,
-            Value::Array(_) => Guess::Array(Guess::Null.into()),
-            Value::Object(_) => Guess::Object(Vec::new()),
-            _ => Guess::Text,
+            Some(b'"') => Guess::Text,
+            Some(b't' | b'f') => Guess::Boolean,
+            Some(b'[') => Guess::Array(Box::default()),
+            Some(b'{') => Guess::Object(Members::default()),
+            _ => {
+                self.merge(Guess::Number(Numbers::of(input.number()?)));
+                return Ok(());
+            }
         };
         self.merge(own);
-        match (self, value) {
-            (Guess::Array(element), Value::Array(items)) => {
-                items.iter().for_each(|it| element.widen(it, depth + 1));
-            }
-            (Guess::Object(fields), Value::Object(members)) => {
-                for (name, value) in members {
-                    if let Some(field) = field(fields, name) {
-                        field.widen(value, depth + 1);
-                    }
+        match (self, input.peek()) {
+            (Guess::Array(element), Some(b'[')) => {
+                let mut has_more = input.open(b']');
+                while has_more {
+                    element.widen(input, scratch, depth + 1)?;
+                    has_more = input.next(b']')?;
                 }
             }
-            _ => {}
+            (Guess::Object(members), Some(b'{')) => {
+                let mut has_more = input.open(b'}');
+                while has_more {
+                    match members.field(input.name()?.text(scratch), depth == 0) {
+                        Some(field) => field.widen(input, scratch, depth + 1)?,
+                        None => input.skip()?,
+                    }
+                    has_more = input.next(b'}')?;
+                }
+            }
+            _ => input.skip()?,
         }
+        Ok(())
     }
 
     fn merge(&mut self, other: Guess) {
-        use Guess::{Double, Integer, LargeInteger};
         match (&mut *self, other) {
-            (_, Guess::Null) | (Double | LargeInteger, Integer) | (Double, LargeInteger) => {}
-            (Guess::Null, other)
-            | (Integer, other @ (LargeInteger | Double))
-            | (LargeInteger, other @ Double) => *self = other,
+            (_, Guess::Null) | (Guess::Boolean, Guess::Boolean) => {}
+            (Guess::Null, other) => *self = other,
+            (Guess::Number(numbers), Guess::Number(other)) => numbers.merge(other),
             (Guess::Array(element), Guess::Array(other)) => element.merge(*other),
-            (Guess::Object(fields), Guess::Object(others)) => {
-                for (name, other) in others {
-                    if let Some(field) = field(fields, &name) {
+            (Guess::Object(members), Guess::Object(others)) => {
+                for (name, other) in others.fields {
+                    if let Some(field) = members.field(&name, false) {
                         field.merge(other);
                     }
                 }
             }
-            (own, other) if *own == other => {}
             _ => *self = Guess::Text,
         }
     }
@@ -105,34 +167,84 @@ impl Guess {
     fn sql_type(self) -> SqlType {
         match self {
             Guess::Boolean => SqlType::Boolean,
-            Guess::Integer => SqlType::BigInt,
-            Guess::LargeInteger => SqlType::Decimal(38, 0),
-            Guess::Double => SqlType::Double,
+            Guess::Number(numbers) => numbers.sql_type(),
             Guess::Array(element) => SqlType::Array(element.sql_type().into()),
-            Guess::Object(fields) if MAX_FIELDS < fields.len() => {
+            Guess::Object(members) if MAX_FIELDS < members.fields.len() => {
                 let mut value = Guess::Null;
-                fields.into_iter().for_each(|it| value.merge(it.1));
+                members.fields.into_iter().for_each(|it| value.merge(it.1));
                 SqlType::Map(SqlType::String.into(), value.sql_type().into())
             }
-            Guess::Object(fields) if !fields.is_empty() => SqlType::Struct(typed(fields)),
+            Guess::Object(members) if !members.fields.is_empty() => {
+                SqlType::Struct(members.typed())
+            }
             Guess::Null | Guess::Object(_) | Guess::Text => SqlType::String,
         }
     }
 }
 
-/// Finds or adds a field, unless the object has too many.
-fn field<'a>(fields: &'a mut Vec<(String, Guess)>, name: &str) -> Option<&'a mut Guess> {
-    let position = fields
-        .iter()
-        .position(|it| it.0 == name)
-        .unwrap_or(fields.len());
-    if position == fields.len() && position < MAX_COLUMNS {
-        fields.push((name.to_owned(), Guess::Null));
+impl Numbers {
+    fn of(number: Scalar<'_>) -> Numbers {
+        let mut numbers = Numbers {
+            exceeds_double: !number.fits_double(),
+            ..Numbers::default()
+        };
+        match number {
+            Scalar::Integer(it) => {
+                let log = it.unsigned_abs().checked_ilog10();
+                numbers.whole = log.map_or(0, |it| i64::from(it) + 1);
+            }
+            Scalar::Number(text) => {
+                let digits = Digits::of(text);
+                numbers.has_fraction = text.contains(['.', 'e', 'E']);
+                numbers.exceeds_bigint = text.parse::<i64>().is_err();
+                numbers.whole = digits.whole();
+                numbers.scale = digits.scale();
+            }
+            _ => unreachable!("the scanner has read a number"),
+        }
+        numbers
     }
-    fields.get_mut(position).map(|it| &mut it.1)
+
+    fn merge(&mut self, other: Numbers) {
+        self.has_fraction |= other.has_fraction;
+        self.exceeds_bigint |= other.exceeds_bigint;
+        self.exceeds_double |= other.exceeds_double;
+        self.whole = self.whole.max(other.whole);
+        self.scale = self.scale.max(other.scale);
+    }
+
+    fn sql_type(self) -> SqlType {
+        if !self.exceeds_bigint {
+            SqlType::BigInt
+        } else if self.has_fraction && !self.exceeds_double {
+            SqlType::Double
+        } else if self.whole + self.scale <= MAX_DECIMAL_DIGITS {
+            SqlType::Decimal(MAX_DECIMAL_DIGITS as u8, self.scale as i8)
+        } else {
+            SqlType::String
+        }
+    }
 }
 
-fn typed(fields: Vec<(String, Guess)>) -> Vec<(String, SqlType)> {
-    let fields = fields.into_iter();
-    fields.map(|(name, it)| (name, it.sql_type())).collect()
+impl Members {
+    /// Finds or adds a field. With too many, a nested object is a map, whose values have one type,
+    /// so the last field stands for all further ones.
+    fn field(&mut self, name: &str, is_top: bool) -> Option<&mut Guess> {
+        let position = match self.positions.get(name) {
+            Some(position) => *position,
+            None if self.fields.len() < MAX_COLUMNS => {
+                self.positions.insert(name.to_owned(), self.fields.len());
+                self.fields.push((name.to_owned(), Guess::Null));
+                self.fields.len() - 1
+            }
+            None if is_top => return None,
+            None => MAX_COLUMNS - 1,
+        };
+        Some(&mut self.fields[position].1)
+    }
+
+    fn typed(self) -> Vec<(String, SqlType)> {
+        let fields = self.fields.into_iter();
+        fields.map(|(name, it)| (name, it.sql_type())).collect()
+    }
 }

@@ -14,7 +14,7 @@ use ottla_sql_dialect::{
 use ottla_sql_formats::{Encoder, Part};
 
 use crate::catalog_topic::CatalogTopic;
-use crate::definitions::{self, has_schema};
+use crate::definitions;
 use crate::error::{Error, Result};
 use crate::reader;
 use crate::service::Service;
@@ -92,7 +92,7 @@ fn verb(change: &Change) -> &'static str {
 }
 
 async fn declare(task: &Task, catalog: &Catalog, statement: &Declare) -> Result<Prepared> {
-    let relation = definitions::declared_relation(&task.schemas, statement)?;
+    let relation = definitions::declared(task, statement).await?;
     let Some(change) = catalog.declare(statement, relation.clone())? else {
         return Ok(exists(&statement.name));
     };
@@ -280,7 +280,7 @@ async fn delete_topic(task: &Task, relation: &Relation) -> Result {
         (Part::Key, relation.key_format),
         (Part::Value, relation.value_format),
     ] {
-        if let Some(registry) = task.cluster.registry().filter(|_| has_schema(format))
+        if let Some(registry) = task.cluster.registry().filter(|_| format.has_schema())
             && let Err(error) = registry.delete_subject(&part.subject(&relation.topic), false)
             && error.kind != ottla_schema_client::ErrorKind::NotFound
         {

@@ -4,58 +4,31 @@ use ottla_sql_dialect::{
     Catalog, Column, Declare, Format, Name, Persist, Relation, Role, StreamingPlan,
     plan_persistent, quote,
 };
-use ottla_sql_formats::{Decoder, Part, Schemas, registered_columns};
+use ottla_sql_formats::{Sampler, declared_relation, needs_samples};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::sources;
 use crate::task::Task;
 
-/// Whether a format keeps its schemas in the registry.
-pub(crate) fn has_schema(format: Format) -> bool {
-    matches!(format, Format::Avro | Format::Protobuf | Format::JsonSchema)
-}
-
-/// The relation that a statement declares. The registry supplies the columns of a key or a value
-/// for which the statement has none, and the call blocks meanwhile.
-pub fn declared_relation(schemas: &Schemas, statement: &Declare) -> Result<Relation> {
-    let properties = &statement.properties;
-    let topic = properties.topic.as_deref().unwrap_or_default();
-    let (mut inferred, mut wraps_single_value) = (Vec::<Column>::new(), None);
-    for (part, role, format) in [
-        (Part::Key, Role::Key, properties.key_format),
-        (Part::Value, Role::Value, properties.value_format),
-    ] {
-        let is_declared = statement.columns.iter().any(|it| it.role == role);
-        let Some(format) = format.filter(|it| has_schema(*it) && !is_declared) else {
-            continue;
-        };
-        let subject = part.subject(topic);
-        match registered_columns(schemas, topic, part)? {
-            Some(found) if found.format != format => {
-                return Err(Error::invalid(format!(
-                    "subject {subject} has the format {}, and the statement declares {format}",
-                    found.format
-                )));
+/// The relation that a statement declares.
+pub(crate) async fn declared(task: &Task, statement: &Declare) -> Result<Relation> {
+    let mut samples = Sampler::default();
+    if needs_samples(&task.schemas, statement)? {
+        let topic = statement.properties.topic.as_deref().unwrap_or_default();
+        match sources::sample_topic(task, topic).await {
+            Ok(found) => samples = found,
+            // A declaration needs no permission to read.
+            Err(error) if error.kind == ErrorKind::Denied => {
+                let warning = format!(
+                    "cannot check which Protobuf message the records have: {error}; set \
+                     KEY_SCHEMA_FULL_NAME or VALUE_SCHEMA_FULL_NAME"
+                );
+                task.warn([warning]).await?;
             }
-            Some(found) => {
-                if role == Role::Value {
-                    wraps_single_value = Some(found.wraps_single_value);
-                }
-                inferred.extend(found.columns);
-            }
-            None if role == Role::Value => {
-                return Err(Error::invalid(format!(
-                    "subject {subject} does not exist: register a schema, or declare the columns"
-                )));
-            }
-            None => {}
+            Err(error) => return Err(error),
         }
     }
-    let mut relation = statement.relation(inferred)?;
-    let wraps = properties.wraps_single_value.or(wraps_single_value);
-    relation.wraps_single_value = wraps.unwrap_or(relation.wraps_single_value);
-    Decoder::new(&relation, None, schemas).map_err(Error::invalid)?;
-    Ok(relation)
+    Ok(declared_relation(&task.schemas, statement, &samples)?)
 }
 
 /// Plans a persistent query, and returns its sources too.
@@ -67,7 +40,7 @@ pub(crate) async fn plan(
     let names = &statement.select.sources;
     let relations = sources::relations(task, catalog, names).await?;
     for (name, relation) in names.iter().zip(&relations) {
-        if catalog.relation(name).is_none() && !has_schema(relation.value_format) {
+        if catalog.relation(name).is_none() && !relation.value_format.has_schema() {
             return Err(undeclared(name, relation));
         }
     }

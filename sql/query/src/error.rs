@@ -78,6 +78,7 @@ impl From<ottla_sql_formats::Error> for Error {
     fn from(error: ottla_sql_formats::Error) -> Error {
         match error.is_retriable() {
             true => Error::new(ErrorKind::Unavailable, error),
+            false if error.is_invalid() => Error::invalid(error),
             false => Error::failed(error),
         }
     }

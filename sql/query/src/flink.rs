@@ -29,8 +29,7 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
         match statement {
             Statement::SetStart(value) => start = value,
             Statement::Declare(it) => {
-                change =
-                    catalog.declare(&it, definitions::declared_relation(&task.schemas, &it)?)?;
+                change = catalog.declare(&it, definitions::declared(task, &it).await?)?;
             }
             Statement::Drop(it) => change = catalog.drop_object(&it)?,
             Statement::Select(it) => {

@@ -32,7 +32,6 @@ mod threads;
 
 pub use catalog_topic::CatalogTopic;
 pub use cluster::Cluster;
-pub use definitions::declared_relation;
 pub use error::{Error, ErrorKind, Result};
 pub use event::Event;
 pub use feed::Feed;

@@ -42,7 +42,7 @@ pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Resu
         is_waiting: false,
     };
     let result = push.run().await;
-    task.warn(push.skipped.take_all()).await?;
+    task.warn(push.take_warnings()).await?;
     result
 }
 
@@ -89,15 +89,19 @@ impl Push<'_> {
                     .await?;
             }
             if is_due(&mut warned, WARNING_INTERVAL) {
-                let warnings = self
-                    .skipped
-                    .take_all()
-                    .into_iter()
-                    .chain(self.outage_warning());
+                let mut warnings = self.take_warnings();
+                warnings.extend(self.outage_warning());
                 self.task.warn(warnings).await?;
             }
         }
         Ok(())
+    }
+
+    fn take_warnings(&mut self) -> Vec<String> {
+        for (topic, fields) in self.feed.unknown_fields() {
+            self.skipped.add_unknown_fields(topic, fields);
+        }
+        self.skipped.take_all()
     }
 
     /// Reports the start and the end of an outage.

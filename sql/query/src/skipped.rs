@@ -1,5 +1,6 @@
 //! Counts the records that an interactive query skips, and words its warnings.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use ottla_sql_formats::Undecodable;
@@ -11,6 +12,9 @@ pub(crate) struct Skipped {
     count: u64,
     /// The count that the warnings so far account for.
     reported: u64,
+    /// The topics and fields that a sample has missed, and the warnings that are not taken yet.
+    unknown_fields: BTreeSet<(String, String)>,
+    unknown_warnings: Vec<String>,
 }
 
 impl Skipped {
@@ -23,6 +27,18 @@ impl Skipped {
     pub(crate) fn add_undecodable(&mut self, topic: &str, records: &[Undecodable]) {
         for it in records {
             self.add(|| record("undecodable", topic, it.partition, it.offset, &it.reason));
+        }
+    }
+
+    /// Takes the result of `Decoder::unknown_fields`, and warns once of each field.
+    pub(crate) fn add_unknown_fields(&mut self, topic: &str, mut fields: Vec<String>) {
+        fields.retain(|it| self.unknown_fields.insert((topic.to_owned(), it.clone())));
+        if !fields.is_empty() {
+            self.unknown_warnings.push(format!(
+                "the result omits fields that the sample of topic {topic} did not have: {}; \
+                 declare the columns with CREATE STREAM",
+                fields.join(", ")
+            ));
         }
     }
 
@@ -44,6 +60,7 @@ impl Skipped {
         if std::mem::replace(&mut self.reported, self.count) < self.count {
             warnings.push(format!("skipped {} records in total", self.count));
         }
+        warnings.append(&mut self.unknown_warnings);
         warnings
     }
 }

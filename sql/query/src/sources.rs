@@ -3,7 +3,7 @@
 use futures::future::try_join;
 use ottla_client::admin::{ListTopics, TopicDescription};
 use ottla_sql_dialect::{Catalog, Name, Relation};
-use ottla_sql_formats::{Headers, Record, infer_relation};
+use ottla_sql_formats::{Headers, Record, Sampler};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::reader::{self, Ranges, Reader};
@@ -14,6 +14,9 @@ const SAMPLED_OFFSETS: usize = 500;
 const SAMPLED_PARTITIONS: usize = 100;
 /// The limit on each of the two samples.
 const SAMPLED_BYTES: usize = 8 << 20;
+/// Inference also reads the offsets in between, if they are at most this many, up to this size.
+const SCANNED_OFFSETS: u64 = 100_000;
+const SCANNED_BYTES: usize = 32 << 20;
 /// The default would fetch many times the sample from each partition.
 const SAMPLE_FETCH_BYTES: usize = 128 << 10;
 
@@ -116,6 +119,23 @@ struct Sample {
 }
 
 async fn infer(task: &Task, topic: &str, stored: &Ranges) -> Result<Relation> {
+    let inferred = sample_ranges(task, topic, stored)
+        .await?
+        .relation(&task.schemas, topic);
+    inferred
+        .map_err(|why| Error::from(why).within(format!("cannot find the columns of topic {topic}")))
+}
+
+/// A sample of a topic, which is empty if the topic does not exist yet.
+pub(crate) async fn sample_topic(task: &Task, topic: &str) -> Result<Sampler> {
+    let Some(topic) = task.cluster.describe(topic).await? else {
+        return Ok(Sampler::default());
+    };
+    let stored = reader::stored(&task.cluster, &reader::partitions(&topic)).await?;
+    sample_ranges(task, &topic.name, &stored).await
+}
+
+async fn sample_ranges(task: &Task, topic: &str, stored: &Ranges) -> Result<Sampler> {
     let filled = stored.iter().filter(|(_, it)| !it.is_empty());
     let filled: Vec<_> = filled.take(SAMPLED_PARTITIONS).collect();
     let each = (SAMPLED_OFFSETS / filled.len().max(1)) as i64;
@@ -131,7 +151,7 @@ async fn infer(task: &Task, topic: &str, stored: &Ranges) -> Result<Relation> {
     samples.extend(last);
     if samples.is_empty() {
         // Compaction or aborted transactions have left no value at either end.
-        samples = sample(task, middle).await?;
+        samples = sample(task, middle.clone()).await?;
     }
     samples.sort_by_key(|it| it.place);
     // A `BIGINT` can start like a schema id.
@@ -149,9 +169,30 @@ async fn infer(task: &Task, topic: &str, stored: &Ranges) -> Result<Relation> {
         value: it.value.as_deref(),
         headers: Headers::Listed(headers),
     });
-    let inferred = infer_relation(&task.schemas, topic, &records.collect::<Vec<_>>());
-    inferred
-        .map_err(|why| Error::from(why).within(format!("cannot find the columns of topic {topic}")))
+    let mut sampler = Sampler::default();
+    records.for_each(|it| sampler.add(&it));
+    if (1..=SCANNED_OFFSETS).contains(&reader::size(&middle)) {
+        scan(task, middle, &mut sampler).await?;
+    }
+    Ok(sampler)
+}
+
+/// Adds records that have a value, without keeping them.
+async fn scan(task: &Task, ranges: Ranges, sampler: &mut Sampler) -> Result {
+    let mut reader = Reader::new(&task.cluster, ranges)?;
+    let mut bytes = 0;
+    while bytes < SCANNED_BYTES
+        && let Some(runs) = reader.next().await?
+    {
+        for record in runs.iter().flat_map(|it| it.records()) {
+            let Some(value) = record.value else { continue };
+            bytes += value.len();
+            sampler.add(&record);
+        }
+        // Fetched records are always ready, and the statement must notice a cancellation.
+        tokio::task::yield_now().await;
+    }
+    Ok(())
 }
 
 /// Reads records that have a value, until the sample is large enough.

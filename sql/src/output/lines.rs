@@ -1,10 +1,7 @@
-//! Writes rows as lines of CSV or JSON.
+//! Writes rows as lines of JSON.
 
-use std::borrow::Cow;
-
-use datafusion::arrow::array::{Array, BooleanArray, RecordBatch};
-use datafusion::arrow::datatypes::Schema;
-use ottla_cli::{escape, escape_json};
+use datafusion::arrow::array::{BooleanArray, RecordBatch};
+use ottla_cli::escape_json;
 use ottla_sql_formats::display;
 
 /// The member or column that marks a tombstone. No unquoted name can be equal to it.
@@ -22,42 +19,4 @@ pub(super) fn json(rows: &RecordBatch, deleted: Option<&BooleanArray>) -> String
         text.push('\n');
     }
     text
-}
-
-pub(super) fn csv_header(schema: &Schema, is_terminal: bool) -> String {
-    let names = schema
-        .fields()
-        .iter()
-        .map(|it| csv_field(it.name(), is_terminal));
-    names.collect::<Vec<_>>().join(",") + "\n"
-}
-
-/// RFC 4180 with line feeds. A null is an empty field, and an empty string has quotes.
-pub(super) fn csv(rows: &RecordBatch, is_terminal: bool) -> String {
-    let nulls: Vec<_> = rows.columns().iter().map(|it| it.logical_nulls()).collect();
-    let mut text = String::new();
-    for row in 0..rows.num_rows() {
-        for (index, (column, nulls)) in rows.columns().iter().zip(&nulls).enumerate() {
-            if 0 < index {
-                text.push(',');
-            }
-            if nulls.as_ref().is_none_or(|it| it.is_valid(row)) {
-                text += &csv_field(&display::text(column, row), is_terminal);
-            }
-        }
-        text.push('\n');
-    }
-    text
-}
-
-fn csv_field(value: &str, is_terminal: bool) -> Cow<'_, str> {
-    let value = if is_terminal {
-        escape(value)
-    } else {
-        value.into()
-    };
-    match value.is_empty() || value.contains([',', '"', '\n', '\r']) {
-        true => format!("\"{}\"", value.replace('"', "\"\"")).into(),
-        false => value,
-    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: no control character from a record reaches a terminal.
 
+mod csv;
 mod file;
 mod lines;
 mod table;
@@ -16,6 +17,7 @@ use ottla_cli::{Context, Error, Output, Result};
 use ottla_operations::units::count;
 use ottla_sql_query::Event;
 
+use self::csv::Csv;
 use self::file::OutputFile;
 use self::table::Table;
 use crate::args::Script;
@@ -43,6 +45,7 @@ struct Open {
 pub(crate) struct Results<'a> {
     out: &'a Output,
     format: Format,
+    is_raw: bool,
     file: Option<OutputFile>,
     open: Option<Open>,
     /// The results that have started, and the rows of all.
@@ -67,13 +70,19 @@ impl<'a> Results<'a> {
     pub(crate) fn new(cx: &'a Context, args: &Script) -> Result<Results<'a>> {
         let format = match &args.output {
             Some(path) => format_of(path)?,
-            None if args.csv => Format::Csv,
+            None if args.csv || args.raw_csv => Format::Csv,
             None if cx.out.is_json() => Format::Json,
             None => Format::Table,
         };
+        if args.raw_csv && format != Format::Csv {
+            return Err(Error::usage(
+                "--raw-csv needs an --output that ends with .csv",
+            ));
+        }
         Ok(Results {
             out: &cx.out,
             format,
+            is_raw: args.raw_csv,
             file: args.output.as_deref().map(OutputFile::create).transpose()?,
             open: None,
             results: 0,
@@ -131,7 +140,10 @@ impl<'a> Results<'a> {
         let is_first = open.rows == 0;
         open.rows += rows.num_rows();
         self.rows += rows.num_rows();
-        let is_terminal = self.file.is_none() && self.out.is_terminal();
+        let csv = Csv {
+            is_raw: self.is_raw,
+            is_terminal: self.file.is_none() && self.out.is_terminal(),
+        };
         let text = match (self.format, &mut self.file) {
             (Format::Table, _) => {
                 open.table.add_rows(rows, deleted);
@@ -144,8 +156,8 @@ impl<'a> Results<'a> {
             (Format::Parquet, Some(file)) => return file.write_parquet(&marked(rows, deleted)?),
             (Format::Csv | Format::Parquet, _) => {
                 let rows = marked(rows, deleted)?;
-                let header = is_first.then(|| lines::csv_header(rows.schema_ref(), is_terminal));
-                header.unwrap_or_default() + &lines::csv(&rows, is_terminal)
+                let header = is_first.then(|| csv.header(rows.schema_ref()));
+                header.unwrap_or_default() + &csv.rows(&rows)
             }
         };
         self.print(&text)

@@ -341,6 +341,16 @@ pub(super) fn check_definition(
             format(with.value_format),
             actual.value_format.to_string(),
         ),
+        (
+            "key schema",
+            (!with.key_schema.is_empty()).then(|| with.key_schema.to_string()),
+            actual.key_schema.stated.to_string(),
+        ),
+        (
+            "value schema",
+            (!with.value_schema.is_empty()).then(|| with.value_schema.to_string()),
+            actual.value_schema.stated.to_string(),
+        ),
     ] {
         if let Some(expected) = expected.filter(|it| *it != found) {
             let name = &actual.name;

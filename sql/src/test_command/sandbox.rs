@@ -12,8 +12,7 @@ use ottla_sql_dialect::{
     Catalog, Change, Insert, Name, Persist, Position, Relation, Role, Start, Statement,
     plan_persistent, split,
 };
-use ottla_sql_formats::{Encoder, Schemas};
-use ottla_sql_query::declared_relation;
+use ottla_sql_formats::{Encoder, Schemas, declared_relation};
 
 use super::assertions::{self, Expected, check_definition};
 use super::command::{self, Command, Pace};
@@ -223,7 +222,9 @@ impl Sandbox {
         let change = match statement {
             Statement::Insert(rows) => return self.insert(rows, false),
             Statement::Declare(it) => {
-                let relation = declared_relation(&self.env.schemas, &it).map_err(Failure::error)?;
+                let topic = it.properties.topic.as_deref().unwrap_or_default();
+                let samples = self.env.topics.sample(topic);
+                let relation = declared_relation(&self.env.schemas, &it, &samples)?;
                 self.catalog.declare(&it, relation)?
             }
             Statement::Persist(it) => self.persist(*it)?,

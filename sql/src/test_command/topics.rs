@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_client::RecordHeader;
-use ottla_sql_formats::{Decoded, Decoder, Encoded, Headers, Record};
+use ottla_sql_formats::{Decoded, Decoder, Encoded, Headers, Record, Sampler};
 
 use super::failure::Outcome;
 
@@ -48,6 +48,20 @@ impl Topics {
 
     pub(super) fn delete(&mut self, topic: &str) {
         self.0.remove(topic);
+    }
+
+    /// All records of a topic.
+    pub(super) fn sample(&self, topic: &str) -> Sampler {
+        let mut sampler = Sampler::default();
+        for message in self.0.get(topic).into_iter().flatten().flatten() {
+            sampler.add(&Record {
+                key: message.key.as_deref(),
+                value: message.value.as_deref(),
+                headers: Headers::Listed(&message.headers()),
+                ..Record::default()
+            });
+        }
+        sampler
     }
 
     pub(super) fn decode(

@@ -73,6 +73,18 @@ def test_files_and_pipes_keep_the_values(sql: Sql, tmp_path: Path) -> None:
     assert duckdb.read_parquet(str(tmp_path / "rows.parquet")).columns == ["n", "note"]
 
 
+def test_csv_keeps_text_as_text_in_a_spreadsheet(sql: Sql) -> None:
+    converted = ["=1+1", " @SUM(A1)", "+1", "-a", "\tx", "00123", "4111111111111111111", "1e5", "3/4", "MAR1", "TRUE", "#N/A", "'quoted"]
+    plain = ["a=1", "e1", "1 Main St", "#1", "a;=1", "2026-01-31T12:00:00Z"]
+    texts = ", ".join("'" + it.replace("'", "''") + "'" for it in converted + plain)
+    query = f"SELECT EXPLODE(ARRAY[{texts}]) AS `=text`, -1.50 AS n, DATE '2026-01-31' AS day; SELECT note FROM notes WHERE n = 3"
+    for flag, mark in ("--csv", "'"), ("--raw-csv", ""):
+        cells = [mark + it for it in converted] + plain
+        expected = [[mark + "=text", "n", "day"], *([it, "-1.50", "2026-01-31"] for it in cells), [], ["note"], [""]]
+        assert list(csv.reader(io.StringIO(sql(flag, query)))) == expected
+    assert ".csv" in sql.error("--raw-csv", "SELECT 1", "-o", "rows.jsonl", code=2)
+
+
 def test_failed_query_leaves_an_existing_file_alone(sql: Sql, tmp_path: Path) -> None:
     (tmp_path / "rows.csv").write_text("old")
     assert "zero" in sql.error("SELECT 1 / (n - 3) FROM notes", "-o", "rows.csv")

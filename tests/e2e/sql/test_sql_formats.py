@@ -20,7 +20,7 @@ from confluent_kafka.serialization import DoubleSerializer, IntegerSerializer, M
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, text_format, timestamp_pb2
 from google.type import date_pb2, timeofday_pb2
 from registries import WITH_REGISTRY, Registry, registry_url
-from sql import Sql, fill
+from sql import Sql, append, fill
 from wire import Record
 
 pytestmark = pytest.mark.ottla_only
@@ -147,7 +147,24 @@ def test_reads_confluents_protobuf_from_a_later_message(sql: Sql, server: Broker
     refund = message_class(file, "shop.Refund")
     value = refund(id=2**64 - 1, at=PLACED, amount={"value": (-1250).to_bytes(2, signed=True), "scale": 2}, items=["a"])
     fill(server, name, [ProtobufSerializer(refund, client)(value, context(name))])
-    assert sql.json(f"SELECT * FROM `{name}`") == [{"id": 2**64 - 1, "at": "2026-01-31T12:00:00.250", "amount": -12.5, "items": ["a"], "state": "NEW"}]
+    script = f"SELECT * FROM `{name}`; CREATE STREAM refunds WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='PROTOBUF'); SELECT * FROM refunds"
+    assert sql.json(script) == [{"id": 2**64 - 1, "at": "2026-01-31T12:00:00.250", "amount": -12.5, "items": ["a"], "state": "NEW"}] * 2
+
+
+def test_schema_id_with_a_reference_is_written_and_follows_a_rename(sql: Sql, server: Broker, client: SchemaRegistryClient, name: str) -> None:
+    def till(**field: Any) -> Schema:
+        text = json.dumps({"type": "record", "name": "Till", "namespace": "shop", "fields": [{"type": "shop.Cash", **field}]})
+        return Schema(text, "AVRO", [SchemaReference("shop.Cash", "cash", 1)])
+
+    client.register_schema("cash", Schema(avro_record("Cash", cents="long"), "AVRO"))
+    first = client.register_schema("tills", till(name="cash"))
+    sql(f"""CREATE STREAM tills WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={first}, PARTITIONS=1);
+            INSERT INTO tills VALUES (STRUCT(cents := 1))""")
+    assert client.get_latest_version(f"{name}-value").schema_id == first
+    append(server, name, [AvroSerializer(client, till(name="float", aliases=["cash"]))({"float": {"cents": 2}}, context(name))])
+    assert sql.rows("INSERT INTO tills VALUES (STRUCT(cents := 3)); SELECT cash->cents FROM tills") == [(1,), (2,), (3,)]
+    with server.connect() as connection:
+        assert AvroDeserializer(client)(connection.records(name)[2].value, context(name)) == {"cash": {"cents": 3}}
 
 
 def test_reads_confluents_json_schema_with_a_reference(sql: Sql, server: Broker, client: SchemaRegistryClient, name: str) -> None:

@@ -64,6 +64,22 @@ def test_fields_of_the_newest_records_are_inferred(broker: Broker, sql: Sql, nam
     assert sql.rows(f"SELECT count(*), max(added) FROM `{name}`") == [(2001, "x")]
 
 
+def test_records_in_the_middle_widen_the_inferred_columns(broker: Broker, sql: Sql, name: str) -> None:
+    ends = [record({"n": 1}, "k")] * 600
+    fill(broker, name, [*ends, record({"n": 0.5, "rare": "x"}, "k"), *ends])
+    assert sql.rows(f"SELECT sum(n), max(rare) FROM `{name}`") == [(1200.5, "x")]
+
+
+@pytest.mark.nightly
+def test_topic_that_is_too_large_to_scan_loses_nothing_silently(broker: Broker, sql: Sql, name: str) -> None:
+    fill(broker, name, [{"n": 1}] * 600 + [{"n": 2, "rare": "x"}, {"n": 0.5}] + [{"n": 1}] * 600)
+    for _ in range(10):
+        append(broker, name, [{"n": 1}] * 10_000)
+    assert "did not have: rare" in sql.run(f"SELECT * FROM `{name}` WHERE ROWOFFSET = 600").stderr
+    assert "did not have: rare" in sql.run(f"SELECT * FROM `{name}` EMIT CHANGES LIMIT 601").stderr
+    assert re.search("offset 601 .* 0.5 .* CREATE STREAM", sql.error(f"SELECT sum(n) FROM `{name}`"))
+
+
 def test_seeks_read_less_and_lose_no_record_with_an_unordered_timestamp(broker: Broker, sql: Sql, name: str) -> None:
     times = [10, 20, 90, 30, 80, 15, 70, 25]
     fill(broker, name, *([record({"n": n + 10 * partition}, timestamp=time) for n, time in enumerate(times)] for partition in range(2)))

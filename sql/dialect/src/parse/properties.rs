@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::tokens::{Tokens, parse_duration};
 use crate::clauses::{OnError, QueryOptions};
+use crate::encoding::{ProtobufNulls, SchemaProperties};
 use crate::error::{Error, Result};
 use crate::name::{Name, is_topic_name};
 use crate::relation::{Format, WindowKey};
@@ -62,8 +63,12 @@ impl Properties {
         let positive = "a positive integer";
         let properties = TopicProperties {
             topic,
-            key_format: self.delimited("KEY_DELIMITER", key.or(both))?,
-            value_format: self.delimited("VALUE_DELIMITER", value.or(both))?,
+            key_format: key.or(both),
+            value_format: value.or(both),
+            key_delimiter: self.delimiter("KEY_DELIMITER")?,
+            value_delimiter: self.delimiter("VALUE_DELIMITER")?,
+            key_schema: self.key_schema()?,
+            value_schema: self.value_schema()?,
             partitions: self.take("PARTITIONS", positive, |it| {
                 it.parse().ok().filter(|it| *it > 0)
             })?,
@@ -187,26 +192,62 @@ impl Properties {
             Format::JsonSchema,
             Format::Avro,
             Format::Protobuf,
+            Format::BareProtobuf,
         ];
-        let names = "'JSON', 'JSON_SR', 'AVRO', 'PROTOBUF', 'DELIMITED', 'KAFKA' or 'NONE'";
+        let names = "'JSON', 'JSON_SR', 'AVRO', 'PROTOBUF', 'PROTOBUF_NOSR', 'DELIMITED', 'KAFKA' or 'NONE'";
         self.take(key, names, |text| {
             let mut formats = formats.into_iter();
             formats.find(|it| it.to_string().eq_ignore_ascii_case(text))
         })
     }
 
-    fn delimited(&mut self, key: &'static str, format: Option<Format>) -> Result<Option<Format>> {
+    fn delimiter(&mut self, key: &'static str) -> Result<Option<char>> {
         let rule = "'SPACE', 'TAB', or one character other than a quote or a line break";
-        let delimiter = self.take(key, rule, |it| match it.to_ascii_uppercase().as_str() {
+        self.take(key, rule, |it| match it.to_ascii_uppercase().as_str() {
             "SPACE" => Some(' '),
             "TAB" => Some('\t'),
             _ => it.parse().ok().filter(|it| !['"', '\n', '\r'].contains(it)),
-        })?;
-        match (format, delimiter) {
-            (_, None) => Ok(format),
-            (Some(Format::Delimited(_)), Some(it)) => Ok(Some(Format::Delimited(it))),
-            _ => Err(Error::new(format!("{key} needs the format 'DELIMITED'"))),
+        })
+    }
+
+    fn key_schema(&mut self) -> Result<SchemaProperties> {
+        Ok(SchemaProperties {
+            id: self.schema_id("KEY_SCHEMA_ID")?,
+            full_name: self.text("KEY_SCHEMA_FULL_NAME")?,
+            nulls: self.protobuf_nulls("KEY_PROTOBUF_NULLABLE_REPRESENTATION")?,
+        })
+    }
+
+    fn value_schema(&mut self) -> Result<SchemaProperties> {
+        let id = self.schema_id("VALUE_SCHEMA_ID")?;
+        let full_name = self.text("VALUE_SCHEMA_FULL_NAME")?;
+        let avro_name = self.text("VALUE_AVRO_SCHEMA_FULL_NAME")?;
+        if full_name.is_some() && avro_name.is_some() {
+            return Err(Error::new(
+                "VALUE_AVRO_SCHEMA_FULL_NAME is another name of VALUE_SCHEMA_FULL_NAME; remove one",
+            ));
         }
+        Ok(SchemaProperties {
+            id,
+            full_name: full_name.or(avro_name),
+            nulls: self.protobuf_nulls("VALUE_PROTOBUF_NULLABLE_REPRESENTATION")?,
+        })
+    }
+
+    fn schema_id(&mut self, key: &'static str) -> Result<Option<i32>> {
+        self.take(key, "a positive integer", |it| {
+            it.parse().ok().filter(|it| *it > 0)
+        })
+    }
+
+    fn protobuf_nulls(&mut self, key: &'static str) -> Result<Option<ProtobufNulls>> {
+        self.take(key, "'OPTIONAL' or 'WRAPPER'", |it| {
+            match it.to_ascii_uppercase().as_str() {
+                "OPTIONAL" => Some(ProtobufNulls::Optional),
+                "WRAPPER" => Some(ProtobufNulls::Wrapper),
+                _ => None,
+            }
+        })
     }
 
     fn take<T>(

@@ -43,6 +43,8 @@ impl Body {
             columns: columns.collect::<Result<_>>()?,
             key_format: Format::Json,
             value_format: Format::Json,
+            key_schema: Default::default(),
+            value_schema: Default::default(),
             wraps_single_value: true,
             window: self.window,
             event_time: None,

@@ -5,4 +5,5 @@ mod scanner;
 mod write;
 
 pub use read::read;
+pub use scanner::Scanner;
 pub use write::{Style, write, write_plain, write_string};

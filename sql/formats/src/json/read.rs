@@ -48,8 +48,24 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// A member with a field's exact name beats one in another case. Few topics have both, so the
+    /// names are compared only after two members have matched a field, or after an error.
+    #[inline]
     fn object(&mut self, fields: &mut Fields, row: usize) -> Converted {
+        let start = self.input.at;
+        if fields.has_twins {
+            return self.members_by_priority(start, fields, row);
+        }
+        match self.members(fields, row) {
+            Ok(false) => Ok(()),
+            outcome => self.retry(outcome.map(drop), start, fields, row),
+        }
+    }
+
+    /// Returns whether two members have matched one needed field.
+    fn members(&mut self, fields: &mut Fields, row: usize) -> Converted<bool> {
         let (mut position, mut has_more) = (0, self.input.open(b'}'));
+        let mut has_repeats = false;
         while has_more {
             let field = match fields.predict(position) {
                 Some((label, field)) if self.input.accept(label) => field,
@@ -59,10 +75,80 @@ impl Reader<'_> {
                     fields.find(position, name, self.input.since(start).as_bytes())
                 }
             };
-            self.field(fields, field, row)?;
+            match field {
+                Some(field) if fields.fill(field, row, |it| self.value(it))? => {}
+                _ => {
+                    has_repeats |= field.is_some_and(|it| fields.builders[it].is_some());
+                    self.input.skip()?;
+                }
+            }
             (position, has_more) = (position + 1, self.input.next(b'}')?);
         }
+        Ok(has_repeats)
+    }
+
+    /// Reads the object at `start` again if it has twins. Otherwise, `outcome` stands.
+    #[cold]
+    fn retry(
+        &mut self,
+        outcome: Converted,
+        start: usize,
+        fields: &mut Fields,
+        row: usize,
+    ) -> Converted {
+        // A malformed object has failed already, and the first error is the more precise one.
+        if !self.targets(start, fields).is_ok_and(|it| it.1) {
+            return outcome;
+        }
+        fields.has_twins = true;
+        fields.needed().for_each(|it| it.truncate(row));
+        self.members_by_priority(start, fields, row)
+    }
+
+    fn members_by_priority(&mut self, start: usize, fields: &mut Fields, row: usize) -> Converted {
+        let (targets, _) = self.targets(start, fields)?;
+        self.input.at = start;
+        self.input.open(b'}');
+        for field in targets {
+            self.input.name()?;
+            self.field(fields, field, row)?;
+            self.input.next(b'}')?;
+        }
         Ok(())
+    }
+
+    /// Consumes the object at `start`. Returns the field of each member, and whether a member has
+    /// lost its field to one with the exact name.
+    fn targets(
+        &mut self,
+        start: usize,
+        fields: &mut Fields,
+    ) -> Converted<(Vec<Option<usize>>, bool)> {
+        self.input.at = start;
+        let mut matches = Vec::new();
+        let mut has_exact = vec![false; fields.names.len()];
+        let mut has_more = self.input.open(b'}');
+        while has_more {
+            let start = self.input.at;
+            let name = self.input.name()?.text(self.scratch);
+            let label = self.input.since(start).as_bytes();
+            let field = match fields.predict(matches.len()) {
+                Some((known, field)) if known == label => field,
+                _ => fields.find(matches.len(), name, label),
+            };
+            let exact = field.filter(|it| fields.names[*it] == name);
+            if let Some(field) = exact {
+                has_exact[field] = true;
+            }
+            matches.push((field, exact.is_some()));
+            self.input.skip()?;
+            has_more = self.input.next(b'}')?;
+        }
+        let has_lost = |it: &(Option<usize>, bool)| !it.1 && it.0.is_some_and(|it| has_exact[it]);
+        let targets = matches
+            .iter()
+            .map(|it| if has_lost(it) { None } else { it.0 });
+        Ok((targets.collect(), matches.iter().any(has_lost)))
     }
 
     #[inline(always)]

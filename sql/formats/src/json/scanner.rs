@@ -147,8 +147,9 @@ impl<'a> Scanner<'a> {
             self.at = start;
             return Err(self.expected("a value"));
         }
-        // Up to 18 digits cannot overflow.
-        if digits <= 18 && !matches!(self.byte(), Some(b'.' | b'e' | b'E')) {
+        // Up to 18 digits cannot overflow. An integer would lose the sign of `-0`.
+        let is_integer = digits <= 18 && !(is_negative && number == 0);
+        if is_integer && !matches!(self.byte(), Some(b'.' | b'e' | b'E')) {
             return Ok(Scalar::Integer(if is_negative { -number } else { number }));
         }
         if self.accept(b".") {

@@ -1,29 +1,54 @@
 //! Converts between Avro schemas and types.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
-use ottla_schema_client::{Schema, Value};
+use ottla_schema_client::formats::BranchNames;
+use ottla_schema_client::{Dependency, Format, Schema, Value};
 use ottla_sql_dialect::SqlType;
 use serde_json::json;
 
-use super::shape::{Expansion, Shape, UNSIZED_DECIMAL};
+use super::shape::{
+    Expansion, Field, FieldDefault, Presence, Record, Shape, UNSIZED_DECIMAL, simple_name,
+};
 use crate::error::{Error, Result};
 
 /// The name that ksqlDB gives its records. Avro's compatibility rules compare names, so a query
 /// that moves here can keep its subject.
-const RECORD_NAME: &str = "KsqlDataSourceSchema";
-const NAMESPACE: &str = "io.confluent.ksql.avro_schemas";
+const RECORD_NAME: &str = "io.confluent.ksql.avro_schemas.KsqlDataSourceSchema";
 
 pub fn shape(schema: &Schema) -> Result<Shape> {
     let text = schema.formatted("resolved").unwrap_or_default();
     let root = Value::from_json(text.as_bytes()).map_err(Error::new)?;
-    let mut converter = Converter::default();
+    let mut converter = Converter {
+        text: text.into(),
+        ..Converter::default()
+    };
     converter.collect(&root, "");
     Ok(converter.shape(&root, ""))
 }
 
+/// The value of a field's default. Registries accept defaults that do not match their type, and
+/// those have none.
+pub fn default(default: &FieldDefault) -> Option<Value> {
+    let types = [Dependency {
+        name: "types".to_owned(),
+        text: default.schema.to_string(),
+    }];
+    let record = |fields: &str| {
+        let text = format!(r#"{{"type":"record","name":"OttlaDefault","fields":[{fields}]}}"#);
+        Schema::parse_stored(Format::Avro, &text, &types).ok()
+    };
+    // Avro's own resolution applies the logical types, which the JSON of a default ignores.
+    let reader = record(&default.field)?;
+    let value = record("")?.decode_named(&[], Some(&reader), BranchNames::Always);
+    value.ok()?.get("value").cloned()
+}
+
 #[derive(Default)]
 struct Converter<'a> {
+    /// The schema, with its references inlined.
+    text: Arc<str>,
     /// The named types, by their full names.
     definitions: HashMap<String, &'a Value>,
     expansion: Expansion,
@@ -65,6 +90,8 @@ impl<'a> Converter<'a> {
         };
         if let Some(shape) = scalar(of) {
             return shape;
+        } else if kind(of) == Some("enum") {
+            return Shape::Enum(name, Arc::default());
         } else if !self.expansion.enter(&name) {
             return Shape::Any;
         }
@@ -75,8 +102,11 @@ impl<'a> Converter<'a> {
             Some("map") => Shape::Map(child(of.get("values")).into()),
             Some("record" | "error") => {
                 let fields = items(of.get("fields")).iter();
-                let name = |it| string(it, "name").unwrap_or_default().to_owned();
-                Shape::Record(fields.map(|it| (name(it), child(it.get("type")))).collect())
+                Shape::Record(Record {
+                    name: name.clone(),
+                    aliases: aliases(of),
+                    fields: fields.map(|it| self.field(it, namespace)).collect(),
+                })
             }
             _ => Shape::Any,
         };
@@ -84,20 +114,73 @@ impl<'a> Converter<'a> {
         shape
     }
 
+    fn field(&mut self, of: &'a Value, namespace: &str) -> Field {
+        let of_type = of.get("type").unwrap_or(&Value::Null);
+        let mut branches = items(Some(of_type)).iter().chain([of_type]);
+        let is_nullable = branches.any(|it| kind(it) == Some("null"));
+        let default = of.get("default").filter(|it| **it != Value::Null);
+        let default = default.map(|default| {
+            let of_type = self.referring(of_type, namespace).to_json();
+            let default = default.to_json();
+            FieldDefault {
+                field: format!(r#"{{"name":"value","type":{of_type},"default":{default}}}"#),
+                schema: self.text.clone(),
+            }
+        });
+        let name = string(of, "name").unwrap_or_default();
+        Field {
+            aliases: aliases(of),
+            presence: match (is_nullable, &default) {
+                (true, _) => Presence::Optional,
+                (false, Some(_)) => Presence::Defaulted,
+                (false, None) => Presence::Required,
+            },
+            default,
+            ..Field::new(name, self.shape(of_type, namespace))
+        }
+    }
+
+    /// The same type with the full names of its named types, in place of their definitions.
+    fn referring(&self, of: &'a Value, namespace: &str) -> Value {
+        match (self.resolve(of, namespace), of) {
+            (Some((name, _)), _) => Value::String(name),
+            (None, Value::Array(branches)) => {
+                let branches = branches.iter().map(|it| self.referring(it, namespace));
+                Value::Array(branches.collect())
+            }
+            (None, Value::Object(members)) => {
+                let members = members.iter().map(|(name, it)| match name.as_str() {
+                    "items" | "values" => (name.clone(), self.referring(it, namespace)),
+                    _ => (name.clone(), it.clone()),
+                });
+                Value::Object(members.collect())
+            }
+            (None, _) => of.clone(),
+        }
+    }
+
     fn union(&mut self, branches: &'a [Value], namespace: &str) -> Shape {
         let branches = branches.iter().filter(|it| kind(it) != Some("null"));
         let branches = branches.map(|it| {
-            let name = self.resolve(it, namespace).map(|it| it.0);
-            let name = name.unwrap_or_else(|| kind(it).unwrap_or_default().to_owned());
-            (name, self.shape(it, namespace))
+            let primitive = || (kind(it).unwrap_or_default().to_owned(), it);
+            let (name, definition) = self.resolve(it, namespace).unwrap_or_else(primitive);
+            Field {
+                aliases: aliases(definition),
+                ..Field::new(&name, self.shape(it, namespace))
+            }
         });
         let mut branches: Vec<_> = branches.collect();
         match branches.len() {
             0 => Shape::Any,
-            1 => branches.remove(0).1,
+            1 => branches.remove(0).shape,
             _ => Shape::Union(branches),
         }
     }
+}
+
+fn aliases(of: &Value) -> Vec<String> {
+    let names = items(of.get("aliases")).iter().filter_map(kind);
+    names.map(String::from).collect()
 }
 
 fn scalar(of: &Value) -> Option<Shape> {
@@ -121,7 +204,7 @@ fn scalar(of: &Value) -> Option<Shape> {
         ("long", _) if unit("local-timestamp-") => return Some(Shape::LocalTimestamp),
         ("long", _) => SqlType::BigInt,
         ("float" | "double", _) => SqlType::Double,
-        ("string" | "enum", _) => SqlType::String,
+        ("string", _) => SqlType::String,
         ("bytes" | "fixed", "decimal") if 0 < number("precision") => {
             return Some(Shape::decimal(number("precision"), number("scale")));
         }
@@ -129,8 +212,8 @@ fn scalar(of: &Value) -> Option<Shape> {
         ("fixed", "uuid") if number("size") == 16 => SqlType::String,
         ("fixed", "duration") if number("size") == 12 => {
             let fields = ["months", "days", "milliseconds"];
-            let fields = fields.map(|it| (it.to_owned(), Shape::Scalar(SqlType::BigInt)));
-            return Some(Shape::Record(fields.into()));
+            let fields = fields.map(|it| Field::new(it, Shape::Scalar(SqlType::BigInt)));
+            return Some(Shape::Record(Record::anonymous(fields.into())));
         }
         ("bytes" | "fixed", _) => SqlType::Bytes,
         _ => return None,
@@ -180,8 +263,9 @@ fn namespace_of(name: &str) -> &str {
 }
 
 /// A schema in which every field and element is nullable.
-pub fn text(sql_type: &SqlType) -> String {
-    schema(sql_type, RECORD_NAME, &mut HashSet::new()).to_string()
+pub fn text(sql_type: &SqlType, full_name: Option<&str>) -> String {
+    let name = full_name.unwrap_or(RECORD_NAME);
+    schema(sql_type, name, &mut HashSet::new()).to_string()
 }
 
 fn schema(sql_type: &SqlType, name: &str, taken: &mut HashSet<String>) -> serde_json::Value {
@@ -212,7 +296,9 @@ fn schema(sql_type: &SqlType, name: &str, taken: &mut HashSet<String>) -> serde_
                 json!({"name": field, "type": of, "default": null})
             });
             let fields: Vec<_> = fields.collect();
-            json!({"type": "record", "name": name, "namespace": NAMESPACE, "fields": fields})
+            let namespace = namespace_of(&name);
+            let name = simple_name(&name);
+            json!({"type": "record", "name": name, "namespace": namespace, "fields": fields})
         }
     }
 }

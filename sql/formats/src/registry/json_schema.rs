@@ -5,7 +5,7 @@
 use ottla_schema_client::{Dependency, Schema, Value};
 use ottla_sql_dialect::SqlType;
 
-use super::shape::{Expansion, Shape, UNSIZED_DECIMAL};
+use super::shape::{Expansion, Field, Record, Shape, UNSIZED_DECIMAL};
 use crate::error::{Error, Result};
 
 const CONNECT: &str = "org.apache.kafka.connect.data.";
@@ -63,12 +63,10 @@ impl Converter<'_> {
             |it: Option<&Value>| it.map_or(Shape::Any, |it| self.nested(it, document, ""));
         let own = match (kind(of), of.get("properties")) {
             (Some("object") | None, Some(Value::Object(fields))) if !fields.is_empty() => {
-                Shape::Record(
-                    fields
-                        .iter()
-                        .map(|it| (it.0.clone(), child(Some(&it.1))))
-                        .collect(),
-                )
+                let fields = fields
+                    .iter()
+                    .map(|it| Field::new(&it.0, child(Some(&it.1))));
+                Shape::Record(Record::anonymous(fields.collect()))
             }
             (Some("object"), _) => match of.get("additionalProperties") {
                 values @ Some(Value::Object(_)) => Shape::Map(child(values).into()),
@@ -91,10 +89,10 @@ impl Converter<'_> {
 /// The shape of the values that match two schemas.
 fn intersect(first: Shape, second: Shape) -> Shape {
     match (first, second) {
-        (Shape::Record(mut fields), Shape::Record(mut more)) => {
-            more.retain(|new| fields.iter().all(|it| it.0 != new.0));
-            fields.append(&mut more);
-            Shape::Record(fields)
+        (Shape::Record(mut record), Shape::Record(Record { mut fields, .. })) => {
+            fields.retain(|new| record.fields.iter().all(|it| it.name != new.name));
+            record.fields.append(&mut fields);
+            Shape::Record(record)
         }
         (Shape::Any, only) | (only, _) => only,
     }
@@ -155,9 +153,21 @@ fn scalar(kind: &str, of: &Value) -> Shape {
     })
 }
 
+/// A schema for a type. Only an object gets the title, which marks the type of a date or a decimal.
+pub fn titled(sql_type: &SqlType, title: Option<&str>) -> String {
+    let text = text(sql_type);
+    match (title, sql_type) {
+        (Some(title), SqlType::Struct(_)) => {
+            let title = serde_json::Value::from(title);
+            format!(r#"{{"title":{title},{}"#, &text[1..])
+        }
+        _ => text,
+    }
+}
+
 /// A schema in which every field and element is nullable. It is text, because `serde_json` would
 /// sort the properties, whose order is that of the columns.
-pub fn text(sql_type: &SqlType) -> String {
+fn text(sql_type: &SqlType) -> String {
     let nullable = |it: &SqlType| format!(r#"{{"oneOf":[{{"type":"null"}},{}]}}"#, text(it));
     let simple = |kind, connect| format!(r#"{{"type":"{kind}","connect.type":"{connect}"}}"#);
     let temporal = |title, connect| {

@@ -1,19 +1,59 @@
-//! Converts between Protobuf messages and types.
+//! Converts Protobuf messages to types, and selects the message of a file.
 
-use std::collections::BTreeSet;
-
+use ottla_schema_client::Schema;
 use ottla_sql_dialect::SqlType;
 use prost_reflect::{FieldDescriptor, Kind, MapKey, MessageDescriptor};
 
-use super::shape::{Expansion, Shape, UNSIZED_DECIMAL};
+use super::shape::{Expansion, Field, Presence, Record, Shape, UNSIZED_DECIMAL};
+use crate::layout::{Layout, find_name};
 
-const DECIMAL: &str = "confluent.type.Decimal";
-const DATE: &str = "google.type.Date";
-const TIME: &str = "google.type.TimeOfDay";
-const TIMESTAMP: &str = "google.protobuf.Timestamp";
+pub const DECIMAL: &str = "confluent.type.Decimal";
+pub const DATE: &str = "google.type.Date";
+pub const TIME: &str = "google.type.TimeOfDay";
+pub const TIMESTAMP: &str = "google.protobuf.Timestamp";
 
 pub fn shape(descriptor: MessageDescriptor) -> Shape {
     message(&descriptor, &mut Expansion::default())
+}
+
+/// The top-level messages of a file. Another kind of schema has none.
+pub fn messages(schema: &Schema) -> Vec<MessageDescriptor> {
+    let file = schema.descriptor(None).map(|it| it.parent_file());
+    file.iter().flat_map(|it| it.messages()).collect()
+}
+
+/// The first message that is not the type of another one's field.
+pub fn outermost(schema: &Schema) -> Option<MessageDescriptor> {
+    let messages = messages(schema);
+    let mut pending = messages.clone();
+    let mut parts = Vec::new();
+    while let Some(message) = pending.pop() {
+        let types = message
+            .fields()
+            .filter_map(|it| it.kind().as_message().cloned());
+        let is_inside = |it: &MessageDescriptor| {
+            let rest = message.full_name().strip_prefix(it.full_name());
+            rest.is_some_and(|it| it.is_empty() || it.starts_with('.'))
+        };
+        parts.extend(types.filter(|it| !is_inside(it)));
+        pending.extend(message.child_messages());
+    }
+    let outermost = messages.iter().find(|it| !parts.contains(it));
+    outermost.or(messages.first()).cloned()
+}
+
+/// The number of columns for which a message has a field.
+pub fn matching_columns(message: &MessageDescriptor, layout: &Layout) -> usize {
+    let fields: Vec<_> = message.fields().collect();
+    let has_field = |name: &str| find_name(fields.iter().map(|it| it.name()), name).is_some();
+    layout.columns.iter().filter(|it| has_field(&it.0)).count()
+}
+
+/// The message that the statement has named, or else the first with the most of the columns.
+pub fn message_for(schema: &Schema, layout: &Layout) -> Option<MessageDescriptor> {
+    let named = layout.message().and_then(|it| schema.descriptor(Some(it)));
+    let messages = messages(schema).into_iter().rev();
+    named.or_else(|| messages.max_by_key(|it| matching_columns(it, layout)))
 }
 
 fn message(descriptor: &MessageDescriptor, expansion: &mut Expansion) -> Shape {
@@ -43,11 +83,22 @@ fn message(descriptor: &MessageDescriptor, expansion: &mut Expansion) -> Shape {
             kind if field.is_list() => Shape::Array(element(kind, &field, expansion).into()),
             kind => element(kind, &field, expansion),
         };
-        (field.name().to_owned(), shape)
+        Field {
+            number: Some(field.number()),
+            presence: match field.is_required() {
+                true => Presence::Required,
+                false => Presence::Optional,
+            },
+            ..Field::new(field.name(), shape)
+        }
     });
     let fields = fields.collect();
     expansion.leave();
-    Shape::Record(fields)
+    Shape::Record(Record {
+        name: name.to_owned(),
+        aliases: Vec::new(),
+        fields,
+    })
 }
 
 fn element(kind: Kind, field: &FieldDescriptor, expansion: &mut Expansion) -> Shape {
@@ -59,7 +110,11 @@ fn element(kind: Kind, field: &FieldDescriptor, expansion: &mut Expansion) -> Sh
         }
         Kind::Uint64 | Kind::Fixed64 => SqlType::Decimal(20, 0),
         Kind::Float | Kind::Double => SqlType::Double,
-        Kind::String | Kind::Enum(_) => SqlType::String,
+        Kind::String => SqlType::String,
+        Kind::Enum(it) => {
+            let values = it.values().map(|it| (it.number(), it.name().to_owned()));
+            return Shape::Enum(it.full_name().to_owned(), values.collect());
+        }
         Kind::Bytes => SqlType::Bytes,
         Kind::Message(it) if it.full_name() == DECIMAL => {
             match (parameter(field, "precision"), parameter(field, "scale")) {
@@ -84,74 +139,4 @@ fn parameter(field: &FieldDescriptor, name: &str) -> Option<i128> {
     let parameters = meta.as_message()?.get_field_by_name("params")?;
     let value = parameters.as_map()?.get(&MapKey::String(name.to_owned()))?;
     value.as_str()?.parse().ok()
-}
-
-/// A `.proto` file with one message. Its scalars are `optional`, so that null differs from zero.
-pub fn text(columns: &[(String, SqlType)]) -> Result<String, String> {
-    let mut imports = BTreeSet::new();
-    let message = declaration("ConnectDefault1", columns, &mut imports)?;
-    let imports: Vec<_> = imports
-        .iter()
-        .map(|it| format!("import \"{it}.proto\";\n"))
-        .collect();
-    Ok(format!(
-        "syntax = \"proto3\";\n{}{message}",
-        imports.concat()
-    ))
-}
-
-fn declaration(
-    name: &str,
-    columns: &[(String, SqlType)],
-    imports: &mut BTreeSet<&'static str>,
-) -> Result<String, String> {
-    let mut body = String::new();
-    for (number, (column, sql_type)) in (1..).zip(columns) {
-        if !column
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || it == '_')
-        {
-            return Err(format!("{column:?} is not a valid field name"));
-        }
-        let element = match sql_type {
-            SqlType::Array(element) | SqlType::Map(_, element) => element,
-            other => other,
-        };
-        let (mut options, nested) = (String::new(), format!("{name}_{number}"));
-        let (of, import) = match element {
-            SqlType::Boolean => ("bool", None),
-            SqlType::Int => ("int32", None),
-            SqlType::BigInt => ("int64", None),
-            SqlType::Double => ("double", None),
-            SqlType::String => ("string", None),
-            SqlType::Bytes => ("bytes", None),
-            SqlType::Date => (DATE, Some("google/type/date")),
-            SqlType::Time => (TIME, Some("google/type/timeofday")),
-            SqlType::Timestamp => (TIMESTAMP, Some("google/protobuf/timestamp")),
-            SqlType::Decimal(precision, scale) => {
-                imports.insert("confluent/meta");
-                options = format!(
-                    " [(confluent.field_meta) = {{ params: [{{ key: \"precision\", value: \
-                     \"{precision}\" }}, {{ key: \"scale\", value: \"{scale}\" }}] }}]"
-                );
-                (DECIMAL, Some("confluent/type/decimal"))
-            }
-            SqlType::Struct(fields) => {
-                body += &declaration(&nested, fields, imports)?;
-                (nested.as_str(), None)
-            }
-            SqlType::Array(_) | SqlType::Map(..) => {
-                return Err(format!("column {column} has the type {sql_type}"));
-            }
-        };
-        imports.extend(import);
-        let of = match sql_type {
-            SqlType::Array(_) => format!("repeated {of}"),
-            SqlType::Map(..) => format!("map<string, {of}>"),
-            _ if import.is_some() || of == nested => of.to_owned(),
-            _ => format!("optional {of}"),
-        };
-        body += &format!("{of} {column} = {number}{options};\n");
-    }
-    Ok(format!("message {name} {{\n{body}}}\n"))
 }

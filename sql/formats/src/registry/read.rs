@@ -1,30 +1,64 @@
 //! Decodes Avro and Protobuf with the schema that each record names.
 
-use chrono::NaiveDate;
-use ottla_schema_client::formats::BranchNames;
-use ottla_schema_client::{SchemaId, Value};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
-use super::shape::simple_name;
-use crate::builder::{Builder, Fields, Values};
-use crate::error::{Converted, Error, Failure, Invalid, excerpt};
-use crate::layout::find_name;
-use crate::scalar::{DAY_US, Scalar};
-use crate::schemas::{Schemas, Shared};
+use ottla_schema_client::formats::BranchNames;
+use ottla_schema_client::{Format as Language, SchemaId, Value};
+use ottla_sql_dialect::Format;
+
+use super::language::shape_of;
+use super::resolve::{Known, Plan, Resolver, same_record};
+use super::shape::Shape;
+use super::{choose, protobuf, value};
+use crate::builder::Fields;
+use crate::error::{Converted, Failure, Invalid, Result};
+use crate::layout::Layout;
+use crate::schemas::{History, Schemas, Shared};
+
+/// The writers' schemas whose plans are kept.
+const MAX_WRITERS: usize = 256;
 
 /// Decodes the keys or the values of a topic.
 pub struct Reader {
+    planner: Planner,
+    writers: HashMap<SchemaId, Written>,
+    /// The schema of `PROTOBUF_NOSR`, and the plan for it.
+    bare: Option<(Shared, Plan)>,
+}
+
+/// A writer's schema.
+struct Written {
+    schema: Shared,
+    /// By the name of the Protobuf message, which is `None` for the first one.
+    plans: Vec<(Option<String>, Plan)>,
+}
+
+struct Planner {
     schemas: Schemas,
-    /// The previous record's schema, which spares most records the lock of the shared cache.
-    last: Option<(SchemaId, Shared)>,
+    layout: Layout,
+    history: History,
 }
 
 impl Reader {
-    pub fn new(schemas: &Schemas) -> Reader {
-        let schemas = schemas.clone();
-        Reader {
-            schemas,
-            last: None,
+    /// It fails if `PROTOBUF_NOSR` cannot represent the columns.
+    pub fn new(schemas: &Schemas, layout: &Layout) -> std::result::Result<Reader, String> {
+        let mut bare = None;
+        if layout.format == Format::BareProtobuf && !layout.columns.is_empty() {
+            let schema = choose::bare_schema(layout)?;
+            let shape = schema.descriptor(None).map_or(Shape::Any, protobuf::shape);
+            let plan = Resolver::new(true).columns(&layout.columns, &shape, &Known::default());
+            bare = Some((schema, plan));
         }
+        Ok(Reader {
+            planner: Planner {
+                schemas: schemas.clone(),
+                layout: layout.clone(),
+                history: History::new(&layout.subject),
+            },
+            writers: HashMap::new(),
+            bare,
+        })
     }
 
     /// Appends row number `row` to the columns that the payload has.
@@ -33,168 +67,142 @@ impl Reader {
         (id, payload): (SchemaId, &[u8]),
         columns: &mut Fields,
         row: usize,
-        is_wrapped: bool,
-    ) -> Result<(), Failure> {
-        let schema = match &mut self.last {
-            Some((last, schema)) if *last == id => schema,
-            stale => match self.schemas.by_id(id) {
-                Ok(schema) => &mut stale.insert((id, schema)).1,
-                Err(error) if error.concerns_record() => return Err(Invalid::new(error).into()),
-                Err(error) => return Err(Error::from(error).into()),
-            },
+    ) -> std::result::Result<(), Failure> {
+        if MAX_WRITERS < self.writers.len() {
+            self.writers.clear();
+        }
+        let Written { schema, plans } = match self.writers.entry(id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Written {
+                schema: self.planner.schemas.find(id)??,
+                plans: Vec::new(),
+            }),
         };
-        let value = schema.decode_named(payload, None, BranchNames::Always);
-        let value = value.map_err(|it| Invalid::new(format_args!("with schema {id}: {it}")))?;
-        match unnamed(&value) {
-            _ if !is_wrapped => drop(columns.fill(0, row, |it| push(&value, it))?),
-            Value::Null => {}
-            Value::Object(members) => object(members, columns, row)?,
-            other => {
-                let found = other.describe();
-                return Err(Invalid::new(format!("expected a record, found {found}")).into());
-            }
+        let malformed = |it| Invalid::new(format_args!("with schema {id}: {it}"));
+        let decoded = schema.decode_named(payload, None, BranchNames::Always);
+        let decoded = decoded.map_err(malformed)?;
+        let mut message = None;
+        if schema.format() == Language::Protobuf && payload.first() != Some(&0) {
+            message = Some(schema.split_message(payload).map_err(malformed)?.0);
         }
-        Ok(())
+        let position = plans.iter().position(|it| it.0 == message);
+        let position = position.unwrap_or(plans.len());
+        if position == plans.len() {
+            let plan = self.planner.plan(schema, message.as_deref())?;
+            plans.push((message, plan));
+        }
+        Ok(self
+            .planner
+            .push(&decoded, &plans[position].1, columns, row)?)
+    }
+
+    /// Like [`Reader::read`], for a message in the format `PROTOBUF_NOSR`.
+    pub fn read_bare(&self, bytes: &[u8], columns: &mut Fields, row: usize) -> Converted {
+        let (schema, plan) = self.bare.as_ref().expect("the format has columns");
+        if bytes.first() == Some(&0) {
+            return Err(Invalid::new(
+                "it starts with a schema id: use the format PROTOBUF",
+            ));
+        }
+        // The zero selects the first message.
+        let decoded = schema.decode(&[&[0], bytes].concat(), None);
+        self.planner
+            .push(&decoded.map_err(Invalid::new)?, plan, columns, row)
     }
 }
 
-fn unnamed(value: &Value) -> &Value {
-    match value {
-        Value::Named(_, inner) => inner,
-        other => other,
+impl Planner {
+    fn push(&self, decoded: &Value, plan: &Plan, columns: &mut Fields, row: usize) -> Converted {
+        match self.layout.is_wrapped {
+            true => value::push_columns(decoded, plan, columns, row),
+            false => (columns.fill(0, row, |it| value::push(decoded, plan, it))).map(drop),
+        }
     }
-}
 
-fn object(members: &[(String, Value)], fields: &mut Fields, row: usize) -> Converted {
-    for (position, (name, value)) in members.iter().enumerate() {
-        let field = match fields.predict(position) {
-            Some((label, field)) if label == name.as_bytes() => field,
-            _ => fields.find(position, name, name.as_bytes()),
+    /// Requests the declaration's schema, and the subject's versions if that is not enough.
+    fn plan(&mut self, writer: &Shared, message: Option<&str>) -> Result<Plan> {
+        let language = writer.format();
+        if language == Language::Json {
+            return Ok(Plan::Coerce);
+        }
+        let descriptor = writer.descriptor(message);
+        let message = descriptor.as_ref().map(|it| it.full_name());
+        let shape = shape_of(&self.schemas, writer, message)?;
+        let origin = self
+            .layout
+            .schema
+            .origin
+            .map(|id| self.schemas.find(id.into()));
+        // Without the declaration's schema, which may be deleted, the subject's versions remain.
+        let origin = origin.transpose()?.and_then(std::result::Result::ok);
+        let origin = origin.filter(|it| it.format() == language);
+        let declared = origin
+            .as_ref()
+            .map(|it| shape_of(&self.schemas, it, message));
+        let declared = declared.transpose()?;
+        let mut resolver = Resolver::new(language == Language::Protobuf);
+        let mut others = Vec::new();
+        let mut plan = self.resolve(&mut resolver, &shape, declared.as_ref(), &others);
+        if resolver.needs_history {
+            for (_, schema) in self.history.load(&self.schemas)? {
+                if schema.format() == language {
+                    others.push(shape_of(&self.schemas, &schema, message)?);
+                }
+            }
+            plan = self.resolve(&mut resolver, &shape, declared.as_ref(), &others);
+        }
+        let (Shape::Record(record), Plan::Record(steps)) = (&shape, &plan) else {
+            return Ok(plan);
         };
-        if let Some(field) = field {
-            fields.fill(field, row, |it| push(value, it))?;
+        let is_empty = steps.members.iter().all(|it| it.1.is_empty());
+        let versions = declared.iter().chain(&others);
+        let mut versions = versions.filter(|it| same_record(it, record, false).is_some());
+        let columns = &self.layout.columns;
+        let has_column = |shape: &Shape| columns.iter().any(|it| shape.field(&it.0).is_some());
+        let is_unrelated = is_empty && self.layout.is_wrapped && !versions.any(has_column);
+        Ok(match self.intended(writer, origin.as_ref(), is_unrelated) {
+            Some(name) if name != record.name => Plan::Reject(format!(
+                "the record has the type {}, and the columns are those of {name}",
+                record.name
+            )),
+            _ => plan,
+        })
+    }
+
+    fn resolve(
+        &self,
+        resolver: &mut Resolver,
+        writer: &Shape,
+        declared: Option<&Shape>,
+        others: &[Shape],
+    ) -> Plan {
+        let others = others.iter().collect();
+        let known = Known { declared, others };
+        match self.layout.is_wrapped {
+            true => resolver.columns(&self.layout.columns, writer, &known),
+            false => resolver.value(&self.layout.columns[0].1, writer, &known),
         }
     }
-    Ok(())
-}
 
-fn push(value: &Value, builder: &mut Builder) -> Converted {
-    let row = builder.len();
-    match (&mut builder.values, unnamed(value)) {
-        (_, Value::Null) => {
-            builder.push_null();
-            return Ok(());
+    /// The only type of records that are rows, if there is one. `is_unrelated` means that no
+    /// version of the writer's type has any of the columns, which would give a row of nulls.
+    fn intended(
+        &self,
+        writer: &Shared,
+        origin: Option<&Shared>,
+        is_unrelated: bool,
+    ) -> Option<String> {
+        let layout = &self.layout;
+        if let Some(named) = layout.message().and_then(|it| writer.descriptor(Some(it))) {
+            return Some(named.full_name().to_owned());
+        } else if !is_unrelated || layout.schema.is_sampled {
+            return None;
+        } else if writer.format() == Language::Avro {
+            return origin?.record_name();
         }
-        (Values::Struct(fields), inner) => match (branch(fields, value), inner) {
-            (Some(field), _) => drop(fields.fill(field, row, |it| push(inner, it))?),
-            (None, Value::Object(members)) => object(members, fields, row)?,
-            (None, _) => return Err(builder.expected(inner.describe())),
-        },
-        (Values::Array(elements), Value::Array(items)) => {
-            for (index, item) in (1..).zip(items) {
-                push(item, elements).map_err(|it| it.at(index))?;
-            }
-        }
-        (Values::Map(entries), Value::Object(members)) => {
-            for (key, value) in members {
-                entries[0].push(Scalar::String(key))?;
-                let at_key = |it: Invalid| it.at(format_args!("'{}'", excerpt(key)));
-                push(value, &mut entries[1]).map_err(at_key)?;
-            }
-        }
-        (Values::String(data), inner) => match inner.to_text() {
-            Some(text) => data.extend_from_slice(text.as_bytes()),
-            None => data.extend_from_slice(inner.to_json().as_bytes()),
-        },
-        (_, inner) => return push_scalar(inner, builder),
+        let files = origin.into_iter().chain([writer]);
+        let mut best = files.filter_map(|it| protobuf::message_for(it, layout));
+        let best = best.find(|it| 0 < protobuf::matching_columns(it, layout))?;
+        Some(best.full_name().to_owned())
     }
-    builder.end_value()
-}
-
-/// The field for this value, if the struct stands for an Avro union.
-fn branch(fields: &Fields, value: &Value) -> Option<usize> {
-    // A record from before its field became a union has no name for its branch.
-    let names: &[&str] = match value {
-        Value::Named(name, _) => &[name, simple_name(name)],
-        Value::Bool(_) => &["boolean"],
-        Value::Int(_) => &["long", "int"],
-        Value::Float(_) => &["double", "float"],
-        Value::String(_) => &["string"],
-        Value::Bytes(_) => &["bytes"],
-        _ => &[],
-    };
-    let find = |name: &&str| find_name(fields.names.iter().map(String::as_str), name);
-    names.iter().find_map(find)
-}
-
-fn push_scalar(value: &Value, builder: &mut Builder) -> Converted {
-    let text;
-    let scalar = match value {
-        Value::Bool(it) => Some(Scalar::Boolean(*it)),
-        Value::Int(it) => Some(match i64::try_from(*it) {
-            Ok(narrow) => Scalar::Integer(narrow),
-            Err(_) => {
-                text = it.to_string();
-                Scalar::Number(&text)
-            }
-        }),
-        Value::Float(it) => Some(Scalar::Double(*it)),
-        Value::Number(it) | Value::Decimal(it) => Some(Scalar::Number(it)),
-        Value::String(it) => Some(Scalar::String(it)),
-        Value::Bytes(it) => Some(Scalar::Bytes(it)),
-        Value::Uuid(it) => Some(Scalar::Bytes(it)),
-        Value::Date(it) => Some(Scalar::Date(*it)),
-        Value::Time(it) => Some(Scalar::Time(*it)),
-        Value::Timestamp(ns) | Value::LocalTimestamp(ns) => {
-            let us = i64::try_from(ns.div_euclid(1000));
-            let too_large = |_| Invalid::new("the timestamp is out of range");
-            Some(Scalar::Timestamp(us.map_err(too_large)?))
-        }
-        _ => match decimal_message(value) {
-            Some(decimal) => {
-                text = decimal?;
-                Some(Scalar::Number(&text))
-            }
-            None => date_message(value).or_else(|| time_message(value)),
-        },
-    };
-    let scalar = scalar.ok_or_else(|| builder.expected(value.describe()))?;
-    builder.push(scalar)
-}
-
-fn member<T: TryFrom<i128>>(message: &Value, name: &str) -> Option<T> {
-    match message.get(name)? {
-        Value::Int(number) => T::try_from(*number).ok(),
-        _ => None,
-    }
-}
-
-/// The text of a `confluent.type.Decimal`.
-fn decimal_message(message: &Value) -> Option<Converted<String>> {
-    let (Value::Bytes(bytes), scale) = (message.get("value")?, member::<i64>(message, "scale")?)
-    else {
-        return None;
-    };
-    let sign = -i128::from(bytes.first().is_some_and(|it| 0x80 <= *it));
-    let mut bytes = bytes.iter();
-    let unscaled = bytes.try_fold(sign, |it, byte| {
-        Some(it.checked_mul(256)? | i128::from(*byte))
-    });
-    let text = unscaled.map(|it| format!("{it}e{}", -scale));
-    Some(text.ok_or_else(|| Invalid::new("the decimal has more than 38 digits")))
-}
-
-/// A `google.type.Date`.
-fn date_message(message: &Value) -> Option<Scalar<'static>> {
-    let (month, day) = (member(message, "month")?, member(message, "day")?);
-    let date = NaiveDate::from_ymd_opt(member(message, "year")?, month, day)?;
-    Some(Scalar::Date(date.to_epoch_days()))
-}
-
-/// A `google.type.TimeOfDay`.
-fn time_message(message: &Value) -> Option<Scalar<'static>> {
-    let part = |name| member::<u32>(message, name).map(i64::from);
-    let seconds = part("hours")? * 3600 + part("minutes")? * 60 + part("seconds")?;
-    let us = seconds.checked_mul(1_000_000)? + part("nanos")? / 1000;
-    (us < DAY_US).then_some(Scalar::Time(us))
 }

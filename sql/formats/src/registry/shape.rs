@@ -1,7 +1,10 @@
 //! The structure of a schema's values, in terms that all schema languages share.
 
+use std::sync::Arc;
+
 use ottla_sql_dialect::SqlType;
 
+use crate::error::{Converted, Invalid};
 use crate::layout::{find_name, is_nested};
 
 /// The nesting and the number of the types in a shape. A short schema can describe an exponential
@@ -18,13 +21,93 @@ pub enum Shape {
     Scalar(SqlType),
     /// An Avro timestamp without a time zone.
     LocalTimestamp,
+    /// An enum's full name and, in Protobuf, the numbers and names of its values.
+    Enum(String, Arc<[(i32, String)]>),
     Array(Box<Shape>),
     Map(Box<Shape>),
-    Record(Vec<(String, Shape)>),
+    Record(Record),
     /// An Avro union with at least two branches other than null, by their full names.
-    Union(Vec<(String, Shape)>),
+    Union(Vec<Field>),
     /// A recursive or untyped value, which a column has as JSON text.
     Any,
+}
+
+/// An Avro record, a Protobuf message or a JSON object.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    /// The full name. A JSON object has none.
+    pub name: String,
+    pub aliases: Vec<String>,
+    pub fields: Vec<Field>,
+}
+
+/// A field of a record, or a branch of a union.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field {
+    pub name: String,
+    pub shape: Shape,
+    /// The former names in Avro.
+    pub aliases: Vec<String>,
+    /// The number in Protobuf.
+    pub number: Option<u32>,
+    /// The default in Avro, unless it is null.
+    pub default: Option<FieldDefault>,
+    pub presence: Presence,
+}
+
+/// The texts from which `avro::default` computes the default of a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FieldDefault {
+    /// The field's definition, which refers to named types by their full names.
+    pub field: String,
+    /// The schema that defines those types.
+    pub schema: Arc<str>,
+}
+
+/// The result of writing a field without a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// The field is null or absent.
+    Optional,
+    /// The field cannot be null, and has its default.
+    Defaulted,
+    /// It is an error.
+    Required,
+}
+
+impl Field {
+    pub fn new(name: &str, shape: Shape) -> Field {
+        Field {
+            name: name.to_owned(),
+            shape,
+            aliases: Vec::new(),
+            number: None,
+            default: None,
+            presence: Presence::Optional,
+        }
+    }
+
+    /// The name and the aliases.
+    pub fn names(&self) -> impl Iterator<Item = &str> + Clone {
+        let names = std::iter::once(&self.name).chain(&self.aliases);
+        names.map(String::as_str)
+    }
+}
+
+impl Record {
+    pub fn anonymous(fields: Vec<Field>) -> Record {
+        Record {
+            fields,
+            ..Record::default()
+        }
+    }
+
+    /// Whether Kafka Connect, ksqlDB or this program has generated it from columns. The first two,
+    /// and release 0.2.0, number the fields anew in each version, so only names identify them.
+    pub fn is_generated(&self) -> bool {
+        let name = simple_name(&self.name);
+        name.starts_with("ConnectDefault") || name.starts_with("KsqlDataSourceSchema")
+    }
 }
 
 impl Shape {
@@ -42,25 +125,31 @@ impl Shape {
             Shape::LocalTimestamp => SqlType::Timestamp,
             Shape::Array(element) => SqlType::Array(element.sql_type().into()),
             Shape::Map(value) => SqlType::Map(SqlType::String.into(), value.sql_type().into()),
-            Shape::Record(fields) | Shape::Union(fields) if !fields.is_empty() => {
+            Shape::Record(_) | Shape::Union(_) if !self.fields().is_empty() => {
                 let names = self.names().map(String::from);
-                SqlType::Struct(names.zip(fields.iter().map(|it| it.1.sql_type())).collect())
+                let types = self.fields().iter().map(|it| it.shape.sql_type());
+                SqlType::Struct(names.zip(types).collect())
             }
-            Shape::Record(_) | Shape::Union(_) | Shape::Any => SqlType::String,
+            Shape::Enum(..) | Shape::Record(_) | Shape::Union(_) | Shape::Any => SqlType::String,
+        }
+    }
+
+    /// The fields of a record, or the branches of a union.
+    pub fn fields(&self) -> &[Field] {
+        match self {
+            Shape::Record(Record { fields, .. }) | Shape::Union(fields) => fields,
+            _ => &[],
         }
     }
 
     /// The names of the fields in SQL. A branch has its simple name, unless another one has too.
     fn names(&self) -> impl Iterator<Item = &str> + Clone {
-        let (fields, is_union) = match self {
-            Shape::Record(fields) => (&fields[..], false),
-            Shape::Union(branches) => (&branches[..], true),
-            _ => (&[][..], false),
-        };
-        fields.iter().map(move |(name, _)| {
+        let fields = self.fields();
+        let is_union = matches!(self, Shape::Union(_));
+        fields.iter().map(move |Field { name, .. }| {
             let twins = fields
                 .iter()
-                .filter(|it| simple_name(&it.0) == simple_name(name));
+                .filter(|it| simple_name(&it.name) == simple_name(name));
             match is_union && twins.count() == 1 {
                 true => simple_name(name),
                 false => name.as_str(),
@@ -69,27 +158,71 @@ impl Shape {
     }
 
     /// The field or branch for a column's name.
-    pub fn field(&self, name: &str) -> Option<&(String, Shape)> {
-        let (Shape::Record(fields) | Shape::Union(fields)) = self else {
-            return None;
-        };
-        fields.get(find_name(self.names(), name)?)
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        self.fields().get(find_name(self.names(), name)?)
     }
 
-    /// Whether each column has a field, whose type loses nothing of it.
-    pub fn can_hold(&self, sql_type: &SqlType) -> bool {
-        match (self, sql_type) {
-            (Shape::Record(_) | Shape::Union(_), SqlType::Struct(columns)) => columns
-                .iter()
-                .all(|(name, it)| self.field(name).is_some_and(|field| field.1.can_hold(it))),
-            (Shape::Array(element), SqlType::Array(it)) => element.can_hold(it),
-            (Shape::Map(value), SqlType::Map(_, it)) => value.can_hold(it),
+    /// Checks that each column has a field, whose type loses nothing of it.
+    pub fn check_holds(&self, sql_type: &SqlType) -> Converted {
+        let holds = match (self, sql_type) {
+            (Shape::Record(_) | Shape::Union(_), SqlType::Struct(columns)) => {
+                return columns.iter().try_for_each(|(name, it)| {
+                    let missing = || Invalid::new("the schema has no such field");
+                    let field = self.field(name).ok_or_else(missing);
+                    let checked = field.and_then(|field| field.shape.check_holds(it));
+                    checked.map_err(|it| it.in_field(name))
+                });
+            }
+            (Shape::Array(inner), SqlType::Array(it))
+            | (Shape::Map(inner), SqlType::Map(_, it)) => return inner.check_holds(it),
             (Shape::Scalar(SqlType::BigInt), SqlType::Int) => true,
             (Shape::Scalar(SqlType::Decimal(precision, scale)), SqlType::Decimal(p, s)) => {
                 s <= scale
                     && i16::from(*p) - i16::from(*s) <= i16::from(*precision) - i16::from(*scale)
             }
             _ => !is_nested(sql_type) && self.sql_type() == *sql_type,
+        };
+        match holds {
+            true => Ok(()),
+            false => Err(Invalid::new(format!(
+                "the schema has the type {} instead of {sql_type}",
+                self.sql_type()
+            ))),
+        }
+    }
+
+    /// A required field that has no column, so that no row could be written.
+    pub fn unfilled(&self, sql_type: &SqlType) -> Option<&str> {
+        match (self, sql_type) {
+            (Shape::Array(inner), SqlType::Array(it))
+            | (Shape::Map(inner), SqlType::Map(_, it)) => inner.unfilled(it),
+            (Shape::Record(record), SqlType::Struct(columns)) => {
+                record.fields.iter().find_map(|field| {
+                    let names = columns.iter().map(|it| it.0.as_str());
+                    match find_name(names, &field.name) {
+                        Some(column) => field.shape.unfilled(&columns[column].1),
+                        None => (field.presence == Presence::Required).then_some(&*field.name),
+                    }
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a field's name has another Protobuf number than in `earlier`.
+    pub fn renumbers(&self, earlier: &Shape) -> bool {
+        match (self, earlier) {
+            (Shape::Array(own), Shape::Array(it)) | (Shape::Map(own), Shape::Map(it)) => {
+                own.renumbers(it)
+            }
+            (Shape::Record(record), _) if !record.is_generated() => {
+                record.fields.iter().any(|own| {
+                    let earlier = earlier.fields().iter().find(|it| it.name == own.name);
+                    earlier
+                        .is_some_and(|it| it.number != own.number || own.shape.renumbers(&it.shape))
+                })
+            }
+            _ => false,
         }
     }
 }

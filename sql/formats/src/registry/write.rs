@@ -3,7 +3,7 @@
 use chrono::{Datelike, NaiveDate};
 use ottla_schema_client::{Format, SchemaId, Value};
 
-use super::shape::Shape;
+use super::shape::{Presence, Shape};
 use crate::error::{Converted, Invalid};
 use crate::json::{Style, write_plain};
 use crate::schemas::Shared;
@@ -11,18 +11,32 @@ use crate::view::{Cell, Member};
 
 /// The schema with which the keys or the values of a topic are written.
 pub struct Writer {
-    pub id: i32,
+    /// `None` for `PROTOBUF_NOSR`.
+    pub id: Option<i32>,
     pub schema: Shared,
+    /// The Protobuf message.
+    pub message: Option<String>,
     pub shape: Shape,
+    /// Whether a null becomes the default of an Avro field that cannot be null.
+    pub uses_defaults: bool,
 }
 
 impl Writer {
-    /// Appends a value in Confluent's wire format.
+    /// Appends a value, in Confluent's wire format if the schema has an id.
     pub fn write(&self, cell: Cell<'_>, out: &mut Vec<u8>) -> Converted {
         let value = self.value(cell, &self.shape)?;
-        out.extend(SchemaId::Id(self.id).to_bytes());
-        let encoded = self.schema.encode(&value, None, out);
-        encoded.map_err(|it| Invalid::new(format_args!("with schema {}: {it}", self.id)))
+        let Some(id) = self.id else {
+            let start = out.len();
+            self.schema
+                .encode(&value, None, out)
+                .map_err(Invalid::new)?;
+            let index = out.remove(start);
+            assert_eq!(index, 0, "one zero selects the first message");
+            return Ok(());
+        };
+        out.extend(SchemaId::Id(id).to_bytes());
+        let encoded = self.schema.encode(&value, self.message.as_deref(), out);
+        encoded.map_err(|it| Invalid::new(format_args!("with schema {id}: {it}")))
     }
 
     fn value(&self, cell: Cell<'_>, shape: &Shape) -> Converted<Value> {
@@ -72,10 +86,12 @@ impl Writer {
         let mut fields = Vec::with_capacity(members.len());
         for member in members {
             let field = shape.field(member.name);
-            let (name, of) = field.map_or((member.name, &Shape::Any), |it| (&it.0, &it.1));
+            let (name, of) = field.map_or((member.name, &Shape::Any), |it| (&it.name, &it.shape));
+            let has_default = field.is_some_and(|it| it.presence == Presence::Defaulted);
             match self.value(member.view.get(row), of) {
                 // JSON Schema's optional properties rarely allow null, and absent ones read as null.
                 Ok(Value::Null) if self.schema.format() == Format::Json => {}
+                Ok(Value::Null) if self.uses_defaults && has_default => {}
                 Ok(value) => fields.push((name.to_owned(), value)),
                 Err(invalid) => return Err(invalid.in_field(member.name)),
             }

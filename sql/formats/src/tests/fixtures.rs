@@ -1,9 +1,12 @@
 //! Relations from their declarations, and rows as JSON.
 
 use datafusion::arrow::array::RecordBatch;
-use ottla_sql_dialect::{Column, Relation, Statement, parse};
+use ottla_schema_client::Value;
+use ottla_sql_dialect::{Column, Declare, Relation, Statement, parse};
 
-use crate::{Decoded, Decoder, Encoder, Record, Schemas, display};
+use crate::{
+    Decoded, Decoder, Encoder, Record, Result, Sampler, Schemas, declared_relation, display,
+};
 
 /// Columns of every type, and a value for them in the format `JSON`.
 pub const ALL_TYPES: &str = "b BOOLEAN, i INT, l BIGINT, d DOUBLE, m DECIMAL(12,2), s STRING, \
@@ -18,13 +21,60 @@ pub const ALL_VALUES: &str = concat!(
 /// A key and a value.
 pub type Pair = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// `kind` is STREAM or TABLE.
-pub fn declare(kind: &str, columns: &str, properties: &str) -> Relation {
-    let sql = format!("CREATE {kind} t ({columns}) WITH (KAFKA_TOPIC='t', {properties})");
+fn statement(kind: &str, columns: &str, properties: &str) -> Box<Declare> {
+    let columns = match columns {
+        "" => String::new(),
+        _ => format!("({columns})"),
+    };
+    let sql = format!("CREATE {kind} t {columns} WITH (KAFKA_TOPIC='t', {properties})");
     let Statement::Declare(statement) = parse(&sql).unwrap() else {
         panic!("{sql} is no declaration");
     };
+    statement
+}
+
+/// A relation that knows no schema, as release 0.2.0 stored it. `kind` is STREAM or TABLE.
+pub fn declare(kind: &str, columns: &str, properties: &str) -> Relation {
+    let statement = statement(kind, columns, properties);
     statement.relation(Vec::new()).unwrap()
+}
+
+/// A stream as `CREATE STREAM` declares it, on a topic with these values.
+pub fn create(
+    schemas: &Schemas,
+    columns: &str,
+    properties: &str,
+    values: &[&[u8]],
+) -> Result<Relation> {
+    let mut samples = Sampler::default();
+    values
+        .iter()
+        .for_each(|it| samples.add(&record(None, Some(it))));
+    declared_relation(schemas, &statement("STREAM", columns, properties), &samples)
+}
+
+pub fn infer_relation(schemas: &Schemas, topic: &str, records: &[Record<'_>]) -> Result<Relation> {
+    let mut sampler = Sampler::default();
+    records.iter().for_each(|it| sampler.add(it));
+    sampler.relation(schemas, topic)
+}
+
+/// A record of the schema with this id, from its JSON form.
+pub fn framed(schemas: &Schemas, id: u8, json: &str) -> Vec<u8> {
+    framed_message(schemas, id, None, json)
+}
+
+pub fn framed_message(schemas: &Schemas, id: u8, message: Option<&str>, json: &str) -> Vec<u8> {
+    let mut bytes = vec![0, 0, 0, 0, id];
+    let value = Value::from_json(json.as_bytes()).unwrap();
+    let schema = schemas.by_id(id.into()).unwrap();
+    schema.encode(&value, message, &mut bytes).unwrap();
+    bytes
+}
+
+/// The row of a value, or the reason that it has none.
+pub fn read_value(relation: &Relation, schemas: &Schemas, value: &[u8]) -> String {
+    outcome(relation, schemas, record(None, Some(value)))
 }
 
 pub fn stream(columns: &str, format: &str) -> Relation {

@@ -3,7 +3,7 @@
 use ottla_sql_dialect::Format;
 
 use super::fixtures::*;
-use crate::{Schemas, infer_relation};
+use crate::{Decoder, Schemas};
 
 fn columns(samples: &[(Option<&[u8]>, &[u8])]) -> String {
     let records: Vec<_> = samples.iter().map(|it| record(it.0, Some(it.1))).collect();
@@ -69,4 +69,51 @@ fn fields_never_duplicate_a_column() {
         columns(&[(Some(b"k"), br#"{"ROWKEY":1,"ROWTIME":2,"a":3}"#)]),
         "ROWKEY BIGINT, a BIGINT"
     );
+}
+
+#[test]
+fn guessed_numbers_keep_all_their_digits() {
+    for (numbers, sql_type) in [
+        (["9007199254740992", "0.5"], "DOUBLE"),
+        (["0.10000000000000001", "1e300"], "DOUBLE"),
+        (["9007199254740993", "-0"], "BIGINT"),
+        (["9007199254740993", "0.5"], "DECIMAL(38, 1)"),
+        (["12345678901234567.89", "1"], "DECIMAL(38, 2)"),
+        (["9007199254740993", "1e300"], "STRING"),
+        (["1e999", "1"], "STRING"),
+    ] {
+        let values = numbers.map(|it| format!(r#"{{"n":{it}}}"#));
+        let found = json_columns(&[&values[0], &values[1]]);
+        assert_eq!(found, format!("n {sql_type}"), "{numbers:?}");
+    }
+}
+
+#[test]
+fn records_beyond_the_sample_are_never_changed_or_trimmed_silently() {
+    let schemas = Schemas::default();
+    let sample = record(None, Some(br#"{"n":1,"d":0.5,"s":[{"a":1}]}"#));
+    let relation = infer_relation(&schemas, "t", &[sample]).unwrap();
+    let values = [
+        r#"{"n":0.5}"#,
+        r#"{"n":"007"}"#,
+        r#"{"d":9007199254740993}"#,
+        "{",
+    ];
+    let decoded = decode_values(&relation, &schemas, &values.map(str::as_bytes));
+    let flags: Vec<_> = decoded
+        .undecodable
+        .iter()
+        .map(|it| it.is_misguessed)
+        .collect();
+    assert_eq!(flags, [true, true, true, false]);
+    let wider = record(Some(b"k"), Some(br#"{"new":1,"s":[{"b":1}]}"#));
+    for (needed, expected) in [
+        (None, "ROWKEY new s->b"),
+        (Some(&[2][..]), "s->b"),
+        (Some(&[0]), ""),
+    ] {
+        let mut decoder = Decoder::new(&relation, needed, &schemas).unwrap();
+        decoder.decode([wider, wider]).unwrap();
+        assert_eq!(decoder.unknown_fields().join(" "), expected);
+    }
 }

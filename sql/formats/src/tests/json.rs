@@ -141,12 +141,64 @@ fn deep_nesting_is_undecodable_even_in_a_skipped_field() {
 
 #[test]
 fn names_match_exactly_or_else_in_any_case() {
-    assert_eq!(read("id INT", r#"{"Id": 1, "ID": 2}"#), "[1]");
+    assert_eq!(read("id INT", r#"{"Id": 1, "iD": 2}"#), "[1]");
     assert_eq!(read("`id` INT, `ID` INT", r#"{"ID": 2, "id": 1}"#), "[1,2]");
     assert_eq!(
         read("größe INT, id INT", r#"{"größe": 1, "\u0069d": 2}"#),
         "[1,2]"
     );
+}
+
+#[test]
+fn exact_name_beats_another_case_in_any_order() {
+    let values = [
+        r#"{"t":1,"s":{"u":[1],"U":[2]}}"#,
+        r#"{"t":"no number","T":2}"#,
+        r#"{"t":1,"T":3,"T":4}"#,
+        r#"{"T":null,"t":1}"#,
+        r#"{"t":5}"#,
+        "{}",
+    ];
+    let columns = "t INT, s STRUCT<u ARRAY<INT>>";
+    let expected = [
+        r#"[1,{"U":[2]}]"#,
+        "[2,null]",
+        "[3,null]",
+        "[null,null]",
+        "[5,null]",
+        "[null,null]",
+    ];
+    assert_eq!(shown(&rows(columns, &values)), expected);
+    assert_eq!(values.map(|it| read(columns, it)), expected);
+    assert_contains(&read(columns, r#"{"t":1,"T":"x"}"#), "expected INT");
+}
+
+#[test]
+fn digits_are_never_read_as_another_date_or_number() {
+    for (sql_type, json, expected) in [
+        ("DATE", r#""20260131""#, "2026-01-31"),
+        ("DATE", r#""20484""#, "2026-01-31"),
+        ("DATE", r#""2026-01-31T23:30:00-05:00""#, "2026-01-31"),
+        ("DATE", r#""20260132""#, "out of range"),
+        ("DATE", "20260131", "out of range"),
+        (
+            "TIMESTAMP",
+            r#""20260131120000""#,
+            "2026-01-31T12:00:00.000",
+        ),
+        ("TIMESTAMP", r#""20260131""#, "could be milliseconds"),
+        ("TIMESTAMP", "1769860800000000", "out of range"),
+        ("TIMESTAMP", "253402300799999", "9999-12-31T23:59:59.999"),
+        ("TIME", r#""120000""#, "could be milliseconds"),
+        ("TIME", r#""+5""#, "00:00:00.005"),
+        ("DOUBLE", "1e-400", "out of range"),
+        ("DOUBLE", "-0", "[-0.0]"),
+    ] {
+        assert_contains(&coerce(sql_type, json), expected);
+    }
+    let delimited = stream("a DATE, t TIME", "DELIMITED");
+    let found = read_value(&delimited, &Schemas::default(), b"20260131,120000");
+    assert_eq!(found, r#"["2026-01-31","00:02:00.000"]"#);
 }
 
 #[test]

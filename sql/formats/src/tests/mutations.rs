@@ -94,3 +94,20 @@ fn the_scanner_agrees_with_serde_json() {
         );
     }
 }
+
+#[test]
+fn guessed_columns_hold_every_sampled_object() {
+    let original = r#"{"a":[1,-0.5e+3,null],"A":{"b":"x\n","c":9007199254740993},"n":10.25}"#;
+    let (schemas, mut rng) = (Schemas::default(), rng());
+    for _ in 0..300 {
+        let mut values: Vec<_> = (0..4)
+            .map(|_| mutate(original.as_bytes(), &mut rng))
+            .collect();
+        values.resize(8, original.into());
+        let records: Vec<_> = values.iter().map(|it| record(None, Some(it))).collect();
+        let relation = infer_relation(&schemas, "t", &records).unwrap();
+        for bad in decode(&relation, &schemas, &records).undecodable {
+            assert!(!bad.is_misguessed, "{}", bad.reason);
+        }
+    }
+}

@@ -1,13 +1,9 @@
 //! The formats `AVRO`, `PROTOBUF` and `JSON_SR`, with a registry in memory.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-
-use ottla_schema_client::{Registry, Settings, Value};
 use ottla_sql_dialect::Relation;
 
 use super::fixtures::*;
-use crate::{Decoder, Encoder, Part, Schemas, infer_relation, registered_columns};
+use crate::{Decoder, Encoder, Schemas};
 
 const FORMATS: [&str; 3] = ["AVRO", "PROTOBUF", "JSON_SR"];
 
@@ -18,17 +14,6 @@ fn registered(format: &str, text: &str) -> (Schemas, Relation) {
     let mut relation = infer_relation(&schemas, "t", &[]).unwrap();
     relation.columns.remove(0);
     (schemas, relation)
-}
-
-/// A record of the schema with this id, from its JSON form.
-fn framed(schemas: &Schemas, id: u8, json: &str) -> Vec<u8> {
-    let (mut bytes, value) = (
-        vec![0, 0, 0, 0, id],
-        Value::from_json(json.as_bytes()).unwrap(),
-    );
-    let schema = schemas.by_id(i32::from(id).into()).unwrap();
-    schema.encode(&value, None, &mut bytes).unwrap();
-    bytes
 }
 
 /// Checks the row of a record, and that encoding the row gives the record again.
@@ -52,13 +37,8 @@ fn generated_schemas_preserve_all_types_and_values() {
             shown(&rows),
             "{format}"
         );
-        let found = registered_columns(&schemas, "t", Part::Value)
-            .unwrap()
-            .unwrap();
-        assert_eq!(
-            (found.format, &found.columns),
-            (relation.value_format, &relation.columns)
-        );
+        let found = create(&schemas, "", &format!("VALUE_FORMAT='{format}'"), &[]);
+        assert_eq!(found.unwrap().columns, relation.columns);
         assert_eq!(
             encode(&relation, &schemas, &rows),
             pairs,
@@ -82,16 +62,15 @@ fn keys_have_subjects_of_their_own() {
                 shown(&decode_pairs(&relation, &schemas, &pairs).rows),
                 [r#"[1,"a",2]"#]
             );
-            let key = registered_columns(&schemas, "t", Part::Key)
-                .unwrap()
-                .unwrap();
+            let key = create(&schemas, "", &format!("FORMAT='{format}'"), &[]);
+            let key: Vec<_> = key.unwrap().keys().cloned().collect();
             let expected = match (format, inferred) {
                 ("PROTOBUF", 1) => "J INT",
                 ("PROTOBUF", _) => "J INT, K STRING",
                 (_, 1) => "ROWKEY INT",
                 _ => "ROWKEY STRUCT<J INT, K STRING>",
             };
-            assert_eq!(described(&key.columns), expected);
+            assert_eq!(described(&key), expected);
         }
     }
 }
@@ -266,33 +245,6 @@ fn a_missing_registry_is_an_error_and_not_a_bad_record() {
         shown(&decoder.decode([tombstone]).unwrap().rows),
         [r#"["k",null]"#]
     );
-}
-
-#[test]
-fn an_outage_of_the_registry_is_retriable_and_a_missing_schema_is_not() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let server = std::thread::spawn(move || {
-        for (status, code) in [(503, 50003), (404, 40403)] {
-            let mut socket = listener.accept().unwrap().0;
-            let mut lines = BufReader::new(&socket).lines();
-            lines.find(|it| it.as_ref().unwrap().is_empty());
-            let body = format!(r#"{{"error_code":{code},"message":"no"}}"#);
-            let headers = format!("Connection: close\r\nContent-Length: {}", body.len());
-            write!(socket, "HTTP/1.1 {status} No\r\n{headers}\r\n\r\n{body}").unwrap();
-        }
-    });
-    let registry = Registry::new(Settings {
-        retries: 0,
-        ..Settings::new(&url)
-    });
-    let schemas = Schemas::new(Some(registry.unwrap()));
-    let mut decoder = Decoder::new(&stream("a INT", "AVRO"), None, &schemas).unwrap();
-    let records = [record(None, None), record(None, Some(&[0, 0, 0, 0, 1, 2]))];
-    assert!(decoder.decode(records).unwrap_err().is_retriable());
-    let decoded = decoder.decode(records).unwrap();
-    assert_eq!((decoded.rows.num_rows(), decoded.undecodable.len()), (1, 1));
-    server.join().unwrap();
 }
 
 #[test]

@@ -21,9 +21,10 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use ottla_client::Start;
 use ottla_client::admin::ListPartitionOffsets;
 use ottla_sql_dialect::{Kind, Role};
-use ottla_sql_formats::Decoder;
+use ottla_sql_formats::{Decoder, Undecodable};
 
 use super::predicates::{self, Bounds};
+use crate::definitions::declaration;
 use crate::error::{Error, ErrorKind, Result};
 use crate::index::{self, StoredRow};
 use crate::reader::{self, POLL_RECORDS, Ranges, Reader};
@@ -192,15 +193,30 @@ impl Provider {
                 this.work.lock().done += before.saturating_sub(reader.remaining());
                 let Some(runs) = runs else { return Ok(None) };
                 let decoded = decoder.decode(runs.iter().flat_map(|it| it.records()))?;
-                let topic = &this.source.topic.name;
-                this.work
-                    .lock()
-                    .skipped
-                    .add_undecodable(topic, &decoded.undecodable);
+                this.report(&decoded.undecodable, decoder.unknown_fields())?;
                 Ok(Some((decoded.rows, (this, reader, decoder))))
             },
         );
         Ok(batches.boxed())
+    }
+
+    /// A record that only a guessed type rejects is good, so a result without it would be wrong.
+    fn report(&self, undecodable: &[Undecodable], unknown_fields: Vec<String>) -> Result {
+        let topic = &self.source.topic.name;
+        if let Some(it) = undecodable.iter().find(|it| it.is_misguessed) {
+            return Err(Error::failed(format!(
+                "the record at offset {} of {topic}-{} does not fit the types from the topic's \
+                 sample: {}; widen the type in this declaration, and query that: {}",
+                it.offset,
+                it.partition,
+                it.reason,
+                declaration(&self.source.relation)
+            )));
+        }
+        let skipped = &mut self.work.lock().skipped;
+        skipped.add_undecodable(topic, undecodable);
+        skipped.add_unknown_fields(topic, unknown_fields);
+        Ok(())
     }
 
     async fn read_table(

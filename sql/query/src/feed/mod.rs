@@ -101,6 +101,11 @@ impl Feed {
         self.topics.iter().map(TopicFeed::lag).sum()
     }
 
+    /// Each topic with the result of `Decoder::unknown_fields`.
+    pub(crate) fn unknown_fields(&self) -> impl Iterator<Item = (&str, Vec<String>)> {
+        self.topics.iter().map(TopicFeed::unknown_fields)
+    }
+
     /// The outage that it is waiting out, if there is one.
     pub fn obstacle(&self) -> Option<&str> {
         self.topics.iter().find_map(TopicFeed::obstacle)

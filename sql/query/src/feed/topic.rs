@@ -131,6 +131,10 @@ impl TopicFeed {
         self.lag
     }
 
+    pub(super) fn unknown_fields(&self) -> (&str, Vec<String>) {
+        (&self.topic.name, self.decoder.unknown_fields())
+    }
+
     pub(super) fn obstacle(&self) -> Option<&str> {
         let registry = self.registry_outage.as_ref().map(|it| it.0.as_str());
         let cluster = self.cluster_outage.as_ref();

@@ -1,0 +1,171 @@
+//! The properties that refine the format of a key or a value. The catalog stores them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Error, Result};
+use crate::relation::{Format, Relation, Role};
+use crate::statement::TopicProperties;
+use crate::types::SqlType;
+
+/// The schema of a key or a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PartSchema {
+    /// The properties of the statement.
+    pub stated: SchemaProperties,
+    /// The id of the schema whose fields the columns named when they were declared. Records of
+    /// other versions are resolved against it.
+    pub origin: Option<i32>,
+    /// The Protobuf message from which the columns were inferred.
+    pub message: Option<String>,
+    /// Whether the columns come from a sample of the records, which can miss fields and types.
+    pub is_sampled: bool,
+}
+
+/// The properties that select or shape a schema, without their prefix `KEY_` or `VALUE_`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SchemaProperties {
+    /// `SCHEMA_ID`: records are written with exactly this schema.
+    pub id: Option<i32>,
+    /// `SCHEMA_FULL_NAME`: the Avro record, the Protobuf message or the JSON schema's title.
+    pub full_name: Option<String>,
+    /// `PROTOBUF_NULLABLE_REPRESENTATION`.
+    pub nulls: Option<ProtobufNulls>,
+}
+
+/// The way in which a generated Protobuf schema tells a null from a zero.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProtobufNulls {
+    /// `OPTIONAL`: scalars have the label `optional`.
+    Optional,
+    /// `WRAPPER`: scalars are messages such as `google.protobuf.Int32Value`.
+    Wrapper,
+}
+
+impl PartSchema {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == PartSchema::default()
+    }
+}
+
+impl SchemaProperties {
+    /// Whether the statement has none of them.
+    pub fn is_empty(&self) -> bool {
+        *self == SchemaProperties::default()
+    }
+
+    fn check(&self, prefix: &str, format: Format) -> Result<()> {
+        let is_identifier = |it: &str| {
+            it.starts_with(|it: char| !it.is_ascii_digit())
+                && it.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')
+        };
+        let problem = match &self.full_name {
+            _ if self.id.is_some() && !format.has_schema() => {
+                "SCHEMA_ID needs the format 'AVRO', 'PROTOBUF' or 'JSON_SR'"
+            }
+            _ if self.nulls.is_some() && !format.is_protobuf() => {
+                "PROTOBUF_NULLABLE_REPRESENTATION needs the format 'PROTOBUF' or 'PROTOBUF_NOSR'"
+            }
+            Some(_) if !format.has_schema() && !format.is_protobuf() => {
+                "SCHEMA_FULL_NAME needs the format 'AVRO', 'PROTOBUF' or 'JSON_SR'"
+            }
+            Some(name) if format != Format::JsonSchema && !name.split('.').all(is_identifier) => {
+                "SCHEMA_FULL_NAME must be names with dots between them, such as 'shop.Order'"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new(format!("{prefix}_{problem}")))
+    }
+}
+
+/// Prints the properties as a statement spells them.
+impl fmt::Display for SchemaProperties {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = self.id.map(|it| format!("SCHEMA_ID={it}"));
+        let name = (self.full_name.as_ref()).map(|it| format!("SCHEMA_FULL_NAME='{it}'"));
+        let nulls = self.nulls.map(|it| match it {
+            ProtobufNulls::Optional => "PROTOBUF_NULLABLE_REPRESENTATION='OPTIONAL'".to_owned(),
+            ProtobufNulls::Wrapper => "PROTOBUF_NULLABLE_REPRESENTATION='WRAPPER'".to_owned(),
+        });
+        let stated: Vec<_> = [id, name, nulls].into_iter().flatten().collect();
+        f.write_str(&stated.join(", "))
+    }
+}
+
+impl Relation {
+    /// Whether release 0.2.0 would read or write its records in another way.
+    pub fn has_newer_encoding(&self) -> bool {
+        [self.key_format, self.value_format].contains(&Format::BareProtobuf)
+            || !self.key_schema.stated.is_empty()
+            || !self.value_schema.stated.is_empty()
+    }
+}
+
+/// Applies the properties that depend on the formats, which a query may have inherited.
+pub(crate) fn apply(relation: &mut Relation, properties: &TopicProperties) -> Result<()> {
+    relation.key_format = delimited("KEY", relation.key_format, properties.key_delimiter)?;
+    relation.value_format = delimited("VALUE", relation.value_format, properties.value_delimiter)?;
+    properties.key_schema.check("KEY", relation.key_format)?;
+    (properties.value_schema).check("VALUE", relation.value_format)?;
+    if properties.key_schema.id.is_some() && relation.keys().next().is_none() {
+        return Err(Error::new("KEY_SCHEMA_ID needs a key column"));
+    }
+    relation.key_schema.stated = properties.key_schema.clone();
+    relation.value_schema.stated = properties.value_schema.clone();
+    Ok(())
+}
+
+fn delimited(prefix: &str, format: Format, delimiter: Option<char>) -> Result<Format> {
+    match (format, delimiter) {
+        (_, None) => Ok(format),
+        (Format::Delimited(_), Some(delimiter)) => Ok(Format::Delimited(delimiter)),
+        _ => Err(Error::new(format!(
+            "{prefix}_DELIMITER needs the format 'DELIMITED'"
+        ))),
+    }
+}
+
+/// Rejects a replacement that would give a field number of `PROTOBUF_NOSR` to another column. That
+/// format numbers the fields by position, and its records name no schema.
+pub(crate) fn check_field_numbers(old: &Relation, new: &Relation) -> Result<()> {
+    for (role, formats) in [
+        (Role::Key, [old.key_format, new.key_format]),
+        (Role::Value, [old.value_format, new.value_format]),
+    ] {
+        let fields = |relation: &Relation| {
+            let columns = relation.columns.iter().filter(|it| it.role == role);
+            let fields = columns.map(|it| (it.name.clone(), it.sql_type.clone()));
+            SqlType::Struct(fields.collect())
+        };
+        if old.topic == new.topic
+            && formats == [Format::BareProtobuf; 2]
+            && let Some((before, after)) = displaced(&fields(old), &fields(new))
+        {
+            return Err(Error::new(format!(
+                "{after} would take the field number of {before}, because PROTOBUF_NOSR numbers \
+                 fields by their position; add columns at the end, or use another KAFKA_TOPIC"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The first field whose position another field takes, and that other field.
+fn displaced<'a>(old: &'a SqlType, new: &'a SqlType) -> Option<(&'a str, &'a str)> {
+    match (old, new) {
+        (SqlType::Array(old), SqlType::Array(new))
+        | (SqlType::Map(_, old), SqlType::Map(_, new)) => displaced(old, new),
+        (SqlType::Struct(old), SqlType::Struct(new)) => {
+            let mut pairs = old.iter().zip(new);
+            pairs.find_map(|(old, new)| match old.0.eq_ignore_ascii_case(&new.0) {
+                true => displaced(&old.1, &new.1),
+                false => Some((old.0.as_str(), new.0.as_str())),
+            })
+        }
+        _ => None,
+    }
+}

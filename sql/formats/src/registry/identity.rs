@@ -1,0 +1,154 @@
+//! Finds the field of a writer's record that a column stands for, although it may be renamed.
+//!
+//! A column names a field of the declaration's schema. Protobuf identifies that field in another
+//! version by its number, and Avro by its name and aliases. If the declaration's schema is unknown
+//! or lacks the column, the writer's own name counts, and then the subject's other versions.
+
+use std::collections::BTreeSet;
+
+use ottla_sql_dialect::SqlType;
+
+use super::shape::{Field, Presence, Record};
+use crate::layout::find_column;
+
+/// The versions of one record type.
+pub struct Versions<'a> {
+    pub writer: &'a Record,
+    pub declared: Option<&'a Record>,
+    /// Newest first.
+    pub others: Vec<&'a Record>,
+}
+
+type Columns = [(String, SqlType)];
+
+impl<'a> Versions<'a> {
+    /// For each column, the position of the writer's field.
+    pub fn sources(&self, columns: &Columns) -> Vec<Option<usize>> {
+        let declared = self.declared.iter().flat_map(|record| {
+            let fields = record.fields.iter();
+            fields.filter_map(|it| follow(it, record, self.writer))
+        });
+        let declared: BTreeSet<usize> = declared.collect();
+        let direct = columns.iter().map(|(column, _)| {
+            let by_name = find_column(names(self.writer), columns, column);
+            match self.declared.zip(self.own(columns, column)) {
+                Some((record, own)) if is_numbered(own, record, self.writer) => {
+                    follow(own, record, self.writer)
+                }
+                // The writer may spell the name in another case.
+                Some((record, own)) => {
+                    follow(own, record, self.writer).or(by_name.filter(|it| !declared.contains(it)))
+                }
+                None => by_name,
+            }
+        });
+        let mut sources: Vec<_> = direct.collect();
+        let taken: BTreeSet<usize> = sources.iter().flatten().copied().collect();
+        for (source, (column, _)) in sources.iter_mut().zip(columns) {
+            if source.is_none() {
+                let is_declared = self.own(columns, column).is_some();
+                let is_taken =
+                    |it: &usize| taken.contains(it) || is_declared && declared.contains(it);
+                *source = self
+                    .renamed(columns, column)
+                    .into_iter()
+                    .find(|it| !is_taken(it));
+            }
+        }
+        sources
+    }
+
+    /// The column's field in the declaration's schema.
+    pub fn own(&self, columns: &Columns, column: &str) -> Option<&'a Field> {
+        named(self.declared?, columns, column)
+    }
+
+    /// The column's field in the declaration's schema, or else in the newest version that has it.
+    pub fn defining(&self, columns: &Columns, column: &str) -> Option<&'a Field> {
+        let mut records = self.declared.iter().chain(&self.others);
+        records.find_map(|it| named(it, columns, column))
+    }
+
+    /// The fields in the other versions that are a field of the writer.
+    pub fn counterparts(&self, field: &Field) -> Vec<&'a Field> {
+        let chain = self.chain([field]);
+        let counterpart = |record: &&'a Record| {
+            let direct = follow(field, self.writer, record).map(|it| &record.fields[it]);
+            direct.or_else(|| record.fields.iter().find(|it| chain.contains(&*it.name)))
+        };
+        self.others.iter().filter_map(counterpart).collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &'a Record> {
+        let others = self.others.iter().copied();
+        self.declared.into_iter().chain(others).chain([self.writer])
+    }
+
+    /// The writer's fields that were or became a column's field.
+    fn renamed(&self, columns: &Columns, column: &str) -> Vec<usize> {
+        let with_column = |it: &'a Record| Some((it, named(it, columns, column)?));
+        let seeds: Vec<_> = match self.declared.and_then(with_column) {
+            Some(own) => vec![own],
+            None => self.all().filter_map(with_column).collect(),
+        };
+        let direct = seeds
+            .iter()
+            .filter_map(|it| follow(it.1, it.0, self.writer));
+        let mut found: Vec<usize> = direct.collect();
+        let chain = self.chain(seeds.iter().map(|it| it.1));
+        let fields = names(self.writer).enumerate();
+        found.extend(fields.filter(|it| chain.contains(it.1)).map(|it| it.0));
+        found
+    }
+
+    /// The names that aliases connect with some Avro fields, over any number of renames.
+    fn chain<'f>(&self, fields: impl IntoIterator<Item = &'f Field>) -> BTreeSet<&'f str>
+    where
+        'a: 'f,
+    {
+        let fields = fields.into_iter().filter(|it| it.number.is_none());
+        let mut chain: BTreeSet<&str> = fields.flat_map(Field::names).collect();
+        let renames = self.all().flat_map(|it| &it.fields);
+        let mut renames: Vec<&Field> = renames.filter(|it| !it.aliases.is_empty()).collect();
+        while let Some(next) = renames
+            .iter()
+            .position(|it| it.names().any(|it| chain.contains(it)))
+        {
+            chain.extend(renames.swap_remove(next).names());
+        }
+        chain
+    }
+}
+
+fn names(record: &Record) -> impl Iterator<Item = &str> + Clone {
+    record.fields.iter().map(|it| it.name.as_str())
+}
+
+/// The field that has a column's name, or else has it as an alias.
+fn named<'a>(record: &'a Record, columns: &Columns, column: &str) -> Option<&'a Field> {
+    let by_name = find_column(names(record), columns, column).map(|it| &record.fields[it]);
+    let has_alias = |it: &&Field| find_column(it.names(), columns, column).is_some();
+    by_name.or_else(|| record.fields.iter().find(has_alias))
+}
+
+/// Whether its number identifies a field of `record` in `target`.
+fn is_numbered(field: &Field, record: &Record, target: &Record) -> bool {
+    field.number.is_some() && !record.is_generated() && !target.is_generated()
+}
+
+/// The position in `target` of a field of `record`.
+fn follow(field: &Field, record: &Record, target: &Record) -> Option<usize> {
+    let position = |name: &str| names(target).position(|it| it == name);
+    if is_numbered(field, record, target) {
+        return target
+            .fields
+            .iter()
+            .position(|it| it.number == field.number);
+    }
+    // As in Java, an alias takes a field away from a newer field that reuses its name.
+    let is_heir = |it: &Field| it.aliases.contains(&field.name) && position(&it.name).is_none();
+    let is_taken = field.presence != Presence::Required && record.fields.iter().any(is_heir);
+    let by_name = field.names().skip(usize::from(is_taken)).find_map(position);
+    let is_successor = |it: &Field| it.aliases.contains(&field.name);
+    by_name.or_else(|| target.fields.iter().position(is_successor))
+}

@@ -1,0 +1,367 @@
+//! Plans how the values of one writer's schema fill the columns, by the rules of Avro or Protobuf.
+//!
+//! The records are decoded with their own schema, and not with a reader's, because the columns need
+//! not match any one version, and because neither format lets an old reader follow a rename.
+
+use std::sync::Arc;
+
+use ottla_schema_client::Value;
+use ottla_sql_dialect::SqlType;
+
+use super::avro;
+use super::identity::Versions;
+use super::shape::{Field, Record, Shape, simple_name};
+use crate::layout::find_name;
+
+/// The steps from a value to a column.
+#[derive(Debug)]
+pub enum Plan {
+    /// The coercions that all formats share. Members fill the fields with their names.
+    Coerce,
+    Record(RecordPlan),
+    /// The elements of an array, or the values of a map.
+    Elements(Box<Plan>),
+    /// The plan for each branch of the writer's union, by its full name.
+    Union(Vec<(String, Plan)>),
+    /// This field of a struct that stands for a union, or none.
+    Branch(Option<(usize, Box<Plan>)>),
+    /// Bytes that were a string, or the reverse.
+    Utf8,
+    /// A Protobuf integer, boolean or enum that was another of these.
+    Varint {
+        written: Symbols,
+        wanted: Shape,
+    },
+    /// A repeated Protobuf field that was a single one.
+    Last(Box<Plan>),
+    /// The reverse.
+    Single(Box<Plan>),
+    /// No column can hold the value.
+    Reject(String),
+}
+
+pub type Symbols = Arc<[(i32, String)]>;
+
+#[derive(Debug)]
+pub struct RecordPlan {
+    /// The writer's fields in their order, each with the columns that it fills.
+    pub members: Vec<(String, Vec<(usize, Plan)>)>,
+    /// The columns that the writer lacks, and that have a default.
+    pub defaults: Vec<(usize, Value, Plan)>,
+}
+
+/// The shapes that a value has in other schemas than the writer's.
+#[derive(Clone, Default)]
+pub struct Known<'a> {
+    /// In the schema of the declaration.
+    pub declared: Option<&'a Shape>,
+    /// In the subject's versions, newest first.
+    pub others: Vec<&'a Shape>,
+}
+
+pub struct Resolver {
+    is_protobuf: bool,
+    /// Whether the subject's versions might have changed a plan.
+    pub needs_history: bool,
+}
+
+type Columns = [(String, SqlType)];
+
+impl<'a> Known<'a> {
+    fn all(&self) -> impl Iterator<Item = &'a Shape> {
+        self.declared.into_iter().chain(self.others.iter().copied())
+    }
+
+    fn map(&self, step: impl Fn(&'a Shape) -> Option<&'a Shape>) -> Known<'a> {
+        Known {
+            declared: self.declared.and_then(&step),
+            others: self.others.iter().copied().filter_map(&step).collect(),
+        }
+    }
+
+    fn elements(&self) -> Known<'a> {
+        self.map(|it| match it {
+            Shape::Array(inner) | Shape::Map(inner) => Some(inner),
+            single => Some(single),
+        })
+    }
+
+    /// Replaces each union with its branch for a writer's type.
+    fn narrowed(&self, writer: &Field) -> Known<'a> {
+        self.map(|it| match it {
+            Shape::Union(branches) => branch_for(branches, writer).map(|it| &it.shape),
+            other => Some(other),
+        })
+    }
+}
+
+impl Resolver {
+    pub fn new(is_protobuf: bool) -> Resolver {
+        Resolver {
+            is_protobuf,
+            needs_history: false,
+        }
+    }
+
+    /// The plan for the columns of a wrapped key or value.
+    pub fn columns(&mut self, columns: &Columns, writer: &Shape, known: &Known<'_>) -> Plan {
+        match writer {
+            Shape::Record(record) => self.record(columns, record, &known.narrowed(&label(writer))),
+            Shape::Union(branches) => {
+                let plan = |it: &Field| (it.name.clone(), self.columns(columns, &it.shape, known));
+                Plan::Union(branches.iter().map(plan).collect())
+            }
+            _ => Plan::Coerce,
+        }
+    }
+
+    /// The plan for one column, or for a field or an element in one.
+    pub fn value(&mut self, column: &SqlType, writer: &Shape, known: &Known<'_>) -> Plan {
+        let fields = match column {
+            SqlType::Struct(fields) if self.is_union(fields, writer, known) => Some(fields),
+            _ => None,
+        };
+        let mut plan = |branch: &Field| match fields {
+            Some(fields) => self.branch(fields, branch, known),
+            None => self.single(column, &branch.shape, &known.narrowed(branch)),
+        };
+        match writer {
+            Shape::Any => Plan::Coerce,
+            Shape::Union(branches) => Plan::Union(
+                branches
+                    .iter()
+                    .map(|it| (it.name.clone(), plan(it)))
+                    .collect(),
+            ),
+            _ => plan(&label(writer)),
+        }
+    }
+
+    /// Whether a struct has a field for each branch of an Avro union, and is not a record.
+    fn is_union(&mut self, fields: &Columns, writer: &Shape, known: &Known<'_>) -> bool {
+        let names_a_field = |shape: &Shape| fields.iter().any(|it| shape.field(&it.0).is_some());
+        let mut shapes = known
+            .declared
+            .into_iter()
+            .chain([writer])
+            .chain(known.all());
+        let defining = shapes.find(|it| names_a_field(it));
+        self.needs_history |= defining.is_none();
+        match defining {
+            Some(shape) => matches!(shape, Shape::Union(_)),
+            None => !self.is_protobuf && field_for(fields, &label(writer)).is_some(),
+        }
+    }
+
+    fn branch(&mut self, fields: &Columns, writer: &Field, known: &Known<'_>) -> Plan {
+        let mut renamed = known.all().filter_map(|it| match it {
+            Shape::Union(branches) => branch_for(branches, writer),
+            _ => None,
+        });
+        let field = renamed.find_map(|it| named_field(fields, it));
+        let is_left_out = matches!(known.declared, Some(Shape::Union(all)) if field.is_none()
+            && branch_for(all, writer).is_some());
+        match field.or_else(|| field_for(fields, writer)) {
+            _ if is_left_out => Plan::Branch(None),
+            Some(field) => {
+                let column = &fields[field].1;
+                let plan = self.single(column, &writer.shape, &known.narrowed(writer));
+                Plan::Branch(Some((field, plan.into())))
+            }
+            None => {
+                self.needs_history = true;
+                Plan::Reject(format!("it has no field for the branch {}", writer.name))
+            }
+        }
+    }
+
+    /// The plan for a value that is not a union, into a column that does not stand for one.
+    fn single(&mut self, column: &SqlType, writer: &Shape, known: &Known<'_>) -> Plan {
+        match (column, writer) {
+            (_, Shape::Any) => Plan::Coerce,
+            (SqlType::Struct(fields), Shape::Record(record)) => self.record(fields, record, known),
+            (SqlType::Array(column), Shape::Array(writer))
+            | (SqlType::Map(_, column), Shape::Map(writer)) => {
+                Plan::Elements(self.value(column, writer, &known.elements()).into())
+            }
+            (SqlType::Array(column), _) if self.is_protobuf => {
+                Plan::Single(self.value(column, writer, &known.elements()).into())
+            }
+            (_, Shape::Array(writer)) if self.is_protobuf => {
+                self.needs_history = true;
+                match known.all().any(|it| !matches!(it, Shape::Array(_))) {
+                    true => Plan::Last(self.value(column, writer, &known.elements()).into()),
+                    false => Plan::Coerce,
+                }
+            }
+            _ => self.scalar(column, writer, known),
+        }
+    }
+
+    fn scalar(&mut self, column: &SqlType, writer: &Shape, known: &Known<'_>) -> Plan {
+        use SqlType::{BigInt, Boolean, Bytes, Decimal, Int, String};
+        let is_varint = |it: &Shape| {
+            matches!(
+                it,
+                Shape::Enum(..) | Shape::Scalar(Boolean | Int | BigInt | Decimal(20, 0))
+            )
+        };
+        let wanted = match writer {
+            Shape::Scalar(own) if own == column => return Plan::Coerce,
+            // Only the declaration tells which name of an enum's value its queries use.
+            Shape::Enum(..) if *column == String => known.declared,
+            Shape::Scalar(Int) if *column == BigInt => return Plan::Coerce,
+            Shape::Scalar(_) | Shape::Enum(..) => {
+                let wanted = known.all().find(|it| it.sql_type() == *column);
+                let may_change = self.is_protobuf || matches!(column, String | Bytes);
+                self.needs_history |= may_change && wanted.is_none();
+                wanted
+            }
+            _ => None,
+        };
+        match (writer, wanted) {
+            (Shape::Scalar(String | Bytes), Some(Shape::Scalar(String | Bytes))) => Plan::Utf8,
+            (_, Some(wanted)) if self.is_protobuf && is_varint(writer) && is_varint(wanted) => {
+                match (writer, wanted) {
+                    _ if writer == wanted => Plan::Coerce,
+                    (_, Shape::Scalar(_)) if *column == String => Plan::Coerce,
+                    _ => Plan::Varint {
+                        written: match writer {
+                            Shape::Enum(_, symbols) => symbols.clone(),
+                            _ => Symbols::default(),
+                        },
+                        wanted: wanted.clone(),
+                    },
+                }
+            }
+            _ => Plan::Coerce,
+        }
+    }
+
+    fn record(&mut self, columns: &Columns, writer: &Record, known: &Known<'_>) -> Plan {
+        // Protobuf's encoding has no names of messages.
+        let is_protobuf = self.is_protobuf;
+        let versions = Versions {
+            writer,
+            declared: (known.declared).and_then(|it| same_record(it, writer, is_protobuf)),
+            others: (known.others.iter())
+                .filter_map(|it| same_record(it, writer, is_protobuf))
+                .collect(),
+        };
+        let members = writer.fields.iter().map(|it| (it.name.clone(), Vec::new()));
+        let mut plan = RecordPlan {
+            members: members.collect(),
+            defaults: Vec::new(),
+        };
+        for (index, source) in versions.sources(columns).into_iter().enumerate() {
+            let (name, column) = &columns[index];
+            let own = versions.own(columns, name);
+            let Some(source) = source else {
+                self.needs_history |= own.is_none_or(|it| it.number.is_none());
+                if let Some(field) = versions.defining(columns, name)
+                    && let Some(value) = field.default.as_ref().and_then(avro::default)
+                {
+                    let steps = self.value(column, &field.shape, &Known::default());
+                    plan.defaults.push((index, value, steps));
+                }
+                continue;
+            };
+            let field = &writer.fields[source];
+            let others = versions.counterparts(field).into_iter();
+            let known = Known {
+                declared: own.map(|it| &it.shape),
+                others: others.map(|it| &it.shape).collect(),
+            };
+            let steps = self.value(column, &field.shape, &known);
+            plan.members[source].1.push((index, steps));
+        }
+        Plan::Record(plan)
+    }
+}
+
+/// The fields of a writer's record that fill none of the columns.
+pub fn unread_fields(columns: &Columns, writer: &Shape, known: &[Shape]) -> Vec<String> {
+    let is_protobuf = writer.fields().iter().any(|it| it.number.is_some());
+    let known = Known {
+        declared: known.first(),
+        others: known.iter().collect(),
+    };
+    let Plan::Record(plan) = Resolver::new(is_protobuf).columns(columns, writer, &known) else {
+        return Vec::new();
+    };
+    let unread = plan.members.into_iter().filter(|it| it.1.is_empty());
+    unread.map(|it| it.0).collect()
+}
+
+/// The record in `shape`, if it is a version of the writer's.
+pub fn same_record<'a>(
+    shape: &'a Shape,
+    writer: &Record,
+    ignores_names: bool,
+) -> Option<&'a Record> {
+    let Shape::Record(record) = shape else {
+        return None;
+    };
+    let names = |it: &Record| -> Vec<String> {
+        let names = it.aliases.iter().chain([&it.name]);
+        names.map(|it| simple_name(it).to_owned()).collect()
+    };
+    let written = names(writer);
+    (ignores_names || names(record).iter().any(|it| written.contains(it))).then_some(record)
+}
+
+/// A type as the branch that it would be in an Avro union.
+fn label(shape: &Shape) -> Field {
+    let name = match shape {
+        Shape::Record(Record { name, .. }) | Shape::Enum(name, _) => name,
+        Shape::Array(_) => "array",
+        Shape::Map(_) => "map",
+        Shape::Scalar(SqlType::Boolean) => "boolean",
+        Shape::Scalar(SqlType::Int | SqlType::Date | SqlType::Time) => "int",
+        Shape::Scalar(SqlType::BigInt | SqlType::Timestamp) | Shape::LocalTimestamp => "long",
+        Shape::Scalar(SqlType::Double) => "double",
+        Shape::Scalar(SqlType::String) => "string",
+        _ => "bytes",
+    };
+    let mut field = Field::new(name, shape.clone());
+    if let Shape::Record(record) = shape {
+        field.aliases.clone_from(&record.aliases);
+    }
+    field
+}
+
+/// The other branches that can hold a value of an Avro type, the best one first.
+fn promotions(name: &str) -> &'static [&'static str] {
+    match name {
+        "int" => &["long", "double", "float"],
+        "long" => &["int", "double", "float"],
+        "float" => &["double"],
+        "double" => &["float"],
+        "string" => &["bytes"],
+        "bytes" => &["string"],
+        _ => &[],
+    }
+}
+
+fn branch_for<'a>(branches: &'a [Field], writer: &Field) -> Option<&'a Field> {
+    let named = |name: &str| branches.iter().find(|it| it.name == name);
+    let is_written = |name: &str| {
+        writer
+            .names()
+            .any(|it| simple_name(it) == simple_name(name))
+    };
+    named(&writer.name)
+        .or_else(|| branches.iter().find(|it| it.names().any(is_written)))
+        .or_else(|| promotions(&writer.name).iter().find_map(|it| named(it)))
+}
+
+/// The field that has a name or an alias of a branch.
+fn named_field(fields: &Columns, branch: &Field) -> Option<usize> {
+    let mut names = branch.names().flat_map(|it| [it, simple_name(it)]);
+    names.find_map(|name| find_name(fields.iter().map(|it| it.0.as_str()), name))
+}
+
+fn field_for(fields: &Columns, branch: &Field) -> Option<usize> {
+    let find = |name: &&str| find_name(fields.iter().map(|it| it.0.as_str()), name);
+    named_field(fields, branch).or_else(|| promotions(&branch.name).iter().find_map(find))
+}

@@ -1,0 +1,368 @@
+//! Records whose schema is older or newer than the declaration.
+
+use ottla_sql_dialect::Relation;
+
+use super::fixtures::*;
+use crate::Schemas;
+
+fn avro(fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
+}
+
+fn proto(fields: &str) -> String {
+    format!(r#"syntax = "proto3"; message M {{ {fields} }}"#)
+}
+
+/// A subject's versions, with the value of one record each.
+struct Subject<'a> {
+    format: &'a str,
+    versions: Vec<(String, &'a str)>,
+}
+
+impl<'a> Subject<'a> {
+    fn new(format: &'a str, versions: &[(&str, &'a str)]) -> Subject<'a> {
+        let text = if format == "AVRO" { avro } else { proto };
+        let versions = versions.iter().map(|it| (text(it.0), it.1)).collect();
+        Subject { format, versions }
+    }
+
+    /// Declares a stream when the subject has `known` versions, and returns each record's row.
+    fn rows(&self, known: usize, columns: &str) -> Vec<String> {
+        let schemas = Schemas::in_memory();
+        let add = |it: &(String, &str)| schemas.add("t-value", self.format, &it.0).unwrap();
+        self.versions[..known].iter().for_each(add);
+        let properties = format!("VALUE_FORMAT='{}'", self.format);
+        let relation = create(&schemas, columns, &properties, &[]).unwrap();
+        self.versions[known..].iter().for_each(add);
+        let values = (1..)
+            .zip(&self.versions)
+            .map(|(id, it)| framed(&schemas, id, it.1));
+        values
+            .map(|it| read_value(&relation, &schemas, &it))
+            .collect()
+    }
+}
+
+#[test]
+fn renames_are_followed_in_both_directions_and_at_any_depth() {
+    let item = |field: &str| {
+        let items =
+            format!(r#"{{"type":"record","name":"I","fields":[{{"type":"int",{field}}}]}}"#);
+        format!(r#""type":{{"type":"array","items":{items}}}"#)
+    };
+    let fields = [
+        format!(r#"{{"name":"a",{}}}"#, item(r#""name":"x""#)),
+        format!(
+            r#"{{"name":"b","aliases":["a"],{}}}"#,
+            item(r#""name":"y","aliases":["x"]"#)
+        ),
+        format!(
+            r#"{{"name":"c","aliases":["b"],{}}}"#,
+            item(r#""name":"z","aliases":["y"]"#)
+        ),
+    ];
+    let values = [
+        r#"{"a":[{"x":1}]}"#,
+        r#"{"b":[{"y":1}]}"#,
+        r#"{"c":[{"z":1}]}"#,
+    ];
+    let names = [("a", "x"), ("b", "y"), ("c", "z")];
+    let messages =
+        names.map(|(a, x)| format!("message I {{ int32 {x} = 4; }} repeated I {a} = 2;"));
+    for (format, texts) in [("AVRO", &fields), ("PROTOBUF", &messages)] {
+        let versions: Vec<_> = texts.iter().map(String::as_str).zip(values).collect();
+        let subject = Subject::new(format, &versions);
+        for (version, (outer, inner)) in (1..).zip(names) {
+            let expected = vec![format!(r#"[[{{"{inner}":1}}]]"#); 3];
+            assert_eq!(subject.rows(version, ""), expected, "{format} {version}");
+            // A declaration from before the first version knows no schema, like one of 0.2.0.
+            for known in 0..=3 {
+                let columns = format!("{outer} ARRAY<STRUCT<`{inner}` INT>>");
+                assert_eq!(
+                    subject.rows(known, &columns),
+                    expected,
+                    "{format} {columns} {known}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn protobuf_numbers_beat_swapped_and_reused_names() {
+    let subject = Subject::new(
+        "PROTOBUF",
+        &[
+            ("int32 a = 1; int32 b = 2;", r#"{"a":1,"b":2}"#),
+            ("oneof o { int32 b = 1; } int32 a = 2;", r#"{"b":1,"a":2}"#),
+            ("int32 c = 1; int32 a = 3;", r#"{"c":1,"a":3}"#),
+        ],
+    );
+    assert_eq!(
+        subject.rows(1, "a INT, b INT"),
+        ["[1,2]", "[1,2]", "[1,null]"]
+    );
+    assert_eq!(subject.rows(3, ""), ["[1,null]", "[1,null]", "[1,3]"]);
+}
+
+#[test]
+fn generated_messages_that_were_renumbered_match_by_name() {
+    let schemas = Schemas::in_memory();
+    for fields in [
+        "int32 ID = 1; int32 SUM = 2;",
+        "int32 ID = 1; int32 FEE = 2; int32 SUM = 3;",
+    ] {
+        let text = proto(fields).replace(" M ", " ConnectDefault1 ");
+        schemas.add("t-value", "PROTOBUF", &text).unwrap();
+    }
+    let relation = create(&schemas, "", "VALUE_FORMAT='PROTOBUF'", &[]).unwrap();
+    let old = framed(&schemas, 1, r#"{"ID":1,"SUM":5}"#);
+    assert_eq!(read_value(&relation, &schemas, &old), "[1,null,5]");
+}
+
+#[test]
+fn protobuf_types_with_one_encoding_convert() {
+    let subject = Subject::new(
+        "PROTOBUF",
+        &[
+            (
+                "enum E { A = 0; B = 1; } E e = 1; bool f = 2; string s = 3; string one = 4;",
+                r#"{"e":"B","f":true,"s":"hi","one":"y"}"#,
+            ),
+            (
+                "enum E { A = 0; C = 1; } E e = 1; int32 f = 2; bytes s = 3; repeated string one = 4;",
+                r#"{"e":"C","f":1,"s":"aGk=","one":["x","y"]}"#,
+            ),
+            (
+                "int32 e = 1; E f = 2; enum E { A = 0; B = 1; }",
+                r#"{"e":1,"f":"B"}"#,
+            ),
+        ],
+    );
+    let first = r#"["B",true,"hi","y"]"#;
+    assert_eq!(
+        subject.rows(1, ""),
+        [first, first, r#"["B",true,null,null]"#]
+    );
+    assert_eq!(subject.rows(2, "")[0], r#"["C",1,"aGk=",["y"]]"#);
+    assert_eq!(subject.rows(0, "s STRING")[1], r#"["hi"]"#);
+}
+
+#[test]
+fn avro_defaults_fill_the_fields_that_a_writer_lacks() {
+    let added = r#"{"name":"cents","aliases":["a"],"type":"long"},{"name":"a","type":"int","default":7},
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-micros"},"default":1},
+        {"name":"m","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2},"default":"\u0001"},
+        {"name":"e","type":{"type":"enum","name":"n.E","symbols":["X","Y"]},"default":"Y"},
+        {"name":"u","type":["string","int"],"default":"s"},{"name":"bad","type":"int","default":"x"}"#;
+    let subject = Subject::new(
+        "AVRO",
+        &[
+            (r#"{"name":"a","type":"int"}"#, r#"{"a":1}"#),
+            (added, r#"{"cents":1,"bad":0}"#),
+        ],
+    );
+    let start = r#"[1,7,"1970-01-01T00:00:00.000001",0.01,"Y",{"string":"s","int":null},"#;
+    assert_eq!(
+        subject.rows(2, ""),
+        [format!("{start}null]"), format!("{start}0]")]
+    );
+    assert_eq!(subject.rows(0, "e STRING"), [r#"["Y"]"#; 2]);
+}
+
+#[test]
+fn avro_unions_find_their_branch_or_report_the_record() {
+    let of = |name: &str| {
+        format!(r#"{{"type":"record","name":{name},"fields":[{{"name":"x","type":"int"}}]}}"#)
+    };
+    let field = |types: String| format!(r#"{{"name":"u","type":{types}}}"#);
+    let subject = Subject::new(
+        "AVRO",
+        &[
+            (&field(of(r#""A""#)), r#"{"u":{"x":1}}"#),
+            (&field(r#"["int","string"]"#.into()), r#"{"u":2}"#),
+            (
+                &field(format!(r#"["long",{}]"#, of(r#""A""#))),
+                r#"{"u":3}"#,
+            ),
+            (
+                &field(format!(r#"["long",{}]"#, of(r#""B","aliases":["A"]"#))),
+                r#"{"u":{"x":4}}"#,
+            ),
+            (
+                &field(format!(r#"["long",{}]"#, of(r#""C""#))),
+                r#"{"u":{"x":5}}"#,
+            ),
+        ],
+    );
+    let rows = subject.rows(3, "");
+    let expected = [
+        r#"[{"long":null,"A":{"x":1}}]"#,
+        r#"[{"long":2,"A":null}]"#,
+        r#"[{"long":3,"A":null}]"#,
+        r#"[{"long":null,"A":{"x":4}}]"#,
+    ];
+    assert_eq!(rows[..4], expected);
+    assert_contains(&rows[4], "column u: it has no field for the branch C");
+    assert_eq!(subject.rows(1, "")[3], r#"[{"x":4}]"#);
+}
+
+#[test]
+fn avro_strings_bytes_cases_and_entries_keep_their_meaning() {
+    let entries = r#"{"type":"array","items":{"type":"record","name":"E","fields":[
+        {"name":"key","type":"int"},{"name":"value","type":"int"}]}}"#;
+    let second = format!(
+        r#"{{"name":"s","type":"bytes"}},{{"name":"t","type":"int"}},{{"name":"T","type":"int"}},
+        {{"name":"m","type":{entries}}}"#
+    );
+    let subject = Subject::new(
+        "AVRO",
+        &[
+            (r#"{"name":"s","type":"string"}"#, r#"{"s":"abcd"}"#),
+            (
+                &second,
+                r#"{"s":"YWJjZA==","t":1,"T":2,"m":[{"key":3,"value":4}]}"#,
+            ),
+        ],
+    );
+    assert_eq!(subject.rows(1, ""), [r#"["abcd"]"#; 2]);
+    assert_eq!(subject.rows(2, "s BYTES"), [r#"["YWJjZA=="]"#; 2]);
+    assert_eq!(
+        subject.rows(0, "t INT, m MAP<INT, INT>")[1],
+        r#"[2,{"3":4}]"#
+    );
+}
+
+#[test]
+fn keys_and_undeclared_topics_follow_renames() {
+    let schemas = Schemas::in_memory();
+    let add = |subject, fields| schemas.add(subject, "AVRO", &avro(fields)).unwrap();
+    let old = r#"{"name":"id","type":"int"}"#;
+    let new = r#"{"name":"code","aliases":["id"],"type":"int"}"#;
+    add("t-key", old);
+    let keyed = create(
+        &schemas,
+        "v INT",
+        "KEY_FORMAT='AVRO', VALUE_FORMAT='JSON'",
+        &[],
+    )
+    .unwrap();
+    add("t-key", new);
+    let values = [
+        framed(&schemas, 1, r#"{"id":1}"#),
+        framed(&schemas, 2, r#"{"code":2}"#),
+    ];
+    let found = outcome(&keyed, &schemas, record(Some(&values[1]), None));
+    assert_eq!(found, r#"[{"id":2},null]"#);
+    add("t-value", old);
+    add("t-value", new);
+    let records = values.each_ref().map(|it| record(None, Some(it)));
+    let relation = infer_relation(&schemas, "t", &records).unwrap();
+    assert_eq!(described(&relation.columns), "code INT");
+    assert_eq!(
+        shown(&decode(&relation, &schemas, &records).rows),
+        ["[1]", "[2]"]
+    );
+}
+
+#[test]
+fn protobuf_stream_has_the_message_of_its_records() {
+    let schemas = Schemas::in_memory();
+    let text = r#"syntax = "proto3"; package p; message Place { string city = 1; }
+        message Order { int32 id = 1; Place to = 2; } message Refund { int32 id = 5; }"#;
+    schemas.add("t-value", "PROTOBUF", text).unwrap();
+    let [order, refund] =
+        ["Order", "Refund"].map(|it| framed_message(&schemas, 1, Some(it), r#"{"id":7}"#));
+    let create = |columns, more, values: &[&[u8]]| {
+        create(
+            &schemas,
+            columns,
+            &format!("VALUE_FORMAT='PROTOBUF'{more}"),
+            values,
+        )
+    };
+    let read = |relation: &Relation, value: &[u8]| read_value(relation, &schemas, value);
+    assert_eq!(read(&create("", "", &[&refund]).unwrap(), &refund), "[7]");
+    let orders = create("", "", &[]).unwrap();
+    assert_eq!(read(&orders, &order), "[7,null]");
+    assert_contains(
+        &read(&orders, &refund),
+        "type p.Refund, and the columns are those of p.Order",
+    );
+    let mixed = [&order[..], &refund];
+    let error = create("", "", &mixed).unwrap_err().to_string();
+    assert_contains(
+        &error,
+        "p.Order, p.Refund: select one with VALUE_SCHEMA_FULL_NAME",
+    );
+    let named = create("", ", VALUE_SCHEMA_FULL_NAME='Refund'", &mixed).unwrap();
+    assert_eq!(read(&named, &refund), "[7]");
+    assert_eq!(
+        encode(&named, &schemas, &rows("id INT", &[r#"{"id":7}"#])),
+        [(None, Some(refund.clone()))]
+    );
+    let both = create("id INT", "", &mixed).unwrap();
+    assert_eq!(mixed.map(|it| read(&both, it)), ["[7]", "[7]"]);
+    assert_contains(
+        &read(&stream("city STRING", "PROTOBUF"), &order),
+        "those of p.Place",
+    );
+}
+
+#[test]
+fn new_protobuf_versions_keep_and_never_reuse_numbers() {
+    let schemas = Schemas::in_memory();
+    let mut previous = None;
+    let mut numbers = |columns: &str| {
+        encode(&stream(columns, "PROTOBUF"), &schemas, &rows(columns, &[]));
+        let latest = schemas
+            .by_id(schemas.latest("t-value").unwrap().unwrap())
+            .unwrap();
+        if let Some(previous) = previous.replace(latest.clone()) {
+            assert!(
+                latest.incompatibilities(&previous).is_empty(),
+                "{}",
+                latest.canonical()
+            );
+        }
+        let fields = latest
+            .canonical()
+            .lines()
+            .filter_map(|it| it.strip_suffix(';')?.rsplit_once(" = "));
+        let fields = fields
+            .skip(1)
+            .map(|(start, it)| format!("{}={it}", start.rsplit(' ').next().unwrap()));
+        let mut fields: Vec<_> = fields.collect();
+        fields.sort();
+        fields.join(" ")
+    };
+    assert_eq!(
+        numbers("a INT, s ARRAY<STRUCT<x INT, y INT>>, c INT"),
+        "A=1 C=3 S=2 X=1 Y=2"
+    );
+    assert_eq!(
+        numbers("b INT, s ARRAY<STRUCT<w INT, x INT>>, a INT"),
+        "A=1 B=4 S=2 W=3 X=1"
+    );
+    assert_eq!(numbers("d INT, c INT"), "C=3 D=5");
+}
+
+#[test]
+fn writing_keeps_the_producers_schema_after_a_rename() {
+    let schemas = Schemas::in_memory();
+    let add = |fields| schemas.add("t-value", "PROTOBUF", &proto(fields)).unwrap();
+    add("int32 a = 1; int32 b = 2;");
+    let declared = create(&schemas, "a INT", "VALUE_FORMAT='PROTOBUF'", &[]).unwrap();
+    let row = rows("a INT", &[r#"{"a":5}"#]);
+    let expected = [(None, Some(framed(&schemas, 1, r#"{"a":5}"#)))];
+    add("int32 b = 1; int32 a = 2;");
+    assert_eq!(encode(&declared, &schemas, &row), expected);
+    add("int32 c = 1; reserved 3 to 5;");
+    assert_eq!(encode(&declared, &schemas, &row), expected);
+    encode(
+        &stream("c INT, n INT", "PROTOBUF"),
+        &schemas,
+        &rows("c INT, n INT", &[]),
+    );
+    assert_contains(schemas.by_id(4).unwrap().canonical(), "int32 N = 6;");
+}
