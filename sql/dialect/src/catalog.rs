@@ -17,8 +17,8 @@ use crate::name::Name;
 use crate::relation::Relation;
 use crate::statement::{Control, Sink};
 
-/// The version of the records that this release writes.
-const VERSION: u32 = 1;
+/// The highest version of the records that this release reads and writes.
+const VERSION: u32 = 2;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +107,7 @@ impl Change {
     /// The value of the record: JSON with a format version.
     pub fn encode(&self) -> Vec<u8> {
         let record = Record {
-            version: VERSION,
+            version: self.version(),
             change: self,
         };
         serde_json::to_vec(&record).expect("a change has only maps with string keys")
@@ -119,14 +119,34 @@ impl Change {
         let corrupt = |error| Error::new(format!("the record is not a catalog change: {error}"));
         let Record::<IgnoredAny> { version, .. } =
             serde_json::from_slice(value).map_err(corrupt)?;
-        if version != VERSION {
+        if !(1..=VERSION).contains(&version) {
             return Err(Error::new(format!(
-                "the record has format version {version}, and this program reads version \
+                "the record has format version {version}, and this program reads up to version \
                  {VERSION}; upgrade ottla-sql"
             )));
         }
         let record: Record<Change> = serde_json::from_slice(value).map_err(corrupt)?;
         Ok(record.change)
+    }
+
+    fn version(&self) -> u32 {
+        if self.has_newer_encoding() { 2 } else { 1 }
+    }
+}
+
+impl Change {
+    fn has_newer_encoding(&self) -> bool {
+        let Change::Create {
+            definition, query, ..
+        } = self
+        else {
+            return false;
+        };
+        let used = query
+            .iter()
+            .flat_map(|it| it.sources.iter().chain([&it.output]));
+        let mut relations = used.chain(definition.iter().map(|it| &it.relation));
+        relations.any(Relation::has_newer_encoding)
     }
 }
 

@@ -98,7 +98,7 @@ impl fmt::Display for SchemaProperties {
 
 impl Relation {
     /// Whether release 0.2.0 would read or write its records in another way.
-    pub fn has_newer_encoding(&self) -> bool {
+    pub(crate) fn has_newer_encoding(&self) -> bool {
         [self.key_format, self.value_format].contains(&Format::BareProtobuf)
             || !self.key_schema.stated.is_empty()
             || !self.value_schema.stated.is_empty()

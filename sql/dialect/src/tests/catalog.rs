@@ -154,9 +154,22 @@ fn records_of_version_1_stay_readable() {
 }
 
 #[test]
+fn schema_properties_stop_a_reader_of_version_1() {
+    for (properties, version) in [
+        ("VALUE_FORMAT='AVRO'", 1),
+        ("VALUE_FORMAT='AVRO', VALUE_SCHEMA_FULL_NAME='a.B'", 2),
+        ("VALUE_FORMAT='PROTOBUF_NOSR'", 2),
+    ] {
+        let sql = format!("CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='s', {properties})");
+        let record = Service::new(&[&sql]).log.remove(0);
+        assert!(record.starts_with(format!(r#"{{"version":{version},"#).as_bytes()));
+    }
+}
+
+#[test]
 fn unreadable_record_is_an_error() {
     let error = |record: &str| Change::decode(record.as_bytes()).unwrap_err().message;
-    assert!(error(r#"{"version":2,"change":{"rename":{}}}"#).ends_with("upgrade ottla-sql"));
+    assert!(error(r#"{"version":3,"change":{"rename":{}}}"#).ends_with("upgrade ottla-sql"));
     for record in ["", "{}", r#"{"version":1,"change":{"rename":{}}}"#] {
         assert!(error(record).starts_with("the record is not a catalog change"));
     }
