@@ -58,14 +58,6 @@ fn errors_name_what_has_no_equivalent() {
     let cases = [
         ("SELECT MASK(k) FROM s EMIT CHANGES", "function MASK"),
         (
-            "CREATE STREAM o WITH (VALUE_SCHEMA_ID=1) AS SELECT * FROM v",
-            "value's SCHEMA_ID=1",
-        ),
-        (
-            "CREATE STREAM o WITH (VALUE_FORMAT='PROTOBUF_NOSR') AS SELECT * FROM v",
-            "PROTOBUF_NOSR",
-        ),
-        (
             "SELECT k, TOPK(n, 2) FROM s GROUP BY k EMIT CHANGES",
             "function TOPK",
         ),
@@ -183,4 +175,16 @@ fn literals_stay_on_one_line_and_within_flinks_digits() {
         "INTERVAL '0 00:01:40.500' DAY(3) TO SECOND"
     );
     assert!(interval(1000 * 86_400_000).is_err());
+}
+
+#[test]
+fn schema_properties_and_bare_protobuf_are_rejected() {
+    for (property, expected) in [
+        ("VALUE_SCHEMA_ID=1", "value's SCHEMA_ID=1"),
+        ("VALUE_FORMAT='PROTOBUF_NOSR'", "PROTOBUF_NOSR"),
+    ] {
+        let query = format!("CREATE STREAM o WITH ({property}) AS SELECT * FROM v");
+        let error = translate(&query).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }
