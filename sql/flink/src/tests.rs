@@ -176,3 +176,15 @@ fn literals_stay_on_one_line_and_within_flinks_digits() {
     );
     assert!(interval(1000 * 86_400_000).is_err());
 }
+
+#[test]
+fn schema_properties_and_bare_protobuf_are_rejected() {
+    for (property, expected) in [
+        ("VALUE_SCHEMA_ID=1", "value's SCHEMA_ID=1"),
+        ("VALUE_FORMAT='PROTOBUF_NOSR'", "PROTOBUF_NOSR"),
+    ] {
+        let query = format!("CREATE STREAM o WITH ({property}) AS SELECT * FROM v");
+        let error = translate(&query).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
