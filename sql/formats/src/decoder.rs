@@ -28,6 +28,8 @@ pub struct Decoder {
     /// The needed header columns: the index, the header's name unless it has all, and the values.
     headers: Vec<(usize, Option<String>, Builder)>,
     requires_key: bool,
+    /// False for a stream without value columns, whose rows need no value.
+    has_tombstones: bool,
     window: Option<WindowKey>,
     /// The start and the end, if there is a window.
     bounds: [Builder; 2],
@@ -117,6 +119,7 @@ impl Decoder {
         });
         Ok(Decoder {
             schema: relation.schema(),
+            has_tombstones: relation.kind == Kind::Table || !value.layout.columns.is_empty(),
             requires_key: relation.kind == Kind::Table && !key.layout.columns.is_empty(),
             key,
             value,
@@ -166,7 +169,9 @@ impl Decoder {
                     positions.times.push(time);
                     positions.partitions.push(record.partition);
                     positions.offsets.push(record.offset);
-                    positions.tombstones.push(record.value.is_none());
+                    positions
+                        .tombstones
+                        .push(record.value.is_none() && self.has_tombstones);
                 }
                 Err(Failure::Invalid(invalid)) => {
                     self.builders().for_each(|it| it.truncate(row));
