@@ -147,13 +147,13 @@ def frozen(process: subprocess.Popen[bytes]) -> Iterator[None]:
 
 
 class Service:
-    """A service with a new name, for a `with` statement that ends its workers.
+    """A service, by default with a new name, for a `with` statement that ends its workers.
 
     `security` has librdkafka's settings for `committed`.
     """
 
-    def __init__(self, home: Path, address: str, security: Mapping[str, str] | None = None) -> None:
-        self.name = f"s{next(_services)}"
+    def __init__(self, home: Path, address: str, security: Mapping[str, str] | None = None, name: str = "") -> None:
+        self.name = name or f"s{next(_services)}"
         self.sql = Sql(home, address, flags=["--service", self.name])
         self.servers = {"bootstrap.servers": address, "log_level": 0, **(security or {})}
         self.workers: list[Worker] = []

@@ -5,6 +5,9 @@
 //! own record. [`Catalog::apply`] rejects a change that conflicts with an earlier record, and does
 //! so on every reader, so log order settles conflicts. Readers skip rejected changes. The rules of
 //! `apply` are therefore part of the stored format: a new rule needs a new version.
+//!
+//! A record has the lowest version whose readers understand it, so an earlier release keeps
+//! running until a statement uses something that it would misread.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +18,18 @@ use crate::clauses::QueryOptions;
 use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::relation::Relation;
+use crate::sink_tables::SinkTables;
 use crate::statement::{Control, Sink};
 
-/// The version of the records that this release writes.
-const VERSION: u32 = 1;
+/// The highest version of the records that this release reads and writes.
+const VERSION: u32 = 2;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
     relations: BTreeMap<String, Definition>,
     queries: BTreeMap<String, Query>,
+    pub(crate) sink_tables: SinkTables,
 }
 
 /// A stream or table in the catalog.
@@ -44,14 +49,15 @@ pub struct Definition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Query {
     /// The name in statements: that of its stream, table or sink, or the `QUERY_ID` of an
-    /// `INSERT INTO`, which defaults to `INSERTQUERY_` and the id.
+    /// `INSERT INTO`, which defaults to `INSERTQUERY_` and a hash of its target and its `SELECT`.
     pub name: String,
     /// Twelve random hexadecimal digits that identify the state: use them in the state topic and
     /// the `transactional.id`. `CREATE OR REPLACE` keeps the id, unless it has `RESET=true`.
     pub id: String,
     /// The statement.
     pub sql: String,
-    /// The relations of [`crate::Select::sources`], as they were when the statement ran.
+    /// The relations of [`crate::Select::sources`], with the columns that they had when the
+    /// statement ran.
     pub sources: Vec<Relation>,
     /// The layout of the output rows. For a sink, the topic is empty.
     pub output: Relation,
@@ -59,11 +65,31 @@ pub struct Query {
     pub sink: Option<Sink>,
     /// The options.
     pub options: QueryOptions,
+    /// With `latest`, the end of each stream's topic when the query was created, by the topic's
+    /// name. A record of version 1 has none, and its query takes the ends when it first runs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub start_offsets: BTreeMap<String, StartOffsets>,
+    /// The definitions that wrote state with narrower types, from the oldest to the newest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub narrower: Vec<Query>,
+    /// The offset of the last `RESUME ... SKIP GAPS`, which applies until the query next commits.
+    /// [`Catalog::apply`] sets it.
+    #[serde(skip)]
+    pub skip_request: Option<i64>,
     /// True between `PAUSE` and `RESUME`.
     pub paused: bool,
     /// The offset of the last change to this query, including `PAUSE` and `RESUME`. A worker
     /// restarts the query when it changes. [`Catalog::apply`] sets it.
     pub revision: i64,
+}
+
+/// The offsets at which a query starts to read a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartOffsets {
+    /// The id of the topic.
+    pub topic_id: String,
+    /// The offset of each partition. Later partitions are read from their start.
+    pub offsets: Vec<i64>,
 }
 
 /// A record of the catalog topic.
@@ -80,6 +106,15 @@ pub enum Change {
         replaces: Option<i64>,
         /// The declared relations that the query uses, with the revisions that it was planned on.
         uses: BTreeMap<String, i64>,
+    },
+    /// Widens the numbers of a relation, and in the same step those of the queries that use it.
+    Widen {
+        /// The change to the relation.
+        change: Box<Change>,
+        /// The replacements of the queries. The relation that a query has created gets its output.
+        queries: Vec<Query>,
+        /// The revisions that they replace, by name.
+        replaces: BTreeMap<String, i64>,
     },
     /// Removes a relation with the query that created it, or a sink.
     Drop {
@@ -107,27 +142,52 @@ impl Change {
     /// The value of the record: JSON with a format version.
     pub fn encode(&self) -> Vec<u8> {
         let record = Record {
-            version: VERSION,
+            version: self.version(),
             change: self,
         };
         serde_json::to_vec(&record).expect("a change has only maps with string keys")
     }
 
-    /// Reads a record's value. After an error the reader must stop, because it cannot know the
-    /// catalog: the record is corrupt, or a later release wrote it.
+    /// Reads a record's value. After an error the reader skips the record, unless
+    /// [`Change::is_of_later_release`] applies.
     pub fn decode(value: &[u8]) -> Result<Change> {
-        let corrupt = |error| Error::new(format!("the record is not a catalog change: {error}"));
-        let Record::<IgnoredAny> { version, .. } =
-            serde_json::from_slice(value).map_err(corrupt)?;
-        if version != VERSION {
+        if let Some(version) = later_version(value) {
             return Err(Error::new(format!(
-                "the record has format version {version}, and this program reads version \
+                "the record has format version {version}, and this program reads up to version \
                  {VERSION}; upgrade ottla-sql"
             )));
         }
-        let record: Record<Change> = serde_json::from_slice(value).map_err(corrupt)?;
-        Ok(record.change)
+        let stray = |error| Error::new(format!("the record is not a catalog change: {error}"));
+        match serde_json::from_slice(value) {
+            Ok(Record { version: 0, .. }) => Err(stray("it has version 0".to_owned())),
+            Ok(Record { change, .. }) => Ok(change),
+            Err(error) => Err(stray(error.to_string())),
+        }
     }
+
+    /// Whether a later release wrote this record. The reader must then stop, because it cannot
+    /// know the catalog.
+    pub fn is_of_later_release(value: &[u8]) -> bool {
+        later_version(value).is_some()
+    }
+
+    fn version(&self) -> u32 {
+        let needs_2 = match self {
+            Change::Create { query, .. } => query
+                .as_ref()
+                .is_some_and(|it| !it.start_offsets.is_empty() || !it.narrower.is_empty()),
+            Change::Widen { .. } => true,
+            Change::Drop { .. } => false,
+            Change::Control { action, .. } => *action == Control::SkipGaps,
+        };
+        if needs_2 { 2 } else { 1 }
+    }
+}
+
+/// In every version, a change is an object with one member.
+fn later_version(value: &[u8]) -> Option<u32> {
+    let record: Record<BTreeMap<String, IgnoredAny>> = serde_json::from_slice(value).ok()?;
+    (VERSION < record.version && record.change.len() == 1).then_some(record.version)
 }
 
 impl Query {
@@ -189,10 +249,16 @@ impl Catalog {
                     let name = definition.relation.name.clone();
                     self.relations.insert(name, definition);
                 }
-                if let Some(mut query) = query.as_deref().cloned() {
-                    query.revision = offset;
-                    query.paused = self.queries.get(&query.name).is_some_and(|it| it.paused);
-                    self.queries.insert(query.name.clone(), query);
+                if let Some(query) = query {
+                    self.insert_query(offset, Query::clone(query));
+                }
+            }
+            Change::Widen {
+                change, queries, ..
+            } => {
+                self.apply(offset, change)?;
+                for query in queries {
+                    self.replace_query(offset, query.clone());
                 }
             }
             Change::Drop { name, .. } => {
@@ -205,6 +271,9 @@ impl Catalog {
                 }
                 query.revision = offset;
                 query.paused = *action == Control::Pause;
+                if *action == Control::SkipGaps {
+                    query.skip_request = Some(offset);
+                }
                 // A concurrent CREATE OR REPLACE must not revive the id, whose state is deleted.
                 if let (Control::Terminate, Some(it)) = (action, self.relations.get_mut(name)) {
                     it.revision = offset;
@@ -213,6 +282,52 @@ impl Catalog {
             }),
         }
         Ok(())
+    }
+
+    /// Applies one replacement of a [`Change::Widen`].
+    pub fn replace_query(&mut self, offset: i64, query: Query) {
+        if let Some(definition) = self.relations.get_mut(&query.name) {
+            definition.relation = query.output.clone();
+            definition.revision = offset;
+        }
+        self.insert_query(offset, query);
+    }
+
+    fn insert_query(&mut self, offset: i64, mut query: Query) {
+        let previous = self.queries.get(&query.name);
+        query.revision = offset;
+        query.paused = previous.is_some_and(|it| it.paused);
+        let continued = previous.filter(|it| it.id == query.id);
+        query.skip_request = continued.and_then(|it| it.skip_request);
+        self.sink_tables.record(&query);
+        self.queries.insert(query.name.clone(), query);
+    }
+
+    /// Whether a change would only replace definitions with themselves.
+    pub fn has_already(&self, change: &Change) -> bool {
+        let Change::Create {
+            definition, query, ..
+        } = change
+        else {
+            return false;
+        };
+        let has_definition = definition.as_deref().is_none_or(|new| {
+            self.relations.get(&new.relation.name).is_some_and(|old| {
+                let mut new = new.clone();
+                new.revision = old.revision;
+                new == *old
+            })
+        });
+        let has_query = query.as_deref().is_none_or(|new| {
+            self.queries.get(&new.name).is_some_and(|old| {
+                let mut new = new.clone();
+                new.revision = old.revision;
+                new.paused = old.paused;
+                new.skip_request = old.skip_request;
+                new == *old
+            })
+        });
+        has_definition && has_query
     }
 
     /// Returns the error that [`Catalog::apply`] would return.
@@ -232,6 +347,13 @@ impl Catalog {
                 }
                 let replaced = replaces.iter().map(|revision| (name, revision));
                 let mut expected = replaced.chain(uses);
+                expected.try_for_each(|(name, revision)| self.check_revision(name, *revision))
+            }
+            Change::Widen {
+                change, replaces, ..
+            } => {
+                self.check(change)?;
+                let mut expected = replaces.iter();
                 expected.try_for_each(|(name, revision)| self.check_revision(name, *revision))
             }
             Change::Drop { name, revision } => {
@@ -268,6 +390,12 @@ impl Catalog {
             .queries()
             .filter(|it| it.name != relation.name && it.uses(relation));
         users.map(|it| it.name.as_str()).collect()
+    }
+
+    /// Like `users`, for the relation with this exact name, if there is one.
+    pub fn users_of(&self, name: &str) -> Vec<String> {
+        let users = self.relations.get(name).map(|it| self.users(&it.relation));
+        users.into_iter().flatten().map(str::to_owned).collect()
     }
 
     fn check_revision(&self, name: &str, revision: i64) -> Result<()> {

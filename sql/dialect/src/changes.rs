@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use crate::catalog::{Catalog, Change, Definition, Query};
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::inserts;
 use crate::name::Name;
 use crate::relation::Relation;
 use crate::statement::{Control, Declare, Destination, DropObject, IfExists, Persist};
@@ -50,16 +51,22 @@ impl Catalog {
         output: Relation,
     ) -> Result<Option<Change>> {
         let mut query = new_query(statement, sources, output);
+        let is_insert = matches!(statement.into, Destination::Existing(_));
+        if statement.into == Destination::Existing(None) {
+            query.name = inserts::name(self, &query);
+        }
         let replaces = self.revision(&query.name);
         if replaces.is_some() {
-            if let Destination::Existing(_) = statement.into {
-                let message = format!("{} already exists; choose another QUERY_ID", query.name);
-                return Err(statement.name.error(message));
-            } else if !should_replace(&statement.name, statement.if_exists)? {
+            if is_insert {
+                self.take_over_insert(statement, &mut query)?;
+            } else if should_replace(&statement.name, statement.if_exists)? {
+                self.take_over(statement, &mut query)?;
+            } else {
                 return Ok(None);
             }
-            self.take_over(statement, &mut query)?;
         }
+        let checked = self.sink_tables.check(self.exact_query(&query.name), &query);
+        checked.map_err(|it| it.at(statement.name.position))?;
         self.check_no_cycle(&statement.name, &query)?;
         let declared = self.relations().filter(|it| query.uses(&it.relation));
         let uses = declared.map(|it| (it.relation.name.clone(), it.revision));
@@ -77,6 +84,33 @@ impl Catalog {
             uses,
         };
         self.checked(&statement.name, change).map(Some)
+    }
+
+    /// Checks that a query can continue as `widened`, which has other types.
+    pub fn check_widened(&self, widened: &Query) -> Result<()> {
+        let previous = self.exact_query(&widened.name);
+        let previous = previous.expect("the query is in the catalog");
+        self.sink_tables.check(Some(previous), widened)?;
+        match difference(&previous.output, &widened.output) {
+            Some(difference) => Err(Error::new(format!("{difference} of its result would change"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Combines a change with the replacements of the queries that follow it.
+    pub fn widen(&self, change: Change, queries: Vec<Query>) -> Change {
+        if queries.is_empty() {
+            return change;
+        }
+        let replaces = queries.iter().map(|it| {
+            let revision = self.revision(&it.name);
+            (it.name.clone(), revision.expect("the query is in the catalog"))
+        });
+        Change::Widen {
+            change: Box::new(change),
+            replaces: replaces.collect(),
+            queries,
+        }
     }
 
     /// The change for `DROP`, or `None` if `IF EXISTS` applies.
@@ -124,8 +158,7 @@ impl Catalog {
         self.queries().find(|it| it.name == name)
     }
 
-    /// A record that readers cannot decode would block the catalog for good. Types that are nested
-    /// too deeply can cause that.
+    /// Readers skip a record that they cannot decode. Types that are nested too deeply cause that.
     fn checked(&self, name: &Name, change: Change) -> Result<Change> {
         self.check(&change).map_err(|it| it.at(name.position))?;
         let too_deep = |_| name.error(format!("the types of {name} have too many levels to store"));
@@ -151,13 +184,25 @@ impl Catalog {
                 let message = "cannot change a sink's TARGET or TABLE without RESET=true";
                 return Err(name.error(message));
             }
-            query.id.clone_from(&previous.id);
-            query.options.start = previous.options.start;
+            continue_from(previous, query);
         }
         self.check_replacement(name, &query.output, kept.is_some())
     }
 
-    /// While queries use a relation, or its own query continues, it can only gain columns.
+    /// `INSERT INTO` has no `OR REPLACE`, so it replaces the query with its name and its target.
+    fn take_over_insert(&self, statement: &Persist, query: &mut Query) -> Result<()> {
+        let previous = self.exact_query(&query.name);
+        let Some(previous) = previous.filter(|it| it.inserts_into(&query.output)) else {
+            let message = format!("{} already exists; choose another QUERY_ID", query.name);
+            return Err(statement.name.error(message));
+        };
+        if !statement.reset {
+            continue_from(previous, query);
+        }
+        Ok(())
+    }
+
+    /// While queries use a relation, or its own query continues, it can only grow.
     fn check_replacement(&self, name: &Name, new: &Relation, continues: bool) -> Result<()> {
         let mut definitions = self.relations().map(|it| &it.relation);
         let Some(old) = definitions.find(|it| it.name == new.name) else {
@@ -240,6 +285,14 @@ fn should_replace(name: &Name, if_exists: IfExists) -> Result<bool> {
     }
 }
 
+/// Gives a replacement the state and the offsets of the previous query.
+fn continue_from(previous: &Query, query: &mut Query) {
+    query.id.clone_from(&previous.id);
+    query.options.start = previous.options.start;
+    query.start_offsets.clone_from(&previous.start_offsets);
+    query.narrower.clone_from(&previous.narrower);
+}
+
 fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Query {
     // The operating system seeds `RandomState`.
     let id = format!("{:012x}", RandomState::new().hash_one(&statement.sql) >> 16);
@@ -247,7 +300,7 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
         Destination::New(_) => (statement.name.folded(), None),
         Destination::Sink(sink) => (statement.name.folded(), Some(sink.clone())),
         Destination::Existing(Some(name)) => (name.clone(), None),
-        Destination::Existing(None) => (format!("INSERTQUERY_{}", id.to_uppercase()), None),
+        Destination::Existing(None) => (String::new(), None),
     };
     Query {
         name,
@@ -257,6 +310,9 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
         output,
         sink,
         options: statement.options,
+        start_offsets: BTreeMap::new(),
+        narrower: Vec::new(),
+        skip_request: None,
         paused: false,
         revision: 0,
     }
@@ -267,13 +323,13 @@ fn difference(old: &Relation, new: &Relation) -> Option<String> {
     let formats = |it: &Relation| (it.key_format, it.value_format, it.wraps_single_value);
     let differences = [
         (old.topic != new.topic, "the topic"),
-        (!old.keys().eq(new.keys()), "the key"),
+        (!new.extends_keys_of(old), "the key"),
         (old.window != new.window, "the window"),
         (formats(old) != formats(new), "the formats"),
         (old.event_time != new.event_time, "the TIMESTAMP"),
     ];
     let found = differences.into_iter().find(|(differs, _)| *differs);
-    let lost = old.columns.iter().find(|it| !new.columns.contains(it));
+    let lost = old.columns.iter().find(|it| !new.holds(it));
     let lost = lost.map(|it| format!("the column {}", it.name));
     found.map(|(_, name)| name.to_owned()).or(lost)
 }

@@ -11,6 +11,7 @@ mod definition;
 mod error;
 mod fields;
 pub mod functions;
+mod inserts;
 mod limits;
 mod literal;
 mod name;
@@ -20,18 +21,20 @@ mod plan;
 mod relation;
 mod script;
 mod session;
+mod sink_tables;
 mod statement;
 mod streaming_plan;
 mod syntax;
 mod types;
+mod widening;
 
-pub use catalog::{Catalog, Change, Definition, Query};
+pub use catalog::{Catalog, Change, Definition, Query, StartOffsets};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
 pub use error::{Error, Position, Result};
 pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};
 pub use parse::parse;
-pub use plan::{insert_rows, plan_ad_hoc, plan_persistent, plan_push, plan_stored};
+pub use plan::{insert_rows, plan_ad_hoc, plan_again, plan_persistent, plan_push, plan_stored};
 pub use relation::{
     Column, EventTime, Format, INTERNAL_TOPIC_PREFIX, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME,
     Relation, Role, TOMBSTONE, WINDOW_END, WINDOW_START, WindowKey,

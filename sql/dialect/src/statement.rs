@@ -184,6 +184,8 @@ pub enum Control {
     Pause,
     /// A paused or failed query continues.
     Resume,
+    /// `RESUME ... SKIP GAPS`: it continues with the oldest input that still exists.
+    SkipGaps,
     /// The query is removed. Its stream or table stays.
     Terminate,
 }

@@ -39,7 +39,7 @@ pub(crate) fn signatures<'a>(types: impl IntoIterator<Item = &'a DataType>) -> R
 }
 
 /// The type without Arrow's alternative layouts, which functions may return.
-fn plain(data_type: &DataType) -> DataType {
+pub(crate) fn plain(data_type: &DataType) -> DataType {
     let field = |it: &FieldRef| Arc::new(Field::clone(it).with_data_type(plain(it.data_type())));
     match data_type {
         DataType::LargeUtf8 | DataType::Utf8View => DataType::Utf8,
@@ -154,7 +154,7 @@ fn swap(number: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-fn write_length(mut length: usize, out: &mut Vec<u8>) {
+pub(crate) fn write_length(mut length: usize, out: &mut Vec<u8>) {
     while length >= 0x80 {
         out.push(length as u8 | 0x80);
         length >>= 7;
@@ -325,7 +325,7 @@ impl Builder {
     }
 }
 
-fn read_length(input: &mut &[u8]) -> Option<usize> {
+pub(crate) fn read_length(input: &mut &[u8]) -> Option<usize> {
     let mut length = 0;
     for shift in [0, 7, 14, 21, 28] {
         let byte = *input.split_off_first()?;

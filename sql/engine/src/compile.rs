@@ -8,6 +8,7 @@ use datafusion::logical_expr::{self as logical, Expr, ExprSchemable};
 use ottla_sql_dialect::{JoinKind, Kind, Role, StreamingPlan};
 
 use crate::aggregate::Aggregate;
+use crate::audit::{Place, places};
 use crate::codec::signatures;
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
@@ -27,6 +28,7 @@ const MAX_JOINS: usize = 32;
 pub(crate) struct Compiled {
     pub(crate) sources: Vec<Source>,
     pub(crate) operators: Operators,
+    pub(crate) key_places: Vec<Option<Place>>,
     /// The encoding of the state. It is stored, so it must not change between releases.
     pub(crate) layout: String,
     /// The meaning of the state.
@@ -75,6 +77,7 @@ pub(crate) fn compile(
     let layout = compiler.layout.join(";");
     let fingerprint = format!("{}\n{layout}", compiler.fingerprint.join("\n"));
     Ok(Compiled {
+        key_places: places(plan, &compiler.shape, &sources),
         sources,
         operators,
         layout,

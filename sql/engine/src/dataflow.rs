@@ -1,9 +1,12 @@
 //! A compiled continuous query.
 
+mod repair;
+
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
 
+use crate::audit::Place;
 use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
@@ -35,6 +38,8 @@ pub struct Dataflow {
     options: Options,
     layout: String,
     fingerprint: String,
+    /// For each source.
+    key_places: Vec<Option<Place>>,
     /// The rows that `LIMIT` still allows.
     remaining: Option<u64>,
     step_rows: usize,
@@ -54,6 +59,7 @@ impl Dataflow {
             operators,
             layout,
             fingerprint,
+            key_places,
         } = compile(state, plan, &options.limits)?;
         Ok(Dataflow {
             merge: Merge::new(sources, &plan.options),
@@ -61,6 +67,7 @@ impl Dataflow {
             options: options.clone(),
             layout,
             fingerprint,
+            key_places,
             remaining: plan.limit,
             step_rows: 64,
             is_started: false,

@@ -42,7 +42,7 @@ impl fmt::Display for Error {
             }
             Error::State(text) => write!(
                 f,
-                "cannot use the query's stored state: {text}; drop the query and create it again"
+                "cannot use the query's stored state: {text}; replace the query WITH (RESET=true)"
             ),
         }
     }

@@ -2,9 +2,11 @@
 //! I/O and reads no clock. STATE.md describes the state that it stores.
 
 mod aggregate;
+mod audit;
 mod budget;
 mod codec;
 mod compile;
+mod conversion;
 mod dataflow;
 mod error;
 mod expressions;
@@ -22,6 +24,8 @@ mod store;
 mod tests;
 mod upserts;
 
+pub use audit::Audit;
+pub use conversion::Conversion;
 pub use dataflow::Dataflow;
 pub use error::{Error, Result};
 pub use input::{Input, PartitionId, Source};

@@ -5,6 +5,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::aggregate::Aggregate;
 use crate::budget::Budget;
+use crate::conversion::Form;
 use crate::error::{Error, Result};
 use crate::join::Join;
 use crate::merge::Merged;
@@ -109,6 +110,15 @@ impl Operators {
         let mut joins = self.joins.iter_mut();
         let restored = restored.or_else(|| joins.find_map(|it| it.restore(prefix, key, value)));
         restored.unwrap_or_else(|| Err(Error::State("an entry belongs to another query".into())))
+    }
+
+    /// The types in the entries of the joins and the aggregate.
+    pub(crate) fn forms(&self) -> Vec<Form> {
+        let mut forms: Vec<Form> = self.joins.iter().flat_map(Join::forms).collect();
+        if let Last::Aggregate(aggregate) = &self.last {
+            forms.extend(aggregate.forms());
+        }
+        forms
     }
 
     /// Ends the restoration.

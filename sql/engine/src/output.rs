@@ -51,6 +51,8 @@ pub enum Cause {
     Late,
     /// An expression or an aggregate failed on the row.
     Failed,
+    /// The input was deleted before the query could read it.
+    Gap,
 }
 
 impl Cause {
@@ -60,6 +62,7 @@ impl Cause {
             Cause::Undecodable => "undecodable",
             Cause::Late => "late",
             Cause::Failed => "failed",
+            Cause::Gap => "gap",
         }
     }
 }

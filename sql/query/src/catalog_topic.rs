@@ -2,6 +2,7 @@
 //!
 //! Every reader applies the same records in the same order, and so rejects the same conflicting
 //! changes. A writer learns the fate of its change by reading up to its own record.
+//! Readers also skip the records that are not changes, such as those of a misdirected producer.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +11,7 @@ use ottla_sql_dialect::{Catalog, Change};
 
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
+use crate::internal_topic::{Findings, InternalTopic};
 use crate::reader::{self, Ranges, Reader};
 
 const CONFIGS: [(&str, &str); 3] = [
@@ -27,6 +29,8 @@ pub struct CatalogTopic {
     next_offset: i64,
     catalog: Catalog,
     dropped: BTreeSet<String>,
+    /// The offset of the last record that is not a change, and a warning about it.
+    stray: Option<(i64, String)>,
 }
 
 impl CatalogTopic {
@@ -39,6 +43,7 @@ impl CatalogTopic {
             next_offset: 0,
             catalog: Catalog::default(),
             dropped: BTreeSet::new(),
+            stray: None,
         }
     }
 
@@ -51,6 +56,45 @@ impl CatalogTopic {
     /// the deletion of the topic, is not among them. The set only grows.
     pub fn dropped(&self) -> &BTreeSet<String> {
         &self.dropped
+    }
+
+    /// A warning about the last record that is not a change, if there is one.
+    pub fn stray(&self) -> Option<&str> {
+        self.stray.as_ref().map(|it| it.1.as_str())
+    }
+
+    /// Like [`CatalogTopic::stray`], unless a change has followed that record.
+    pub(crate) fn new_stray(&self) -> Option<String> {
+        let (offset, warning) = self.stray.as_ref()?;
+        (offset + 1 == self.next_offset).then(|| warning.clone())
+    }
+
+    fn internal(&self) -> InternalTopic<'static> {
+        InternalTopic {
+            name: self.partition.topic.to_string(),
+            required: &CONFIGS,
+            defaults: &[],
+        }
+    }
+
+    /// Checks the topic's configs and replicas, if it exists.
+    pub async fn check(&self) -> Result<Findings> {
+        match self.cluster.describe(&self.partition.topic).await? {
+            Some(topic) => self.internal().check(&self.cluster, &topic).await,
+            None => Ok(Findings::default()),
+        }
+    }
+
+    /// Creates or checks the topic before an append, and returns warnings. A new catalog gets at
+    /// least the replicas of the `related` topics.
+    pub(crate) async fn prepare(&self, related: &[&str]) -> Result<Vec<String>> {
+        let context = "cannot write to the catalog";
+        let findings = self.internal().ensure(&self.cluster, related).await;
+        let findings = findings.map_err(|why| why.within(context))?;
+        match findings.hazard {
+            Some(hazard) => Err(Error::failed(hazard).within(context)),
+            None => Ok(findings.warnings),
+        }
     }
 
     /// Applies the records up to the topic's current end, and returns whether the catalog may have
@@ -71,7 +115,6 @@ impl CatalogTopic {
     ) -> Result<ottla_sql_dialect::Result<()>> {
         let (cluster, topic) = (self.cluster.clone(), self.partition.topic.clone());
         let write = async {
-            cluster.ensure_internal_topic(&topic, &CONFIGS).await?;
             let producer = cluster.producer().set("linger.ms", 0).build()?;
             let message = ottla_client::Message::new(change.encode()).partition(0);
             Ok::<_, Error>(producer.send(&topic, message).await?.await?.offset)
@@ -94,6 +137,7 @@ impl CatalogTopic {
         // A broker may not yet know a topic to which this client has just written.
         if topic_id != self.topic_id && (topic_id.is_some() || own.is_none()) {
             (self.topic_id, self.next_offset, self.catalog) = (topic_id, 0, Catalog::default());
+            self.stray = None;
         }
         if self.topic_id.is_none() && own.is_none() {
             return Ok(None);
@@ -113,13 +157,27 @@ impl CatalogTopic {
         while let Some(runs) = reader.next().await? {
             for record in runs.iter().flat_map(|it| it.records()) {
                 let offset = record.offset;
-                let change = Change::decode(record.value.unwrap_or_default());
-                let invalid = |why| Error::failed(format!("offset {offset} of {topic}: {why}"));
-                let applied = self.apply(offset, &change.map_err(invalid)?);
-                self.next_offset = offset + 1;
-                if own == Some(offset) {
-                    outcome = Some(applied);
+                let value = record.value.unwrap_or_default();
+                match Change::decode(value) {
+                    Ok(change) => {
+                        let applied = self.apply(offset, &change);
+                        if own == Some(offset) {
+                            outcome = Some(applied);
+                        }
+                    }
+                    Err(why) if Change::is_of_later_release(value) => {
+                        return Err(Error::failed(format!("offset {offset} of {topic}: {why}")));
+                    }
+                    Err(_) => {
+                        // The parser's message would quote the foreign record.
+                        let warning = format!(
+                            "ignoring offset {offset} of {topic}, which is not a catalog change: \
+                             check which producer writes to that topic"
+                        );
+                        self.stray = Some((offset, warning));
+                    }
                 }
+                self.next_offset = offset + 1;
             }
         }
         self.next_offset = self.next_offset.max(end);

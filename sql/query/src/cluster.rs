@@ -8,7 +8,7 @@ use ottla_operations::connection::Connection;
 use ottla_schema_client::Registry;
 use ottla_sql_dialect::Relation;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::service::Service;
 
 /// The client's default for `default.api.timeout.ms`.
@@ -107,14 +107,15 @@ impl Cluster {
     }
 
     /// Describes the topic of a relation, which must exist.
-    pub(crate) async fn topic_of(&self, relation: &Relation) -> Result<TopicDescription> {
+    pub async fn topic_of(&self, relation: &Relation) -> Result<TopicDescription> {
         let Relation {
             name, kind, topic, ..
         } = relation;
         self.describe(topic).await?.ok_or_else(|| {
-            Error::failed(format!(
+            let message = format!(
                 "topic {topic} of {kind} {name} does not exist: create the topic, or drop the {kind}"
-            ))
+            );
+            Error::new(ErrorKind::Rejected, message)
         })
     }
 
@@ -128,14 +129,6 @@ impl Cluster {
             Err(error) if error.is(ErrorCode::TopicAlreadyExists) => Ok(false),
             created => Ok(created.map(|()| true)?),
         }
-    }
-
-    /// Like [`Cluster::ensure_topic`], for one of the service's topics, which have one partition.
-    pub async fn ensure_internal_topic(&self, name: &str, configs: &[(&str, &str)]) -> Result {
-        let mut topic = CreateTopic::new(name, 1);
-        let configs = configs.iter().map(|it| (it.0.to_owned(), it.1.to_owned()));
-        topic.configs.extend(configs);
-        self.ensure_topic(topic).await.map(drop)
     }
 }
 

@@ -5,20 +5,21 @@
 //! writer's record conflicts with it, the statement starts again on the newer catalog.
 
 use ottla_client::ErrorCode;
-use ottla_client::admin::{CreateTopic, DeleteTopic, TopicDescription};
-use ottla_operations::units::count;
+use ottla_client::admin::{DeleteTopic, TopicDescription};
 use ottla_sql_dialect::{
     Catalog, Change, Control, Declare, Destination, DropObject, Kind, Name, Persist, Query,
-    Relation, Statement, StreamingPlan, TopicProperties, plan_stored,
+    Relation, Start, StartOffsets, Statement, StreamingPlan,
 };
 use ottla_sql_formats::{Encoder, Part};
 
 use crate::catalog_topic::CatalogTopic;
 use crate::definitions::{self, has_schema};
-use crate::error::{Error, Result};
-use crate::reader;
+use crate::error::{Error, ErrorKind, Result};
+use crate::replacement::Replacer;
 use crate::service::Service;
+use crate::status::{QueryState, QueryStatus};
 use crate::task::Task;
+use crate::{reader, relation_topic};
 
 /// Each conflict means that another statement has succeeded, so few attempts are enough.
 const MAX_ATTEMPTS: usize = 5;
@@ -46,6 +47,7 @@ impl Prepared {
 /// Runs `CREATE`, `DROP`, `PAUSE`, `RESUME`, `TERMINATE` or `INSERT INTO ... SELECT`.
 pub(crate) async fn run(task: &Task, topic: &mut CatalogTopic, statement: &Statement) -> Result {
     topic.refresh().await?;
+    task.warn(topic.new_stray()).await?;
     let mut attempts = 0;
     let prepared = loop {
         let catalog = topic.catalog();
@@ -60,6 +62,7 @@ pub(crate) async fn run(task: &Task, topic: &mut CatalogTopic, statement: &State
             break prepared;
         };
         attempts += 1;
+        task.warn(topic.prepare(&topics_of(change)).await?).await?;
         match topic.append(change).await? {
             Ok(()) => break prepared,
             Err(conflict) if attempts == MAX_ATTEMPTS => return Err(conflict.into()),
@@ -76,6 +79,19 @@ pub(crate) async fn run(task: &Task, topic: &mut CatalogTopic, statement: &State
             .map_err(|why| why.within(left))?;
     }
     task.message(prepared.message).await
+}
+
+/// The topics that a change defines or reads.
+fn topics_of(change: &Change) -> Vec<&str> {
+    let Change::Create {
+        definition, query, ..
+    } = change
+    else {
+        return Vec::new();
+    };
+    let defined = definition.iter().map(|it| &it.relation);
+    let read = query.iter().flat_map(|it| &it.sources);
+    defined.chain(read).map(|it| it.topic.as_str()).collect()
 }
 
 fn exists(name: &Name) -> Prepared {
@@ -96,154 +112,154 @@ async fn declare(task: &Task, catalog: &Catalog, statement: &Declare) -> Result<
     let Some(change) = catalog.declare(statement, relation.clone())? else {
         return Ok(exists(&statement.name));
     };
-    let (properties, topic) = (&statement.properties, &relation.topic);
-    if properties.partitions.is_none() && task.cluster.describe(topic).await?.is_none() {
-        return Err(Error::invalid(format!(
-            "topic {topic} does not exist: check KAFKA_TOPIC, whose case matters, or set \
-             PARTITIONS to create the topic"
-        )));
+    relation_topic::declared(task, &relation, &statement.properties).await?;
+    if catalog.has_already(&change) {
+        return Ok(unchanged(&relation.name));
     }
-    create_topic(task, &relation, properties).await?;
     let message = format!("{} {} {}.", verb(&change), relation.kind, relation.name);
-    Ok(Prepared::new(Some(change), message))
+    with_followers(task, catalog, change, message).await
+}
+
+fn unchanged(name: &str) -> Prepared {
+    Prepared::new(None, format!("{name} already has this definition."))
+}
+
+fn replacer(task: &Task) -> Result<Replacer> {
+    Ok(Replacer {
+        state: task.resources.state()?,
+        limits: task.resources.limits().engine(),
+        schemas: task.schemas.clone(),
+    })
+}
+
+/// Adds the queries that a widened relation takes with it.
+async fn with_followers(
+    task: &Task,
+    catalog: &Catalog,
+    change: Change,
+    mut message: String,
+) -> Result<Prepared> {
+    let widened = replacer(task)?.follow(catalog, change)?;
+    task.warn(widened.warnings).await?;
+    if let Change::Widen { replaces, .. } = &widened.change {
+        let names: Vec<&str> = replaces.keys().map(String::as_str).collect();
+        message += &format!(" These queries continue with the wider types: {}.", names.join(", "));
+    }
+    Ok(Prepared::new(Some(widened.change), message))
 }
 
 async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<Prepared> {
     let (sources, plan) = definitions::plan(task, catalog, statement).await?;
-    let Some(change) = catalog.persist(statement, sources.clone(), plan.output.clone())? else {
+    let Some(mut change) = catalog.persist(statement, sources, plan.output.clone())? else {
         return Ok(exists(&statement.name));
     };
+    let verb = verb(&change);
     let Change::Create {
         query: Some(query), ..
-    } = &change
+    } = &mut change
     else {
         unreachable!("the change of a persistent query has that query");
     };
-    check_state(task, catalog, query, &plan)?;
+    let state_warning = replacer(task)?.take_state(catalog, query)?;
     let mut topics = Vec::new();
-    for source in &sources {
+    for source in &query.sources {
         topics.push(task.cluster.topic_of(source).await?);
     }
-    let (verb, name, output) = (verb(&change), &query.name, &plan.output);
-    if let Destination::Sink(sink) = &statement.into {
-        ottla_sql_sink::validate(&sink.table, &output.schema()).map_err(Error::invalid)?;
-        let message = format!("{verb} sink {name}. `ottla sql serve` runs it.");
-        return Ok(Prepared::new(Some(change), message));
+    let is_new = catalog.queries().all(|it| it.id != query.id);
+    if is_new && query.options.start == Start::Latest {
+        start_at_ends(task, query, &topics).await?;
     }
-    Service::check_writable(&output.topic)?;
-    Encoder::new(output, &task.schemas)
-        .map_err(Error::invalid)?
-        .register()?;
-    let object = if let Destination::New(kind) = statement.into {
-        let (mut properties, partitions) = (statement.properties.clone(), &topics[0].partitions);
-        let existing = task.cluster.describe(&output.topic).await?;
-        if existing.is_none() {
-            properties.partitions.get_or_insert(partitions.len() as i32);
-            let replicas = partitions.iter().map(|it| it.replicas.len() as i16).min();
-            properties.replicas = properties.replicas.or(replicas);
+    let object = match &statement.into {
+        Destination::New(kind) => {
+            register(task, &plan)?;
+            relation_topic::derived(task, &plan, &statement.properties, &topics, is_new).await?;
+            format!("{kind} {} on topic {}", query.name, plan.output.topic)
         }
-        let retention_ms = plan.window.and_then(|it| it.retention_ms);
-        properties.retention_ms = properties.retention_ms.or(retention_ms);
-        create_topic(task, output, &properties).await?;
-        if let Some(topic) = existing.filter(|_| catalog.queries().all(|it| it.id != query.id)) {
-            warn_of_old_records(task, &topic, kind).await?;
+        Destination::Existing(id) => {
+            register(task, &plan)?;
+            let topic = task.cluster.topic_of(&plan.output).await?;
+            if is_new {
+                relation_topic::warn_of_short_retention(task, &plan, &topic).await?;
+                task.warn(repeated_insert(catalog, query, id.is_some())).await?;
+            }
+            format!("query {}", query.name)
         }
-        format!("{kind} {name} on topic {}", output.topic)
-    } else {
-        task.cluster.topic_of(output).await?;
-        format!("query {name}")
+        Destination::Sink(sink) => {
+            ottla_sql_sink::validate(&sink.table, &plan.output.schema()).map_err(Error::invalid)?;
+            if is_new {
+                task.warn(repeated_sink(catalog, query)).await?;
+            }
+            format!("sink {}", query.name)
+        }
     };
+    task.warn(state_warning).await?;
+    let name = query.name.clone();
+    let id = query.id.clone();
+    if catalog.has_already(&change) && !may_have_failed(task, &id).await? {
+        return Ok(unchanged(&name));
+    }
     let message = format!("{verb} {object}. `ottla sql serve` runs it.");
-    Ok(Prepared::new(Some(change), message))
+    with_followers(task, catalog, change, message).await
 }
 
-/// A query without state writes after the records that its topic has, as after `DROP` or `RESET`.
-async fn warn_of_old_records(task: &Task, topic: &TopicDescription, kind: Kind) -> Result {
-    let stored = reader::stored(&task.cluster, &reader::partitions(topic)).await?;
-    let effect = match kind {
-        Kind::Stream => "the stream has them before the query's rows",
-        Kind::Table => "the table has their rows until the query writes the same keys",
-    };
-    let warning = format!(
-        "topic {} already has records, and {effect}: for an empty {kind}, use DROP ... DELETE \
-         TOPIC, or another KAFKA_TOPIC",
-        topic.name
-    );
-    task.warn((reader::size(&stored) > 0).then_some(warning))
-        .await
+fn register(task: &Task, plan: &StreamingPlan) -> Result {
+    Service::check_writable(&plan.output.topic)?;
+    let encoder = Encoder::new(&plan.output, &task.schemas);
+    Ok(encoder.map_err(Error::invalid)?.register()?)
 }
 
-/// Checks that the engine can run a query, and with the state that it inherits.
-fn check_state(task: &Task, catalog: &Catalog, query: &Query, plan: &StreamingPlan) -> Result {
-    let new = task.compile(plan)?;
-    let Some(previous) = catalog.queries().find(|it| it.id == query.id) else {
-        return Ok(());
-    };
-    let previous = task.compile(&plan_stored(&task.resources.state()?, previous)?)?;
-    if previous.fingerprint() == new.fingerprint() {
-        return Ok(());
-    }
-    Err(Error::invalid(format!(
-        "cannot keep the state of {}, because its sources, keys, windows, joins or aggregates \
-         change: add WITH (RESET=true) to process the input again",
-        query.name
-    )))
-}
-
-/// Creates a relation's topic, or checks the existing one against the properties.
-async fn create_topic(task: &Task, relation: &Relation, properties: &TopicProperties) -> Result {
-    let mut topic = CreateTopic {
-        topic: relation.topic.clone(),
-        partitions: properties.partitions,
-        replication_factor: properties.replicas,
-        ..CreateTopic::default()
-    };
-    let policy = match (relation.kind, properties.retention_ms) {
-        (Kind::Stream, _) => "delete",
-        (Kind::Table, None) => "compact",
-        (Kind::Table, Some(_)) => "compact,delete",
-    };
-    let policy = properties.cleanup_policy.as_deref().unwrap_or(policy);
-    topic.configs.insert("cleanup.policy".into(), policy.into());
-    let retention = properties
-        .retention_ms
-        .map(|it| ("retention.ms".into(), it.to_string()));
-    topic.configs.extend(retention);
-    if task.cluster.ensure_topic(topic).await? {
-        return Ok(());
-    }
-    let partitions = task.cluster.topic_of(relation).await?.partitions;
-    let replicas = partitions
-        .iter()
-        .map(|it| it.replicas.len())
-        .min()
-        .unwrap_or(0);
-    for (property, noun, stated, actual) in [
-        (
-            "PARTITIONS",
-            "partition",
-            properties.partitions,
-            partitions.len(),
-        ),
-        (
-            "REPLICAS",
-            "replica",
-            properties.replicas.map(i32::from),
-            replicas,
-        ),
-    ] {
-        if let Some(stated) = stated.filter(|it| *it as usize != actual) {
-            let (topic, actual) = (&relation.topic, count(actual, noun));
-            let why = format!("topic {topic} exists with {actual}: remove {property}={stated}");
-            return Err(Error::invalid(why));
+/// A worker may start the query much later, so the statement decides what `latest` means.
+async fn start_at_ends(task: &Task, query: &mut Query, topics: &[TopicDescription]) -> Result {
+    for (source, topic) in query.sources.iter().zip(topics) {
+        if source.kind == Kind::Stream {
+            let stored = reader::stored_offsets(&task.cluster, topic).await?;
+            let start = StartOffsets {
+                topic_id: topic.id.clone(),
+                offsets: stored.iter().map(|it| it.end).collect(),
+            };
+            query.start_offsets.insert(topic.name.clone(), start);
         }
     }
-    let is_ignored = properties.retention_ms.is_some() || properties.cleanup_policy.is_some();
+    Ok(())
+}
+
+/// Replacing a failed query with itself starts it again.
+async fn may_have_failed(task: &Task, id: &str) -> Result<bool> {
+    match QueryStatus::read_all(&task.cluster).await {
+        Ok(all) => Ok(all.get(id).is_some_and(|it| it.state == QueryState::Failed)),
+        Err(error) if error.kind == ErrorKind::Denied => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+/// A warning if a new `INSERT INTO` may write rows that its target already has.
+fn repeated_insert(catalog: &Catalog, query: &Query, has_id: bool) -> Option<String> {
+    let target = &query.output.name;
+    let inserts = || catalog.queries().filter(|it| it.inserts_into(&query.output));
+    if inserts().any(|it| it.name == query.name) {
+        let warning = format!("the query starts again, so {target} gets its earlier rows twice");
+        return (query.options.start == Start::Earliest).then_some(warning);
+    }
+    // Without an id, an edited statement cannot be told from a further one.
+    let is_edited = |it: &Query| !has_id && it.sources[0].name == query.sources[0].name;
+    let other = &inserts().find(|it| it.has_select_of(query) || is_edited(it))?.name;
+    Some(format!(
+        "query {other} also inserts from {} into {target}, and keeps running: TERMINATE it if this \
+         query replaces it, and set QUERY_ID to replace a query in place",
+        query.sources[0].name
+    ))
+}
+
+/// A warning if a sink without offsets may write rows that its table already has.
+fn repeated_sink(catalog: &Catalog, query: &Query) -> Option<String> {
+    let topic = catalog.topic_in_table_of(query)?;
     let warning = format!(
-        "topic {} exists, and keeps its retention and cleanup policy",
-        relation.topic
+        "a sink has already written rows of topic {topic} to table {}, and this one starts at the \
+         oldest record, so the table can get them twice: delete its earlier files, or set another \
+         TABLE",
+        query.sink.as_ref()?.table
     );
-    task.warn(is_ignored.then_some(warning)).await
+    (query.options.start == Start::Earliest).then_some(warning)
 }
 
 fn drop_object(catalog: &Catalog, statement: &DropObject) -> Result<Prepared> {
@@ -302,9 +318,12 @@ fn control(catalog: &Catalog, action: Control, name: Option<&Name>) -> Result<Pr
     }
     let verb = match action {
         Control::Pause => "Paused",
-        Control::Resume => "Resumed",
+        Control::Resume | Control::SkipGaps => "Resumed",
         Control::Terminate => "Terminated",
     };
-    let message = format!("{verb} {}.", names.join(", "));
+    let mut message = format!("{verb} {}.", names.join(", "));
+    if action == Control::SkipGaps {
+        message += " The error topic and SHOW QUERIES report the input that is skipped.";
+    }
     Ok(Prepared::new(Some(change), message))
 }

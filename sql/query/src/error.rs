@@ -27,6 +27,8 @@ pub enum ErrorKind {
     Denied,
     /// The cluster, the registry or memory is unavailable, so a retry may succeed.
     Unavailable,
+    /// The cluster has rejected a request, or a client has failed. New clients may succeed.
+    Rejected,
     /// Any other cause, such as an exceeded limit or deleted input.
     Failed,
 }
@@ -68,7 +70,7 @@ impl From<ottla_client::Error> for Error {
             _ if error.is_denial() => ErrorKind::Denied,
             (ottla_client::ErrorKind::Invalid, _) => ErrorKind::Invalid,
             (_, Recovery::Retry) => ErrorKind::Unavailable,
-            _ => ErrorKind::Failed,
+            _ => ErrorKind::Rejected,
         };
         Error::new(kind, error.message())
     }

@@ -4,11 +4,12 @@
 //! to the last stable offsets, with the caller's credentials.
 //!
 //! Within a partition, the highest offset is the latest. A key can be in several partitions, as
-//! after partitions were added. Then the greatest event time decides, so deletions are kept too.
+//! after partitions were added. Then the greatest event time decides. So the index keeps a
+//! tombstone only while another partition has a row with its key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
@@ -18,12 +19,14 @@ use ottla_sql_dialect::{Relation, Role};
 use ottla_sql_formats::{Decoder, Schemas};
 
 use crate::cluster::Cluster;
+use crate::configs::Configs;
 use crate::error::Result;
 use crate::memory::{Memory, Reservation};
 use crate::reader::{self, Offsets, Ranges, Reader};
 use crate::skipped::Skipped;
 
-/// An older index is rebuilt, because compaction may have removed tombstones that it has not seen.
+/// An unused index is dropped after this time. It is also the assumed `delete.retention.ms` of a
+/// topic whose configs the caller may not read.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 const MAX_CACHED: usize = 64;
 /// The memory of an entry besides its bytes: its share of a tree node, and two allocations.
@@ -53,6 +56,10 @@ pub(crate) struct Index {
     versions: BTreeMap<(Box<[u8]>, i32), Version>,
     /// The offsets that the index covers.
     covered: Ranges,
+    /// The index has seen all tombstones that were written before this time.
+    read_at: SystemTime,
+    /// The offsets with tombstones that may hide a row that it has since read in another partition.
+    unchecked: Ranges,
     bytes: usize,
     memory: Reservation,
     pub(crate) skipped: Skipped,
@@ -78,6 +85,8 @@ impl Index {
             key_columns,
             versions: BTreeMap::new(),
             covered: Ranges::new(),
+            read_at: SystemTime::now(),
+            unchecked: Ranges::new(),
             bytes: 0,
             memory,
             skipped: Skipped::default(),
@@ -92,16 +101,61 @@ impl Index {
         topic: &TopicDescription,
         mut report: impl FnMut(u64, u64),
     ) -> Result {
+        let started = SystemTime::now();
         let stored = reader::stored(cluster, &reader::partitions(topic)).await?;
         self.forget_outside(&stored);
+        let is_current = self.covered == stored && self.unchecked.is_empty();
+        if let Some((id, range)) = stored.first_key_value().filter(|_| is_current) {
+            reader::check_readable(cluster, id, range.end).await?;
+            self.read_at = started;
+            return Ok(());
+        }
+        let had_rows = !self.versions.is_empty();
+        let mut decoder = Decoder::new(&self.relation, None, schemas)?;
+        self.read(cluster, &mut decoder, &stored, &mut report).await?;
+        // The records that it has just read may lack tombstones for its older rows.
+        let is_reliable = !had_rows || self.is_recent(cluster, topic).await?;
+        if !is_reliable {
+            self.clear(&stored);
+            self.read_at = started;
+            self.read(cluster, &mut decoder, &stored, &mut report).await?;
+        }
+        self.check_tombstones(cluster, &mut decoder, &stored).await?;
+        self.read_at = started;
+        Ok(())
+    }
+
+    /// Whether compaction has kept all tombstones since the last lookup.
+    async fn is_recent(&self, cluster: &Cluster, topic: &TopicDescription) -> Result<bool> {
+        let configs = Configs::of(cluster, &topic.name).await?;
+        if configs.are_known() && !configs.has_policy("compact") {
+            return Ok(true);
+        }
+        let retention = configs.number("delete.retention.ms");
+        let retention = retention.map_or(MAX_IDLE, Duration::from_millis);
+        Ok(self.read_at.elapsed().unwrap_or_default() < retention)
+    }
+
+    fn clear(&mut self, stored: &Ranges) {
+        self.versions.clear();
+        self.covered.clear();
+        self.unchecked.clear();
+        self.bytes = 0;
+        self.skipped = Skipped::default();
+        self.forget_outside(stored);
+    }
+
+    async fn read(
+        &mut self,
+        cluster: &Cluster,
+        decoder: &mut Decoder,
+        stored: &Ranges,
+        report: &mut impl FnMut(u64, u64),
+    ) -> Result {
         let missing = stored.iter();
         let missing = missing.map(|(id, it)| (id.clone(), self.covered[id].end..it.end));
         let missing: Ranges = missing.collect();
         let total = reader::size(&missing);
-        if let Some((id, range)) = stored.first_key_value().filter(|_| total == 0) {
-            return reader::check_readable(cluster, id, range.end).await;
-        }
-        let mut decoder = Decoder::new(&self.relation, None, schemas)?;
         let mut reader = Reader::new(cluster, missing)?;
         while let Some(runs) = reader.next().await? {
             for run in runs {
@@ -110,6 +164,12 @@ impl Index {
                 self.apply(id.partition, &decoded.rows)?;
                 self.skipped
                     .add_undecodable(&id.topic, &decoded.undecodable);
+                let mut tombstones = run.records().filter(|it| it.value.is_none());
+                if let Some(first) = tombstones.next().filter(|_| 1 < stored.len()) {
+                    let range = self.unchecked.entry(id.clone());
+                    let range = range.or_insert(first.offset..first.offset);
+                    range.end = tombstones.last().unwrap_or(first).offset + 1;
+                }
                 // If the caller cancels, the next lookup continues here.
                 let last = run.records().last().map(|it| it.offset);
                 if let Some((covered, last)) = self.covered.get_mut(id).zip(last) {
@@ -120,8 +180,31 @@ impl Index {
             report(total - reader.remaining().min(total), total);
             tokio::task::yield_now().await;
         }
-        self.covered = stored;
+        self.covered.clone_from(stored);
         Ok(())
+    }
+
+    /// Applies the new tombstones again, now that the rows of all partitions are known.
+    async fn check_tombstones(
+        &mut self,
+        cluster: &Cluster,
+        decoder: &mut Decoder,
+        stored: &Ranges,
+    ) -> Result {
+        let remaining = self.unchecked.iter().filter_map(|(id, it)| {
+            let stored = stored.get(id)?;
+            Some((id.clone(), it.start.max(stored.start)..it.end.min(stored.end)))
+        });
+        let mut reader = Reader::new(cluster, remaining.collect())?;
+        while let Some(runs) = reader.next().await? {
+            for run in runs {
+                let tombstones = run.records().filter(|it| it.value.is_none());
+                self.apply(run.partition().partition, &decoder.decode(tombstones)?.rows)?;
+            }
+            tokio::task::yield_now().await;
+        }
+        self.unchecked.clear();
+        self.memory.resize(self.bytes)
     }
 
     /// Drops the rows that retention has deleted, and all rows of a truncated partition.
@@ -168,12 +251,33 @@ impl Index {
                 time_ms: times.value(at),
                 row: (!tombstones.value(at)).then(|| rows.row(at).data().into()),
             };
-            let key = keys.row(at).data();
-            self.bytes += weight(key, &version);
-            let replaced = self.versions.insert((key.into(), partition), version);
-            self.bytes -= replaced.map_or(0, |it| weight(key, &it));
+            self.insert(keys.row(at).data(), partition, version);
         }
         Ok(())
+    }
+
+    fn insert(&mut self, key: &[u8], partition: i32, version: Version) {
+        let place = (Box::<[u8]>::from(key), partition);
+        if version.row.is_none() {
+            let all = (place.0.clone(), i32::MIN)..=(place.0.clone(), i32::MAX);
+            let mut has_row = false;
+            for (other, known) in self.versions.range(all.clone()) {
+                // The check of tombstones repeats some that later records have replaced.
+                if other.1 == partition && version.offset <= known.offset {
+                    return;
+                }
+                has_row |= other.1 != partition && known.row.is_some();
+            }
+            if !has_row {
+                for (_, removed) in self.versions.extract_if(all, |_, _| true) {
+                    self.bytes -= weight(key, &removed);
+                }
+                return;
+            }
+        }
+        self.bytes += weight(key, &version);
+        let replaced = self.versions.insert(place, version);
+        self.bytes -= replaced.map_or(0, |it| weight(key, &it));
     }
 
     /// The current rows in the order of their keys. `first_keys` are distinct, ascending values of

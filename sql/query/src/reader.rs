@@ -51,6 +51,12 @@ pub(crate) async fn stored(cluster: &Cluster, partitions: &[TopicPartition]) -> 
     Ok(ends.into_iter().map(range).collect())
 }
 
+/// The offsets from the log start to the last stable offset, by the partition's index.
+pub async fn stored_offsets(cluster: &Cluster, topic: &TopicDescription) -> Result<Vec<Range<i64>>> {
+    let stored = stored(cluster, &partitions(topic)).await?;
+    Ok(stored.into_values().collect())
+}
+
 /// The number of offsets in ranges.
 pub(crate) fn size(ranges: &Ranges) -> u64 {
     let sizes = ranges.values().map(|it| (it.end - it.start).max(0) as u64);

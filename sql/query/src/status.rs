@@ -11,15 +11,12 @@ use ottla_client::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::internal_topic::{Findings, InternalTopic};
 use crate::reader::Reader;
 
 /// Small segments let compaction keep the topic short, because every reader reads all of it.
-const CONFIGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("segment.bytes", "1048576"),
-    ("segment.ms", "3600000"),
-];
+const SEGMENTS: [(&str, &str); 2] = [("segment.bytes", "1048576"), ("segment.ms", "3600000")];
 
 /// What a persistent query is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,10 +89,15 @@ impl QueryStatus {
     /// A worker repeats a status at least this often, even if it has not changed.
     pub const HEARTBEAT: Duration = Duration::from_secs(10);
 
-    /// Creates the status topic unless it exists.
-    pub async fn ensure_topic(cluster: &Cluster) -> Result {
-        let topic = cluster.service().status_topic();
-        cluster.ensure_internal_topic(&topic, &CONFIGS).await
+    /// Creates or checks the status topic.
+    pub async fn ensure_topic(cluster: &Cluster) -> Result<Findings> {
+        let topic = InternalTopic {
+            name: cluster.service().status_topic(),
+            required: &[("cleanup.policy", "compact")],
+            defaults: &SEGMENTS,
+        };
+        let catalog = cluster.service().catalog_topic();
+        topic.ensure(cluster, &[&catalog]).await
     }
 
     /// The record for the status topic. Send it outside of any transaction.
@@ -116,25 +118,22 @@ impl QueryStatus {
         while let Some(runs) = reader.next().await? {
             for record in runs.iter().flat_map(|it| it.records()) {
                 let id = String::from_utf8_lossy(record.key.unwrap_or_default());
-                match record.value {
+                match record.value.map(serde_json::from_slice) {
                     _ if id.starts_with('_') => None,
-                    Some(json) => latest.insert(id.into_owned(), (record.timestamp, json.to_vec())),
+                    Some(Ok(status)) => latest.insert(id.into_owned(), (record.timestamp, status)),
+                    // A foreign record must not hide the statuses.
+                    Some(Err(_)) => None,
                     None => latest.remove(&*id),
                 };
             }
         }
         let oldest_ms = ottla_operations::units::now_ms() - 3 * Self::HEARTBEAT.as_millis() as i64;
-        let parse = |(id, (written_ms, json)): (String, (i64, Vec<u8>))| {
-            let mut status: QueryStatus = serde_json::from_slice(&json).map_err(|why| {
-                Error::failed(format!(
-                    "topic {topic} has an invalid status for {id}: {why}"
-                ))
-            })?;
+        let expire = |(id, (written_ms, mut status)): (String, (i64, QueryStatus))| {
             if written_ms < oldest_ms && status.state != QueryState::Failed {
                 (status.state, status.worker, status.lag) = (QueryState::Waiting, None, None);
             }
-            Ok((id, status))
+            (id, status)
         };
-        latest.into_iter().map(parse).collect()
+        Ok(latest.into_iter().map(expire).collect())
     }
 }

@@ -64,7 +64,7 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
         reports: reports::Reports::default(),
     });
     let created = runtime.block_on(topics::ensure_shared(&worker.cluster));
-    created.map_err(Error::failed)?;
+    created.map_err(Error::failed)?.iter().for_each(log::warn);
     let (url, interrupt) = (endpoint.url(), cx.interrupt());
     let server = endpoint.serve(worker.clone())?;
     cx.out.write(format!("listening on {url}\n").as_bytes())?;

@@ -27,7 +27,7 @@ use crate::{log, topics};
 /// The interval between checks of the catalog.
 const TICK: Duration = Duration::from_millis(200);
 const ERROR_DELAY: Duration = Duration::from_secs(1);
-/// The interval between checks for deleted internal topics, and between attempts at a cleanup.
+/// The interval between checks of the internal topics, and between attempts at a cleanup.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Supervisor<'a> {
@@ -40,7 +40,9 @@ pub(crate) struct Supervisor<'a> {
     assigned: BTreeSet<String>,
     /// By the query's id. A query that has failed stays here.
     threads: BTreeMap<String, QueryThread>,
-    topics_checked: Instant,
+    next_upkeep: Instant,
+    /// The warnings that it has logged. Each check of a topic repeats them.
+    warnings: BTreeSet<String>,
     /// For the id of each dropped query, the time of its cleanup, or `None` once that is done.
     cleanups: BTreeMap<String, Option<Instant>>,
 }
@@ -55,7 +57,8 @@ impl<'a> Supervisor<'a> {
             subscribed: BTreeSet::new(),
             assigned: BTreeSet::new(),
             threads: BTreeMap::new(),
-            topics_checked: Instant::now(),
+            next_upkeep: Instant::now(),
+            warnings: BTreeSet::new(),
             cleanups: BTreeMap::new(),
         }
     }
@@ -65,6 +68,7 @@ impl<'a> Supervisor<'a> {
         loop {
             // Each part continues while another one fails.
             let catalog = self.catalog.refresh().await.map(drop);
+            self.warn(self.catalog.stray().map(str::to_owned));
             self.stop_outdated().await;
             let subscription = self.subscribe().await;
             self.start_assigned();
@@ -87,6 +91,14 @@ impl<'a> Supervisor<'a> {
         self.finish(|_| true).await;
         if let Some(member) = self.member {
             member.leave().await;
+        }
+    }
+
+    fn warn(&mut self, warnings: impl IntoIterator<Item = String>) {
+        for warning in warnings {
+            if self.warnings.insert(warning.clone()) {
+                log::warn(warning);
+            }
         }
     }
 
@@ -113,23 +125,27 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn subscribe(&mut self) -> Result {
-        let is_check_due = UPKEEP_INTERVAL <= self.topics_checked.elapsed();
+        let is_check_due = self.next_upkeep <= Instant::now();
         if is_check_due {
-            self.topics_checked = Instant::now();
+            self.next_upkeep = Instant::now() + UPKEEP_INTERVAL;
+            self.threads.retain(|_, it| it.has_started());
         }
         let (mut wanted, mut result) = (BTreeSet::new(), Ok(()));
+        let mut warnings = Vec::new();
         for query in self.active() {
             let topic = self.worker.state_topic(&query.id);
             let is_subscribed = self.subscribed.contains(&topic);
             let mut created = Ok(());
             if is_check_due || !is_subscribed {
-                created = topics::ensure_state(self.worker, &query.id).await;
+                let checked = topics::ensure_state(self.worker, query).await;
+                created = checked.map(|it| warnings.extend(it));
             }
             if is_subscribed || created.is_ok() {
                 wanted.insert(topic);
             }
             result = result.and(created);
         }
+        self.warn(warnings);
         if wanted != self.subscribed {
             match &self.member {
                 None => self.member = Some(Member::join(self.worker, &wanted)?),
@@ -142,7 +158,10 @@ impl<'a> Supervisor<'a> {
             self.subscribed = wanted;
         }
         if is_check_due {
-            topics::ensure_shared(&self.worker.cluster).await?;
+            let catalog = self.catalog.check().await?;
+            self.warn(catalog.into_all());
+            let shared = topics::ensure_shared(&self.worker.cluster).await?;
+            self.warn(shared);
         }
         result
     }

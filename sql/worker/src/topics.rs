@@ -1,13 +1,13 @@
-//! Creates the service's error, status and state topics, and deletes the state of dropped queries.
+//! Maintains the service's error, status and state topics, and deletes the state of dropped queries.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_client::admin::{
-    DeleteGroup, DeleteTopic, DescribeConfigs, FenceProducer, ListTopics, Resource,
-};
+use ottla_client::admin::{DeleteGroup, DeleteTopic, FenceProducer, ListTopics};
 use ottla_client::{Error, ErrorCode};
-use ottla_sql_query::{Cluster, QueryStatus};
+use ottla_sql_dialect::Query;
+pub(crate) use ottla_sql_query::Configs;
+use ottla_sql_query::{Cluster, InternalTopic, QueryStatus, stored_offsets};
 
 use crate::publisher::Publisher;
 use crate::worker::Worker;
@@ -19,20 +19,34 @@ pub(crate) const BATCH_OVERHEAD: usize = 128;
 /// Kafka's default. On Apache Kafka, a replica that is offline for longer can miss tombstones.
 pub(crate) const TOMBSTONE_RETENTION: Duration = Duration::from_hours(24);
 
-/// Creates the topics that all queries write to, unless they exist.
-pub(crate) async fn ensure_shared(cluster: &Cluster) -> ottla_sql_query::Result {
-    let errors = cluster.service().errors_topic();
-    let configs = [("cleanup.policy", "delete")];
-    cluster.ensure_internal_topic(&errors, &configs).await?;
-    QueryStatus::ensure_topic(cluster).await
+/// Creates or checks the topics that all queries write to, and returns warnings.
+pub(crate) async fn ensure_shared(cluster: &Cluster) -> ottla_sql_query::Result<Vec<String>> {
+    let errors = InternalTopic {
+        name: cluster.service().errors_topic(),
+        // Compaction would keep only the last bad record of each query.
+        required: &[("cleanup.policy", "delete")],
+        defaults: &[],
+    };
+    let catalog = cluster.service().catalog_topic();
+    let errors = errors.ensure(cluster, &[&catalog]).await?;
+    let status = QueryStatus::ensure_topic(cluster).await?;
+    Ok(errors.into_all().chain(status.into_all()).collect())
 }
 
-/// Creates a query's state topic, unless it exists.
-pub(crate) async fn ensure_state(worker: &Worker, query_id: &str) -> ottla_sql_query::Result {
+/// Creates or checks a query's state topic, and returns warnings.
+pub(crate) async fn ensure_state(
+    worker: &Worker,
+    query: &Query,
+) -> ottla_sql_query::Result<Vec<String>> {
+    let cluster = &worker.cluster;
+    let name = worker.state_topic(&query.id);
+    // The wrong policy is the only trace of the loss, so it must stay.
+    if has_lost_records(cluster, &name).await? {
+        return Ok(Vec::new());
+    }
     let entry_bytes = worker.resources.limits().max_state_entry;
     let message_bytes = DEFAULT_MESSAGE_BYTES.max(entry_bytes.saturating_add(BATCH_OVERHEAD));
-    let configs = [
-        ("cleanup.policy", "compact"),
+    let defaults = [
         // Compaction skips the active segment, so its size bounds the obsolete records.
         ("segment.bytes", "52428800"),
         (
@@ -41,8 +55,30 @@ pub(crate) async fn ensure_state(worker: &Worker, query_id: &str) -> ottla_sql_q
         ),
         ("max.message.bytes", &message_bytes.to_string()),
     ];
-    let topic = worker.state_topic(query_id);
-    worker.cluster.ensure_internal_topic(&topic, &configs).await
+    let topic = InternalTopic {
+        name,
+        required: &[("cleanup.policy", "compact")],
+        defaults: &defaults,
+    };
+    let catalog = cluster.service().catalog_topic();
+    let mut related = vec![catalog.as_str()];
+    related.extend(query.sources.iter().map(|it| it.topic.as_str()));
+    if query.sink.is_none() {
+        related.push(&query.output.topic);
+    }
+    Ok(topic.ensure(cluster, &related).await?.into_all().collect())
+}
+
+/// Whether retention has deleted records of a state topic, after its policy was changed.
+pub(crate) async fn has_lost_records(cluster: &Cluster, name: &str) -> ottla_sql_query::Result<bool> {
+    let Some(topic) = cluster.describe(name).await? else {
+        return Ok(false);
+    };
+    if !Configs::of(cluster, name).await?.has_policy("delete") {
+        return Ok(false);
+    }
+    let stored = stored_offsets(cluster, &topic).await?;
+    Ok(stored.iter().any(|it| 0 < it.start))
 }
 
 /// Removes all traces of the dropped queries that still have a state topic. That topic goes last,
@@ -74,44 +110,4 @@ pub(crate) async fn remove_dropped(
 
 fn unless_missing(result: Result<(), Error>, code: ErrorCode) -> Result<(), Error> {
     result.or_else(|error| if error.is(code) { Ok(()) } else { Err(error) })
-}
-
-/// The configs of a topic.
-#[derive(Default)]
-pub(crate) struct Configs(Vec<(String, String)>);
-
-impl Configs {
-    /// Without the permission DescribeConfigs, the result is empty and callers assume defaults.
-    pub async fn of(cluster: &Cluster, topic: &str) -> Result<Configs, Error> {
-        let resource = Resource::Topic(topic.to_owned());
-        let entries = match cluster.admin().run(DescribeConfigs { resource }).await {
-            Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
-            described => described?,
-        };
-        let pairs = entries
-            .into_iter()
-            .filter_map(|it| Some((it.name, it.value?)));
-        Ok(pairs.collect())
-    }
-
-    pub fn text(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.0.iter().find(|it| it.0 == name)?;
-        Some(value)
-    }
-
-    pub fn number(&self, name: &str) -> Option<u64> {
-        self.text(name)?.parse().ok()
-    }
-
-    /// Whether `cleanup.policy` is known to include this policy.
-    pub fn has_policy(&self, policy: &str) -> bool {
-        let policies = self.text("cleanup.policy").unwrap_or_default();
-        policies.split(',').any(|it| it.trim() == policy)
-    }
-}
-
-impl FromIterator<(String, String)> for Configs {
-    fn from_iter<I: IntoIterator<Item = (String, String)>>(pairs: I) -> Configs {
-        Configs(pairs.into_iter().collect())
-    }
 }

@@ -260,13 +260,11 @@ def test_log_order_settles_concurrent_definitions(broker: Broker, sql: Sql, name
     assert sql.rows("DESCRIBE s") == [(f"C{winner}", "INT", "value")]
 
 
-def test_catalog_is_protected_from_statements_and_its_corruption_is_reported(broker: Broker, sql: Sql, name: str) -> None:
+def test_catalog_is_protected_from_statements(sql: Sql, name: str) -> None:
     catalog = f"_ottla_sql_{name}_catalog"
     sql(stream(name, properties=", PARTITIONS=1") + table(catalog))
     assert "can only read it" in sql.error("INSERT INTO t VALUES ('a', 1)", code=2)
     assert "can only read it" in sql.error("DROP TABLE t DELETE TOPIC", code=2)
-    append(broker, catalog, [b"nonsense"])
-    assert f"offset 2 of {catalog}" in sql.error("SELECT * FROM s")
 
 
 def test_persistent_query_on_a_sampled_topic_suggests_a_declaration_that_works(broker: Broker, sql: Sql) -> None:

@@ -198,34 +198,60 @@ def test_failing_queries_stop_alone(service: Service, broker: Broker, name: str)
     assert len(service.await_values(f"{name}-out", lambda it: len(it) >= 5000)) == 5000
 
 
-def test_deleted_input_records_stop_the_query(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
+def test_deleted_input_records_stop_the_query_until_it_skips_them(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
     worker = start_copy(service, broker, name)
     worker.stop()
     append(broker, name, numbers(3, 4))
     [deletion] = admin.delete_records([TopicPartition(name, 0, 3)]).values()
     deletion.result(30)
     worker.start()
-    assert "retention" in worker.http.await_status("COPY", state="failed")["last_error"]
+    assert "RESUME COPY SKIP GAPS" in worker.http.await_status("COPY", state="failed")["last_error"]
     assert service.values(f"{name}-out") == numbers(1, 2)
+    worker.http.run("RESUME copy SKIP GAPS")
+    await_output(service, name, 1, 2, 4)
+    [gap] = service.await_values(service.topic("errors"), bool)
+    assert (gap["cause"], gap["offset"]) == ("gap", 2) and f"offsets 2 to 2 of {name}-0" in gap["reason"]
+
+    # The statement does not cover later gaps.
+    worker.http.run("PAUSE copy")
+    append(broker, name, numbers(5, 6))
+    [deletion] = admin.delete_records([TopicPartition(name, 0, 5)]).values()
+    deletion.result(30)
+    worker.http.run("RESUME copy")
+    worker.http.await_status("COPY", state="failed")
+    assert service.values(f"{name}-out") == numbers(1, 2, 4)
 
 
-def test_recreated_input_stops_the_query(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
-    worker = start_copy(service, broker, name)
+def test_recreated_input_stops_the_query_until_it_skips_the_gap(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
+    fill(broker, name, numbers(1), numbers(1, 1))
+    worker = service.worker()
+    worker.http.run(f"{declare(name)} CREATE TABLE counts WITH (KAFKA_TOPIC='{name}-out') AS SELECT n, count(*) AS c FROM source GROUP BY n")
+    service.await_values(f"{name}-out", lambda it: {"C": 3} in it)
     admin.delete_topics([name])[name].result(30)
-    fill(broker, name, numbers(7, 8, 9))
-    assert "was deleted" in worker.http.await_status("COPY", state="failed")["last_error"]
-    worker.stop()
-    worker.start()
-    assert "deleted and created again" in worker.http.await_status("COPY", state="failed")["last_error"]
-    worker.http.run(f"CREATE OR REPLACE {copy(name, properties=', RESET=true')}")
-    await_output(service, name, 1, 2, 7, 8, 9)
+    fill(broker, name, numbers(1))
+    assert "deleted and created again" in worker.http.await_status("COUNTS", state="failed")["last_error"]
+    worker.http.run("RESUME counts SKIP GAPS")
+    service.await_values(f"{name}-out", lambda it: {"C": 4} in it)
+    # After a recovery, it does not wait for the partition that only the old topic had.
+    worker.http.run("RESUME counts")
+    append(broker, name, numbers(1))
+    service.await_values(f"{name}-out", lambda it: {"C": 5} in it)
+    worker.http.await_status("COUNTS", state="running", errors=1)
 
 
 def test_lost_state_stops_the_query(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
     worker = start_copy(service, broker, name)
     worker.stop()
     [state] = service.state_topics()
+    # Until retention deletes a record, the worker only has to correct the policy.
     set_config(admin, state, "cleanup.policy", "delete")
+    worker.start()
+    worker.http.await_status("COPY", state="running")
+    assert "it now has cleanup.policy=compact" in worker.log()
+    worker.stop()
+    set_config(admin, state, "cleanup.policy", "delete")
+    [deletion] = admin.delete_records([TopicPartition(state, 0, 1)]).values()
+    deletion.result(30)
     worker.start()
     assert "cleanup.policy" in worker.http.await_status("COPY", state="failed")["last_error"]
     worker.stop()
@@ -234,6 +260,8 @@ def test_lost_state_stops_the_query(service: Service, broker: Broker, admin: Adm
     worker.start()
     assert "lost the query's state" in worker.http.await_status("COPY", state="failed")["last_error"]
     assert service.values(f"{name}-out") == numbers(1, 2)
+    worker.http.run(f"CREATE OR REPLACE {copy(name, properties=', RESET=true')}")
+    await_output(service, name, 1, 2, 1, 2)
 
 
 def test_state_topic_recreated_under_a_running_query_stops_it(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:

@@ -193,13 +193,14 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
     let mut with = Properties::parse(parser)?;
     let id = with.text("QUERY_ID")?.map(|it| it.to_uppercase());
     let options = with.options()?;
+    let reset = with.boolean("RESET")?.unwrap_or(false);
     with.finish("INSERT INTO")?;
     Ok(Statement::Persist(Box::new(Persist {
         sql: sql.to_owned(),
         name,
         into: Destination::Existing(id),
         if_exists: IfExists::Fail,
-        reset: false,
+        reset,
         properties: TopicProperties::default(),
         options,
         select: select::parse(parser, dialect)?,

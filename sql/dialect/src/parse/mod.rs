@@ -131,6 +131,9 @@ fn control(parser: &mut Parser, action: Control) -> Result<Statement> {
         true => None,
         false => Some(query_name(parser)?),
     };
+    if action == Control::Resume && parser.eat("SKIP GAPS") {
+        return Ok(Statement::Control(Control::SkipGaps, name));
+    }
     Ok(Statement::Control(action, name))
 }
 

@@ -81,13 +81,7 @@ pub fn plan_persistent(
 
 /// Plans a query of the catalog again, as a worker does before it runs the query.
 pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan> {
-    // The limit on the length applied when the query was created.
-    let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
-    let Some(Statement::Persist(statement)) = parsed.transpose()? else {
-        let name = &query.name;
-        let message = format!("the statement of the query {name} is corrupt; create it again");
-        return Err(Error::new(message));
-    };
+    let statement = stored_statement(query)?;
     let (select, sources) = (&statement.select, &query.sources);
     let output = |_: &mut Body| Ok(query.output.clone());
     plan_continuous(
@@ -98,6 +92,23 @@ pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan>
         query.options,
         output,
     )
+}
+
+/// Plans a query's statement as if it were new, so that its output follows its sources' types.
+pub fn plan_again(state: &SessionState, query: &Query, catalog: &Catalog) -> Result<StreamingPlan> {
+    let statement = stored_statement(query)?;
+    plan_persistent(state, &statement, &query.sources, catalog)
+}
+
+fn stored_statement(query: &Query) -> Result<Box<Persist>> {
+    // The limit on the length applied when the query was created.
+    let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
+    let Some(Statement::Persist(statement)) = parsed.transpose()? else {
+        let name = &query.name;
+        let message = format!("the statement of the query {name} is corrupt; create it again");
+        return Err(Error::new(message));
+    };
+    Ok(statement)
 }
 
 fn plan_continuous(

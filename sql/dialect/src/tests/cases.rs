@@ -65,6 +65,11 @@ fn statements_change_the_catalog_or_name_the_problem() {
 }
 
 #[test]
+fn definitions_in_use_can_only_grow() {
+    check("growth.sql");
+}
+
+#[test]
 fn examples_of_the_reference_run_in_their_order() {
     let blocks = include_str!("../../../../docs/sql/reference.md").split("```sql\n");
     let blocks = blocks.skip(1).map(|it| it.split_once("```").unwrap().0);

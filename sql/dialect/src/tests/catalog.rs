@@ -154,10 +154,59 @@ fn records_of_version_1_stay_readable() {
 }
 
 #[test]
-fn unreadable_record_is_an_error() {
+fn only_a_change_of_a_later_release_stops_readers() {
     let error = |record: &str| Change::decode(record.as_bytes()).unwrap_err().message;
-    assert!(error(r#"{"version":2,"change":{"rename":{}}}"#).ends_with("upgrade ottla-sql"));
-    for record in ["", "{}", r#"{"version":1,"change":{"rename":{}}}"#] {
+    let later = r#"{"version":3,"change":{"rename":{}}}"#;
+    assert!(error(later).ends_with("upgrade ottla-sql"));
+    assert!(Change::is_of_later_release(later.as_bytes()));
+    for record in [
+        "",
+        "{}",
+        r#"{"version":1,"change":{"rename":{}}}"#,
+        r#"{"version":0,"change":{"drop":{"name":"A","revision":0}}}"#,
+        r#"{"version":7,"id":1}"#,
+        r#"{"version":7,"change":2.5}"#,
+        r#"{"version":7,"change":{"from":1,"to":2}}"#,
+    ] {
         assert!(error(record).starts_with("the record is not a catalog change"));
+        assert!(!Change::is_of_later_release(record.as_bytes()));
     }
+}
+
+#[test]
+fn record_has_the_lowest_version_that_understands_it() {
+    let mut service = shop();
+    service.run(BIG).unwrap();
+    service.run("RESUME big").unwrap();
+    assert!(service.log.iter().all(|it| it.starts_with(br#"{"version":1,"#)));
+    service.run("RESUME big SKIP GAPS").unwrap();
+    assert!(service.log.last().unwrap().starts_with(br#"{"version":2,"#));
+
+    let requested = big(&service).skip_request;
+    assert_eq!(requested, Some(big(&service).revision));
+    service.run(REPLACE_BIG).unwrap();
+    assert_eq!(big(&service).skip_request, requested);
+    service.run("CREATE OR REPLACE STREAM big WITH (RESET=true) AS SELECT id, note FROM orders").unwrap();
+    assert_eq!(big(&service).skip_request, None);
+}
+
+#[test]
+fn repeated_insert_is_the_same_query_until_it_is_reset() {
+    let mut service = shop();
+    service.run(BIG).unwrap();
+    let insert = "INSERT INTO big SELECT id, total FROM orders WHERE note = 'a'";
+    assert!(race(&mut service, insert, insert).ends_with("already exists"));
+    assert!(service.catalog.has_already(&service.change(insert).unwrap().unwrap()));
+    let mut ids_after = |sql: &str| -> Vec<String> {
+        service.run(sql).unwrap();
+        let inserts = service.catalog.queries().filter(|it| it.name != "BIG");
+        inserts.map(|it| it.id.clone()).collect()
+    };
+    let first = ids_after(insert);
+    let reformatted = "insert into BIG select ID,total -- a\n from orders where note='a' emit changes";
+    assert_eq!(ids_after(reformatted), first);
+    let reset = ids_after(&insert.replace("SELECT", "WITH (RESET=true) SELECT"));
+    assert!(reset.len() == 1 && reset != first);
+    assert_eq!(ids_after(insert), reset);
+    assert_eq!(ids_after(&insert.replace("'a'", "'A'")).len(), 2);
 }

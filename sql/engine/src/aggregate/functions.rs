@@ -13,6 +13,7 @@ use super::call::{Call, Evaluated, lower};
 use super::general::General;
 use super::native::{Cell, Native, Values};
 use crate::codec::{Decoder, Encoder, read_i64, signatures, write_i64};
+use crate::conversion::Part;
 use crate::error::{Error, Result};
 use crate::options::Limits;
 use crate::rows::{Failure, Rows};
@@ -118,6 +119,26 @@ impl Functions {
             }
         }
         Ok(text)
+    }
+
+    /// The parts of a group's value.
+    pub(super) fn group_parts(&self) -> Vec<Part> {
+        let mut parts = vec![Part::Bytes(HEADER)];
+        parts.extend(self.natives().flat_map(Native::parts));
+        parts.extend(self.generals.iter().map(|(function, call)| Part::State {
+            arguments: call.arguments.types.clone(),
+            types: function.state_types.clone(),
+        }));
+        parts
+    }
+
+    /// The parts that `write_contribution` writes.
+    pub(super) fn contribution_parts(&self) -> Vec<Part> {
+        let mut parts: Vec<Part> = self.natives().flat_map(Native::parts).collect();
+        for (_, call) in &self.generals {
+            parts.extend([Part::Bytes(1), Part::Row(call.arguments.types.clone())]);
+        }
+        parts
     }
 
     /// Evaluates the arguments, and excludes the rows that fail.

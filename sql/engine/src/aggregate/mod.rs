@@ -17,6 +17,7 @@ use datafusion::logical_expr::Aggregate as AggregateNode;
 use ottla_sql_dialect::{Emit, Kind, StreamingPlan, Window, WindowShape};
 
 use crate::codec::{Keys, signatures, write_i64};
+use crate::conversion::{Form, Part};
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
 use crate::options::Limits;
@@ -105,6 +106,26 @@ impl Aggregate {
             signatures(&self.keys.types)?,
             self.groups.functions.signature()?
         ))
+    }
+
+    /// The types in the entries of the groups, and of a table's rows.
+    pub(crate) fn forms(&self) -> Vec<Form> {
+        let functions = &self.groups.functions;
+        let mut forms = vec![Form {
+            prefix: FIRST_SLAB,
+            key: self.keys.types.clone(),
+            value: functions.group_parts(),
+        }];
+        if let Grouping::Table(_) = self.grouping {
+            let group = [Part::Bytes(4), Part::Row(self.keys.types.clone())];
+            forms.push(Form {
+                prefix: FIRST_SLAB + 1,
+                // The fingerprint has the types of the table's key.
+                key: Vec::new(),
+                value: group.into_iter().chain(functions.contribution_parts()).collect(),
+            });
+        }
+        forms
     }
 
     pub(crate) fn apply(

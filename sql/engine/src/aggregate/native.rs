@@ -12,6 +12,7 @@ use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type};
 
 use crate::codec::{conform, read_i64, write_i64};
+use crate::conversion::Part;
 use crate::error::{Error, Result};
 
 /// The state of one function in one group, or the contribution of one row.
@@ -115,6 +116,14 @@ impl Native {
             } else {
                 24
             }
+    }
+
+    /// The parts of the state.
+    pub(super) fn parts(&self) -> Vec<Part> {
+        match self.function {
+            Function::Count => vec![Part::Bytes(8)],
+            _ => vec![Part::Bytes(8), Part::Number(self.input.clone())],
+        }
     }
 
     pub(super) fn can_overflow(&self) -> bool {

@@ -7,6 +7,7 @@ mod table;
 use ottla_sql_dialect::JoinKind;
 
 use crate::budget::Budget;
+use crate::conversion::{Form, Part};
 use crate::error::Result;
 use crate::output::BadRow;
 use crate::rows::{Rows, Watermarks};
@@ -90,6 +91,25 @@ impl Join {
             _ => return None,
         }
         Some(Ok(()))
+    }
+
+    /// The types in the entries of each stored input.
+    pub(crate) fn forms(&self) -> Vec<Form> {
+        let (first_side, flag_bytes) = match self.state {
+            State::StreamTable(_) => (1, 0),
+            State::TableTable(_) => (0, 0),
+            State::StreamStream(_) => (0, 1),
+        };
+        let form = |index: usize| {
+            let side = &self.sides[index];
+            let row = side.kept.iter().map(|it| it.1.clone()).collect();
+            Form {
+                prefix: self.prefix + index as u8,
+                key: side.keys.types.clone(),
+                value: vec![Part::Bytes(flag_bytes), Part::Row(row)],
+            }
+        };
+        (first_side..2).map(form).collect()
     }
 
     /// Ends the restoration.

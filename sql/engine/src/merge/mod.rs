@@ -3,6 +3,7 @@
 //! partition with unread records, so the sequence does not depend on the timing of fetches.
 
 mod clock;
+mod offsets;
 mod partition;
 
 use std::cmp::Reverse;
@@ -32,6 +33,8 @@ pub(crate) struct Merge {
     schemas: Vec<SchemaRef>,
     /// Ordered by id.
     partitions: Vec<Partition>,
+    /// The removed partitions whose entries the next checkpoint deletes.
+    forgotten: Vec<PartitionId>,
     preloads: bool,
     clock: Clock,
 }
@@ -59,6 +62,7 @@ impl Merge {
             schemas: sources.iter().map(|it| it.relation.schema()).collect(),
             sources,
             partitions: Vec::new(),
+            forgotten: Vec::new(),
             preloads: options.preload && has_stream,
             clock: Clock::new(options.idle_timeout_ms),
         }
@@ -221,6 +225,7 @@ impl Merge {
     }
 
     pub(crate) fn flush(&mut self, writer: &mut Writer) -> Result<()> {
+        self.flush_forgotten(writer)?;
         self.partitions
             .iter_mut()
             .try_for_each(|it| it.flush(writer))
@@ -238,7 +243,10 @@ impl Merge {
             source: source.into(),
             partition,
         });
-        self.partitions[index].restore(value?.try_into().ok()?);
+        match value {
+            Some(value) => self.partitions[index].restore(value.try_into().ok()?),
+            None => _ = self.partitions.remove(index),
+        }
         Some(())
     }
 }

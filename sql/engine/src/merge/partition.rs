@@ -224,6 +224,12 @@ impl Partition {
         writer.write(PARTITION, &key, Some(&value.concat()))
     }
 
+    pub(super) fn seek(&mut self, offset: i64) {
+        assert!(self.chunks.is_empty(), "a seek precedes the first push");
+        self.progress.offset = Some(offset);
+        self.position = Some(offset);
+    }
+
     pub(super) fn restore(&mut self, value: &[u8; 17]) {
         self.progress = Progress {
             offset: Some(read_i64(value, 0)),

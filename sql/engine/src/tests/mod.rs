@@ -5,5 +5,6 @@ mod encoding;
 mod joins;
 mod merging;
 mod recovery;
+mod repairs;
 mod run;
 mod stateless;

@@ -247,7 +247,7 @@ impl Run {
         self.state_topic.reverse();
     }
 
-    fn record(&mut self, output: Output) {
+    pub(super) fn record(&mut self, output: Output) {
         let options = FormatOptions::new().with_null("null");
         for batch in &output.rows {
             assert_eq!(batch.schema_ref(), self.flow.schema());

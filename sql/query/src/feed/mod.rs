@@ -101,6 +101,11 @@ impl Feed {
         self.topics.iter().map(TopicFeed::lag).sum()
     }
 
+    /// The last known high watermark of each partition of a source, and their age.
+    pub fn ends(&self, source: usize) -> Option<(Vec<i64>, Duration)> {
+        self.topics[source].ends()
+    }
+
     /// The outage that it is waiting out, if there is one.
     pub fn obstacle(&self) -> Option<&str> {
         self.topics.iter().find_map(TopicFeed::obstacle)

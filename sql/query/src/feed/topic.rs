@@ -131,6 +131,17 @@ impl TopicFeed {
         self.lag
     }
 
+    pub(super) fn ends(&self) -> Option<(Vec<i64>, Duration)> {
+        let mut offsets = Vec::new();
+        let mut age = Duration::ZERO;
+        for partition in &self.partitions {
+            let (offset, requested) = partition.high_watermark?;
+            offsets.push(offset);
+            age = age.max(requested.elapsed());
+        }
+        Some((offsets, age))
+    }
+
     pub(super) fn obstacle(&self) -> Option<&str> {
         let registry = self.registry_outage.as_ref().map(|it| it.0.as_str());
         let cluster = self.cluster_outage.as_ref();
@@ -239,7 +250,8 @@ impl TopicFeed {
                 let (cause, _) = error.message().split_once(": ").unwrap_or_default();
                 return Err(Error::failed(format!(
                     "{cause}: retention or a truncation has deleted records that the query had not \
-                     read; start it again, with RESET=true if it is persistent"
+                     read; start it again, or continue a persistent query without them: RESUME \
+                     name SKIP GAPS"
                 )));
             }
             Err(error) if error.recovery() != Recovery::Retry => return Err(error.into()),
@@ -362,8 +374,8 @@ impl TopicFeed {
     }
 }
 
+/// A persistent query recovers, and then finds out whether the topic is missing or new.
 fn deleted(topic: &str) -> Error {
-    Error::failed(format!(
-        "topic {topic} was deleted while the query was reading it"
-    ))
+    let message = format!("topic {topic} was deleted while the query was reading it");
+    Error::new(ErrorKind::Rejected, message)
 }

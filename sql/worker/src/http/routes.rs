@@ -140,7 +140,7 @@ fn api_error(error: Error) -> ApiError {
         ErrorKind::Invalid => 400,
         ErrorKind::Denied => 403,
         ErrorKind::Unavailable => 503,
-        ErrorKind::Failed => 500,
+        ErrorKind::Rejected | ErrorKind::Failed => 500,
     };
     ApiError::new(code, error.message)
 }

@@ -13,12 +13,14 @@
 mod bad_records;
 mod committer;
 mod destination;
+mod inputs;
 mod offsets;
 mod output_topic;
 mod processor;
 mod progress;
 mod restore;
 mod run;
+mod tables;
 mod task;
 mod thread;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ottla_client::admin::PartitionOffset;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::OnError;
-use ottla_sql_engine::{Dataflow, Output, PartitionId};
+use ottla_sql_engine::{BadRow, Dataflow, Output, PartitionId};
 use ottla_sql_query::{Feed, QueryState, Reservation};
 use tokio::task::yield_now;
 
@@ -16,8 +16,10 @@ use super::committer::{Commit, Job, Outbox};
 use super::destination::Destination;
 use super::offsets::Offsets;
 use super::progress::Progress;
-use super::task::Task;
+use super::tables::{Outcome, Tables};
+use super::task::{Order, Task};
 use crate::failure::{Failure, Result};
+use crate::log;
 
 /// The longest wait for records, which bounds the delay of a stop and of the idle clock.
 const LONGEST_WAIT: Duration = Duration::from_millis(100);
@@ -31,6 +33,9 @@ pub(super) struct Recovered {
     pub destination: Destination,
     pub memory: Reservation,
     pub progress: Progress,
+    /// The missing input that this run skips.
+    pub gaps: Vec<BadRow>,
+    pub tables: Tables,
 }
 
 pub(super) struct Processor<'a> {
@@ -65,7 +70,14 @@ impl<'a> Processor<'a> {
     /// Returns `Ok` after the last checkpoint of a query that is finishing.
     pub async fn run(mut self) -> Result {
         self.report(0);
-        while !self.task.is_finishing() {
+        for gap in std::mem::take(&mut self.query.gaps) {
+            self.report_gap(gap);
+        }
+        loop {
+            self.audit_tables().await?;
+            if self.task.is_finishing() {
+                break;
+            }
             // The steps must not see a later time than the partitions' ends, or they would take a
             // wait for the committer or a sink's target for idleness.
             let (wait, now_ms) = (self.wait(), now_ms());
@@ -84,6 +96,50 @@ impl<'a> Processor<'a> {
             yield_now().await;
         }
         self.checkpoint().await
+    }
+
+    /// Unlike a bad row, a gap does not stop a query with `ON_ERROR='fail'`.
+    fn report_gap(&mut self, gap: BadRow) {
+        let name = &self.task.query.name;
+        log::warn(format_args!("query {name} continues: {}", gap.reason));
+        let record = BadRecord::new(name, self.query.dataflow.sources(), gap);
+        self.query.progress.errors += 1;
+        self.query.progress.last_error = Some(record.summary());
+        self.bad_records.push(record);
+    }
+
+    /// Applies the deletions whose tombstones compaction has removed.
+    async fn audit_tables(&mut self) -> Result {
+        loop {
+            let query = &mut self.query;
+            let Some(source) = query.tables.next_suspect(&query.feed, &query.dataflow) else {
+                return Ok(());
+            };
+            let started = Instant::now();
+            self.checkpoint().await?;
+            self.outbox.await_commit().await?;
+            let audit = (self.query.tables).audit(self.task, &self.query.dataflow, source);
+            let Some(outcome) = self.task.until(Order::Finish, audit).await else {
+                return Ok(());
+            };
+            match outcome? {
+                Outcome::Uncertain(gap) => self.report_gap(gap),
+                Outcome::Missed(mut audit) => {
+                    log::info(format_args!(
+                        "query {} has checked table {}, and had missed {} deletions",
+                        self.task.query.name,
+                        self.query.dataflow.sources()[source].relation.name,
+                        audit.missed()
+                    ));
+                    while let Some(output) = self.query.dataflow.delete_missed(&mut audit)? {
+                        self.emit(output).await?;
+                        self.checkpoint_if_due().await?;
+                        yield_now().await;
+                    }
+                }
+            }
+            (self.query.tables).on_audited(source, &self.query.dataflow, started);
+        }
     }
 
     fn wait(&self) -> Duration {
@@ -163,6 +219,10 @@ impl<'a> Processor<'a> {
         let started = Instant::now();
         let checkpoint = self.query.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
+        // The passing of time alone causes no commit.
+        if !checkpoint.entries.is_empty() || self.stored_progress.as_ref() != Some(&self.query.progress) {
+            self.query.progress.tables_read_ms = self.query.tables.read_ms();
+        }
         let progress = &self.query.progress;
         let is_new = self.stored_progress.as_ref() != Some(progress);
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {

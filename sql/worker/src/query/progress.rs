@@ -16,8 +16,8 @@ pub(super) const PROGRESS_KEY: &[u8] = b"progress";
 pub(super) const FILES_KEY: &[u8] = b"files";
 
 /// The advice for a query that cannot continue from its last commit.
-pub(super) const START_OVER: &str = "to start again without state, drop the query and create it \
-                                     again, or use CREATE OR REPLACE with RESET=true";
+pub(super) const START_OVER: &str =
+    "to start again without state, replace the query WITH (RESET=true)";
 
 const VERSION: u32 = 1;
 
@@ -26,10 +26,17 @@ const VERSION: u32 = 1;
 pub(super) struct Progress {
     version: u32,
     /// The id of each input topic. The stored offsets mean nothing in another topic of that name.
-    topic_ids: BTreeMap<String, String>,
+    pub topic_ids: BTreeMap<String, String>,
     /// The id of the state topic from which the writer of this record was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_topic_id: Option<String>,
+    /// The last `Query::skip_request` that the query has followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip_request: Option<i64>,
+    /// For each compacted table, by the index of its source: the wall clock before which the query
+    /// has seen all its deletions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tables_read_ms: BTreeMap<usize, i64>,
     /// The number of bad records.
     pub errors: u64,
     pub last_error: Option<String>,
@@ -41,6 +48,8 @@ impl Default for Progress {
             version: VERSION,
             topic_ids: BTreeMap::new(),
             state_topic_id: None,
+            skip_request: None,
+            tables_read_ms: BTreeMap::new(),
             errors: 0,
             last_error: None,
         }
@@ -62,20 +71,6 @@ impl Progress {
             "cannot read the query's progress record ({why}): if a newer ottla-sql wrote it, \
              upgrade this worker"
         )))
-    }
-
-    /// Takes the current ids of the input topics, and fails if a stored one differs.
-    pub fn adopt_inputs(&mut self, current: BTreeMap<String, String>) -> Result {
-        for (topic, id) in &current {
-            if self.topic_ids.get(topic).is_some_and(|it| it != id) {
-                return Err(Failure::permanent(format_args!(
-                    "input topic {topic} was deleted and created again, so the query's offsets are \
-                     invalid: {START_OVER}"
-                )));
-            }
-        }
-        self.topic_ids = current;
-        Ok(())
     }
 
     pub fn report(&self, report: &mut Report) {
@@ -106,18 +101,5 @@ mod tests {
             let result = Progress::decode(text.as_bytes());
             assert!(matches!(result, Err(Failure::Permanent(_))), "{text}");
         }
-    }
-
-    #[test]
-    fn recreated_input_stops_the_query() {
-        let mut progress = Progress::decode(STORED.as_bytes()).unwrap();
-        let ids = |id: &str| BTreeMap::from([("orders".to_owned(), id.to_owned())]);
-        assert_eq!(progress.adopt_inputs(ids("AQ")), Ok(()));
-        let failure = progress.adopt_inputs(ids("Ag")).unwrap_err();
-        assert!(
-            failure
-                .to_string()
-                .starts_with("input topic orders was deleted")
-        );
     }
 }

@@ -14,7 +14,7 @@ use super::offsets;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress, START_OVER};
 use super::task::Task;
 use crate::failure::{Failure, Result};
-use crate::topics::{Configs, TOMBSTONE_RETENTION};
+use crate::topics::{Configs, TOMBSTONE_RETENTION, has_lost_records};
 
 const POLL_RECORDS: usize = 16_384;
 const FETCH_BYTES: usize = 4 << 20;
@@ -40,9 +40,9 @@ pub(super) async fn restore(
 ) -> Result<Stored> {
     let topic = task.state_topic();
     let configs = Configs::of(&task.worker.cluster, &topic).await?;
-    if configs.has_policy("delete") {
+    if has_lost_records(&task.worker.cluster, &topic).await? {
         return Err(Failure::permanent(format_args!(
-            "retention may have deleted state from topic {topic}, whose cleanup.policy must be \
+            "retention has deleted state from topic {topic}, whose cleanup.policy must be \
              compact: {START_OVER}"
         )));
     }

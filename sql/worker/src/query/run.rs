@@ -9,11 +9,12 @@ use tokio::sync::watch;
 
 use super::committer::{Committer, Outbox};
 use super::destination::Destination;
-use super::offsets;
+use super::{inputs, offsets};
 use super::processor::{Processor, Recovered};
 use super::restore::restore;
+use super::tables::Tables;
 use super::task::{Order, Task};
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::log;
 
 /// Returns `Ok` once the supervisor has finished the query.
@@ -50,8 +51,12 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let memory = worker.resources.reserve_persistent();
     let mut stored = restore(task, marker, &mut dataflow, &memory).await?;
     destination.publish(task, stored.files.as_ref()).await?;
+    let gaps = inputs::position(task, &mut dataflow, &mut stored.progress).await?;
+    let tables = Tables::open(task, &dataflow, &stored.progress).await?;
     let feed = Feed::start(&worker.cluster, &mut dataflow, query.options.start).await?;
-    stored.progress.adopt_inputs(feed.topic_ids())?;
+    if feed.topic_ids() != stored.progress.topic_ids {
+        return Err(Failure::transient("an input topic was just created again"));
+    }
 
     let (name, entries) = (&query.name, dataflow.status().state_entries);
     let elapsed = started.elapsed();
@@ -68,6 +73,8 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
         destination,
         memory,
         progress: stored.progress,
+        gaps,
+        tables,
     };
     Ok((committer, recovered))
 }

@@ -30,6 +30,7 @@ pub(crate) struct QueryThread {
     query: Query,
     /// The thread holds the receivers, so the channel closes when it ends.
     order: watch::Sender<Order>,
+    has_started: bool,
 }
 
 impl QueryThread {
@@ -50,13 +51,21 @@ impl QueryThread {
                 Err(failure) => fail(&task.report, &failure),
             }
         });
-        if let Err(why) = started {
-            fail(
-                &report,
-                &Failure::permanent(format_args!("cannot start a thread: {why}")),
-            );
+        if let Err(why) = &started {
+            let problem = format!("cannot start a thread: {why}");
+            log::warn(format_args!("query {} will retry: {problem}", query.name));
+            report.lock().interrupt(QueryState::Retrying, problem);
         }
-        QueryThread { query, order }
+        QueryThread {
+            query,
+            order,
+            has_started: started.is_ok(),
+        }
+    }
+
+    /// False if the system had no thread for it. The supervisor then tries again.
+    pub fn has_started(&self) -> bool {
+        self.has_started
     }
 
     pub fn query(&self) -> &Query {

@@ -1,0 +1,35 @@
+//! Changes the offsets of a restored query, whose input has a gap or is a new topic.
+
+use super::Merge;
+use crate::error::Result;
+use crate::input::PartitionId;
+use crate::store::{PARTITION, Writer};
+
+impl Merge {
+    pub(crate) fn seek(&mut self, id: PartitionId, offset: i64) {
+        let index = self.add(id);
+        self.partitions[index].seek(offset);
+    }
+
+    /// Removes the partitions of a source. A new topic may have fewer, and the merge would wait for
+    /// the others forever.
+    pub(crate) fn forget(&mut self, source: usize) {
+        let removed = self.partitions.extract_if(.., |it| it.id.source == source);
+        self.forgotten.extend(removed.map(|it| it.id));
+    }
+
+    /// It precedes the entries of the partitions, some of which may exist again.
+    pub(super) fn flush_forgotten(&mut self, writer: &mut Writer) -> Result<()> {
+        for id in std::mem::take(&mut self.forgotten) {
+            let key = [&[id.source as u8][..], &id.partition.to_be_bytes()].concat();
+            writer.write(PARTITION, &key, None)?;
+        }
+        Ok(())
+    }
+
+    /// The greatest event time of a source's processed rows, or 0.
+    pub(crate) fn greatest_ms(&self, source: usize) -> i64 {
+        let own = self.partitions.iter().filter(|it| it.id.source == source);
+        own.map(|it| it.progress.greatest_ms).fold(0, i64::max)
+    }
+}

@@ -1,0 +1,197 @@
+//! Notices when compaction may have removed a table's tombstones before the query read them.
+//!
+//! A topic keeps a tombstone for at least `delete.retention.ms`. So the query has missed none while
+//! it is never further behind than that. Otherwise an *audit* compares the query's keys with those
+//! in the topic, and the query deletes the rows that the table no longer has.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ottla_operations::units::now_ms;
+use ottla_sql_engine::{Audit, BadRow, Cause, Dataflow, PartitionId};
+use ottla_sql_query::{ErrorKind, Feed, find_missed_deletions, stored_offsets};
+
+use super::progress::{Progress, START_OVER};
+use super::task::Task;
+use crate::failure::Result;
+use crate::topics::{Configs, TOMBSTONE_RETENTION};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// An audit stalls the query, which can make the next one due. So it waits for this long, and for
+/// ten times its own duration.
+const AUDIT_PAUSE: Duration = Duration::from_secs(60);
+
+/// The offsets of a topic's partitions at some time.
+struct Mark {
+    offsets: Vec<i64>,
+    time_ms: i64,
+}
+
+struct Table {
+    source: usize,
+    tombstone_retention_ms: i64,
+    /// Whether only compaction removes its records.
+    is_only_compacted: bool,
+    /// The query has seen all deletions before this mark's time, and has reached its offsets.
+    read: Mark,
+    /// The next mark: the ends that the query has yet to reach.
+    goal: Option<Mark>,
+    /// True until the first goal of this run.
+    is_starting: bool,
+    next_audit: Instant,
+}
+
+/// The compacted tables among a query's sources.
+pub(super) struct Tables {
+    tables: Vec<Table>,
+    next_check: Instant,
+}
+
+/// The result of an audit.
+pub(super) enum Outcome {
+    /// The query must delete these keys.
+    Missed(Audit),
+    /// The query cannot correct its state, and reports that.
+    Uncertain(BadRow),
+}
+
+impl Tables {
+    /// Call it before the feed starts.
+    pub async fn open(task: &Task, dataflow: &Dataflow, progress: &Progress) -> Result<Tables> {
+        let mut tables = Vec::new();
+        for (source, input) in dataflow.sources().iter().enumerate() {
+            if input.relation.kind != ottla_sql_dialect::Kind::Table {
+                continue;
+            }
+            let configs = Configs::of(&task.worker.cluster, &input.relation.topic).await?;
+            if configs.are_known() && !configs.has_policy("compact") {
+                continue;
+            }
+            let offsets = (0..).map_while(|partition| dataflow.offset(PartitionId { source, partition }));
+            let offsets: Vec<i64> = offsets.collect();
+            // The state of an earlier release has no time.
+            let default_ms = if offsets.iter().all(|it| *it == 0) { now_ms() } else { 0 };
+            let time_ms = progress.tables_read_ms.get(&source).copied();
+            let retention_ms = configs.number("delete.retention.ms");
+            let retention_ms = retention_ms.unwrap_or(TOMBSTONE_RETENTION.as_millis() as u64);
+            tables.push(Table {
+                source,
+                tombstone_retention_ms: retention_ms as i64,
+                is_only_compacted: configs.are_known() && !configs.has_policy("delete"),
+                read: Mark {
+                    offsets,
+                    time_ms: time_ms.unwrap_or(default_ms),
+                },
+                goal: None,
+                is_starting: true,
+                next_audit: Instant::now(),
+            });
+        }
+        Ok(Tables {
+            tables,
+            next_check: Instant::now(),
+        })
+    }
+
+    /// The value of `Progress::tables_read_ms`.
+    pub fn read_ms(&self) -> BTreeMap<usize, i64> {
+        let times = self.tables.iter().map(|it| (it.source, it.read.time_ms));
+        times.collect()
+    }
+
+    /// Follows the query's progress, and returns a source that needs an audit now.
+    pub fn next_suspect(&mut self, feed: &Feed, dataflow: &Dataflow) -> Option<usize> {
+        if self.tables.is_empty() || Instant::now() < self.next_check {
+            return None;
+        }
+        for table in &mut self.tables {
+            if table.advance(feed, dataflow) {
+                return Some(table.source);
+            }
+        }
+        self.next_check = Instant::now() + CHECK_INTERVAL;
+        None
+    }
+
+    /// Audits a source. All changes of the query must be committed.
+    pub async fn audit(&self, task: &Task, dataflow: &Dataflow, source: usize) -> Result<Outcome> {
+        let cluster = &task.worker.cluster;
+        let relation = &dataflow.sources()[source].relation;
+        let uncertain = |why: &str| {
+            let reason = format!(
+                "the query was behind table {} for longer than the delete.retention.ms of topic \
+                 {}, and may have missed deletions; {why}: raise that config, and {START_OVER}",
+                relation.name, relation.topic
+            );
+            Ok(Outcome::Uncertain(BadRow {
+                position: None,
+                cause: Cause::Gap,
+                reason,
+            }))
+        };
+        let Some(mut audit) = dataflow.audit(source) else {
+            return uncertain("its state does not have the table's keys");
+        };
+        let memory = task.worker.resources.reserve();
+        match find_missed_deletions(cluster, &task.query, relation, &mut audit, &memory).await {
+            Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Failed) => {
+                return uncertain(&format!("it cannot check that ({error})"));
+            }
+            result => result?,
+        }
+        let stored = stored_offsets(cluster, &cluster.topic_of(relation).await?).await?;
+        let is_only_compacted = self.tables.iter().any(|it| it.source == source && it.is_only_compacted);
+        let has_expired = !is_only_compacted && stored.iter().any(|it| 0 < it.start);
+        // A running query keeps the rows that retention deletes.
+        if has_expired && 0 < audit.missed() {
+            let count = audit.missed();
+            return uncertain(&format!("it keeps {count} rows that were deleted or have expired"));
+        }
+        Ok(Outcome::Missed(audit))
+    }
+
+    /// Call it once the dataflow has the deletions of an audit that started at `started`.
+    pub fn on_audited(&mut self, source: usize, dataflow: &Dataflow, started: Instant) {
+        for table in self.tables.iter_mut().filter(|it| it.source == source) {
+            let goal = table.goal.take().expect("an audit follows a goal");
+            table.next_audit = Instant::now() + AUDIT_PAUSE.max(10 * started.elapsed());
+            table.read.time_ms = goal.time_ms;
+            if table.has_reached(&goal, dataflow) {
+                table.read = goal;
+            }
+        }
+    }
+}
+
+impl Table {
+    fn has_reached(&self, goal: &Mark, dataflow: &Dataflow) -> bool {
+        let source = self.source;
+        let offset = |partition| dataflow.offset(PartitionId { source, partition });
+        let mut ends = (0..).zip(&goal.offsets);
+        ends.all(|(partition, end)| offset(partition).is_some_and(|it| *end <= it))
+    }
+
+    /// Returns whether an audit is due. The goal then stays until `on_audited`.
+    fn advance(&mut self, feed: &Feed, dataflow: &Dataflow) -> bool {
+        let sample = || {
+            let (offsets, age) = feed.ends(self.source)?;
+            let time_ms = now_ms() - age.as_millis() as i64;
+            Some(Mark { offsets, time_ms })
+        };
+        let Some(goal) = self.goal.take().or_else(sample) else {
+            return false;
+        };
+        let is_starting = std::mem::take(&mut self.is_starting);
+        let is_stale = self.tombstone_retention_ms <= now_ms() - self.read.time_ms;
+        let is_suspect = is_stale && goal.offsets != self.read.offsets;
+        let is_reached = self.has_reached(&goal, dataflow);
+        // At the start, the audit precedes the backlog, whose rows must not join with deleted ones.
+        let is_due = is_suspect && (is_starting || is_reached && self.next_audit <= Instant::now());
+        if is_due || !is_reached {
+            self.goal = Some(goal);
+        } else if !is_suspect {
+            self.read = goal;
+        }
+        is_due
+    }
+}
