@@ -65,7 +65,9 @@ impl Catalog {
                 return Ok(None);
             }
         }
-        let checked = self.sink_tables.check(self.exact_query(&query.name), &query);
+        let checked = self
+            .sink_tables
+            .check(self.exact_query(&query.name), &query);
         checked.map_err(|it| it.at(statement.name.position))?;
         self.check_no_cycle(&statement.name, &query)?;
         let declared = self.relations().filter(|it| query.uses(&it.relation));
@@ -92,7 +94,9 @@ impl Catalog {
         let previous = previous.expect("the query is in the catalog");
         self.sink_tables.check(Some(previous), widened)?;
         match difference(&previous.output, &widened.output) {
-            Some(difference) => Err(Error::new(format!("{difference} of its result would change"))),
+            Some(difference) => Err(Error::new(format!(
+                "{difference} of its result would change"
+            ))),
             None => Ok(()),
         }
     }
@@ -104,7 +108,10 @@ impl Catalog {
         }
         let replaces = queries.iter().map(|it| {
             let revision = self.revision(&it.name);
-            (it.name.clone(), revision.expect("the query is in the catalog"))
+            (
+                it.name.clone(),
+                revision.expect("the query is in the catalog"),
+            )
         });
         Change::Widen {
             change: Box::new(change),

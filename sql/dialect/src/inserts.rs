@@ -23,16 +23,23 @@ impl Query {
 /// The name of the query with the same target and `SELECT`, or else a new one. Two writers that run
 /// the same statement choose the same name, so only one of them succeeds.
 pub(crate) fn name(catalog: &Catalog, query: &Query) -> String {
-    let mut inserts = catalog.queries().filter(|it| it.inserts_into(&query.output));
+    let mut inserts = catalog
+        .queries()
+        .filter(|it| it.inserts_into(&query.output));
     if let Some(existing) = inserts.find(|it| it.has_select_of(query)) {
         return existing.name.clone();
     }
     let identity = format!("{} {}", query.output.name, select(&query.sql).join(" "));
     // FNV-1a, because the standard library's hash may change between releases.
-    let hash = identity.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    format!("INSERTQUERY_{:012X}", (hash ^ (hash >> 48)) & 0xffff_ffff_ffff)
+    let hash = identity
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+        });
+    format!(
+        "INSERTQUERY_{:012X}",
+        (hash ^ (hash >> 48)) & 0xffff_ffff_ffff
+    )
 }
 
 /// The tokens from `SELECT` on, without white space, comments, the case of unquoted words and the

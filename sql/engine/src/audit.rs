@@ -39,10 +39,17 @@ pub(crate) struct Place {
 }
 
 /// The place of each source's keys, if it is a table and they can be decoded.
-pub(crate) fn places(plan: &StreamingPlan, shape: &Shape, sources: &[Source]) -> Vec<Option<Place>> {
+pub(crate) fn places(
+    plan: &StreamingPlan,
+    shape: &Shape,
+    sources: &[Source],
+) -> Vec<Option<Place>> {
     let place = |source: &Source| {
         let relation = &source.relation;
-        let scan = plan.sources.iter().position(|it| it.relation == *relation)?;
+        let scan = plan
+            .sources
+            .iter()
+            .position(|it| it.relation == *relation)?;
         if relation.kind != Kind::Table {
             return None;
         }
@@ -66,7 +73,9 @@ pub(crate) fn places(plan: &StreamingPlan, shape: &Shape, sources: &[Source]) ->
 impl Place {
     fn own(prefix: Option<u8>, relation: &Relation, columns: Vec<usize>) -> Place {
         let schema = relation.schema();
-        let types = columns.iter().map(|it| schema.field(*it).data_type().clone());
+        let types = columns
+            .iter()
+            .map(|it| schema.field(*it).data_type().clone());
         Place {
             prefix,
             types: types.collect(),
@@ -192,7 +201,12 @@ impl Audit {
     }
 
     /// Removes some missed keys, and returns their deletions. `empty` has the source's columns.
-    pub(crate) fn take_deletions(&mut self, source: &Source, empty: &Rows, time: i64) -> Result<Rows> {
+    pub(crate) fn take_deletions(
+        &mut self,
+        source: &Source,
+        empty: &Rows,
+        time: i64,
+    ) -> Result<Rows> {
         let count = self.missed.len().min(STEP_KEYS);
         let mut decoder = Decoder::new(&self.place.types);
         for key in std::iter::from_fn(|| self.missed.pop_first()).take(count) {

@@ -78,7 +78,11 @@ impl Conversion {
             }
             let actions = pairs(&old.value, &new.value)?.map(|(old, new)| action(old, new));
             let actions: Vec<Action> = actions.collect::<Option<_>>()?;
-            if !actions.iter().flat_map(Action::steps).all(Step::is_identity) {
+            if !actions
+                .iter()
+                .flat_map(Action::steps)
+                .all(Step::is_identity)
+            {
                 values.push((old.prefix, actions));
             }
         }
@@ -115,7 +119,8 @@ impl Conversion {
                     (steps.iter()).try_for_each(|it| it.convert_nullable(&mut value, &mut out))
                 }
             };
-            converted.ok_or_else(|| Error::State("an entry does not fit its wider types".into()))?;
+            converted
+                .ok_or_else(|| Error::State("an entry does not fit its wider types".into()))?;
         }
         out.extend_from_slice(value);
         Ok(out)
@@ -139,7 +144,9 @@ fn pairs<'a, T>(old: &'a [T], new: &'a [T]) -> Option<impl Iterator<Item = (&'a 
 }
 
 fn row_steps(old: &[DataType], new: &[DataType]) -> Option<Vec<Step>> {
-    pairs(old, new)?.map(|(old, new)| Step::new(old, new)).collect()
+    pairs(old, new)?
+        .map(|(old, new)| Step::new(old, new))
+        .collect()
 }
 
 fn action(old: &Part, new: &Part) -> Option<Action> {
@@ -158,7 +165,9 @@ fn action(old: &Part, new: &Part) -> Option<Action> {
             },
         ) => {
             let steps = row_steps(types, new_types)?;
-            let keeps_arguments = row_steps(arguments, new_arguments)?.iter().all(Step::is_identity);
+            let keeps_arguments = row_steps(arguments, new_arguments)?
+                .iter()
+                .all(Step::is_identity);
             // The state then has its arguments in a form of its own, such as their hashes.
             if !keeps_arguments && steps.iter().all(Step::is_identity) {
                 return None;
@@ -208,7 +217,10 @@ impl Step {
             Step::new(field.data_type(), wider.data_type())
         });
         let origins = new.iter().map(|it| Some(old.find(it.name())?.0));
-        Some(Step::Struct(steps.collect::<Option<_>>()?, origins.collect()))
+        Some(Step::Struct(
+            steps.collect::<Option<_>>()?,
+            origins.collect(),
+        ))
     }
 
     fn is_identity(&self) -> bool {

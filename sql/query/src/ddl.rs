@@ -143,7 +143,10 @@ async fn with_followers(
     task.warn(widened.warnings).await?;
     if let Change::Widen { replaces, .. } = &widened.change {
         let names: Vec<&str> = replaces.keys().map(String::as_str).collect();
-        message += &format!(" These queries continue with the wider types: {}.", names.join(", "));
+        message += &format!(
+            " These queries continue with the wider types: {}.",
+            names.join(", ")
+        );
     }
     Ok(Prepared::new(Some(widened.change), message))
 }
@@ -180,7 +183,8 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
             let topic = task.cluster.topic_of(&plan.output).await?;
             if is_new {
                 relation_topic::warn_of_short_retention(task, &plan, &topic).await?;
-                task.warn(repeated_insert(catalog, query, id.is_some())).await?;
+                task.warn(repeated_insert(catalog, query, id.is_some()))
+                    .await?;
             }
             format!("query {}", query.name)
         }
@@ -235,14 +239,20 @@ async fn may_have_failed(task: &Task, id: &str) -> Result<bool> {
 /// A warning if a new `INSERT INTO` may write rows that its target already has.
 fn repeated_insert(catalog: &Catalog, query: &Query, has_id: bool) -> Option<String> {
     let target = &query.output.name;
-    let inserts = || catalog.queries().filter(|it| it.inserts_into(&query.output));
+    let inserts = || {
+        catalog
+            .queries()
+            .filter(|it| it.inserts_into(&query.output))
+    };
     if inserts().any(|it| it.name == query.name) {
         let warning = format!("the query starts again, so {target} gets its earlier rows twice");
         return (query.options.start == Start::Earliest).then_some(warning);
     }
     // Without an id, an edited statement cannot be told from a further one.
     let is_edited = |it: &Query| !has_id && it.sources[0].name == query.sources[0].name;
-    let other = &inserts().find(|it| it.has_select_of(query) || is_edited(it))?.name;
+    let other = &inserts()
+        .find(|it| it.has_select_of(query) || is_edited(it))?
+        .name;
     Some(format!(
         "query {other} also inserts from {} into {target}, and keeps running: TERMINATE it if this \
          query replaces it, and set QUERY_ID to replace a query in place",

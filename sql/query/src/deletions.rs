@@ -81,7 +81,11 @@ async fn read_table(
 }
 
 fn key_decoder(relation: &Relation, schemas: &Schemas) -> Result<Decoder> {
-    Ok(Decoder::new(relation, Some(&Audit::key_columns(relation)), schemas)?)
+    Ok(Decoder::new(
+        relation,
+        Some(&Audit::key_columns(relation)),
+        schemas,
+    )?)
 }
 
 /// Reads up to the high watermarks, because the last stable offset passes a transaction only some

@@ -112,15 +112,18 @@ impl Index {
         }
         let had_rows = !self.versions.is_empty();
         let mut decoder = Decoder::new(&self.relation, None, schemas)?;
-        self.read(cluster, &mut decoder, &stored, &mut report).await?;
+        self.read(cluster, &mut decoder, &stored, &mut report)
+            .await?;
         // The records that it has just read may lack tombstones for its older rows.
         let is_reliable = !had_rows || self.is_recent(cluster, topic).await?;
         if !is_reliable {
             self.clear(&stored);
             self.read_at = started;
-            self.read(cluster, &mut decoder, &stored, &mut report).await?;
+            self.read(cluster, &mut decoder, &stored, &mut report)
+                .await?;
         }
-        self.check_tombstones(cluster, &mut decoder, &stored).await?;
+        self.check_tombstones(cluster, &mut decoder, &stored)
+            .await?;
         self.read_at = started;
         Ok(())
     }
@@ -193,7 +196,10 @@ impl Index {
     ) -> Result {
         let remaining = self.unchecked.iter().filter_map(|(id, it)| {
             let stored = stored.get(id)?;
-            Some((id.clone(), it.start.max(stored.start)..it.end.min(stored.end)))
+            Some((
+                id.clone(),
+                it.start.max(stored.start)..it.end.min(stored.end),
+            ))
         });
         let mut reader = Reader::new(cluster, remaining.collect())?;
         while let Some(runs) = reader.next().await? {

@@ -59,7 +59,8 @@ impl InternalTopic<'_> {
     pub async fn check(&self, cluster: &Cluster, topic: &TopicDescription) -> Result<Findings> {
         let name = &self.name;
         let mut findings = Findings::default();
-        if replicas(topic) == 1 && 1 < cluster.admin().run(DescribeCluster {}).await?.brokers.len() {
+        if replicas(topic) == 1 && 1 < cluster.admin().run(DescribeCluster {}).await?.brokers.len()
+        {
             findings.warnings.push(format!(
                 "topic {name} has only one replica, so it is lost with that broker's disk: raise \
                  its replication factor, as with `ottla cluster rebalance --topic {name} -r N`"
@@ -79,7 +80,10 @@ impl InternalTopic<'_> {
         if configs.is_empty() {
             return Ok(findings);
         }
-        let problem = format!("topic {name} would lose records with {}", wrong.join(" and "));
+        let problem = format!(
+            "topic {name} would lose records with {}",
+            wrong.join(" and ")
+        );
         let right = right.join(" and ");
         let change = AlterConfigs {
             resource: Resource::Topic(name.clone()),

@@ -52,7 +52,10 @@ pub(crate) async fn stored(cluster: &Cluster, partitions: &[TopicPartition]) -> 
 }
 
 /// The offsets from the log start to the last stable offset, by the partition's index.
-pub async fn stored_offsets(cluster: &Cluster, topic: &TopicDescription) -> Result<Vec<Range<i64>>> {
+pub async fn stored_offsets(
+    cluster: &Cluster,
+    topic: &TopicDescription,
+) -> Result<Vec<Range<i64>>> {
     let stored = stored(cluster, &partitions(topic)).await?;
     Ok(stored.into_values().collect())
 }

@@ -136,7 +136,12 @@ async fn check_existing(
     let name = &topic.name;
     let stated_replicas = properties.replicas.map(i32::from);
     for (property, noun, stated, actual) in [
-        ("PARTITIONS", "partition", properties.partitions, topic.partitions.len()),
+        (
+            "PARTITIONS",
+            "partition",
+            properties.partitions,
+            topic.partitions.len(),
+        ),
         ("REPLICAS", "replica", stated_replicas, replicas(topic)),
     ] {
         if let Some(stated) = stated.filter(|it| *it as usize != actual) {
@@ -190,7 +195,10 @@ pub(crate) async fn warn_of_short_retention(
     };
     let is_plain_table = plan.output.kind == Kind::Table && plan.output.window.is_none();
     let (needed, remedy) = match is_plain_table {
-        true => (Some(Retention::FOREVER), "set its cleanup.policy to compact"),
+        true => (
+            Some(Retention::FOREVER),
+            "set its cleanup.policy to compact",
+        ),
         false => (Retention::needed(task, plan).await?, "raise that limit"),
     };
     let warning = needed.and_then(|it| actual.shortfall(it)).map(|limit| {

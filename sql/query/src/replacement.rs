@@ -34,7 +34,7 @@ pub struct Widened {
 impl Replacer {
     fn compile(&self, query: &Query) -> Result<Dataflow> {
         let options = Options {
-            limits: self.limits.clone(),
+            limits: self.limits,
             ..Options::default()
         };
         let plan = plan_stored(&self.state, query)?;
@@ -49,10 +49,15 @@ impl Replacer {
             return Ok(None);
         };
         let old = self.compile(previous)?;
-        let Err(error) = old.fingerprint().check_replacement(new.fingerprint(), &query.name) else {
+        let Err(error) = old
+            .fingerprint()
+            .check_replacement(new.fingerprint(), &query.name)
+        else {
             return Ok(None);
         };
-        let conversion = old.conversion_to(&new).ok_or_else(|| Error::invalid(error))?;
+        let conversion = old
+            .conversion_to(&new)
+            .ok_or_else(|| Error::invalid(error))?;
         if conversion.changes_entries() {
             query.narrower.push(Query {
                 narrower: Vec::new(),
@@ -130,7 +135,8 @@ impl Replacer {
         let previous = previous.expect("the name is that of a query");
         let mut query = previous.clone();
         for relation in query.sources.iter_mut().chain([&mut query.output]) {
-            if let Some(wider) = declared(catalog, relation).and_then(|it| relation.widened_to(it)) {
+            if let Some(wider) = declared(catalog, relation).and_then(|it| relation.widened_to(it))
+            {
                 *relation = wider;
             }
         }

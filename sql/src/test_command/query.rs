@@ -6,8 +6,9 @@ use datafusion::execution::SessionState;
 use ottla_sql_dialect::{
     Format, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_stored,
 };
-use ottla_sql_engine::{BadRow, Dataflow, Input, Options, Output, PartitionId};
+use ottla_sql_engine::{BadRow, Dataflow, Input, Limits, Options, Output, PartitionId};
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
+use ottla_sql_query::Replacer;
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -22,6 +23,16 @@ pub(super) struct Environment {
     pub(super) errors: Vec<String>,
     /// The wall clock. It stands still, so no partition ever becomes idle.
     pub(super) now_ms: i64,
+}
+
+impl Environment {
+    pub(super) fn replacer(&self) -> Replacer {
+        Replacer {
+            state: self.state.clone(),
+            limits: Limits::default(),
+            schemas: self.schemas.clone(),
+        }
+    }
 }
 
 pub(super) struct RunningQuery {
@@ -67,19 +78,17 @@ impl RunningQuery {
     ) -> Outcome<RunningQuery> {
         let plan = plan_stored(&env.state, query)?;
         let dataflow = compile(&env.state, &plan)?;
-        if previous
-            .as_ref()
-            .is_some_and(|it| it.dataflow.fingerprint() != dataflow.fingerprint())
-        {
-            return Err(Failure::error(format!(
-                "cannot keep the state of {}, because its sources, keys, windows, joins or \
-                 aggregates change: add WITH (RESET=true) to process the input again",
-                query.name
-            )));
-        }
-        let (state, mut offsets) = previous
+        let generation = previous.as_ref().map(|it| it.query.narrower.len());
+        let (mut state, mut offsets) = previous
             .map(|it| (it.state, it.offsets))
             .unwrap_or_default();
+        let conversions = env.replacer().conversions(query, &dataflow);
+        let conversions = conversions.map_err(Failure::error)?;
+        if let Some(conversion) = generation.and_then(|it| conversions.get(it)) {
+            for (key, value) in &mut state {
+                *value = conversion.convert(key, value)?;
+            }
+        }
         let mut decoders = Vec::new();
         for (index, source) in dataflow.sources().iter().enumerate() {
             decoders.push(Decoder::new(

@@ -253,7 +253,11 @@ impl Sandbox {
                 ));
             }
         };
-        change.map_or(Ok(()), |it| self.apply(&it))
+        let Some(change) = change else {
+            return Ok(());
+        };
+        let widened = self.env.replacer().follow(&self.catalog, change);
+        self.apply(&widened.map_err(Failure::error)?.change)
     }
 
     fn persist(&self, mut statement: Persist) -> Outcome<Option<Change>> {
@@ -265,7 +269,15 @@ impl Sandbox {
         let sources = statement.select.sources.iter().map(source);
         let sources: Vec<_> = sources.collect::<Outcome<_>>()?;
         let plan = plan_persistent(&self.env.state, &statement, &sources, &self.catalog)?;
-        Ok(self.catalog.persist(&statement, sources, plan.output)?)
+        let mut change = self.catalog.persist(&statement, sources, plan.output)?;
+        if let Some(Change::Create {
+            query: Some(query), ..
+        }) = &mut change
+        {
+            let taken = self.env.replacer().take_state(&self.catalog, query);
+            taken.map_err(Failure::error)?;
+        }
+        Ok(change)
     }
 
     /// Changes the catalog, and starts and stops queries to match it.

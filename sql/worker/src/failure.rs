@@ -46,7 +46,9 @@ impl From<ottla_client::Error> for Failure {
 impl From<ottla_sql_query::Error> for Failure {
     fn from(error: ottla_sql_query::Error) -> Failure {
         match error.kind {
-            ErrorKind::Unavailable | ErrorKind::Denied | ErrorKind::Rejected => Failure::transient(error),
+            ErrorKind::Unavailable | ErrorKind::Denied | ErrorKind::Rejected => {
+                Failure::transient(error)
+            }
             ErrorKind::Invalid | ErrorKind::Failed => Failure::permanent(error),
         }
     }

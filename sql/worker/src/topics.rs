@@ -70,7 +70,10 @@ pub(crate) async fn ensure_state(
 }
 
 /// Whether retention has deleted records of a state topic, after its policy was changed.
-pub(crate) async fn has_lost_records(cluster: &Cluster, name: &str) -> ottla_sql_query::Result<bool> {
+pub(crate) async fn has_lost_records(
+    cluster: &Cluster,
+    name: &str,
+) -> ottla_sql_query::Result<bool> {
     let Some(topic) = cluster.describe(name).await? else {
         return Ok(false);
     };

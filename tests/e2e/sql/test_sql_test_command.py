@@ -67,6 +67,29 @@ INSERT INTO s (ROWTIME, k, n) VALUES (0, 'a', 1), (1000, 'a', 1), (1001, 'a', 1)
 ADVANCE TIME TO END;
 ASSERT VALUES second VALUES ('a', 2);
 
+--@test: joins and aggregates keep their state when their sources are widened
+CREATE TABLE t (k STRING PRIMARY KEY, d DECIMAL(4, 1), r STRUCT<x INT, m MAP<STRING, INT>>) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');
+CREATE STREAM o (k STRING KEY, w INT) WITH (KAFKA_TOPIC='o', VALUE_FORMAT='JSON');
+CREATE STREAM known AS SELECT s.k AS k, n, d, r->x AS x, r->m['a'] AS a FROM s JOIN t ON s.k = t.k;
+CREATE STREAM pairs AS SELECT s.k AS k, n, w FROM s LEFT JOIN o WITHIN 1 HOUR ON s.k = o.k;
+CREATE TABLE totals AS SELECT 'all' AS g, sum(d) AS d, collect_list(r->x) AS xs FROM t GROUP BY 'all';
+CREATE TABLE newest AS SELECT k, latest_by_offset(n) AS n, min(n) AS low, avg(n) AS mean FROM s GROUP BY k;
+INSERT INTO t VALUES ('a', 1.5, STRUCT(x := -1, m := MAP('a' := 7))), ('b', 2, STRUCT(x := 2));
+INSERT INTO s VALUES ('a', -5), ('b', 1);
+CREATE OR REPLACE STREAM s (k STRING KEY, n BIGINT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
+CREATE OR REPLACE TABLE t (k STRING PRIMARY KEY, d DECIMAL(9, 3), r STRUCT<y STRING, x BIGINT, m MAP<STRING, BIGINT>>) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');
+CREATE OR REPLACE STREAM known AS SELECT s.k AS k, n, d, r->x AS x, r->m['a'] AS a, r->y AS y FROM s JOIN t ON s.k = t.k;
+INSERT INTO t VALUES ('b', 100000.125, STRUCT(x := 5000000000, y := 'new'));
+RESTART;
+INSERT INTO s VALUES ('a', 5000000001), ('b', 3);
+INSERT INTO o VALUES ('a', 0);
+ASSERT VALUES known (k, n, d, x, a, y) VALUES
+  ('a', -5, 1.5, -1, 7, NULL), ('b', 1, 2, 2, NULL, NULL), ('a', 5000000001, 1.5, -1, 7, NULL), ('b', 3, 100000.125, 5000000000, NULL, 'new');
+ASSERT VALUES pairs (n, w) VALUES (-5, 0), (5000000001, 0);
+ASSERT ROWS totals VALUES ('all', 100001.625, ARRAY[-1, 5000000000]);
+ASSERT ROWS newest VALUES ('a', 5000000001, -5, 2499999998), ('b', 3, 1, 2);
+ASSERT ROWS sums VALUES ('a', 4999999996), ('b', 4);
+
 --@test: an expected error
 --@expected.error: io.confluent.ksql.util.KsqlException
 --@expected.message: ON_ERROR='fail'

@@ -178,7 +178,12 @@ fn record_has_the_lowest_version_that_understands_it() {
     let mut service = shop();
     service.run(BIG).unwrap();
     service.run("RESUME big").unwrap();
-    assert!(service.log.iter().all(|it| it.starts_with(br#"{"version":1,"#)));
+    assert!(
+        service
+            .log
+            .iter()
+            .all(|it| it.starts_with(br#"{"version":1,"#))
+    );
     service.run("RESUME big SKIP GAPS").unwrap();
     assert!(service.log.last().unwrap().starts_with(br#"{"version":2,"#));
 
@@ -186,7 +191,9 @@ fn record_has_the_lowest_version_that_understands_it() {
     assert_eq!(requested, Some(big(&service).revision));
     service.run(REPLACE_BIG).unwrap();
     assert_eq!(big(&service).skip_request, requested);
-    service.run("CREATE OR REPLACE STREAM big WITH (RESET=true) AS SELECT id, note FROM orders").unwrap();
+    service
+        .run("CREATE OR REPLACE STREAM big WITH (RESET=true) AS SELECT id, note FROM orders")
+        .unwrap();
     assert_eq!(big(&service).skip_request, None);
 }
 
@@ -196,14 +203,19 @@ fn repeated_insert_is_the_same_query_until_it_is_reset() {
     service.run(BIG).unwrap();
     let insert = "INSERT INTO big SELECT id, total FROM orders WHERE note = 'a'";
     assert!(race(&mut service, insert, insert).ends_with("already exists"));
-    assert!(service.catalog.has_already(&service.change(insert).unwrap().unwrap()));
+    assert!(
+        service
+            .catalog
+            .has_already(&service.change(insert).unwrap().unwrap())
+    );
     let mut ids_after = |sql: &str| -> Vec<String> {
         service.run(sql).unwrap();
         let inserts = service.catalog.queries().filter(|it| it.name != "BIG");
         inserts.map(|it| it.id.clone()).collect()
     };
     let first = ids_after(insert);
-    let reformatted = "insert into BIG select ID,total -- a\n from orders where note='a' emit changes";
+    let reformatted =
+        "insert into BIG select ID,total -- a\n from orders where note='a' emit changes";
     assert_eq!(ids_after(reformatted), first);
     let reset = ids_after(&insert.replace("SELECT", "WITH (RESET=true) SELECT"));
     assert!(reset.len() == 1 && reset != first);

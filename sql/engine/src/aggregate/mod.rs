@@ -122,7 +122,10 @@ impl Aggregate {
                 prefix: FIRST_SLAB + 1,
                 // The fingerprint has the types of the table's key.
                 key: Vec::new(),
-                value: group.into_iter().chain(functions.contribution_parts()).collect(),
+                value: group
+                    .into_iter()
+                    .chain(functions.contribution_parts())
+                    .collect(),
             });
         }
         forms

@@ -45,7 +45,8 @@ impl Dataflow {
         let time = self.merge.greatest_ms(index);
         // A step without rows, in which the watermark stays.
         let mut merged = self.merge.advance_watermark(i64::MIN)?;
-        merged.rows[index] = audit.take_deletions(&self.sources()[index], &merged.rows[index], time)?;
+        merged.rows[index] =
+            audit.take_deletions(&self.sources()[index], &merged.rows[index], time)?;
         let mut output = Output::default();
         self.apply(merged, &mut output)?;
         Ok(Some(output))

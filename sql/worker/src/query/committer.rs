@@ -8,13 +8,14 @@
 //!   all its records were stored. Once a statement has changed the query, the old definition
 //!   therefore processes no new record, and writes nothing to a topic that was created again.
 
-use ottla_client::{Error, Message, Outgoing, Producer, Transaction};
+use ottla_client::{Error, Message, Outgoing, Producer, RecordHeader, Transaction};
 use ottla_sql_engine::StateEntry;
 use ottla_sql_formats::Encoded;
 use ottla_sql_query::CatalogTopic;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::bad_records::BadRecord;
+use super::generations::{self, GENERATION_HEADER};
 use super::offsets::Offsets;
 use super::output_topic::MAX_RECORD_BYTES;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress};
@@ -188,9 +189,15 @@ impl<'a> Committer<'a> {
             .iter()
             .map(|it| (&*it.key, it.value.as_deref()));
         let now_ms = Producer::now_ms();
+        let generation = generations::current(&self.task.query);
+        let header = generation.as_ref().map(|it| RecordHeader {
+            key: GENERATION_HEADER,
+            value: Some(it.as_bytes()),
+        });
         for (key, value) in entries.chain(own) {
-            self.write(&self.state_topic, &outgoing(key, value, now_ms))
-                .await?;
+            let mut record = outgoing(key, value, now_ms);
+            record.headers = header.as_slice();
+            self.write(&self.state_topic, &record).await?;
         }
         // A sink that is paused or dropped still commits the rows that it has collected.
         if self.task.query.sink.is_none() {

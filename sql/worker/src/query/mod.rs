@@ -13,6 +13,7 @@
 mod bad_records;
 mod committer;
 mod destination;
+mod generations;
 mod inputs;
 mod offsets;
 mod output_topic;

@@ -220,7 +220,9 @@ impl<'a> Processor<'a> {
         let checkpoint = self.query.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
         // The passing of time alone causes no commit.
-        if !checkpoint.entries.is_empty() || self.stored_progress.as_ref() != Some(&self.query.progress) {
+        if !checkpoint.entries.is_empty()
+            || self.stored_progress.as_ref() != Some(&self.query.progress)
+        {
             self.query.progress.tables_read_ms = self.query.tables.read_ms();
         }
         let progress = &self.query.progress;

@@ -10,6 +10,7 @@ use ottla_sql_engine::{Dataflow, StateEntry};
 use ottla_sql_query::Reservation;
 use ottla_sql_sink::Commit;
 
+use super::generations::Generations;
 use super::offsets;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress, START_OVER};
 use super::task::Task;
@@ -92,6 +93,7 @@ async fn read(
         .set("max.partition.fetch.bytes", FETCH_BYTES);
     let consumer = consumer.build()?;
     consumer.assign([(TopicPartition::new(topic.as_str(), 0), Start::Earliest)])?;
+    let generations = Generations::new(task, dataflow)?;
     let (mut values, timeout) = (Values::default(), cluster.timeout());
     loop {
         let Some(Polled::Records(batch)) = consumer.poll(POLL_RECORDS, timeout).await? else {
@@ -114,7 +116,9 @@ async fn read(
                 }
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
                 match key.unwrap_or_default() {
-                    key if StateEntry::is_key(key) => dataflow.restore(key, value)?,
+                    key if StateEntry::is_key(key) => {
+                        dataflow.restore(key, generations.value(chunk, entry)?.as_deref())?;
+                    }
                     OWNER_KEY => {}
                     PROGRESS_KEY => values.progress = value.map(<[u8]>::to_vec),
                     FILES_KEY => values.files = value.map(<[u8]>::to_vec),

@@ -9,11 +9,11 @@ use tokio::sync::watch;
 
 use super::committer::{Committer, Outbox};
 use super::destination::Destination;
-use super::{inputs, offsets};
 use super::processor::{Processor, Recovered};
 use super::restore::restore;
 use super::tables::Tables;
 use super::task::{Order, Task};
+use super::{inputs, offsets};
 use crate::failure::{Failure, Result};
 use crate::log;
 

@@ -67,10 +67,15 @@ impl Tables {
             if configs.are_known() && !configs.has_policy("compact") {
                 continue;
             }
-            let offsets = (0..).map_while(|partition| dataflow.offset(PartitionId { source, partition }));
+            let offsets =
+                (0..).map_while(|partition| dataflow.offset(PartitionId { source, partition }));
             let offsets: Vec<i64> = offsets.collect();
             // The state of an earlier release has no time.
-            let default_ms = if offsets.iter().all(|it| *it == 0) { now_ms() } else { 0 };
+            let default_ms = if offsets.iter().all(|it| *it == 0) {
+                now_ms()
+            } else {
+                0
+            };
             let time_ms = progress.tables_read_ms.get(&source).copied();
             let retention_ms = configs.number("delete.retention.ms");
             let retention_ms = retention_ms.unwrap_or(TOMBSTONE_RETENTION.as_millis() as u64);
@@ -140,12 +145,17 @@ impl Tables {
             result => result?,
         }
         let stored = stored_offsets(cluster, &cluster.topic_of(relation).await?).await?;
-        let is_only_compacted = self.tables.iter().any(|it| it.source == source && it.is_only_compacted);
+        let is_only_compacted = self
+            .tables
+            .iter()
+            .any(|it| it.source == source && it.is_only_compacted);
         let has_expired = !is_only_compacted && stored.iter().any(|it| 0 < it.start);
         // A running query keeps the rows that retention deletes.
         if has_expired && 0 < audit.missed() {
             let count = audit.missed();
-            return uncertain(&format!("it keeps {count} rows that were deleted or have expired"));
+            return uncertain(&format!(
+                "it keeps {count} rows that were deleted or have expired"
+            ));
         }
         Ok(Outcome::Missed(audit))
     }
