@@ -6,5 +6,6 @@ mod joins;
 mod merging;
 mod recovery;
 mod repairs;
+mod replacing;
 mod run;
 mod stateless;

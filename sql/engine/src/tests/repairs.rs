@@ -26,8 +26,6 @@ fn audit_has_the_effect_of_the_missed_tombstones() {
         "SELECT u.k, x, y FROM u LEFT JOIN t ON u.k = t.k EMIT CHANGES",
         "SELECT y, sum(x) FROM t JOIN u ON t.k = u.k GROUP BY y EMIT CHANGES",
         "SELECT s.k, x FROM s LEFT JOIN t ON s.k = t.k EMIT CHANGES",
-        "SELECT t.k, x, y FROM t JOIN u ON CAST(t.x AS STRING) = u.k EMIT CHANGES",
-        "SELECT u.k, x, y FROM u LEFT JOIN t ON CAST(u.y AS STRING) = t.k EMIT CHANGES",
     ] {
         let [mut told, mut audited] = [sql, sql].map(Run::new);
         for run in [&mut told, &mut audited] {
