@@ -11,10 +11,12 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::memory::Reservation;
 use crate::reader::{self, Ranges, Reader};
 
-/// Gives `audit` the keys of `table`, and then those that `query` has committed.
+/// Gives `audit` the keys of `table`, and then those that `query` has committed. If only its output
+/// has them, they follow the offsets `output_start`.
 pub async fn find_missed_deletions(
     cluster: &Cluster,
     query: &Query,
+    output_start: &[i64],
     table: &Relation,
     audit: &mut Audit,
     memory: &Reservation,
@@ -24,7 +26,7 @@ pub async fn find_missed_deletions(
     if audit.needs_output() {
         let topic = cluster.topic_of(&query.output).await?;
         let mut decoder = key_decoder(&query.output, &schemas)?;
-        let mut reader = read_commits(cluster, &topic).await?;
+        let mut reader = read_commits(cluster, &topic, output_start).await?;
         while let Some(runs) = reader.next().await? {
             for run in runs {
                 audit.add_output_rows(&query.output, &decoder.decode(run.records())?.rows)?;
@@ -36,7 +38,7 @@ pub async fn find_missed_deletions(
     let name = cluster.service().state_topic(&query.id);
     let missing = || Error::new(ErrorKind::Rejected, format!("topic {name} does not exist"));
     let topic = cluster.describe(&name).await?.ok_or_else(missing)?;
-    let mut reader = read_commits(cluster, &topic).await?;
+    let mut reader = read_commits(cluster, &topic, &[]).await?;
     while let Some(runs) = reader.next().await? {
         for record in runs.iter().flat_map(|it| it.records()) {
             audit.add_state_entry(record.key.unwrap_or_default(), record.value.is_some());
@@ -90,14 +92,15 @@ fn key_decoder(relation: &Relation, schemas: &Schemas) -> Result<Decoder> {
 
 /// Reads up to the high watermarks, because the last stable offset passes a transaction only some
 /// time after its commit has returned.
-async fn read_commits(cluster: &Cluster, topic: &TopicDescription) -> Result<Reader> {
+async fn read_commits(cluster: &Cluster, topic: &TopicDescription, from: &[i64]) -> Result<Reader> {
     let partitions = reader::partitions(topic);
     let starts = reader::list_offsets(cluster, &partitions, Start::Earliest).await?;
     let ends = ListPartitionOffsets::new(partitions, Start::Latest);
     let ends = cluster.admin().run(ends).await?.all()?;
     let ranges = ends.into_iter().map(|(id, end)| {
         let start = starts.get(&id).copied().unwrap_or(0);
-        (id, start..end.offset)
+        let wanted = from.get(id.partition as usize).copied().unwrap_or(0);
+        (id, start.max(wanted)..end.offset)
     });
     Reader::new(cluster, ranges.collect())
 }

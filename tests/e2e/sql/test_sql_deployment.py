@@ -150,12 +150,13 @@ def test_queries_follow_a_widened_source_with_their_state(service: Service, brok
 def test_deletions_apply_although_compaction_has_removed_their_tombstones(service: Service, broker: Broker, name: str) -> None:
     rows = [record({"plan": "pro"}, it) for it in "abc"]
     fill(broker, name, rows, cleanup_policy="compact", segment_ms=1, delete_retention_ms=1, min_cleanable_dirty_ratio=0)
+    fill(broker, f"{name}-copy", [record({"plan": "none"}, "older")], cleanup_policy="compact")
     http = service.worker().http
     http.run(f"""CREATE TABLE accounts (id STRING PRIMARY KEY, plan STRING) {on(name)};
                  CREATE TABLE plans {on(f"{name}-plans")} AS SELECT plan, count(*) AS n FROM accounts GROUP BY plan;
                  CREATE TABLE copy {on(f"{name}-copy")} AS SELECT * FROM accounts""")
     service.await_values(f"{name}-plans", lambda it: {"N": 3} in it)
-    service.await_values(f"{name}-copy", lambda it: len(it) >= 3)
+    service.await_values(f"{name}-copy", lambda it: len(it) >= 4)
     assert len(http.run("PAUSE ALL; SELECT * FROM accounts")) == 3
     append(broker, name, [record(None, "a"), record(None, "b")])
 
@@ -166,7 +167,8 @@ def test_deletions_apply_although_compaction_has_removed_their_tombstones(servic
     wait_until(is_compacted, "compaction", 60, 0.1)
     remaining = [["c", "pro"], ["d", "free"]]
     assert http.run("SELECT * FROM accounts; RESUME ALL") == remaining
-    wait_until(lambda: http.run("SELECT * FROM copy") == remaining, "the copy", 60, 0.1)
+    # The query deletes only the keys that it has written itself.
+    wait_until(lambda: http.run("SELECT * FROM copy") == [*remaining, ["older", "none"]], "the copy", 60, 0.1)
     wait_until(lambda: http.run("SELECT * FROM plans") == [["free", 1], ["pro", 1]], "the counts", 60, 0.1)
     assert [it["errors"] for it in http.queries().values()] == [0, 0]
 

@@ -37,6 +37,9 @@ pub(super) struct Progress {
     /// has seen all its deletions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tables_read_ms: BTreeMap<usize, i64>,
+    /// For the plain projection of a table: the ends of the output topic before its first record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output_start: Option<Vec<i64>>,
     /// The number of bad records.
     pub errors: u64,
     pub last_error: Option<String>,
@@ -49,6 +52,7 @@ impl Default for Progress {
             topic_ids: BTreeMap::new(),
             state_topic_id: None,
             skip_request: None,
+            output_start: None,
             tables_read_ms: BTreeMap::new(),
             errors: 0,
             last_error: None,

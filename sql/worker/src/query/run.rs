@@ -52,7 +52,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let mut stored = restore(task, marker, &mut dataflow, &memory).await?;
     destination.publish(task, stored.files.as_ref()).await?;
     let gaps = inputs::position(task, &mut dataflow, &mut stored.progress).await?;
-    let tables = Tables::open(task, &dataflow, &stored.progress).await?;
+    let tables = Tables::open(task, &dataflow, &mut stored.progress).await?;
     let feed = Feed::start(&worker.cluster, &mut dataflow, query.options.start).await?;
     if feed.topic_ids() != stored.progress.topic_ids {
         return Err(Failure::transient("an input topic was just created again"));

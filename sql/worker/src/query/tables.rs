@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ottla_operations::units::now_ms;
+use ottla_sql_dialect::Kind;
 use ottla_sql_engine::{Audit, BadRow, Cause, Dataflow, PartitionId};
-use ottla_sql_query::{ErrorKind, Feed, find_missed_deletions, stored_offsets};
+use ottla_sql_query::{CatalogTopic, ErrorKind, Feed, find_missed_deletions, stored_offsets};
 
-use super::progress::{Progress, START_OVER};
+use super::progress::Progress;
 use super::task::Task;
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::topics::{Configs, TOMBSTONE_RETENTION};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,6 +45,8 @@ struct Table {
 /// The compacted tables among a query's sources.
 pub(super) struct Tables {
     tables: Vec<Table>,
+    /// The value of `Progress::output_start`.
+    output_start: Option<Vec<i64>>,
     next_check: Instant,
 }
 
@@ -57,19 +60,25 @@ pub(super) enum Outcome {
 
 impl Tables {
     /// Call it before the feed starts.
-    pub async fn open(task: &Task, dataflow: &Dataflow, progress: &Progress) -> Result<Tables> {
+    pub async fn open(task: &Task, dataflow: &Dataflow, progress: &mut Progress) -> Result<Tables> {
+        let cluster = &task.worker.cluster;
         let mut tables = Vec::new();
         for (source, input) in dataflow.sources().iter().enumerate() {
-            if input.relation.kind != ottla_sql_dialect::Kind::Table {
-                continue;
-            }
-            let configs = Configs::of(&task.worker.cluster, &input.relation.topic).await?;
-            if configs.are_known() && !configs.has_policy("compact") {
+            if input.relation.kind != Kind::Table {
                 continue;
             }
             let offsets =
                 (0..).map_while(|partition| dataflow.offset(PartitionId { source, partition }));
             let offsets: Vec<i64> = offsets.collect();
+            if offsets.is_empty() && dataflow.audit(source).is_some_and(|it| it.needs_output()) {
+                let output = cluster.topic_of(&task.query.output).await?;
+                let stored = stored_offsets(cluster, &output).await?;
+                progress.output_start = Some(stored.iter().map(|it| it.end).collect());
+            }
+            let configs = Configs::of(cluster, &input.relation.topic).await?;
+            if configs.are_known() && !configs.has_policy("compact") {
+                continue;
+            }
             // The state of an earlier release has no time.
             let default_ms = if offsets.iter().all(|it| *it == 0) {
                 now_ms()
@@ -94,6 +103,7 @@ impl Tables {
         }
         Ok(Tables {
             tables,
+            output_start: progress.output_start.clone(),
             next_check: Instant::now(),
         })
     }
@@ -125,7 +135,8 @@ impl Tables {
         let uncertain = |why: &str| {
             let reason = format!(
                 "the query was behind table {} for longer than the delete.retention.ms of topic \
-                 {}, and may have missed deletions; {why}: raise that config, and {START_OVER}",
+                 {}, and may have missed deletions; {why}: raise that config, and for an \
+                 exact result drop the query's result with DELETE TOPIC, and create it again",
                 relation.name, relation.topic
             );
             Ok(Outcome::Uncertain(BadRow {
@@ -138,11 +149,23 @@ impl Tables {
             return uncertain("its state does not have the table's keys");
         };
         let memory = task.worker.resources.reserve();
-        match find_missed_deletions(cluster, &task.query, relation, &mut audit, &memory).await {
+        let start = self.output_start.as_deref().unwrap_or_default();
+        match find_missed_deletions(cluster, &task.query, start, relation, &mut audit, &memory)
+            .await
+        {
             Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Failed) => {
                 return uncertain(&format!("it cannot check that ({error})"));
             }
             result => result?,
+        }
+        let count = audit.missed();
+        if count == 0 {
+            return Ok(Outcome::Missed(audit));
+        }
+        if audit.needs_output() && (self.output_start.is_none() || shares_output(task).await?) {
+            return uncertain(&format!(
+                "its output has {count} keys that the table lacks, and others may have written them"
+            ));
         }
         let stored = stored_offsets(cluster, &cluster.topic_of(relation).await?).await?;
         let is_only_compacted = self
@@ -151,8 +174,7 @@ impl Tables {
             .any(|it| it.source == source && it.is_only_compacted);
         let has_expired = !is_only_compacted && stored.iter().any(|it| 0 < it.start);
         // A running query keeps the rows that retention deletes.
-        if has_expired && 0 < audit.missed() {
-            let count = audit.missed();
+        if has_expired {
             return uncertain(&format!(
                 "it keeps {count} rows that were deleted or have expired"
             ));
@@ -171,6 +193,15 @@ impl Tables {
             }
         }
     }
+}
+
+/// Whether another query writes to the query's output topic.
+async fn shares_output(task: &Task) -> Result<bool> {
+    let own = &task.query;
+    let mut topic = CatalogTopic::new(&task.worker.cluster);
+    topic.refresh().await.map_err(Failure::transient)?;
+    let mut queries = topic.catalog().queries();
+    Ok(queries.any(|it| it.id != own.id && it.output.topic == own.output.topic))
 }
 
 impl Table {
