@@ -245,7 +245,11 @@ def test_lost_state_stops_the_query(service: Service, broker: Broker, admin: Adm
     [state] = service.state_topics()
     # Until retention deletes a record, the worker only has to correct the policy.
     set_config(admin, state, "cleanup.policy", "delete")
+    append(broker, state, [record("stray", "foreign")])
     worker.start()
+    assert "write a tombstone" in worker.http.await_status("COPY", state="failed")["last_error"]
+    append(broker, state, [record(None, "foreign")])
+    worker.http.run("RESUME copy")
     worker.http.await_status("COPY", state="running")
     assert "it now has cleanup.policy=compact" in worker.log()
     worker.stop()

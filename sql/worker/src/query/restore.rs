@@ -3,6 +3,7 @@
 //! The marker follows every transaction of the earlier runs, and this run has fenced them. The
 //! committed records before it are therefore exactly the state after the last commit.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use ottla_client::{Polled, Start, TopicPartition};
@@ -94,6 +95,7 @@ async fn read(
     let consumer = consumer.build()?;
     consumer.assign([(TopicPartition::new(topic.as_str(), 0), Start::Earliest)])?;
     let generations = Generations::new(task, dataflow)?;
+    let mut unknown = BTreeMap::new();
     let (mut values, timeout) = (Values::default(), cluster.timeout());
     loop {
         let Some(Polled::Records(batch)) = consumer.poll(POLL_RECORDS, timeout).await? else {
@@ -106,7 +108,7 @@ async fn read(
             let chunk = slice.chunk();
             for entry in slice.entries() {
                 if entry.offset == marker {
-                    return Ok(values);
+                    return check_known(&topic, &unknown).map(|()| values);
                 }
                 // Compaction has replaced the marker with that of a later run.
                 if marker < entry.offset {
@@ -122,7 +124,8 @@ async fn read(
                     OWNER_KEY => {}
                     PROGRESS_KEY => values.progress = value.map(<[u8]>::to_vec),
                     FILES_KEY => values.files = value.map(<[u8]>::to_vec),
-                    _ => return Err(unknown_record(&topic, entry.offset)),
+                    key if key.is_empty() || value.is_none() => _ = unknown.remove(key),
+                    key => _ = unknown.insert(key.to_vec(), entry.offset),
                 }
             }
         }
@@ -130,9 +133,13 @@ async fn read(
     }
 }
 
-fn unknown_record(topic: &str, offset: i64) -> Failure {
-    Failure::permanent(format_args!(
+/// `unknown` has the offset of each key that no worker of this release writes.
+fn check_known(topic: &str, unknown: &BTreeMap<Vec<u8>, i64>) -> Result {
+    let Some(offset) = unknown.values().min() else {
+        return Ok(());
+    };
+    Err(Failure::permanent(format_args!(
         "topic {topic} has an unknown record at offset {offset}: if a newer ottla-sql wrote it, \
-         upgrade this worker; {START_OVER}"
-    ))
+         upgrade this worker; otherwise write a tombstone with its key, and RESUME the query"
+    )))
 }
