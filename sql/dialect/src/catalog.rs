@@ -299,7 +299,9 @@ impl Catalog {
         query.paused = previous.is_some_and(|it| it.paused);
         let continued = previous.filter(|it| it.id == query.id);
         query.skip_request = continued.and_then(|it| it.skip_request);
-        self.sink_tables.record(&query);
+        if let Some(sink) = &query.sink {
+            self.sink_tables.record(sink, &query.output, &query.sources);
+        }
         self.queries.insert(query.name.clone(), query);
     }
 

@@ -65,9 +65,7 @@ impl Catalog {
                 return Ok(None);
             }
         }
-        let checked = self
-            .sink_tables
-            .check(self.exact_query(&query.name), &query);
+        let checked = self.check_sink_table(&query);
         checked.map_err(|it| it.at(statement.name.position))?;
         self.check_no_cycle(&statement.name, &query)?;
         let declared = self.relations().filter(|it| query.uses(&it.relation));
@@ -92,7 +90,7 @@ impl Catalog {
     pub fn check_widened(&self, widened: &Query) -> Result<()> {
         let previous = self.exact_query(&widened.name);
         let previous = previous.expect("the query is in the catalog");
-        self.sink_tables.check(Some(previous), widened)?;
+        self.check_sink_table(widened)?;
         match difference(&previous.output, &widened.output) {
             Some(difference) => Err(Error::new(format!(
                 "{difference} of its result would change"
@@ -159,6 +157,22 @@ impl Catalog {
             }
         };
         Ok(Change::Control { action, ids })
+    }
+
+    /// A source topic of a new sink from which its table already has rows, if there is one.
+    pub fn topic_in_table_of<'a>(&self, query: &'a Query) -> Option<&'a str> {
+        let sink = query.sink.as_ref()?;
+        let mut topics = query.sources.iter().map(|it| it.topic.as_str());
+        topics.find(|it| self.sink_tables.has_rows_of(sink, it))
+    }
+
+    fn check_sink_table(&self, query: &Query) -> Result<()> {
+        let Some(sink) = &query.sink else {
+            return Ok(());
+        };
+        let previous = self.exact_query(&query.name);
+        let previous = previous.and_then(|it| Some((it.sink.as_ref()?, &it.output)));
+        self.sink_tables.check(previous, sink, &query.output)
     }
 
     fn exact_query(&self, name: &str) -> Option<&Query> {

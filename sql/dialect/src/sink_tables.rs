@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Query};
 use crate::error::{Error, Result};
-use crate::relation::{WINDOW_END, WINDOW_START};
+use crate::relation::{Relation, WINDOW_END, WINDOW_START};
 use crate::statement::Sink;
 use crate::types::SqlType;
 
@@ -29,8 +28,7 @@ fn location(sink: &Sink) -> String {
     format!("{}/{}", sink.target.to_ascii_lowercase(), sink.table)
 }
 
-fn columns(query: &Query) -> Columns {
-    let output = &query.output;
+fn columns(output: &Relation) -> Columns {
     let selected = output.columns.iter();
     let mut columns: Columns = selected
         .map(|it| (it.name.clone(), it.sql_type.clone()))
@@ -47,34 +45,38 @@ fn only_adds_fields(old: &SqlType, new: &SqlType) -> bool {
 }
 
 impl SinkTables {
-    pub(crate) fn record(&mut self, query: &Query) {
-        let Some(sink) = &query.sink else {
-            return;
-        };
+    pub(crate) fn record(&mut self, sink: &Sink, output: &Relation, sources: &[Relation]) {
         let table = self.0.entry(location(sink)).or_default();
-        for (name, new) in columns(query) {
+        for (name, new) in columns(output) {
             let known = table.columns.get(&name);
             if known.is_none_or(|it| !only_adds_fields(&new, it)) {
                 table.columns.insert(name, new);
             }
         }
-        let topics = query.sources.iter().map(|it| it.topic.clone());
+        let topics = sources.iter().map(|it| it.topic.clone());
         table.topics.extend(topics);
+    }
+
+    pub(crate) fn has_rows_of(&self, sink: &Sink, topic: &str) -> bool {
+        let table = self.0.get(&location(sink));
+        table.is_some_and(|it| it.topics.contains(topic))
     }
 
     /// A new sink needs all columns of its table. The replacement of `previous` needs only that
     /// sink's, because another sink may have added more.
-    pub(crate) fn check(&self, previous: Option<&Query>, query: &Query) -> Result<()> {
-        let Some(sink) = &query.sink else {
-            return Ok(());
-        };
+    pub(crate) fn check(
+        &self,
+        previous: Option<(&Sink, &Relation)>,
+        sink: &Sink,
+        output: &Relation,
+    ) -> Result<()> {
         let Some(table) = self.0.get(&location(sink)) else {
             return Ok(());
         };
-        let has_same_table = |it: &&Query| it.sink.as_ref().map(location) == Some(location(sink));
-        let own = previous.filter(has_same_table).map(columns);
+        let own = previous.filter(|it| location(it.0) == location(sink));
+        let own = own.map(|it| columns(it.1));
         let mut required = own.unwrap_or_else(|| table.columns.clone());
-        let selected = columns(query);
+        let selected = columns(output);
         for (name, sql_type) in &table.columns {
             let is_name = |it: &String| it.eq_ignore_ascii_case(name);
             if selected.keys().any(is_name) && !required.keys().any(is_name) {
@@ -95,14 +97,5 @@ impl SinkTables {
             )));
         }
         Ok(())
-    }
-}
-
-impl Catalog {
-    /// A source topic of a new sink from which its table already has rows, if there is one.
-    pub fn topic_in_table_of<'a>(&self, query: &'a Query) -> Option<&'a str> {
-        let table = self.sink_tables.0.get(&location(query.sink.as_ref()?))?;
-        let mut topics = query.sources.iter().map(|it| it.topic.as_str());
-        topics.find(|it| table.topics.contains(*it))
     }
 }
