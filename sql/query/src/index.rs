@@ -111,7 +111,9 @@ impl Index {
             return Ok(());
         }
         let had_rows = !self.versions.is_empty();
-        let mut decoder = Decoder::new(&self.relation, None, schemas)?;
+        // Without `ROWTIME`, so that an update applies even if it has no valid event time.
+        let columns: Vec<usize> = (0..self.relation.columns.len()).collect();
+        let mut decoder = Decoder::new(&self.relation, Some(&columns), schemas)?;
         self.read(cluster, &mut decoder, &stored, &mut report)
             .await?;
         // The records that it has just read may lack tombstones for its older rows.

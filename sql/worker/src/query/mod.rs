@@ -19,6 +19,7 @@ mod offsets;
 mod output_topic;
 mod processor;
 mod progress;
+mod records;
 mod restore;
 mod run;
 mod tables;
