@@ -173,9 +173,14 @@ impl Change {
 
     fn version(&self) -> u32 {
         let needs_2 = match self {
-            Change::Create { query, .. } => query
-                .as_ref()
-                .is_some_and(|it| !it.start_offsets.is_empty() || !it.narrower.is_empty()),
+            Change::Create {
+                definition, query, ..
+            } => {
+                definition
+                    .as_ref()
+                    .is_some_and(|it| it.relation.has_newer_encoding())
+                    || query.as_ref().is_some_and(|it| it.needs_version_2())
+            }
             Change::Widen { .. } => true,
             Change::Drop { .. } => false,
             Change::Control { action, .. } => *action == Control::SkipGaps,
@@ -191,6 +196,13 @@ fn later_version(value: &[u8]) -> Option<u32> {
 }
 
 impl Query {
+    fn needs_version_2(&self) -> bool {
+        let mut relations = self.sources.iter().chain([&self.output]);
+        !self.start_offsets.is_empty()
+            || !self.narrower.is_empty()
+            || relations.any(Relation::has_newer_encoding)
+    }
+
     /// Whether the query reads or writes a relation.
     pub(crate) fn uses(&self, relation: &Relation) -> bool {
         let mut used = self.sources.iter().chain([&self.output]);

@@ -8,6 +8,7 @@ mod catalog;
 mod changes;
 mod clauses;
 mod definition;
+mod encoding;
 mod error;
 mod fields;
 pub mod functions;
@@ -30,6 +31,7 @@ mod widening;
 
 pub use catalog::{Catalog, Change, Definition, Query, StartOffsets};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
+pub use encoding::{PartSchema, ProtobufNulls, SchemaProperties};
 pub use error::{Error, Position, Result};
 pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};

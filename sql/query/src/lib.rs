@@ -40,7 +40,6 @@ mod writers;
 pub use catalog_topic::CatalogTopic;
 pub use cluster::Cluster;
 pub use configs::Configs;
-pub use definitions::declared_relation;
 pub use deletions::find_missed_deletions;
 pub use error::{Error, ErrorKind, Result};
 pub use event::Event;

@@ -154,6 +154,19 @@ fn records_of_version_1_stay_readable() {
 }
 
 #[test]
+fn schema_properties_stop_a_reader_of_version_1() {
+    for (properties, version) in [
+        ("VALUE_FORMAT='AVRO'", 1),
+        ("VALUE_FORMAT='AVRO', VALUE_SCHEMA_FULL_NAME='a.B'", 2),
+        ("VALUE_FORMAT='PROTOBUF_NOSR'", 2),
+    ] {
+        let sql = format!("CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='s', {properties})");
+        let record = Service::new(&[&sql]).log.remove(0);
+        assert!(record.starts_with(format!(r#"{{"version":{version},"#).as_bytes()));
+    }
+}
+
+#[test]
 fn only_a_change_of_a_later_release_stops_readers() {
     let error = |record: &str| Change::decode(record.as_bytes()).unwrap_err().message;
     let later = r#"{"version":3,"change":{"rename":{}}}"#;
