@@ -1,11 +1,14 @@
 //! A compiled continuous query.
 
+mod repair;
+
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
 
+use crate::audit::Place;
 use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
@@ -43,6 +46,8 @@ pub struct Dataflow {
     options: Options,
     layout: String,
     fingerprint: Fingerprint,
+    /// For each source.
+    key_places: Vec<Option<Place>>,
     /// The rows that `LIMIT` still allows.
     remaining: Option<u64>,
     step_rows: usize,
@@ -81,6 +86,7 @@ impl Dataflow {
             operators,
             layout,
             fingerprint,
+            key_places,
         } = compile(state, plan, &options.limits)?;
         Ok(Dataflow {
             merge: Merge::new(sources, rules, &plan.options),
@@ -89,6 +95,7 @@ impl Dataflow {
             options: options.clone(),
             layout,
             fingerprint,
+            key_places,
             remaining: plan.limit,
             step_rows: 64,
             is_started: false,

@@ -229,7 +229,7 @@ impl WriterWatch {
 
     fn apply(&mut self, record: Record<'_>) {
         let id = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
-        // An invalid status counts as none, which holds the readers. `SHOW QUERIES` reports it.
+        // An invalid status counts as none, which holds the readers until the next heartbeat.
         let Some(Ok(status)) = record.value.map(serde_json::from_slice::<QueryStatus>) else {
             self.reports.remove(&id);
             return;

@@ -6,6 +6,7 @@
 mod activity;
 mod clock;
 mod hold;
+mod offsets;
 mod partition;
 mod rules;
 
@@ -41,6 +42,8 @@ pub(crate) struct Merge {
     schemas: Vec<SchemaRef>,
     /// Ordered by id.
     partitions: Vec<Partition>,
+    /// The removed partitions whose entries the next checkpoint deletes.
+    forgotten: Vec<PartitionId>,
     preloads: bool,
     clock: Clock,
 }
@@ -70,6 +73,7 @@ impl Merge {
             sources,
             rules,
             partitions: Vec::new(),
+            forgotten: Vec::new(),
             preloads: options.preload && has_stream,
             clock: Clock::new(options.idle_timeout_ms),
         }
@@ -321,6 +325,7 @@ impl Merge {
     }
 
     pub(crate) fn flush(&mut self, writer: &mut Writer) -> Result<()> {
+        self.flush_forgotten(writer)?;
         self.partitions
             .iter_mut()
             .try_for_each(|it| it.flush(writer))
@@ -338,7 +343,10 @@ impl Merge {
             source: source.into(),
             partition,
         });
-        self.partitions[index].restore(value?.try_into().ok()?);
+        match value {
+            Some(value) => self.partitions[index].restore(value.try_into().ok()?),
+            None => _ = self.partitions.remove(index),
+        }
         Some(())
     }
 }

@@ -6,6 +6,7 @@ mod encoding;
 mod joins;
 mod merging;
 mod recovery;
+mod repairs;
 mod replacing;
 mod run;
 mod spilling;

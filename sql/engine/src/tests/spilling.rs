@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::run::{Random, Run, plan};
+use super::run::{Random, Run, plan, plan_declared};
 use crate::{Disorder, Limits};
 
 /// Steps to the end, and returns the greatest memory and the most rows that one step emitted.
@@ -128,4 +128,22 @@ fn sets_of_sessions_merge_and_leave_with_their_sessions() {
         run.compact();
         assert_eq!(run.state_topic.len(), 2);
     }
+}
+
+#[test]
+fn set_of_distinct_integers_survives_a_wider_type() {
+    let sql = "SELECT k, count_distinct(i), latest_by_offset(i) FROM typed GROUP BY k EMIT CHANGES";
+    let mut run = Run::new(sql);
+    let records: Vec<_> = (0..200).map(|it| format!("1 a {it}")).collect();
+    run.send("typed", &Vec::from_iter(records.iter().map(String::as_str)));
+    let declarations = "CREATE STREAM typed (k STRING KEY, i BIGINT) WITH (KAFKA_TOPIC='typed', VALUE_FORMAT='JSON')";
+    let mut wider = Run::without_partitions(plan_declared(declarations, sql), Limits::default());
+    let conversion = run.flow.conversion_to(&wider.flow).unwrap();
+    for mut entry in run.state_topic {
+        let convert = |it: bytes::Bytes| conversion.convert(&entry.key, &it).unwrap().into();
+        entry.value = entry.value.map(convert);
+        wider.state_topic.push(entry);
+    }
+    wider.restart().unwrap();
+    assert_eq!(wider.send("typed", &["2 a 200", "2 a 7"]), ["a 201 7 @2"]);
 }

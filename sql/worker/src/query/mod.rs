@@ -15,6 +15,8 @@ mod bad_records;
 mod cache;
 mod committer;
 mod destination;
+mod generations;
+mod inputs;
 mod offsets;
 mod output_topic;
 mod processor;
@@ -22,6 +24,7 @@ mod progress;
 mod records;
 mod restore;
 mod run;
+mod tables;
 mod task;
 mod thread;
 

@@ -10,11 +10,12 @@ use tokio::sync::watch;
 use super::cache::Cache;
 use super::committer::{Committer, Outbox};
 use super::destination::Destination;
-use super::offsets;
 use super::processor::{Processor, Recovered};
 use super::restore::{State, Stored, restore};
+use super::tables::Tables;
 use super::task::{Order, Task};
-use crate::failure::Result;
+use super::{inputs, offsets};
+use crate::failure::{Failure, Result};
 use crate::log;
 
 /// Returns `Ok` once the supervisor has finished the query.
@@ -59,8 +60,13 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     state.reserve(0)?;
     state.memory.start();
     destination.publish(task, stored.files.as_ref()).await?;
-    let feed = Feed::start(&worker.cluster, &mut state.dataflow, query.options.start).await?;
-    stored.progress.adopt_inputs(feed.topic_ids())?;
+    let dataflow = &mut state.dataflow;
+    let gaps = inputs::position(task, dataflow, &mut stored.progress).await?;
+    let tables = Tables::open(task, dataflow, &mut stored.progress).await?;
+    let feed = Feed::start(&worker.cluster, dataflow, query.options.start).await?;
+    if feed.topic_ids() != stored.progress.topic_ids {
+        return Err(Failure::transient("an input topic was just created again"));
+    }
 
     let (name, entries) = (&query.name, state.dataflow.status().state_entries);
     let elapsed = started.elapsed();
@@ -78,6 +84,8 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
         feed,
         destination,
         progress: stored.progress,
+        gaps,
+        tables,
     };
     Ok((committer, recovered))
 }
