@@ -12,6 +12,12 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 
+/// In the place of a function's state, it starts a reference to a set of distinct values. A value
+/// starts with 0 or 1.
+pub(crate) const SET_MARKER: u8 = 2;
+/// The rest of that reference: the set's id and its size.
+pub(crate) const SET_BYTES: usize = 16;
+
 /// Describes how values of a type are encoded, or rejects the type.
 pub(crate) fn signature(data_type: &DataType) -> Result<String> {
     Ok(match plain(data_type) {
@@ -39,7 +45,7 @@ pub(crate) fn signatures<'a>(types: impl IntoIterator<Item = &'a DataType>) -> R
 }
 
 /// The type without Arrow's alternative layouts, which functions may return.
-fn plain(data_type: &DataType) -> DataType {
+pub(crate) fn plain(data_type: &DataType) -> DataType {
     let field = |it: &FieldRef| Arc::new(Field::clone(it).with_data_type(plain(it.data_type())));
     match data_type {
         DataType::LargeUtf8 | DataType::Utf8View => DataType::Utf8,
@@ -154,7 +160,7 @@ fn swap(number: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-fn write_length(mut length: usize, out: &mut Vec<u8>) {
+pub(crate) fn write_length(mut length: usize, out: &mut Vec<u8>) {
     while length >= 0x80 {
         out.push(length as u8 | 0x80);
         length >>= 7;
@@ -325,7 +331,7 @@ impl Builder {
     }
 }
 
-fn read_length(input: &mut &[u8]) -> Option<usize> {
+pub(crate) fn read_length(input: &mut &[u8]) -> Option<usize> {
     let mut length = 0;
     for shift in [0, 7, 14, 21, 28] {
         let byte = *input.split_off_first()?;

@@ -65,6 +65,11 @@ fn statements_change_the_catalog_or_name_the_problem() {
 }
 
 #[test]
+fn definitions_in_use_can_only_grow() {
+    check("growth.sql");
+}
+
+#[test]
 fn properties_of_formats_are_checked_against_the_inherited_format() {
     check("formats.sql");
 }

@@ -2,7 +2,7 @@
 //! set by an id, because the key of a session changes. A small set stays in its group's entry.
 
 use crate::budget::Budget;
-use crate::codec::read_i64;
+use crate::codec::{SET_BYTES, SET_MARKER, read_i64};
 use crate::error::{Error, Result};
 use crate::store::{DISTINCT, SortedMap};
 
@@ -12,8 +12,6 @@ const NEXT_ID: u8 = 0;
 const DISCARDED: u8 = 1;
 /// An id and a value follow.
 const VALUE: u8 = 2;
-/// The first byte of a function's state that is a `Set`. No row starts with it.
-const SET: u8 = 2;
 /// The entries that one scan reads.
 const SCAN_ENTRIES: usize = 512;
 
@@ -26,10 +24,10 @@ pub(super) struct Set {
 impl Set {
     /// Reads the state at the start of `bytes` and moves past it, if it is a set.
     pub(super) fn read(bytes: &mut &[u8]) -> Result<Option<Set>> {
-        if bytes.first() != Some(&SET) {
+        if bytes.first() != Some(&SET_MARKER) {
             return Ok(None);
         }
-        let state = bytes.split_off(..17).ok_or_else(Error::corrupt)?;
+        let state = bytes.split_off(..=SET_BYTES).ok_or_else(Error::corrupt)?;
         Ok(Some(Set {
             id: read_i64(state, 1),
             count: read_i64(state, 9),
@@ -37,7 +35,7 @@ impl Set {
     }
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
-        out.push(SET);
+        out.push(SET_MARKER);
         out.extend_from_slice(&self.id.to_be_bytes());
         out.extend_from_slice(&self.count.to_be_bytes());
     }

@@ -32,7 +32,7 @@ pub(super) struct General {
     /// Whether the input is a table, whose changes retract rows.
     retracts: bool,
     /// Whether the state is a list of distinct values, and the result is its length.
-    counts_distinct: bool,
+    pub(super) counts_distinct: bool,
     pub(super) state_types: Vec<DataType>,
 }
 
@@ -98,7 +98,11 @@ impl General {
         Encoder::new(&arrays)?.write(0, out);
         if self.counts_distinct && (set.is_some() || INLINE_BYTES < out.len() - start) {
             let mut set = set.map_or_else(|| sets.create(), Ok)?;
-            let values = arrays[0].as_list::<i32>().value(0);
+            let mut values = arrays[0].as_list::<i32>().value(0);
+            // The keys then stay valid if the argument is widened.
+            if *values.data_type() == DataType::Int32 {
+                values = conform(&values, &DataType::Int64)?;
+            }
             let count = values.len();
             let keys = Keys::new(&[values], count)?;
             (0..count).try_for_each(|it| sets.insert(&mut set, keys.key(it)))?;

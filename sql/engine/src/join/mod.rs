@@ -9,6 +9,7 @@ mod table;
 use ottla_sql_dialect::JoinKind;
 
 use crate::budget::Budget;
+use crate::conversion::{Form, Part};
 use crate::error::Result;
 use crate::headers::HeadersByRecord;
 use crate::output::BadRow;
@@ -153,6 +154,25 @@ impl Join {
             State::ForeignKey(join) => join.evict(),
             State::StreamStream(join) => join.evict(),
         }
+    }
+
+    /// The types in the entries of each stored input.
+    pub(crate) fn forms(&self) -> Vec<Form> {
+        let (first_side, flag_bytes) = match self.state {
+            State::StreamTable(_) => (1, 0),
+            State::TableTable(_) => (0, 0),
+            State::StreamStream(_) => (0, 1),
+        };
+        let form = |index: usize| {
+            let side = &self.sides[index];
+            let row = side.kept.iter().map(|it| it.1.clone()).collect();
+            Form {
+                prefix: self.prefix + index as u8,
+                key: side.keys.types.clone(),
+                value: vec![Part::Bytes(flag_bytes), Part::Row(row)],
+            }
+        };
+        (first_side..2).map(form).collect()
     }
 
     /// Ends the restoration.

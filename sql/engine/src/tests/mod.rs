@@ -7,6 +7,7 @@ mod foreign_keys;
 mod joins;
 mod merging;
 mod recovery;
+mod repairs;
 mod replacing;
 mod run;
 mod spilling;

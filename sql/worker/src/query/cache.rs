@@ -35,6 +35,8 @@ const MOST_ENTRIES_AT_STOP: usize = 4_000_000;
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Stamp {
     commit: CommitId,
+    /// The generation of the types in the entries.
+    generation: usize,
     /// The offset of the commit's progress record.
     pub offset: i64,
     /// A sink's latest commit, whose record may be before that offset.
@@ -44,6 +46,7 @@ pub(super) struct Stamp {
 pub(super) struct Cache {
     store: Arc<DiskStore>,
     query: String,
+    generation: usize,
     /// The stamp that the run has started from.
     restored: Option<CommitId>,
     /// The last commit of this run.
@@ -65,6 +68,7 @@ impl Cache {
         dataflow.is_stateful().then(|| Cache {
             store: Arc::new(DiskStore::new(directory, task.state_topic())),
             query: task.query.name.clone(),
+            generation: task.query.narrower.len(),
             restored: None,
             commit: CommitId {
                 run: RandomState::new().hash_one(task.state_topic()),
@@ -89,6 +93,9 @@ impl Cache {
         let stamp = stamp.map_err(|_| self.reject("an unfinished restoration wrote it"))?;
         if marker <= stamp.offset {
             return Err(self.reject("it is ahead of the state topic"));
+        }
+        if stamp.generation != self.generation {
+            return Err(self.reject("the query's types have changed"));
         }
         self.restored = Some(stamp.commit);
         Ok(Some(stamp))
@@ -176,6 +183,7 @@ impl Cache {
         }
         let stamp = Stamp {
             commit: self.commit,
+            generation: self.generation,
             offset,
             files: self.files.clone(),
         };

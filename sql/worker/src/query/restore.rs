@@ -3,6 +3,7 @@
 //! The marker follows every transaction of the earlier runs, and this run has fenced them. The
 //! committed records before it are therefore exactly the state after the last commit.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use ottla_client::{Polled, Start, TopicPartition};
@@ -11,11 +12,12 @@ use ottla_sql_query::PersistentReservation;
 use ottla_sql_sink::Commit;
 
 use super::cache::Cache;
+use super::generations::Generations;
 use super::offsets;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress, START_OVER};
 use super::task::Task;
 use crate::failure::{Failure, Result};
-use crate::topics::{Configs, TOMBSTONE_RETENTION};
+use crate::topics::{Configs, TOMBSTONE_RETENTION, has_lost_records};
 
 const POLL_RECORDS: usize = 16_384;
 const FETCH_BYTES: usize = 4 << 20;
@@ -75,9 +77,9 @@ struct Values {
 pub(super) async fn restore(task: &Task, marker: i64, state: &mut State) -> Result<Stored> {
     let topic = task.state_topic();
     let configs = Configs::of(&task.worker.cluster, &topic).await?;
-    if configs.has_policy("delete") {
+    if has_lost_records(&task.worker.cluster, &topic).await? {
         return Err(Failure::permanent(format_args!(
-            "retention may have deleted state from topic {topic}, whose cleanup.policy must be \
+            "retention has deleted state from topic {topic}, whose cleanup.policy must be \
              compact: {START_OVER}"
         )));
     }
@@ -124,6 +126,8 @@ async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
     let mut consumer = cluster
         .consumer()
         .set("max.partition.fetch.bytes", FETCH_BYTES);
+    let generations = Generations::new(task, &state.dataflow)?;
+    let mut unknown = BTreeMap::new();
     let (mut values, timeout) = (Values::default(), cluster.timeout());
     let mut start = Start::Earliest;
     state.reserve(0)?;
@@ -149,7 +153,7 @@ async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
             let chunk = slice.chunk();
             for entry in slice.entries() {
                 if entry.offset == marker {
-                    return Ok(values);
+                    return check_known(&topic, &unknown).map(|()| values);
                 }
                 // Compaction has replaced the marker with that of a later run.
                 if marker < entry.offset {
@@ -160,11 +164,14 @@ async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
                 values.records += 1;
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
                 match key.unwrap_or_default() {
-                    key if StateEntry::is_key(key) => state.restore(key, value)?,
+                    key if StateEntry::is_key(key) => {
+                        state.restore(key, generations.value(chunk, entry)?.as_deref())?;
+                    }
                     OWNER_KEY => {}
                     PROGRESS_KEY => values.progress = value.map(<[u8]>::to_vec),
                     FILES_KEY => values.files = value.map(<[u8]>::to_vec),
-                    _ => return Err(unknown_record(&topic, entry.offset)),
+                    key if key.is_empty() || value.is_none() => _ = unknown.remove(key),
+                    key => _ = unknown.insert(key.to_vec(), entry.offset),
                 }
             }
         }
@@ -172,9 +179,13 @@ async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
     }
 }
 
-fn unknown_record(topic: &str, offset: i64) -> Failure {
-    Failure::permanent(format_args!(
+/// `unknown` has the offset of each key that no worker of this release writes.
+fn check_known(topic: &str, unknown: &BTreeMap<Vec<u8>, i64>) -> Result {
+    let Some(offset) = unknown.values().min() else {
+        return Ok(());
+    };
+    Err(Failure::permanent(format_args!(
         "topic {topic} has an unknown record at offset {offset}: if a newer ottla-sql wrote it, \
-         upgrade this worker; {START_OVER}"
-    ))
+         upgrade this worker; otherwise write a tombstone with its key, and RESUME the query"
+    )))
 }
