@@ -8,10 +8,10 @@ use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
 use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, new_null_array};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable};
-use ottla_sql_dialect::{Kind, Relation, StreamingPlan};
+use ottla_sql_dialect::{JoinKind, Kind, Relation, StreamingPlan};
 
 use crate::codec::{Decoder, Keys, conform};
 use crate::error::Result;
@@ -36,6 +36,8 @@ pub(crate) struct Place {
     columns: Vec<usize>,
     /// The types of the parts, which a join may have widened.
     types: Vec<DataType>,
+    /// Whether the only part is a struct, of which the state has just the fields.
+    has_only_fields: bool,
 }
 
 /// The place of each source's keys, if it is a table and they can be decoded.
@@ -61,9 +63,13 @@ pub(crate) fn places(
         };
         let side = scan.min(1);
         let prefix = Some(FIRST_SLAB + 2 + 2 * index as u8 + side as u8);
+        if scan == 0 && plan.sources[1].join == Some(JoinKind::ForeignKey) {
+            return Some(Place::own(prefix, relation, columns));
+        }
         let schema = [&join.left, &join.right][side].schema();
         let keys = join.on.iter().map(|it| [&it.0, &it.1][side]);
-        let place = Place::compared(prefix, keys, schema)?;
+        let place = Place::compared(prefix, keys.clone(), schema);
+        let place = place.or_else(|| Place::compared_fields(prefix, keys, schema))?;
         let is_complete = columns.iter().all(|it| place.columns.contains(it));
         (is_complete && columns.len() == place.columns.len()).then_some(place)
     };
@@ -80,6 +86,7 @@ impl Place {
             prefix,
             types: types.collect(),
             columns,
+            has_only_fields: false,
         }
     }
 
@@ -103,6 +110,40 @@ impl Place {
             prefix,
             columns,
             types,
+            has_only_fields: false,
+        })
+    }
+
+    /// `None` unless a join compares the fields of one column, as for the keys of change data
+    /// capture. The planner has checked that they are all its fields, in their order.
+    fn compared_fields<'a>(
+        prefix: Option<u8>,
+        keys: impl Iterator<Item = &'a Expr>,
+        schema: &DFSchema,
+    ) -> Option<Place> {
+        let (mut columns, mut fields) = (Vec::new(), Vec::new());
+        for key in keys {
+            let uncast = match key {
+                Expr::Cast(cast) => &cast.expr,
+                other => other,
+            };
+            let Expr::ScalarFunction(get_field) = uncast else {
+                return None;
+            };
+            let [Expr::Column(column), Expr::Literal(name, _)] = &get_field.args[..] else {
+                return None;
+            };
+            // A key has one form of zero and of NaN, and the field of a struct has several.
+            let data_type = key.get_type(schema).ok().filter(|it| !it.is_floating())?;
+            columns.push(schema.maybe_index_of_column(column)?);
+            fields.push(Field::new(name.try_as_str()??, data_type, true));
+        }
+        columns.dedup();
+        (columns.len() == 1).then(|| Place {
+            prefix,
+            columns,
+            types: vec![DataType::Struct(fields.into())],
+            has_only_fields: true,
         })
     }
 
@@ -165,7 +206,11 @@ impl Audit {
         if let Some((prefix, key)) = key.split_first()
             && self.place.prefix == Some(*prefix)
         {
-            self.add(key, has_value);
+            match self.place.has_only_fields {
+                // A struct that is not null has this byte before its fields.
+                true => self.add(&[&[1], key].concat(), has_value),
+                false => self.add(key, has_value),
+            }
         }
     }
 

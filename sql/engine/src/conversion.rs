@@ -27,6 +27,8 @@ pub(crate) struct Form {
 pub(crate) enum Part {
     /// This many bytes, which no type affects.
     Bytes(usize),
+    /// One byte. The values that have another one have no further parts.
+    Marker(u8),
     /// An encoded row.
     Row(Vec<DataType>),
     /// The 16 bytes of a native function's value, with the type of its argument.
@@ -58,6 +60,7 @@ enum Step {
 enum Action {
     /// Bytes without a marker for null.
     Raw(Step),
+    Marker(u8),
     Row(Vec<Step>),
 }
 
@@ -117,6 +120,8 @@ impl Conversion {
         for action in actions.flat_map(|it| &it.1) {
             let converted = match action {
                 Action::Raw(step) => step.convert(&mut value, &mut out),
+                Action::Marker(marker) if value.first() != Some(marker) => break,
+                Action::Marker(_) => Step::Fixed(1).convert(&mut value, &mut out),
                 Action::Row(steps) => {
                     (steps.iter()).try_for_each(|it| it.convert_nullable(&mut value, &mut out))
                 }
@@ -154,6 +159,7 @@ fn row_steps(old: &[DataType], new: &[DataType]) -> Option<Vec<Step>> {
 fn action(old: &Part, new: &Part) -> Option<Action> {
     Some(match (old, new) {
         (Part::Bytes(old), Part::Bytes(new)) if old == new => Action::Raw(Step::Fixed(*old)),
+        (Part::Marker(old), Part::Marker(new)) if old == new => Action::Marker(*old),
         (Part::Row(old), Part::Row(new)) => Action::Row(row_steps(old, new)?),
         (Part::Number(old), Part::Number(new)) => match Step::new(old, new)? {
             step @ Step::Rescale(_) => Action::Raw(step),
@@ -193,6 +199,7 @@ impl Action {
     fn steps(&self) -> &[Step] {
         match self {
             Action::Raw(step) => std::slice::from_ref(step),
+            Action::Marker(_) => &[],
             Action::Row(steps) => steps,
         }
     }

@@ -12,6 +12,7 @@ use std::collections::HashSet;
 use super::interval::{POSITION, decode_position, encode_position};
 use super::side::{Joined, LEFT, Prepared, Side, in_order};
 use crate::codec::{Keys, read_i64};
+use crate::conversion::{Form, Part};
 use crate::error::{Error, Result};
 use crate::headers::HeadersByRecord;
 use crate::rows::{Change, Rows, Tag};
@@ -19,8 +20,10 @@ use crate::store::{Key, Map, Slab, SortedMap};
 
 /// The first byte of a stored row, which may have no columns.
 const ROW: u8 = 1;
-/// The first byte of the key of an unfinished fan-out. A foreign key starts with 0 or 1.
+/// The first byte of the key and the value of an unfinished fan-out. Foreign keys start with 0 or 1.
 const FAN_OUT: u8 = 2;
+/// The position of a deletion that an audit has found, which has no record.
+const NO_POSITION: [u8; POSITION] = [0xff; POSITION];
 /// The rows of a fan-out's first scan, whose size is not known yet.
 const FIRST_SCAN_ROWS: usize = 4;
 const MAX_SCAN_ROWS: usize = 512;
@@ -242,9 +245,14 @@ impl ForeignKeyJoin {
 
     fn suspend(&mut self, fan_out: &FanOut, headers: &HeadersByRecord) -> Result<()> {
         let headers: &[u8] = headers.get(&fan_out.tag).map_or(&[], |it| it);
+        let position = match fan_out.tag.origin {
+            None => NO_POSITION,
+            origin => encode_position(origin),
+        };
         let value = [
-            &fan_out.tag.time.to_be_bytes()[..],
-            &encode_position(fan_out.tag.origin),
+            &[FAN_OUT][..],
+            &fan_out.tag.time.to_be_bytes(),
+            &position,
             &(headers.len() as u32).to_be_bytes(),
             headers,
             &fan_out.after[fan_out.key.len()..],
@@ -283,22 +291,23 @@ impl ForeignKeyJoin {
         tick: u32,
         headers: &mut HeadersByRecord,
     ) -> Option<FanOut> {
-        let (time, rest) = value.split_first_chunk::<8>()?;
+        let (time, rest) = value.strip_prefix(&[FAN_OUT])?.split_first_chunk::<8>()?;
         let (position, rest) = rest.split_first_chunk::<POSITION>()?;
         let (length, rest) = rest.split_first_chunk()?;
         let (own_headers, left_key) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-        let position = decode_position(position);
-        if !own_headers.is_empty() {
-            headers.insert(position, own_headers.into());
+        let origin = (*position != NO_POSITION).then(|| decode_position(position));
+        if let (Some(origin), [_, ..]) = (origin, own_headers) {
+            headers.insert(origin, own_headers.into());
         }
-        let is_valid = key.first() == Some(&1) && position.id.source == self.source;
+        let is_valid =
+            key.first() == Some(&1) && origin.is_none_or(|it| it.id.source == self.source);
         is_valid.then(|| FanOut {
             key: key.to_vec(),
             tag: Tag {
                 tick,
                 change: Change::Insert,
                 time: read_i64(time, 0),
-                origin: Some(position),
+                origin,
             },
             after: [key, left_key].concat(),
         })
@@ -319,6 +328,20 @@ impl ForeignKeyJoin {
             maps.find(|it| it.slab.prefix == prefix)?
                 .restore(key, value),
         )
+    }
+
+    /// The types in the entries with rows. The fingerprint has those of the left table's key.
+    pub(super) fn forms(&self, sides: &[Side; 2]) -> Vec<Form> {
+        let prefixes = [self.left.slab.prefix, self.right.slab.prefix];
+        let form = |(side, prefix): (&Side, u8)| {
+            let row = side.kept.iter().map(|it| it.1.clone()).collect();
+            Form {
+                prefix,
+                key: side.keys.types.clone(),
+                value: vec![Part::Marker(ROW), Part::Row(row)],
+            }
+        };
+        sides.iter().zip(prefixes).map(form).collect()
     }
 
     pub(super) fn evict(&mut self) {

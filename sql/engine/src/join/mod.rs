@@ -158,7 +158,8 @@ impl Join {
 
     /// The types in the entries of each stored input.
     pub(crate) fn forms(&self) -> Vec<Form> {
-        let (first_side, flag_bytes) = match self.state {
+        let (first_side, flag_bytes) = match &self.state {
+            State::ForeignKey(join) => return join.forms(&self.sides),
             State::StreamTable(_) => (1, 0),
             State::TableTable(_) => (0, 0),
             State::StreamStream(_) => (0, 1),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_sql_dialect::StreamingPlan;
 
-use super::run::{NONE, Random, Run, plan_declared};
+use super::repairs::audit;
+use super::run::{NONE, Random, Run, compile, plan_declared};
 use crate::{Limits, StateEntry};
 
 const TABLES: &str = "
@@ -16,6 +17,8 @@ const TABLES: &str = "
         WITH (KAFKA_TOPIC='customers', FORMAT='JSON');
     CREATE TABLE prices (k STRING PRIMARY KEY, size BIGINT PRIMARY KEY, n INT)
         WITH (KAFKA_TOPIC='prices', FORMAT='JSON');
+    CREATE TABLE parents (pk STRUCT<id INT> PRIMARY KEY, n INT)
+        WITH (KAFKA_TOPIC='parents', FORMAT='JSON');
     CREATE TABLE counts (k STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='counts', FORMAT='JSON',
         WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');";
 
@@ -106,7 +109,14 @@ fn windowed_table_keeps_its_windows() {
 fn stored_fan_out_continues_after_a_restart() {
     let mut run = start("i.k, o.n FROM items i JOIN orders o ON i.fk = o.k");
     let position = [&[1, 0, 0, 0, 0][..], &4_i64.to_be_bytes()].concat();
-    let fan_out = [&9_i64.to_be_bytes()[..], &position, &[0; 4], b"\x01\x01a"].concat();
+    let fan_out = [
+        &[2][..],
+        &9_i64.to_be_bytes(),
+        &position,
+        &[0; 4],
+        b"\x01\x01a",
+    ]
+    .concat();
     let records: [(&[u8], &[u8]); 6] = [
         (b"\x84\x01\x01a", b"\x01\x01x"),
         (b"\x84\x01\x01b", b"\x01\x01x"),
@@ -125,6 +135,41 @@ fn stored_fan_out_continues_after_a_restart() {
     assert_eq!(run.commit(), ["b 7 @9"]);
     assert_eq!(run.send("items", &["10 a -"]), ["-a null @10"]);
     assert_eq!(run.flow.status().state_entries, 3);
+}
+
+#[test]
+fn audit_deletes_a_parent_with_a_struct_key_in_slices() {
+    let plan = plan("i.k, p.n FROM items i JOIN parents p ON CAST(i.n AS BIGINT) = pk->id");
+    let mut run = Run::spilling(plan, 1);
+    run.catch_up();
+    run.send("parents", &["1 1 7", "1 2 8"]);
+    run.send("items", &["2 a null 1", "2 b null 1", "2 c null 2"]);
+    let rows = audit(&mut run, "parents", &["1 2 8"]);
+    assert_eq!(rows, ["-a null @1", "-b null @1"]);
+}
+
+#[test]
+fn rows_are_widened_during_a_fan_out() {
+    let sql = "SELECT i.k, i.n, o.n FROM items i JOIN orders o ON i.fk = o.k EMIT CHANGES";
+    let mut run = Run::spilling(plan_declared(TABLES, sql), 1);
+    run.catch_up();
+    run.send("items", &["1 a x -1", "2 b x -2"]);
+    run.push(run.id("orders", 0), 0, &["3 x null -7"], 1);
+    run.step().unwrap();
+    run.checkpoint().unwrap();
+    assert_eq!(run.rows, ["a -1 -7 @3"]);
+
+    let wider = plan_declared(&TABLES.replace("n INT", "n BIGINT"), sql);
+    let conversion = (run.flow).conversion_to(&compile(&wider, Limits::default()).unwrap());
+    let conversion = conversion.unwrap();
+    let mut widened = Run::without_partitions(wider, Limits::default());
+    for StateEntry { key, value } in run.state_topic {
+        let value = value.map(|it| conversion.convert(&key, &it).unwrap().into());
+        widened.state_topic.push(StateEntry { key, value });
+    }
+    widened.restart().unwrap();
+    widened.catch_up();
+    assert_eq!(widened.commit(), ["b -2 -7 @3"]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::run::{Run, input};
 
 /// Tells the query that a table has only these records, and returns the resulting output.
-fn audit(run: &mut Run, topic: &str, remaining: &[&str]) -> Vec<String> {
+pub(super) fn audit(run: &mut Run, topic: &str, remaining: &[&str]) -> Vec<String> {
     let source = run.id(topic, 0).source;
     let mut audit = run.flow.audit(source).unwrap();
     let table = input(&run.flow.sources()[source].relation, 0, 0, remaining);
@@ -25,6 +25,8 @@ fn audit_has_the_effect_of_the_missed_tombstones() {
         "SELECT t.k, x, y FROM t JOIN u ON t.k = u.k EMIT CHANGES",
         "SELECT u.k, x, y FROM u LEFT JOIN t ON u.k = t.k EMIT CHANGES",
         "SELECT y, sum(x) FROM t JOIN u ON t.k = u.k GROUP BY y EMIT CHANGES",
+        "SELECT t.k, y FROM t JOIN u ON CAST(x AS STRING) = u.k EMIT CHANGES",
+        "SELECT u.k, x FROM u JOIN t ON CAST(y AS STRING) = t.k EMIT CHANGES",
         "SELECT s.k, x FROM s LEFT JOIN t ON s.k = t.k EMIT CHANGES",
     ] {
         let [mut told, mut audited] = [sql, sql].map(Run::new);

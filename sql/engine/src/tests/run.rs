@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray, new_null_array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray, StructArray};
 use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::{
@@ -118,17 +119,13 @@ pub(super) fn input(
         rows.push(row);
     }
     let column = |index: usize| -> ArrayRef {
-        if schema.field(index).data_type().is_nested() {
-            return new_null_array(schema.field(index).data_type(), rows.len());
-        }
         let values = rows
             .iter()
             .map(|it| Some(&it[index]).filter(|it| *it != "null" && *it != "-"));
-        cast(
+        parse(
             &StringArray::from_iter(values),
             schema.field(index).data_type(),
         )
-        .unwrap()
     };
     let columns = (0..schema.fields().len()).map(column).collect();
     Input {
@@ -136,6 +133,19 @@ pub(super) fn input(
         undecodable,
         headers: Vec::new(),
     }
+}
+
+/// All fields of a struct get the same value.
+fn parse(texts: &StringArray, data_type: &DataType) -> ArrayRef {
+    let DataType::Struct(fields) = data_type else {
+        return cast(texts, data_type).unwrap();
+    };
+    let columns = fields.iter().map(|it| parse(texts, it.data_type()));
+    Arc::new(StructArray::new(
+        fields.clone(),
+        columns.collect(),
+        texts.nulls().cloned(),
+    ))
 }
 
 /// A dataflow with its state topic, and its output as text.
