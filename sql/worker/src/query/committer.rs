@@ -29,7 +29,7 @@ pub(super) enum Job {
     Output(Records),
     BadRecords(Vec<BadRecord>),
     /// The sender gets the offset of the progress record, if the commit has one.
-    Commit(Commit, oneshot::Sender<Option<i64>>),
+    Commit(Box<Commit>, oneshot::Sender<Option<i64>>),
 }
 
 /// The end of a transaction.
@@ -72,7 +72,7 @@ impl Outbox {
     pub async fn commit(&mut self, commit: Commit) -> Result {
         let (done, committed) = oneshot::channel();
         self.committed = Some(committed);
-        self.send(Job::Commit(commit, done)).await
+        self.send(Job::Commit(commit.into(), done)).await
     }
 
     pub async fn await_commit(&mut self) -> Result {
