@@ -171,11 +171,5 @@ SELECT FLOOR(9007199254740993), CEIL(id / 2), TRUNC(-7), FLOOR(weight), CEIL(tot
 --> 9007199254740993 | 0 | -7 | 1.0 | 11
 
 -- Errors in the dialect's terms
-SELECT CAST(counts AS STRING) FROM orders;
---> error: line 1, column 13: CAST from MAP<STRING, INT> to STRING is not supported; use TO_JSON_STRING
-SELECT CAST(tags AS STRING) FROM orders;
---> error: line 1, column 13: CAST from ARRAY<STRING> to STRING is not supported; use TO_JSON_STRING
-SELECT FILTER(counts, (k, v) => v > 1) FROM orders;
---> error: line 1, column 27: a lambda with several parameters is not supported; for a map, use ENTRIES, MAP_KEYS or MAP_VALUES
 SELECT SUM(customer) FROM orders;
 --> error: line 1, column 1: SUM takes one number, not (STRING)

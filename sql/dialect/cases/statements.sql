@@ -180,7 +180,7 @@ UNSET 'ksql.streams.auto.offset.reset';
 
 -- ksqlDB's other statements are rejected by name.
 SET 'processing.guarantee' = 'at_least_once';
---> error: line 1, column 5: the setting 'processing.guarantee' is not supported; the only one is 'auto.offset.reset'
+--> error: line 1, column 5: the setting 'processing.guarantee' is not supported; use 'auto.offset.reset' or 'on_error'
 PRINT 'orders' FROM BEGINNING;
 --> error: line 1, column 1: PRINT is not supported; use SELECT * FROM topic EMIT CHANGES, or `ottla consume`
 SHOW CONNECTORS;

@@ -77,9 +77,26 @@ pub enum OnError {
     Log,
     /// `'fail'`: the query stops.
     Fail,
+    /// `'null'`: the same as `'log'`, but a failing operator or function gives null, and the row
+    /// continues.
+    Null,
 }
 
-/// The options of a continuous query. A push query has the defaults.
+impl OnError {
+    /// The values, for an error message.
+    pub(crate) const NAMES: &str = "'log', 'null' or 'fail'";
+
+    pub(crate) fn parse(name: &str) -> Option<OnError> {
+        match name.to_ascii_lowercase().as_str() {
+            "log" => Some(OnError::Log),
+            "null" => Some(OnError::Null),
+            "fail" => Some(OnError::Fail),
+            _ => None,
+        }
+    }
+}
+
+/// The options of a continuous query. A push query has the defaults, or those of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueryOptions {

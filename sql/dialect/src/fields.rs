@@ -36,13 +36,18 @@ pub(crate) fn unify(
         return Ok(());
     };
     for (operand, found) in nested {
-        if !have_same_fields(&renamed(found, model), model) {
+        if !are_alike(found, model) {
             let (model, found) = (describe(model), describe(found));
             return plan_err!("{model} and {found} have different fields; add a CAST");
         }
         **operand = spell_like(std::mem::take(*operand), model, schema)?;
     }
     Ok(())
+}
+
+/// Whether the structs within two types have the same fields, in any order and case.
+pub(crate) fn are_alike(found: &DataType, model: &DataType) -> bool {
+    have_same_fields(&renamed(found, model), model)
 }
 
 fn renamed(found: &DataType, model: &DataType) -> DataType {

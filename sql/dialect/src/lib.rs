@@ -7,6 +7,7 @@ mod bind;
 mod catalog;
 mod changes;
 mod clauses;
+mod coercion;
 mod definition;
 mod error;
 mod fields;

@@ -1,4 +1,6 @@
-//! Gives numbers ksqlDB's types, and reads the dates that strings stand for.
+//! Gives numbers ksqlDB's types, and reads the booleans and dates that strings stand for.
+
+use std::borrow::Cow;
 
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::compute::kernels::cast_utils::string_to_datetime;
@@ -35,19 +37,47 @@ fn decimal(text: &str) -> Option<ScalarValue> {
     Some(ScalarValue::Decimal128(Some(unscaled), precision, scale))
 }
 
-/// Reads `2026-01-31T12:00:00.123+01:00` as microseconds. The text may stop after any part, and
-/// the default zone is UTC.
-pub(crate) fn timestamp_micros(text: &str) -> Result<i64> {
+/// Reads `true`, `yes`, `false`, `no`, or a start of one of them, in any case.
+pub(crate) fn boolean(text: &str) -> Option<bool> {
+    let words = [
+        ("true", true),
+        ("yes", true),
+        ("false", false),
+        ("no", false),
+    ];
+    let is_start = |word: &str| {
+        word.get(..text.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(text))
+    };
+    let found = words.iter().find(|it| !text.is_empty() && is_start(it.0));
+    found.map(|it| it.1)
+}
+
+/// Adds the missing parts to a timestamp that stops after one of its parts, such as `2026-01` or
+/// `2026-01-31T12+01:00`. Any other text stays as it is.
+pub(crate) fn complete_timestamp(text: &str) -> Cow<'_, str> {
     const START_OF_YEAR: &str = "0000-01-01T00:00:00";
     let time = text.get(10..).unwrap_or("");
     let zone = time.find(['+', '-', 'Z']).map_or(text.len(), |it| it + 10);
     let (local, zone) = text.split_at(zone);
-    let missing = START_OF_YEAR.get(local.len()..).unwrap_or("");
-    let is_at_boundary = [4, 7, 10, 13, 16].contains(&local.len()) || missing.is_empty();
-    let complete = format!("{local}{missing}{zone}");
-    match string_to_datetime(&"+00:00".parse::<Tz>()?, &complete) {
-        Ok(time) if is_at_boundary => Ok(time.timestamp_micros()),
-        _ => Err(plan_datafusion_err!(
+    let fits = |(found, model): (u8, u8)| match model {
+        b'T' => b"Tt ".contains(&found),
+        b'-' | b':' => found == model,
+        _ => found.is_ascii_digit(),
+    };
+    let is_at_boundary = [4, 7, 10, 13, 16].contains(&local.len());
+    match is_at_boundary && local.bytes().zip(START_OF_YEAR.bytes()).all(fits) {
+        true => format!("{local}{}{zone}", &START_OF_YEAR[local.len()..]).into(),
+        false => text.into(),
+    }
+}
+
+/// Reads `2026-01-31T12:00:00.123+01:00` as microseconds. The text may stop after any part, and
+/// the default zone is UTC.
+pub(crate) fn timestamp_micros(text: &str) -> Result<i64> {
+    match string_to_datetime(&"+00:00".parse::<Tz>()?, &complete_timestamp(text)) {
+        Ok(time) => Ok(time.timestamp_micros()),
+        Err(_) => Err(plan_datafusion_err!(
             "'{text}' is not a timestamp; write it as '2026-01-31T12:00:00.000+01:00', or a start \
              of that"
         )),

@@ -13,27 +13,17 @@ use datafusion::functions_nested::expr_fn::{array_element, map_extract};
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr, TypePlanner,
 };
-use datafusion::logical_expr::{Expr, ExprSchemable, Like, cast, lit, try_cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, Like, Operator, cast, lit, try_cast};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 
+use crate::coercion::{text, to_common_type, unify, unify_compared, unify_element, unify_list};
 use crate::name::Name;
 use crate::relation::{ROW_TIME, WINDOW_END, WINDOW_START};
 use crate::types::{SqlType, describe};
-use crate::{fields, literal, syntax};
+use crate::{functions, literal, syntax};
 
 /// DataFusion would choose 20 digits.
 const BIGINT_AS_DECIMAL: DataType = DataType::Decimal128(19, 0);
-
-/// Functions that convert all arguments to one type.
-const HAVE_ONE_TYPE: [&str; 7] = [
-    "coalesce",
-    "nvl",
-    "ifnull",
-    "nullif",
-    "greatest",
-    "least",
-    "make_array",
-];
 
 #[derive(Debug)]
 pub(crate) struct Operators;
@@ -64,6 +54,8 @@ impl ExprPlanner for Operators {
         if is_comparison {
             convert_date(&mut left, &right, &right_type, schema)?;
             convert_date(&mut right, &left, &left_type, schema)?;
+            unify_compared(&mut [&mut left, &mut right], schema)?;
+            return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
         } else if let (Divide, Some(digits)) = (&op, decimal_digits(&left_type, &right_type)) {
             return Ok(PlannerResult::Planned(divide(left, right, digits)));
         } else if left_type.is_decimal() && right_type == DataType::Int64 {
@@ -71,7 +63,7 @@ impl ExprPlanner for Operators {
         } else if right_type.is_decimal() && left_type == DataType::Int64 {
             left = cast(left, BIGINT_AS_DECIMAL);
         }
-        unify(vec![&mut left, &mut right], schema)?;
+        unify(&mut [&mut left, &mut right], schema)?;
         Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
     }
 
@@ -80,8 +72,18 @@ impl ExprPlanner for Operators {
         mut call: RawScalarExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
-        if HAVE_ONE_TYPE.contains(&call.func.name()) {
-            unify(call.args.iter_mut().collect(), schema)?;
+        let mut arguments: Vec<&mut Expr> = call.args.iter_mut().collect();
+        match (call.func.name(), &mut arguments[..]) {
+            ("coalesce" | "nvl" | "nullif" | "greatest" | "least" | "ifnull", all) => {
+                unify(all, schema)?
+            }
+            ("array_concat" | "array_except" | "array_intersect" | "array_union", all)
+            | ("make_array", all) => unify_list(all, schema)?,
+            ("map_union", all) => to_common_type(all, schema)?,
+            ("array_has" | "array_position" | "array_remove", [array, value, ..]) => {
+                unify_element(array, value, schema)?;
+            }
+            _ => {}
         }
         // DataFusion would convert an integer to a `DOUBLE`, which has fewer digits.
         if let ("ceil" | "floor" | "trunc", [number]) = (call.func.name(), &call.args[..])
@@ -102,13 +104,6 @@ impl TypePlanner for Operators {
             _ => return Ok(None),
         };
         Ok(Some(Arc::new(Field::new("", sql_type.to_arrow(), true))))
-    }
-}
-
-fn text(expr: &Expr) -> Option<&str> {
-    match expr {
-        Expr::Literal(value, _) => value.try_as_str().flatten(),
-        _ => None,
     }
 }
 
@@ -190,11 +185,6 @@ fn cast_target(from: &DataType, to: &DataType) -> Result<DataType> {
             describe(to)
         );
     }
-    // Arrow cannot print maps and structs, and prints a null in an array as nothing.
-    if from.is_nested() && to.is_string() {
-        let from = describe(from);
-        return plan_err!("CAST from {from} to STRING is not supported; use TO_JSON_STRING");
-    }
     let from_type = SqlType::from_arrow(from);
     Ok(match (from_type, SqlType::from_arrow(to)) {
         (Some(from), Some(to)) => respell(&from, to).to_arrow(),
@@ -223,6 +213,7 @@ fn respell(from: &SqlType, to: SqlType) -> SqlType {
 }
 
 fn adjust(mut expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let is_list = matches!(expr, Expr::InList(_));
     let (subject, others): (&mut Expr, Vec<&mut Expr>) = match &mut expr {
         Expr::Between(it) => (&mut it.expr, vec![&mut it.low, &mut it.high]),
         Expr::InList(it) => (&mut it.expr, it.list.iter_mut().collect()),
@@ -232,11 +223,22 @@ fn adjust(mut expr: Expr, schema: &DFSchema) -> Result<Expr> {
                 .map(|(test, result)| (&mut **test, &mut **result))
                 .unzip();
             results.extend(case.else_expr.as_deref_mut());
-            unify(results, schema)?;
+            unify(&mut results, schema)?;
             match &mut case.expr {
                 Some(subject) => (subject, tests),
                 None => return Ok(expr),
             }
+        }
+        Expr::BinaryExpr(it)
+            if matches!(
+                it.op,
+                Operator::IsDistinctFrom | Operator::IsNotDistinctFrom
+            ) =>
+        {
+            (&mut it.left, vec![&mut it.right])
+        }
+        Expr::HigherOrderFunction(call) => {
+            return functions::finish_call(call, schema).map(|()| expr);
         }
         Expr::Like(like) => return escape_with_backslash(like).map(|()| expr),
         _ => return Ok(expr),
@@ -246,26 +248,12 @@ fn adjust(mut expr: Expr, schema: &DFSchema) -> Result<Expr> {
     for other in &mut operands {
         convert_date(other, subject, &subject_type, schema)?;
     }
-    operands.push(subject);
-    unify(operands, schema).map(|()| expr)
-}
-
-/// Prepares operands that DataFusion converts to one type. It would convert a `DOUBLE` to a
-/// decimal, which rounds it or overflows, and drop the fields of a struct whose case differs.
-fn unify(mut operands: Vec<&mut Expr>, schema: &DFSchema) -> Result<()> {
-    let types = operands.iter().map(|it| it.get_type(schema));
-    let types = types.collect::<Result<Vec<_>>>()?;
-    fields::unify(&mut operands, &types, schema)?;
-    if types.contains(&DataType::Float64) {
-        for (operand, _) in operands
-            .into_iter()
-            .zip(types)
-            .filter(|(_, it)| it.is_decimal())
-        {
-            *operand = cast(std::mem::take(operand), DataType::Float64);
-        }
+    operands.insert(0, subject);
+    match is_list {
+        true => unify_list(&mut operands, schema)?,
+        false => unify_compared(&mut operands, schema)?,
     }
-    Ok(())
+    Ok(expr)
 }
 
 /// Converts `expr` for a comparison with `other`. `ROWTIME` and the bounds compare with timestamps

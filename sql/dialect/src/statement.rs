@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::clauses::{Emit, QueryOptions, Start, Window, Within};
+use crate::clauses::{Emit, OnError, QueryOptions, Start, Window, Within};
 use crate::error::Position;
 use crate::name::Name;
 use crate::relation::{Column, Format, Kind, WindowKey};
@@ -36,6 +36,8 @@ pub enum Statement {
     ExplainQuery(Name),
     /// `SET 'auto.offset.reset' = ...`, or `UNSET`, which gives the default.
     SetStart(Start),
+    /// `SET 'on_error' = ...`, or `UNSET`, which gives the default.
+    SetOnError(OnError),
 }
 
 /// A `SELECT`, with its streaming clauses.
@@ -128,8 +130,19 @@ pub struct Persist {
     pub properties: TopicProperties,
     /// The options of the query. The caller sets `start` from its session.
     pub options: QueryOptions,
+    /// Whether it has the property `ON_ERROR`.
+    pub(crate) sets_on_error: bool,
     /// The query.
     pub select: Select,
+}
+
+impl Persist {
+    /// Applies the session's `on_error`, unless the statement has its own.
+    pub fn inherit(&mut self, on_error: OnError) {
+        if !self.sets_on_error {
+            self.options.on_error = on_error;
+        }
+    }
 }
 
 /// The receiver of a persistent query's rows.

@@ -21,7 +21,7 @@ pub(crate) const ALL_FIELDS: &str = "->*";
 pub(crate) const ELEMENT: &str = "[]";
 /// `CAST(left AS type)`. The right operand is a null of that type.
 pub(crate) const CAST: &str = "cast";
-/// `left` is a `CASE`, `IN`, `BETWEEN` or `LIKE`, whose operands may need a conversion.
+/// `left` is an expression such as `CASE`, `IN` or `REDUCE`, whose operands may need a conversion.
 pub(crate) const ADJUST: &str = "adjust";
 /// A number. The right operand is its text.
 pub(crate) const NUMBER: &str = "number";

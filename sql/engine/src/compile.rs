@@ -10,6 +10,7 @@ use ottla_sql_dialect::{JoinKind, Kind, Role, StreamingPlan};
 use crate::aggregate::Aggregate;
 use crate::codec::signatures;
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::expressions::Expressions;
 use crate::input::Source;
 use crate::join::{Join, Side};
@@ -72,7 +73,7 @@ pub(crate) fn compile(
         schema: plan.output.schema(),
         keeps_null_values: plan.sources.len() == 1 && !plan.output.topic.is_empty(),
     };
-    let layout = compiler.layout.join(";");
+    let layout = compiler.layout.join(";") + Evaluation::of(state).layout_suffix();
     let fingerprint = format!("{}\n{layout}", compiler.fingerprint.join("\n"));
     Ok(Compiled {
         sources,

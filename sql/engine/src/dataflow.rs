@@ -1,5 +1,7 @@
 //! A compiled continuous query.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
@@ -8,6 +10,7 @@ use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::input::{Input, PartitionId, Source};
 use crate::merge::{Merge, Merged};
 use crate::operators::Operators;
@@ -33,6 +36,7 @@ pub struct Dataflow {
     merge: Merge,
     operators: Operators,
     options: Options,
+    evaluation: Arc<Evaluation>,
     layout: String,
     fingerprint: String,
     /// The rows that `LIMIT` still allows.
@@ -49,6 +53,7 @@ impl Dataflow {
         plan: &StreamingPlan,
         options: &Options,
     ) -> Result<Dataflow> {
+        let state = &Evaluation::extend(state, plan);
         let Compiled {
             sources,
             operators,
@@ -59,6 +64,7 @@ impl Dataflow {
             merge: Merge::new(sources, &plan.options),
             operators,
             options: options.clone(),
+            evaluation: Evaluation::of(state),
             layout,
             fingerprint,
             remaining: plan.limit,
@@ -107,6 +113,7 @@ impl Dataflow {
             )));
         }
         let layout = value.get(9..).ok_or_else(Error::corrupt)?;
+        self.evaluation.adopt_layout(&mut self.layout, layout);
         if layout != self.layout.as_bytes() {
             let stored = String::from_utf8_lossy(layout);
             let text = format!(

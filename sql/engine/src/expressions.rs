@@ -1,28 +1,77 @@
-//! Evaluates expressions on whole batches. One bad row fails a whole DataFusion call, so a failed
-//! batch is bisected until the failing rows are known.
+//! Evaluates expressions on whole batches, and finds the rows on which they fail. By default such a
+//! row is excluded. With `ON_ERROR='null'`, it is evaluated again with nulls for the failing parts.
+//! An error that no row has caused, such as one of I/O, is an error of the query in both cases.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array,
 };
-use datafusion::arrow::compute::concat;
+use datafusion::arrow::compute::{cast, concat};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
-use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{self, DFSchema};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
+use ottla_sql_dialect::functions::{
+    Form, bisect, canonical, copy_rows, expect_nulls, null_on_error,
+};
 use ottla_sql_dialect::physical_expr;
 
-use crate::codec::conform;
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::rows::{Change, Failure, Rows, Tag, take_all};
 
 /// Expressions over the same input.
 pub(crate) struct Expressions {
-    exprs: Vec<Arc<dyn PhysicalExpr>>,
+    exprs: Vec<Compiled>,
     pub(crate) types: Vec<DataType>,
+    evaluation: Arc<Evaluation>,
+}
+
+struct Compiled {
+    strict: Arc<dyn PhysicalExpr>,
+    /// With `ON_ERROR='null'`, the form for a row on which the strict one fails.
+    lenient: Option<Arc<dyn PhysicalExpr>>,
+    /// Whether the result needs [`Form::Key`].
+    is_key: bool,
+}
+
+impl Compiled {
+    fn new(
+        state: &SessionState,
+        expr: &Expr,
+        input: &DFSchema,
+        evaluation: &Evaluation,
+    ) -> Result<Compiled> {
+        // Only the restored state shows whether this form applies, so `Expressions` applies it.
+        let stripped = expr.clone().transform_up(|expr| {
+            Ok(match expr {
+                Expr::ScalarFunction(mut call) if Form::of(&call.func) == Some(Form::Key) => {
+                    Transformed::yes(call.args.remove(0))
+                }
+                other => Transformed::no(other),
+            })
+        })?;
+        let is_key = stripped.transformed;
+        if is_key {
+            evaluation.note_nested_key();
+        }
+        let mut expr = stripped.data;
+        if evaluation.keeps_failed_rows {
+            expr = expect_nulls(expr)?;
+        }
+        let strict = physical_expr(state, &expr, input)?;
+        let lenient = evaluation
+            .keeps_failed_rows
+            .then(|| null_on_error(strict.clone()));
+        Ok(Compiled {
+            strict,
+            lenient: lenient.transpose()?,
+            is_key,
+        })
+    }
 }
 
 impl Expressions {
@@ -31,16 +80,23 @@ impl Expressions {
         exprs: impl IntoIterator<Item = &'a Expr>,
         input: &DFSchema,
     ) -> Result<Expressions> {
+        let evaluation = Evaluation::of(state);
         let (mut compiled, mut types) = (Vec::new(), Vec::new());
         for expr in exprs {
-            let expr = physical_expr(state, expr, input)?;
-            types.push(expr.data_type(input.as_arrow())?);
+            let expr = Compiled::new(state, expr, input, &evaluation)?;
+            types.push(expr.strict.data_type(input.as_arrow())?);
             compiled.push(expr);
         }
         Ok(Expressions {
             exprs: compiled,
             types,
+            evaluation,
         })
+    }
+
+    /// Whether a row that fails continues with nulls.
+    pub(crate) fn keeps_failed_rows(&self) -> bool {
+        self.evaluation.keeps_failed_rows
     }
 
     /// Evaluates the rows that have values, and excludes those that fail. The results are null for
@@ -52,7 +108,9 @@ impl Expressions {
     ) -> Result<Vec<ArrayRef>> {
         let known = failures.len();
         let columns = self.evaluate(rows, Tag::has_values, failures)?;
-        failures[known..].iter().for_each(|it| rows.exclude(it.0));
+        if !self.keeps_failed_rows() {
+            failures[known..].iter().for_each(|it| rows.exclude(it.0));
+        }
         Ok(columns)
     }
 
@@ -69,7 +127,9 @@ impl Expressions {
             if rows.tags[row].has_values() {
                 failures.push((row, reason));
             }
-            rows.tags[row].change = Change::Skip;
+            if !self.keeps_failed_rows() {
+                rows.tags[row].change = Change::Skip;
+            }
         }
         Ok(columns)
     }
@@ -104,34 +164,60 @@ impl Expressions {
         if input.num_rows() == 0 {
             return Ok(self.nulls(0));
         }
-        let mut pieces = Vec::new();
-        let mut ranges = Vec::from_iter(Some(0..input.num_rows()));
-        while let Some(Range { start, end }) = ranges.pop() {
-            match self.attempt(&input.slice(start, end - start)) {
-                Ok(columns) if end - start == input.num_rows() => return Ok(columns),
-                Ok(columns) => pieces.push(columns),
-                Err(error) if end - start == 1 => {
-                    failures.push((start, error.to_string()));
-                    pieces.push(self.nulls(1));
-                }
-                Err(_) => ranges.extend([start.midpoint(end)..end, start..start.midpoint(end)]),
+        let mut columns = match self.keeps_failed_rows() {
+            true => self.with_null_parts(input, failures)?,
+            false => self.with_null_rows(input, failures)?,
+        };
+        for (column, expr) in columns.iter_mut().zip(&self.exprs) {
+            if expr.is_key && self.evaluation.normalizes_keys() {
+                *column = canonical(column)?;
             }
         }
-        let column = |index: usize| {
-            let parts: Vec<&dyn Array> = pieces.iter().map(|it| it[index].as_ref()).collect();
-            Ok(concat(&parts)?)
-        };
-        (0..self.exprs.len()).map(column).collect()
+        Ok(columns)
     }
 
-    fn attempt(&self, input: &RecordBatch) -> Result<Vec<ArrayRef>> {
-        let column = |(expr, data_type): (&Arc<dyn PhysicalExpr>, &DataType)| {
-            conform(
-                &expr.evaluate(input)?.into_array(input.num_rows())?,
-                data_type,
-            )
+    /// A row that fails has one failure, and is null in all columns.
+    fn with_null_rows(
+        &self,
+        input: &RecordBatch,
+        failures: &mut Vec<Failure>,
+    ) -> Result<Vec<ArrayRef>> {
+        let attempt = |rows| -> common::Result<Vec<ArrayRef>> {
+            let input = copy_rows(input, rows)?;
+            let exprs = self.exprs.iter().zip(&self.types);
+            exprs
+                .map(|(it, result)| column(&it.strict, result, &input))
+                .collect()
         };
-        self.exprs.iter().zip(&self.types).map(column).collect()
+        let pieces = bisect(input.num_rows(), attempt, |row, error| {
+            failures.push((row, Error::from(error).to_string()));
+            Ok(self.nulls(1))
+        })?;
+        let columns = 0..self.exprs.len();
+        columns
+            .map(|index| join(pieces.iter().map(|it| &it[index])))
+            .collect()
+    }
+
+    /// A row has one failure for each expression that fails.
+    fn with_null_parts(
+        &self,
+        input: &RecordBatch,
+        failures: &mut Vec<Failure>,
+    ) -> Result<Vec<ArrayRef>> {
+        let known = failures.len();
+        let mut columns = Vec::new();
+        for (expr, result) in self.exprs.iter().zip(&self.types) {
+            let lenient = expr.lenient.as_ref().expect("the query keeps failed rows");
+            let attempt = |rows| column(&expr.strict, result, &copy_rows(input, rows)?);
+            let pieces = bisect(input.num_rows(), attempt, |row, error| {
+                failures.push((row, Error::from(error).to_string()));
+                column(lenient, result, &copy_rows(input, row..row + 1)?)
+            })?;
+            columns.push(join(pieces.iter())?);
+        }
+        failures[known..].sort_by_key(|it| it.0);
+        Ok(columns)
     }
 
     fn nulls(&self, rows: usize) -> Vec<ArrayRef> {
@@ -140,6 +226,24 @@ impl Expressions {
             .map(|it| new_null_array(it, rows))
             .collect()
     }
+}
+
+fn column(
+    expr: &Arc<dyn PhysicalExpr>,
+    result: &DataType,
+    input: &RecordBatch,
+) -> common::Result<ArrayRef> {
+    let array = expr.evaluate(input)?.into_array(input.num_rows())?;
+    if array.data_type() == result {
+        return Ok(array);
+    }
+    Ok(cast(&array, result)?)
+}
+
+/// Concatenates pieces of a column. A single one is not copied.
+fn join<'a>(pieces: impl Iterator<Item = &'a ArrayRef>) -> Result<ArrayRef> {
+    let pieces: Vec<&dyn Array> = pieces.map(AsRef::as_ref).collect();
+    Ok(concat(&pieces)?)
 }
 
 /// Physical expressions address columns by index, so the fields need no names.

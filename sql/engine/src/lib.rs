@@ -7,6 +7,7 @@ mod codec;
 mod compile;
 mod dataflow;
 mod error;
+mod evaluation;
 mod expressions;
 mod input;
 mod join;

@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, Like, Operator};
-use ottla_sql_dialect::functions::checked_operator;
+use ottla_sql_dialect::functions::{Form, cast_keyword, checked_operator};
 use ottla_sql_dialect::{Result, SqlType};
 
 use crate::functions::{self, Argument};
@@ -59,6 +59,9 @@ impl Scope<'_> {
             Expr::TryCast(it) => self.cast("TRY_CAST", &it.expr, it.field.data_type()),
             Expr::ScalarFunction(call) => self.scalar(call, &expr.get_type(self.schema)?),
             Expr::AggregateFunction(call) => self.aggregate(call),
+            Expr::HigherOrderFunction(it) if it.name() == "try" => {
+                Err(untranslatable("TRY, which Flink lacks; use TRY_CAST"))
+            }
             Expr::HigherOrderFunction(_) => Err(untranslatable("a lambda, which Flink lacks")),
             Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_) => {
                 Err(untranslatable("a subquery in an expression; use a join"))
@@ -148,6 +151,9 @@ impl Scope<'_> {
             (SqlType::String, SqlType::Timestamp) => {
                 Ok(syntax::from_iso(&sql).replacen("CAST", keyword, 1))
             }
+            (SqlType::String, SqlType::Boolean) => Ok(format!(
+                "(LOWER({sql}) IN ('t', 'tr', 'tru', 'true', 'y', 'ye', 'yes'))"
+            )),
             (SqlType::Boolean, SqlType::String) => Ok(format!("LOWER(CAST({sql} AS STRING))")),
             // Flink prints these values in another way, and casts a struct by position.
             (
@@ -175,6 +181,10 @@ impl Scope<'_> {
 
     fn scalar(&self, call: &ScalarFunction, result: &DataType) -> Result<String> {
         match (checked_operator(&call.func), &call.args[..]) {
+            (_, [value]) if Form::of(&call.func).is_some() => self.sql(value),
+            (_, [value]) if let Some(keyword) = cast_keyword(&call.func) => {
+                self.cast(keyword, value, result)
+            }
             (Some(operator), [left, right]) => self.binary(left, operator, right),
             // This is how the dialect plans `map[key]` for a computed key.
             (_, [Expr::ScalarFunction(inner), _])

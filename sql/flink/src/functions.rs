@@ -10,7 +10,7 @@ use crate::syntax::{self, cast, from_millis, sql_type, to_millis, untranslatable
 
 /// The functions whose arguments and results are the same in Flink, with their names there. The
 /// number is the most arguments that Flink accepts.
-const RENAMED: [(&str, &str, usize); 41] = [
+const RENAMED: [(&str, &str, usize); 42] = [
     ("abs", "ABS", 1),
     ("acos", "ACOS", 1),
     ("array_distinct", "ARRAY_DISTINCT", 1),
@@ -18,8 +18,9 @@ const RENAMED: [(&str, &str, usize); 41] = [
     ("array_length", "CARDINALITY", 1),
     ("array_max", "ARRAY_MAX", 1),
     ("array_min", "ARRAY_MIN", 1),
-    ("array_remove_all", "ARRAY_REMOVE", 2),
+    ("array_remove", "ARRAY_REMOVE", 2),
     ("array_union", "ARRAY_UNION", 2),
+    ("as_map", "MAP_FROM_ARRAYS", 2),
     ("asin", "ASIN", 1),
     ("atan", "ATAN", 1),
     ("atan2", "ATAN2", 2),
@@ -37,9 +38,9 @@ const RENAMED: [(&str, &str, usize); 41] = [
     ("ln", "LN", 1),
     ("log", "LOG10", 1),
     ("lower", "LOWER", 1),
-    ("map", "MAP_FROM_ARRAYS", 2),
     ("map_keys", "MAP_KEYS", 1),
     ("map_values", "MAP_VALUES", 1),
+    ("md5", "MD5", 1),
     ("nullif", "NULLIF", 2),
     ("pi", "PI", 0),
     ("power", "POWER", 2),
@@ -114,6 +115,10 @@ fn unknown(name: &str) -> Error {
 }
 
 pub(crate) fn scalar(name: &str, arguments: &[Argument], result: &DataType) -> Result<String> {
+    let only_for_strings = ["lpad", "md5", "rpad", "split", "substring"].contains(&name);
+    if only_for_strings && arguments.iter().any(|it| it.data_type.is_binary()) {
+        return Err(unknown(name));
+    }
     if let Some((_, own, _)) = RENAMED
         .iter()
         .find(|it| it.0 == name && arguments.len() <= it.2)
@@ -122,6 +127,10 @@ pub(crate) fn scalar(name: &str, arguments: &[Argument], result: &DataType) -> R
     }
     Ok(match (name, arguments) {
         ("as_value", [value]) => value.sql.clone(),
+        ("trim", [text]) => {
+            let blanks = syntax::string(r"^[\x00-\x20]+|[\x00-\x20]+\z");
+            format!("REGEXP_REPLACE({text}, {blanks}, '')")
+        }
         ("sign", [number]) => format!("CAST(SIGN({number}) AS INT)"),
         ("round", [number]) => cast(&round(number, 0), &sql_type(result)?),
         ("round", [number, places]) => {
@@ -209,7 +218,8 @@ fn nested(name: &str, arguments: &[Argument], result: &DataType) -> Result<Optio
         ("array_slice", [array, from, to]) => {
             format!("ARRAY_SLICE({array}, {}, {})", from.int(), to.int())
         }
-        ("array_sort", [array, order, _]) => match order.text().map(str::to_uppercase).as_deref() {
+        ("array_sort", [array]) => format!("ARRAY_SORT({array}, TRUE, FALSE)"),
+        ("array_sort", [array, order]) => match order.text().map(str::to_uppercase).as_deref() {
             Some("ASC") => format!("ARRAY_SORT({array}, TRUE, FALSE)"),
             Some("DESC") => format!("ARRAY_SORT({array}, FALSE, FALSE)"),
             _ => return Ok(None),

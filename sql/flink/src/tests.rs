@@ -76,6 +76,38 @@ fn errors_name_what_has_no_equivalent() {
             "SELECT EXPLODE(a), EXPLODE(b) FROM s EMIT CHANGES",
             "several arrays",
         ),
+        (
+            "SELECT TRY(1 / n) FROM s EMIT CHANGES",
+            "TRY, which Flink lacks",
+        ),
+        (
+            "SELECT REDUCE(a, 0, (s, x) => s + x) FROM s EMIT CHANGES",
+            "a lambda",
+        ),
+        (
+            "SELECT SUBSTRING(X'01', 1) FROM s EMIT CHANGES",
+            "function SUBSTRING",
+        ),
+        (
+            "SELECT CAST(a AS STRING) FROM s EMIT CHANGES",
+            "CAST from ARRAY<INT>",
+        ),
+        (
+            "SELECT CUBE_EXPLODE(a) FROM s EMIT CHANGES",
+            "function CUBE_EXPLODE",
+        ),
+        (
+            "SELECT k, SUM_LIST(a) FROM s GROUP BY k EMIT CHANGES",
+            "function SUM_LIST",
+        ),
+        (
+            "SELECT k, ATTR(n) FROM s GROUP BY k EMIT CHANGES",
+            "function ATTR",
+        ),
+        (
+            "CREATE STREAM o WITH (ON_ERROR='null') AS SELECT k, n FROM s",
+            "ON_ERROR='null'",
+        ),
         ("SELECT t FROM s EMIT CHANGES", "the column T"),
         ("SELECT n FROM p EMIT CHANGES", "PROTOBUF"),
         ("SELECT n FROM w EMIT CHANGES", "windowed keys"),
@@ -118,6 +150,26 @@ fn nested_calls_that_repeat_their_argument_hit_the_limit() {
     });
     let error = translate(&format!("SELECT {nested} FROM s EMIT CHANGES")).unwrap_err();
     assert!(error.message.contains("256 KiB"), "{error}");
+}
+
+#[test]
+fn casts_and_comparisons_that_the_analyzer_rewrites_are_translated() {
+    let query = "SELECT CAST(k AS BOOLEAN), TRY_CAST(k AS DATE), MD5(k), TRIM(k), MAP(k := n), ARRAY_SORT(a),
+        ARRAY_REMOVE(a, n) FROM s WHERE SQRT(n) < LN(n) EMIT CHANGES";
+    let script = translate(query).unwrap();
+    let parts = [
+        "`K`) IN ('t', ",
+        "`K` AS DATE)",
+        "MD5(",
+        "REGEXP_REPLACE(",
+        "MAP_FROM_ARRAYS(ARRAY[",
+        "`A`, TRUE, FALSE)",
+        "ARRAY_REMOVE(",
+        " AS DOUBLE)) < LN(",
+    ];
+    for part in parts {
+        assert!(script.contains(part), "{part} in {script}");
+    }
 }
 
 #[test]

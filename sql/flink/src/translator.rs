@@ -4,7 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::LogicalPlan;
-use ottla_sql_dialect::{Format, JoinKind, Kind, Relation, Result, SqlType, Start, StreamingPlan};
+use ottla_sql_dialect::{
+    Format, JoinKind, Kind, OnError, Relation, Result, SqlType, Start, StreamingPlan,
+};
 
 use crate::aggregate::is_ordered;
 use crate::plan::Walker;
@@ -149,6 +151,9 @@ impl Translator {
     }
 
     fn continuous(&self, plan: &StreamingPlan) -> Result<(Preamble, Select)> {
+        if plan.options.on_error == OnError::Null {
+            return Err(untranslatable("ON_ERROR='null'; use TRY_CAST"));
+        }
         let tables = self.tables(plan.sources.iter().map(|it| &it.relation));
         let select = Walker::translate(&plan.plan, &tables, Some(plan))?;
         let joins: Vec<JoinKind> = plan.sources.iter().filter_map(|it| it.join).collect();

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
 use ottla_sql_dialect::{
-    Catalog, Change, Relation, Select, Start, Statement, plan_ad_hoc, plan_push, plan_stored,
+    Catalog, Change, OnError, Relation, Select, Start, Statement, plan_ad_hoc, plan_push,
+    plan_stored,
 };
 use ottla_sql_flink::Translator;
 
@@ -28,6 +29,12 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
         let (mut text, mut change): (Option<String>, Option<Change>) = (None, None);
         match statement {
             Statement::SetStart(value) => start = value,
+            Statement::SetOnError(OnError::Null) => {
+                return Err(Error::invalid(
+                    "--flink cannot translate SET 'on_error' = 'null': remove it",
+                ));
+            }
+            Statement::SetOnError(_) => {}
             Statement::Declare(it) => {
                 change =
                     catalog.declare(&it, definitions::declared_relation(&task.schemas, &it)?)?;

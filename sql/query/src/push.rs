@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use ottla_operations::units::now_ms;
-use ottla_sql_dialect::{Kind, Start, StreamingPlan};
+use ottla_sql_dialect::{Kind, OnError, Start, StreamingPlan};
 use ottla_sql_engine::{BadRow, Dataflow, Output};
 
 use crate::error::{Error, Result};
@@ -40,7 +40,9 @@ pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Resu
         feed,
         skipped: Skipped::default(),
         is_waiting: false,
+        on_error: plan.options.on_error,
     };
+    push.skipped.keeps_rows = push.on_error == OnError::Null;
     let result = push.run().await;
     task.warn(push.skipped.take_all()).await?;
     result
@@ -56,6 +58,7 @@ struct Push<'a> {
     skipped: Skipped,
     /// Whether the caller has been warned of an outage that continues.
     is_waiting: bool,
+    on_error: OnError,
 }
 
 impl Push<'_> {
@@ -113,6 +116,12 @@ impl Push<'_> {
 
     async fn forward(&mut self, output: Output) -> Result {
         for row in &output.bad_rows {
+            if self.on_error == OnError::Fail {
+                let row = describe(&self.dataflow, row);
+                return Err(Error::failed(format!(
+                    "'on_error' = 'fail' stopped the query at {row}"
+                )));
+            }
             self.skipped.add(|| describe(&self.dataflow, row));
         }
         self.task.warn(self.skipped.take_first()).await?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::future;
 use futures::stream::{self, BoxStream, StreamExt};
-use ottla_sql_dialect::{Catalog, Listing, Start, Statement, plan_push};
+use ottla_sql_dialect::{Catalog, Listing, OnError, Start, Statement, plan_push};
 use ottla_sql_formats::Schemas;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc};
@@ -43,6 +43,7 @@ pub struct Session {
 struct State {
     catalog: CatalogTopic,
     start: Start,
+    on_error: OnError,
     has_warned_of_catalog: bool,
 }
 
@@ -52,6 +53,7 @@ impl Session {
         let state = State {
             catalog: CatalogTopic::new(&cluster),
             start: Start::default(),
+            on_error: OnError::default(),
             has_warned_of_catalog: false,
         };
         Session {
@@ -140,15 +142,18 @@ impl Session {
             return Err(Error::invalid(message));
         }
         let start = self.state.lock().await.start;
+        let on_error = self.state.lock().await.on_error;
         if let Statement::Persist(it) = &mut statement {
             it.options.start = start;
+            it.inherit(on_error);
         }
         match &statement {
             Statement::Select(select) => {
                 let catalog = self.catalog_or_none(task).await?;
                 if select.emit.is_some() {
                     let relations = sources::relations(task, &catalog, &select.sources).await?;
-                    let plan = plan_push(&self.resources.state()?, select, &relations)?;
+                    let mut plan = plan_push(&self.resources.state()?, select, &relations)?;
+                    plan.options.on_error = on_error;
                     push::run(task, &plan, start).await?;
                 } else {
                     let sources = sources::resolve_all(task, &catalog, &select.sources).await?;
@@ -175,6 +180,10 @@ impl Session {
             }
             Statement::ExplainQuery(name) => {
                 explain::query(task, &self.catalog().await?, name).await?
+            }
+            Statement::SetOnError(value) => {
+                self.state.lock().await.on_error = *value;
+                task.message(describe_on_error(*value)).await?;
             }
             Statement::SetStart(start) => {
                 self.state.lock().await.start = *start;
@@ -212,6 +221,15 @@ impl Session {
     }
 }
 
+fn describe_on_error(on_error: OnError) -> String {
+    let behavior = match on_error {
+        OnError::Log => "report and skip a row that fails",
+        OnError::Null => "report an expression that fails, and continue with NULL",
+        OnError::Fail => "stop at the first bad row",
+    };
+    format!("New continuous queries {behavior}.")
+}
+
 fn only_reads(statement: &Statement) -> bool {
     matches!(
         statement,
@@ -222,5 +240,6 @@ fn only_reads(statement: &Statement) -> bool {
             | Statement::Explain(_)
             | Statement::ExplainQuery(_)
             | Statement::SetStart(_)
+            | Statement::SetOnError(_)
     )
 }

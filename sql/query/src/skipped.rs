@@ -11,6 +11,8 @@ pub(crate) struct Skipped {
     count: u64,
     /// The count that the warnings so far account for.
     reported: u64,
+    /// Whether the query may have kept these records, with nulls.
+    pub(crate) keeps_rows: bool,
 }
 
 impl Skipped {
@@ -35,14 +37,22 @@ impl Skipped {
     pub(crate) fn take_first(&mut self) -> Option<String> {
         let first = self.first.as_ref().filter(|_| self.reported == 0)?;
         self.reported = 1;
-        Some(format!("skipped {first}"))
+        let verb = if self.keeps_rows {
+            "error in"
+        } else {
+            "skipped"
+        };
+        Some(format!("{verb} {first}"))
     }
 
     /// The warnings that have not been taken: the first record, and the count if it has grown.
     pub(crate) fn take_all(&mut self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.take_first());
         if std::mem::replace(&mut self.reported, self.count) < self.count {
-            warnings.push(format!("skipped {} records in total", self.count));
+            warnings.push(match self.keeps_rows {
+                true => format!("{} errors in total", self.count),
+                false => format!("skipped {} records in total", self.count),
+            });
         }
         warnings
     }

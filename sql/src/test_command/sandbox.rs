@@ -9,7 +9,7 @@ use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::execution::SessionState;
 use ottla_operations::units::{count, now_ms};
 use ottla_sql_dialect::{
-    Catalog, Change, Insert, Name, Persist, Position, Relation, Role, Start, Statement,
+    Catalog, Change, Insert, Name, OnError, Persist, Position, Relation, Role, Start, Statement,
     plan_persistent, split,
 };
 use ottla_sql_formats::{Encoder, Schemas};
@@ -41,6 +41,7 @@ struct Sandbox {
     revision: i64,
     queries: Vec<RunningQuery>,
     start: Start,
+    on_error: OnError,
     /// The timestamp of a record that has none: the greatest one so far.
     time_ms: i64,
     /// True between `BEGIN` and `COMMIT`.
@@ -156,6 +157,7 @@ impl Sandbox {
             revision: 0,
             queries: Vec::new(),
             start: Start::default(),
+            on_error: OnError::default(),
             time_ms: 0,
             is_batching: false,
             asserted: BTreeMap::new(),
@@ -242,6 +244,10 @@ impl Sandbox {
                 change
             }
             Statement::Control(action, name) => Some(self.catalog.control(action, name.as_ref())?),
+            Statement::SetOnError(on_error) => {
+                self.on_error = on_error;
+                None
+            }
             Statement::SetStart(start) => {
                 self.start = start;
                 None
@@ -258,6 +264,7 @@ impl Sandbox {
 
     fn persist(&self, mut statement: Persist) -> Outcome<Option<Change>> {
         statement.options.start = self.start;
+        statement.inherit(self.on_error);
         let source = |name: &Name| {
             let found = self.catalog.relation(name).map(|it| it.relation.clone());
             found.ok_or_else(|| unknown(name))

@@ -13,7 +13,7 @@ def test_calls_in_ksqldb_syntax_give_the_documented_results(broker: Broker, tmp_
         "SUBSTRING(name, -3)": "eam",
         "name + '!'": "stream!",
         "ROUND(-2.5)": -2,
-        "CAST('yes' AS BOOLEAN)": False,
+        "CAST('yes' AS BOOLEAN)": True,
         "UNIX_TIMESTAMP(TIMESTAMPADD(MINUTES, 2, FROM_UNIXTIME(ms)))": 210_000,
         "TIMESTAMPTOSTRING(ms, 'yyyy-MM-dd''T''HH:mm', 'Asia/Tokyo')": "1970-01-01T09:01",
         "TRANSFORM(FILTER(sizes, x => x > 1), x => x * 10)": [20, 30],
@@ -38,6 +38,34 @@ def test_overflow_and_invalid_literals_are_errors(broker: Broker, tmp_path: Path
     for statement, message in cases.items():
         done = sql.run(statement, code=None)
         assert done.returncode != 0 and message in done.stderr, statement
+
+
+def test_push_query_follows_the_session_setting_on_error(broker: Broker, tmp_path: Path) -> None:
+    fill(broker, "divisors", [{"n": 0}, {"n": 2}])
+    sql = Sql(tmp_path, broker.address)
+    query = "SELECT COALESCE(6 / n, -1) AS q FROM divisors EMIT CHANGES LIMIT 2"
+    done = sql.run(f"SET 'on_error' = 'null'; {query}", "--csv")
+    assert done.stdout.split()[-3:] == ["q", "-1", "3"], done
+    assert "error in the failed record at offset 0 of divisors-0" in done.stderr
+    done = sql.run(f"SET 'on_error' = 'fail'; {query}", code=1)
+    assert "stopped the query at the failed record at offset 0" in done.stderr
+
+
+def test_session_setting_on_error_is_the_default_of_persistent_queries(tmp_path: Path) -> None:
+    script = """
+        CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', PARTITIONS=1);
+        SET 'on_error' = 'null';
+        CREATE TABLE kept AS SELECT id, 6 / n AS q FROM t;
+        CREATE TABLE dropped WITH (ON_ERROR='log') AS SELECT id, 6 / n AS q FROM t;
+        INSERT INTO t VALUES (1, 2), (1, 0);
+        ASSERT ROWS kept VALUES (1, NULL);
+        ASSERT NO ROWS dropped;
+        ASSERT ERROR 'KEPT: failed record t/0@1';
+        ASSERT ERROR 'DROPPED: failed record t/0@1';
+    """
+    (tmp_path / "nulls.sql").write_text(script)
+    done = subprocess.run([SQL_BINARY, "test", tmp_path / "nulls.sql"], capture_output=True, text=True)
+    assert done.returncode == 0 and "1 test passed" in done.stdout, done
 
 
 def test_aggregates_survive_restarts_and_subtract_the_rows_of_tables(tmp_path: Path) -> None:

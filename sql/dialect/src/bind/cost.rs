@@ -36,7 +36,9 @@ impl Place {
             Expr::Function(function) => {
                 let has_lambda = contains(expr, |it| matches!(it, Expr::Lambda(_)));
                 let copies = has_lambda || COPY_ARGUMENTS.contains(&&*function.name.to_string());
-                (1 + usize::from(copies), 1)
+                // The lambda of `REDUCE` is planned twice.
+                let passes = 1 + usize::from(function.name.to_string() == "reduce");
+                (passes + usize::from(copies), 1)
             }
             Expr::BinaryOp {
                 op: BinaryOperator::And | BinaryOperator::Or,

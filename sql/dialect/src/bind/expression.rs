@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::cost::Place;
-use super::{Binder, Mode};
+use super::{Binder, Mode, calls};
 use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::syntax;
@@ -80,6 +80,9 @@ impl Binder<'_> {
         {
             *first = syntax::string(&unit.value.to_uppercase(), unit.span);
         }
+        if state.aggregate_functions().contains_key(&lower) && lower != "count" {
+            calls::default_to_row_time(function);
+        }
         let planned = if lower == "explode" { "unnest" } else { &lower };
         function.name = Ident::with_span(function.name.span(), planned).into();
         Ok(())
@@ -109,11 +112,6 @@ impl Visitor<'_, '_> {
                 let ast::OneOrManyWithParens::Many(parameters) = &mut lambda.params else {
                     return Err(Error::new("this form of a lambda is not supported"));
                 };
-                if let [_, second, ..] = &parameters[..] {
-                    let message = "a lambda with several parameters is not supported; for a map, \
-                                   use ENTRIES, MAP_KEYS or MAP_VALUES";
-                    return Err(Error::spanning(second.name.span, message));
-                }
                 for parameter in parameters {
                     self.parameters.push(parameter.name.value.clone());
                     parameter.name.quote_style = Some('"');
@@ -141,10 +139,13 @@ impl Visitor<'_, '_> {
                 if let Some(ast::WindowType::WindowSpec(window)) = &mut function.over {
                     restore_frame(window);
                 }
+                calls::finish(expr);
             }
             Expr::Case { .. }
             | Expr::InList { .. }
             | Expr::Between { .. }
+            | Expr::IsDistinctFrom(..)
+            | Expr::IsNotDistinctFrom(..)
             | Expr::Like { .. }
             | Expr::ILike { .. } => {
                 let inner = std::mem::replace(expr, syntax::null());
@@ -230,6 +231,14 @@ fn lower(expr: &Expr) -> Result<Option<Expr>> {
         Expr::CompoundFieldAccess { root, access_chain } => access(root, access_chain)?,
         // DataFusion's own array literal cannot see the parameters of a lambda.
         Expr::Array(array) => syntax::call("make_array", array.elem.clone()),
+        Expr::Map(map) => {
+            let entries = map.entries.iter();
+            let entries = entries.map(|it| ((*it.key).clone(), (*it.value).clone()));
+            let (keys, values) = entries.unzip();
+            let arrays = [keys, values].map(|it| syntax::call("make_array", it));
+            syntax::call("as_map", arrays.into())
+        }
+        Expr::Function(function) => return calls::lower(function),
         Expr::Substring {
             expr,
             substring_from: Some(from),

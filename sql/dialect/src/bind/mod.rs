@@ -2,6 +2,7 @@
 //! names exactly, so the binder resolves every name itself. In its result, each source and each
 //! selected column has a quoted alias, each column is `"source"."column"`, and there is no `*`.
 
+mod calls;
 mod cost;
 mod expression;
 mod from;

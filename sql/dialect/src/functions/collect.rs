@@ -4,13 +4,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue, plan_err};
+use datafusion::functions::core::named_struct;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::planner::RawAggregateExpr;
 use datafusion::logical_expr::utils::format_state_name;
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, Expr, Signature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, Expr, Signature, Volatility, lit,
 };
 use datafusion::physical_expr::expressions::Literal;
 use indexmap::IndexSet;
@@ -24,6 +26,8 @@ pub(super) enum Kind {
     CountDistinct,
     Top,
     TopDistinct,
+    /// `TOPK` with further columns: its values are structs, ordered by their first field.
+    TopRows,
 }
 
 pub(super) fn aggregates() -> [AggregateUDF; 7] {
@@ -47,6 +51,24 @@ pub(super) fn aggregates() -> [AggregateUDF; 7] {
     })
 }
 
+/// Plans `TOPK(x, other, ..., k)`.
+pub(super) fn top_rows(call: &mut RawAggregateExpr) {
+    let count = call.args.split_off(call.args.len() - 1);
+    let others = (0..).map(|index| format!("col{index}"));
+    let names = ["sort_col".to_owned()].into_iter().chain(others);
+    let fields = names
+        .zip(call.args.drain(..))
+        .flat_map(|(name, it)| [lit(name), it]);
+    let row = named_struct().call(fields.collect());
+    call.args = [vec![row], count].concat();
+    let collect = Collect {
+        name: "topk_rows",
+        kind: Kind::TopRows,
+        signature: Signature::variadic_any(Volatility::Immutable),
+    };
+    call.func = Arc::new(collect.into());
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct Collect {
     name: &'static str,
@@ -62,9 +84,14 @@ struct Options {
 }
 
 impl Collect {
+    /// The name in statements.
+    fn title(&self) -> String {
+        self.name.trim_end_matches("_rows").to_uppercase()
+    }
+
     pub(super) fn validate(&self, arguments: &[Expr], distinct: bool) -> Result<()> {
         if distinct {
-            return plan_err!("{} does not accept DISTINCT", self.name.to_uppercase());
+            return plan_err!("{} does not accept DISTINCT", self.title());
         }
         self.options(arguments.iter().map(Expr::as_literal).collect())
             .map(drop)
@@ -81,7 +108,7 @@ impl Collect {
             (List | Set, [_]) => Some((None, false)),
             (Earliest | Latest | CountDistinct, [_]) => Some((None, true)),
             (Earliest | Latest, [_, Some(Boolean(Some(ignores)))]) => Some((None, *ignores)),
-            (Earliest | Latest | Top | TopDistinct, [_, Some(it)]) => {
+            (Earliest | Latest | Top | TopDistinct | TopRows, [_, Some(it)]) => {
                 count(it).map(|it| (Some(it), true))
             }
             (Earliest | Latest, [_, Some(it), Some(Boolean(Some(ignores)))]) => {
@@ -94,6 +121,7 @@ impl Collect {
                 "a value, and optionally a positive integer literal and TRUE or FALSE"
             }
             Top | TopDistinct => "a value and a positive integer literal",
+            TopRows => "values and a positive integer literal",
             List | Set | CountDistinct => "one value",
         };
         match options {
@@ -101,7 +129,7 @@ impl Collect {
                 count,
                 ignores_nulls,
             }),
-            None => plan_err!("{} takes {expected}", self.name.to_uppercase()),
+            None => plan_err!("{} takes {expected}", self.title()),
         }
     }
 }
@@ -213,8 +241,14 @@ impl Collector {
                 let is_full = self.kind == Kind::Latest && self.list.len() > self.limit();
                 if is_full { self.list.pop_front() } else { None }
             }
-            Kind::Top | Kind::TopDistinct => {
-                let position = self.list.partition_point(|it| *it > value);
+            Kind::Top | Kind::TopDistinct | Kind::TopRows => {
+                let position = match self.kind {
+                    Kind::TopRows => {
+                        let key = first_field(&value);
+                        self.list.partition_point(|it| first_field(it) >= key)
+                    }
+                    _ => self.list.partition_point(|it| *it > value),
+                };
                 if self.kind == Kind::TopDistinct && self.list.get(position) == Some(&value) {
                     return;
                 }
@@ -230,12 +264,21 @@ impl Collector {
     }
 }
 
+fn first_field(row: &ScalarValue) -> Option<ScalarValue> {
+    match row {
+        ScalarValue::Struct(row) => ScalarValue::try_from_array(row.column(0), 0).ok(),
+        _ => None,
+    }
+}
+
 impl Accumulator for Collector {
     fn update_batch(&mut self, arguments: &[ArrayRef]) -> Result<()> {
         let values = &arguments[0];
-        let nulls = values
-            .logical_nulls()
-            .filter(|_| self.options.ignores_nulls);
+        let nulls = match self.kind {
+            Kind::TopRows => values.as_struct().column(0).logical_nulls(),
+            _ if self.options.ignores_nulls => values.logical_nulls(),
+            _ => None,
+        };
         let mut rows =
             (0..values.len()).filter(|row| nulls.as_ref().is_none_or(|it| it.is_valid(*row)));
         // Converting a value is the main cost, so this skips those that cannot stay.

@@ -3,50 +3,70 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, UInt32Array,
+    Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, UInt32Array, new_null_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
-use datafusion::arrow::compute::{cast, concat, take};
+use datafusion::arrow::compute::{can_cast_types, cast, concat, take};
 use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use datafusion::arrow::row::{RowConverter, Rows, SortField};
-use datafusion::common::{Result, internal_err, plan_err};
+use datafusion::arrow::util::display::array_value_to_string;
+use datafusion::common::{Result, ScalarValue, exec_err, internal_err, plan_err};
 use datafusion::functions::core::coalesce;
-use datafusion::functions_nested::{
-    array_compact, except, extract, length, map, remove, sort, string,
-};
+use datafusion::functions_nested::{except, extract, length, string};
 use datafusion::logical_expr::binary::comparison_coercion;
 use datafusion::logical_expr::{self, Expr, ScalarFunctionArgs, lit};
 use indexmap::IndexMap;
 
-use super::parameter::Parameter::{self, Any, Boolean, Integer, Map, Text};
+use super::canonical::comparator;
+use super::casts::convert;
+use super::elements::{Elements, collection_type, element_types};
+use super::parameter::Parameter::{self, Any, Boolean, Integer, Map, Syntax, Text};
 use super::parameter::type_name;
-use super::scalar::{Body, Function};
+use super::row::check_length;
+use super::scalar::{Body, Function, MAX_BATCH_BYTES};
 
 const ARRAY: Parameter = Parameter::Array;
+const DIRECTION: Parameter = Syntax(|name| is_descending(name).map(drop));
+
+pub(super) static AS_VALUE: Function = Function::new(
+    "as_value",
+    &[Any],
+    Body::Batch(|types| Ok(types[0].clone()), |it, _| Ok(it[0].clone())),
+);
 
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function::new("as_value", &[Any], Body::Batch(|types| Ok(types[0].clone()), |it, _| Ok(it[0].clone()))),
     Function::new("ifnull", &[Any, Any], Body::Rewrite(|it, _| coalesce().call(it))).optional(1),
     Function::new("array_length", &[ARRAY], Body::Rewrite(array_length)),
     Function::new("array_join", &[ARRAY, Text], Body::Rewrite(array_join)).optional(1),
     Function::new("array_intersect", &[ARRAY, ARRAY], Body::Rewrite(array_intersect)),
-    Function::new("array_remove", &[ARRAY, Any], Body::Rewrite(array_remove)),
-    Function::new("array_sort", &[ARRAY, Text], Body::Rewrite(array_sort)).optional(1),
+    Function::new("array_remove", &[ARRAY, Any], Body::Batch(removed_type, array_remove)),
+    Function::new("array_sort", &[ARRAY, DIRECTION], Body::Batch(|types| Ok(types[0].clone()), array_sort)).optional(1),
     Function::new("slice", &[ARRAY, Integer, Integer], Body::Rewrite(|it, _| extract::array_slice_udf().call(it))),
-    Function::new("as_map", &[ARRAY, ARRAY], Body::Rewrite(|it, _| map::map_udf().call(it))),
+    Function::new("as_map", &[ARRAY, ARRAY], Body::Batch(map_type, as_map)),
+    Function::new("cube_explode", &[ARRAY], Body::Batch(cube_type, cube)),
     Function::new("entries", &[Map, Boolean], Body::Batch(entries_type, entries)),
     Function::new("map_union", &[Map, Map], Body::Batch(union_type, map_union)),
 ];
 
-fn array_length(arguments: Vec<Expr>, _: &[DataType]) -> Expr {
+fn array_length(arguments: Vec<Expr>, types: &[DataType]) -> Expr {
+    if types[0].is_null() {
+        return lit(ScalarValue::Int32(None));
+    }
     logical_expr::cast(length::array_length_udf().call(arguments), DataType::Int32)
 }
 
-fn array_join(mut arguments: Vec<Expr>, _: &[DataType]) -> Expr {
-    arguments.resize(2, lit(","));
-    arguments.push(lit("null"));
-    string::array_to_string_udf().call(arguments)
+fn array_join(mut arguments: Vec<Expr>, types: &[DataType]) -> Expr {
+    let mut array = arguments.remove(0);
+    if let [DataType::Float64 | DataType::Timestamp(..)] = element_types(&types[0])[..] {
+        array = logical_expr::cast(array, DataType::new_list(DataType::Utf8, true));
+    }
+    let delimiter = match arguments.pop() {
+        None => lit(","),
+        Some(it) if it.as_literal().is_some_and(|it| !it.is_null()) => it,
+        Some(it) => coalesce().call(vec![it, lit("")]),
+    };
+    string::array_to_string_udf().call(vec![array, delimiter, lit("null")])
 }
 
 static INTERSECTION: Function = Function::new(
@@ -80,18 +100,184 @@ fn intersection(arguments: &[ArrayRef], _: &DataType) -> Result<ArrayRef> {
     except(&arguments[0], &except(&arguments[0], &arguments[1])?)
 }
 
-fn array_remove(mut arguments: Vec<Expr>, types: &[DataType]) -> Expr {
-    if !types[1].is_null() {
-        return remove::array_remove_all_udf().call(arguments);
+fn removed_type(types: &[DataType]) -> Result<DataType> {
+    match element_types(&types[0])[..] {
+        [element] if !can_cast_types(&types[1], element) => {
+            let (array, value) = (type_name(&types[0]), type_name(&types[1]));
+            plan_err!("ARRAY_REMOVE cannot find {value} in {array}")
+        }
+        _ => Ok(types[0].clone()),
     }
-    arguments.pop();
-    array_compact::array_compact_udf().call(arguments)
 }
 
-fn array_sort(mut arguments: Vec<Expr>, _: &[DataType]) -> Expr {
-    arguments.resize(2, lit("ASC"));
-    arguments.push(lit("NULLS LAST"));
-    sort::array_sort_udf().call(arguments)
+fn array_remove(arguments: &[ArrayRef], result: &DataType) -> Result<ArrayRef> {
+    if result.is_null() {
+        return Ok(arguments[0].clone());
+    }
+    let elements = Elements::of(&arguments[0])?;
+    let removed = convert(&arguments[1], elements.columns[0].data_type(), false)?;
+    let compare = comparator(&elements.columns[0], &removed, false)?;
+    let remaining = elements.select(|row, positions| {
+        positions.retain(|it| compare(*it, row).is_ne());
+        Ok(())
+    })?;
+    remaining.finish(result)
+}
+
+fn is_descending(direction: &str) -> Result<bool, String> {
+    let is_one_of = |names: [&str; 2]| names.iter().any(|it| it.eq_ignore_ascii_case(direction));
+    match (
+        is_one_of(["ASC", "ASCENDING"]),
+        is_one_of(["DESC", "DESCENDING"]),
+    ) {
+        (false, false) => Err(format!(
+            "'{direction}' is not a direction; use 'ASC' or 'DESC'"
+        )),
+        (_, is_descending) => Ok(is_descending),
+    }
+}
+
+fn array_sort(arguments: &[ArrayRef], result: &DataType) -> Result<ArrayRef> {
+    if result.is_null() {
+        return Ok(arguments[0].clone());
+    }
+    let mut elements = Elements::of(&arguments[0])?;
+    let directions = arguments.get(1).map(|it| it.as_string::<i32>());
+    elements.nulls = NullBuffer::union(
+        elements.nulls.as_ref(),
+        directions.and_then(|it| it.nulls()),
+    );
+    let values = &elements.columns[0];
+    let ascending = comparator(values, values, false)?;
+    let descending = comparator(values, values, true)?;
+    let sorted = elements.select(|row, positions| {
+        let direction = match directions {
+            Some(it) if it.is_valid(row) => it.value(row),
+            _ => "ASC",
+        };
+        let compare = match is_descending(direction) {
+            Ok(false) => &ascending,
+            Ok(true) => &descending,
+            Err(message) => return exec_err!("ARRAY_SORT: {message}"),
+        };
+        positions.sort_by(|one, other| compare(*one, *other));
+        Ok(())
+    })?;
+    sorted.finish(result)
+}
+
+fn map_type(types: &[DataType]) -> Result<DataType> {
+    let element = |array| {
+        element_types(array)
+            .pop()
+            .cloned()
+            .unwrap_or(DataType::Null)
+    };
+    Ok(collection_type(&[element(&types[0]), element(&types[1])]))
+}
+
+fn as_map(arguments: &[ArrayRef], result: &DataType) -> Result<ArrayRef> {
+    if arguments.iter().any(|it| it.data_type().is_null()) {
+        return Ok(new_null_array(result, arguments[0].len()));
+    }
+    let keys = Elements::of(&arguments[0])?;
+    let values = Elements::of(&arguments[1])?;
+    let nulls = NullBuffer::union(keys.nulls.as_ref(), values.nulls.as_ref());
+    let without_null_rows = |mut elements: Elements| {
+        if elements.nulls == nulls {
+            return Ok(elements);
+        }
+        elements.nulls.clone_from(&nulls);
+        elements.select(|row, positions| {
+            if nulls.as_ref().is_some_and(|it| it.is_null(row)) {
+                positions.clear();
+            }
+            Ok(())
+        })
+    };
+    let mut entries = without_null_rows(keys)?;
+    let values = without_null_rows(values)?;
+    if entries.offsets[..] != values.offsets[..] {
+        return exec_err!("AS_MAP: the arrays of keys and values differ in their length");
+    }
+    entries.columns.extend(values.columns);
+    check_keys(&entries)?;
+    entries.finish(result)
+}
+
+/// Rejects a map that would have a key twice.
+pub(super) fn check_keys(entries: &Elements) -> Result<()> {
+    let keys = &entries.columns[0];
+    let compare = comparator(keys, keys, false)?;
+    let mut positions = Vec::new();
+    for row in 0..entries.rows() {
+        positions.clear();
+        positions.extend(entries.range(row).filter(|it| keys.is_valid(*it)));
+        positions.sort_unstable_by(|one, other| compare(*one, *other));
+        if let Some(pair) = positions
+            .windows(2)
+            .find(|it| compare(it[0], it[1]).is_eq())
+        {
+            let key = array_value_to_string(keys, pair[0])?;
+            return exec_err!("a MAP cannot have the key {key} twice");
+        }
+    }
+    Ok(())
+}
+
+fn cube_type(types: &[DataType]) -> Result<DataType> {
+    match element_types(&types[0])[..] {
+        [element] => Ok(DataType::new_list(
+            DataType::new_list(element.clone(), true),
+            true,
+        )),
+        _ => plan_err!("CUBE_EXPLODE needs an ARRAY"),
+    }
+}
+
+/// For each array, all ways to replace some of its elements with null. The binder explodes them.
+fn cube(arguments: &[ArrayRef], result: &DataType) -> Result<ArrayRef> {
+    let elements = Elements::of(&arguments[0])?;
+    let nulls = elements.columns[0].logical_nulls();
+    let is_present = |position: &usize| nulls.as_ref().is_none_or(|it| it.is_valid(*position));
+    let (mut counts, mut lengths, mut chosen) = (Vec::new(), Vec::new(), Vec::new());
+    for row in 0..elements.rows() {
+        let range = elements.range(row);
+        let present = range.clone().filter(is_present).count();
+        let count = if elements.is_null(row) {
+            0
+        } else {
+            1u128 << present.min(64)
+        };
+        let size = count * range.len().max(1) as u128;
+        if check_length(size).is_err() || chosen.len() > MAX_BATCH_BYTES / 8 {
+            return exec_err!("CUBE_EXPLODE: the combinations of {present} values are too many");
+        }
+        for combination in 0..count {
+            let mut bit = count;
+            for position in range.clone() {
+                bit >>= u32::from(is_present(&position));
+                chosen.push((combination & bit != 0).then_some(position as u32));
+            }
+            lengths.push(range.len());
+        }
+        counts.push(count as usize);
+    }
+    let combinations = Elements {
+        offsets: OffsetBuffer::from_lengths(lengths),
+        nulls: None,
+        columns: vec![take(
+            &elements.columns[0],
+            &UInt32Array::from(chosen),
+            None,
+        )?],
+    };
+    let cubes = Elements {
+        offsets: OffsetBuffer::from_lengths(counts),
+        nulls: elements.nulls,
+        columns: vec![combinations.finish(element_types(result)[0])?],
+    };
+    cubes.finish(result)
 }
 
 /// The fields of the structs that `ENTRIES` returns for a type of map.

@@ -143,6 +143,7 @@ fn compile(
                     'D' | 'X' | 'x' | 'Z' | 'z' => 1..=3,
                     'd' | 'H' | 'h' | 'K' | 'k' | 'm' | 's' => 1..=2,
                     'a' => 1..=1,
+                    'G' => 1..=3,
                     'V' => 2..=2,
                     _ => 0..=0,
                 };
@@ -181,6 +182,7 @@ fn format(parts: &[Part], utc: NaiveDateTime, local: NaiveDateTime, zone: Zone, 
             'M' | 'L' if count > 2 => out.push_str(name(MONTHS[local.month0() as usize])),
             'E' => out.push_str(name(DAYS[local.weekday().num_days_from_monday() as usize])),
             'a' => out.push_str(if local.hour() < 12 { "AM" } else { "PM" }),
+            'G' => out.push_str(if local.year() > 0 { "AD" } else { "BC" }),
             'V' => out.push_str(&zone.name()),
             'z' => out.push_str(&zone.abbreviation(utc)),
             'X' | 'x' | 'Z' => {
@@ -317,6 +319,7 @@ impl Fields {
                 Some(rest)
             }
             'E' => Some(find_name(&DAYS, count < 4, text)?.1),
+            'G' => Some(find_name(&["AD"], false, text)?.1),
             'a' => {
                 let (half, rest) = find_name(&["AM", "PM"], false, text)?;
                 self.afternoon = half == 1;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray, StringBuilder};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, make_array};
+use datafusion::arrow::compute::CastOptions;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{
@@ -19,7 +20,10 @@ use indexmap::IndexMap;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::casts::convert;
+use super::elements::{collection_type, element_types};
 use super::parameter::Parameter::{self, Any, Syntax, Text};
+use super::printing::print;
 use super::row::{Compiled, Row, Value, compiled, or_null};
 use super::scalar::{Body, Function};
 
@@ -177,11 +181,29 @@ fn concat(row: &Row) -> Value<String> {
     ))
 }
 
+/// The keys of a JSON object are strings.
+fn with_text_keys(data_type: &DataType) -> DataType {
+    match (data_type, &element_types(data_type)[..]) {
+        (DataType::Struct(fields), _) => {
+            let field = |it: &FieldRef| Field::new(it.name(), with_text_keys(it.data_type()), true);
+            DataType::Struct(fields.iter().map(field).collect())
+        }
+        (_, [element]) => collection_type(&[with_text_keys(element)]),
+        (_, [_, value]) => collection_type(&[DataType::Utf8, with_text_keys(value)]),
+        _ => data_type.clone(),
+    }
+}
+
 fn to_json(arguments: &[ArrayRef], _: &DataType) -> Result<ArrayRef> {
-    let values = arguments[0].as_ref();
+    let values = convert(
+        &arguments[0],
+        &with_text_keys(arguments[0].data_type()),
+        false,
+    )?;
+    let values = values.as_ref();
     let field = Arc::new(Field::new("", values.data_type().clone(), true));
     let options = EncoderOptions::default().with_explicit_nulls(true);
-    let options = options.with_encoder_factory(Arc::new(Base64Factory));
+    let options = options.with_encoder_factory(Arc::new(Scalars));
     let mut encoder = make_encoder(&field, values, &options)?;
     let (mut out, mut text) = (StringBuilder::new(), Vec::new());
     for row in 0..values.len() {
@@ -195,27 +217,49 @@ fn to_json(arguments: &[ArrayRef], _: &DataType) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-/// Arrow would write bytes as hex.
+/// Encodes the bytes, doubles and times, for which Arrow has other formats than ksqlDB.
 #[derive(Debug)]
-struct Base64Factory;
+struct Scalars;
 
-struct Base64Encoder<'a>(&'a BinaryArray);
+/// The JSON of each value.
+struct Encoded(StringArray);
 
-impl EncoderFactory for Base64Factory {
+impl EncoderFactory for Scalars {
     fn make_default_encoder<'a>(
         &self,
         _: &'a FieldRef,
         array: &'a dyn Array,
         _: &'a EncoderOptions,
     ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
-        let encoder =
-            |it| NullableEncoder::new(Box::new(Base64Encoder(it)), array.nulls().cloned());
-        Ok(array.as_binary_opt().map(encoder))
+        let format: fn(&str) -> String = match array.data_type() {
+            DataType::Binary | DataType::Timestamp(..) => quoted,
+            // JSON has no number for NaN and infinity.
+            DataType::Float64 => |text| match text.ends_with(|it: char| it.is_ascii_digit()) {
+                true => text.to_owned(),
+                false => quoted(text),
+            },
+            DataType::Time64(_) => |text| quoted(text.strip_suffix(":00").unwrap_or(text)),
+            _ => return Ok(None),
+        };
+        let texts = match array.as_binary_opt::<i32>() {
+            Some(bytes) => bytes
+                .iter()
+                .map(|it| it.map(|it| STANDARD.encode(it)))
+                .collect(),
+            None => print(&make_array(array.to_data()), &CastOptions::default())?,
+        };
+        let texts: StringArray = texts.iter().map(|it| it.map(format)).collect();
+        let nulls = texts.nulls().cloned();
+        Ok(Some(NullableEncoder::new(Box::new(Encoded(texts)), nulls)))
     }
 }
 
-impl Encoder for Base64Encoder<'_> {
+fn quoted(text: &str) -> String {
+    format!("\"{text}\"")
+}
+
+impl Encoder for Encoded {
     fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
-        out.extend(format!("\"{}\"", STANDARD.encode(self.0.value(row))).bytes());
+        out.extend(self.0.value(row).bytes());
     }
 }

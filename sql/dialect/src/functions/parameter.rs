@@ -11,6 +11,8 @@ pub(super) enum Parameter {
     /// A string with a syntax, such as a pattern. Planning validates a literal, so that a typo does
     /// not turn every row of a persistent query into a bad row.
     Syntax(fn(&str) -> Result<(), String>),
+    /// A string, or an array of strings that stands for its elements.
+    Texts,
     Bytes,
     Boolean,
     /// Any integer, as `BIGINT`.
@@ -30,7 +32,7 @@ pub(super) enum Parameter {
 impl Parameter {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Parameter::Text | Parameter::Syntax(_) => "STRING",
+            Parameter::Text | Parameter::Texts | Parameter::Syntax(_) => "STRING",
             Parameter::Bytes => "BYTES",
             Parameter::Boolean => "BOOLEAN",
             Parameter::Integer => "BIGINT",
@@ -51,6 +53,10 @@ impl Parameter {
         let is_time = matches!(given, T::Date32 | T::Timestamp(..)) || given.is_string();
         let (accepts, target) = match self {
             Parameter::Text | Parameter::Syntax(_) => (given.is_string(), T::Utf8),
+            Parameter::Texts => match given {
+                T::List(it) => (it.data_type().is_string(), T::new_list(T::Utf8, true)),
+                _ => (given.is_string(), T::Utf8),
+            },
             Parameter::Bytes => (given.is_binary(), T::Binary),
             Parameter::Boolean => (*given == T::Boolean, T::Boolean),
             Parameter::Integer => (given.is_integer(), T::Int64),

@@ -1,6 +1,10 @@
 //! Validates and rewrites calls while DataFusion plans them, when the arguments' types are known.
 
+use std::mem::take;
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{
@@ -9,8 +13,10 @@ use datafusion::logical_expr::planner::{
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, binary_expr};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-use super::collect::Collect;
+use super::collect::{Collect, top_rows};
+use super::numbers::{ARRAY_TOTAL, TRUNCATE};
 use super::scalar::Function;
+use super::sum::Sum;
 
 #[derive(Debug)]
 pub(super) struct Planner;
@@ -21,6 +27,12 @@ impl ExprPlanner for Planner {
         call: RawScalarExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
+        // DataFusion truncates the binary value, so that `TRUNC(0.29e0, 2)` would be 0.28.
+        if let ("trunc", [number, _]) = (call.func.name(), &call.args[..])
+            && !number.get_type(schema)?.is_decimal()
+        {
+            return Ok(PlannerResult::Planned(TRUNCATE.udf().call(call.args)));
+        }
         let Some(function) = Function::of(&call.func) else {
             return Ok(PlannerResult::Original(call));
         };
@@ -32,9 +44,27 @@ impl ExprPlanner for Planner {
         Ok(PlannerResult::Planned(planned.unwrap_or_else(unchanged)))
     }
 
-    fn plan_aggregate(&self, call: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
+    fn plan_aggregate(
+        &self,
+        mut call: RawAggregateExpr,
+    ) -> Result<PlannerResult<RawAggregateExpr>> {
+        if call.func.name() == "topk" && call.args.len() > 2 {
+            top_rows(&mut call);
+        } else if call.func.name() == "sum_list" {
+            call.func = Arc::new(Sum::new("sum").into());
+            call.args = vec![ARRAY_TOTAL.udf().call(call.args)];
+        }
         if let Some(collect) = call.func.inner().downcast_ref::<Collect>() {
             collect.validate(&call.args, call.distinct)?;
+        }
+        // DataFusion names an aggregate without its casts, and rejects two with the same name.
+        for argument in &mut call.args {
+            let has_cast =
+                argument.exists(|it| Ok(matches!(it, Expr::Cast(_) | Expr::TryCast(_))))?;
+            if has_cast && argument.any_column_refs() {
+                let name = argument.to_string();
+                *argument = take(argument).alias(name);
+            }
         }
         Ok(PlannerResult::Original(call))
     }
@@ -47,15 +77,16 @@ impl ExprPlanner for Planner {
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         // The right side is checked first, because the left side of a long sum is a deep tree.
         let is_text = |it: &Expr| it.get_type(schema).is_ok_and(|it| it.is_string());
-        Ok(
-            match call.op == BinaryOperator::Plus && is_text(&call.right) && is_text(&call.left) {
-                true => PlannerResult::Planned(binary_expr(
-                    call.left,
-                    Operator::StringConcat,
-                    call.right,
-                )),
-                false => PlannerResult::Original(call),
-            },
-        )
+        let is_null = |it: &Expr| it.as_literal().is_some_and(|it| it.data_type().is_null());
+        let joins_text = || match is_text(&call.right) {
+            true => is_null(&call.left) || is_text(&call.left),
+            false => is_null(&call.right) && is_text(&call.left),
+        };
+        Ok(match call.op == BinaryOperator::Plus && joins_text() {
+            true => {
+                PlannerResult::Planned(binary_expr(call.left, Operator::StringConcat, call.right))
+            }
+            false => PlannerResult::Original(call),
+        })
     }
 }

@@ -72,6 +72,24 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// The strings of the arguments from `first` on, in which an array stands for its elements.
+    pub(super) fn texts(&self, first: usize) -> Vec<Option<&'a str>> {
+        let mut texts = Vec::new();
+        for argument in first..self.arguments.len() {
+            let Some(lists) = self.arguments[argument].as_list_opt::<i32>() else {
+                texts.push(self.text(argument).ok());
+                continue;
+            };
+            if let Ok((_, index)) = self.cell(argument) {
+                let elements = lists.values().as_string::<i32>();
+                let offsets = lists.value_offsets();
+                let positions = offsets[index] as usize..offsets[index + 1] as usize;
+                texts.extend(positions.map(|it| elements.is_valid(it).then(|| elements.value(it))));
+            }
+        }
+        texts
+    }
+
     pub(super) fn bytes(&self, argument: usize) -> Value<&'a [u8]> {
         let (array, index) = self.cell(argument)?;
         Ok(array.as_binary::<i32>().value(index))

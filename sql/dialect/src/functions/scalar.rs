@@ -23,7 +23,7 @@ use super::row::{NoValue, Row, Value};
 use crate::types::SqlType;
 
 /// The most bytes that one call returns for a batch. Arrow's offsets overflow at 2 GiB.
-const MAX_BATCH_BYTES: usize = 256 << 20;
+pub(super) const MAX_BATCH_BYTES: usize = 256 << 20;
 
 type Entries = Vec<(String, String)>;
 
@@ -34,6 +34,8 @@ pub(super) struct Function {
     parameters: &'static [Parameter],
     optional: usize,
     repeats_last: bool,
+    /// The function that a call stands for if an argument is `BYTES`.
+    for_bytes: Option<&'static Function>,
     body: Body,
 }
 
@@ -51,6 +53,7 @@ pub(super) enum Body {
     Bytes(fn(&Row) -> Value<Vec<u8>>),
     BigInts(fn(&Row) -> Value<Vec<i64>>),
     Texts(fn(&Row) -> Value<Vec<String>>),
+    ByteLists(fn(&Row) -> Value<Vec<Vec<u8>>>),
     TextMap(fn(&Row) -> Value<Entries>),
     /// Computes the result's type, and the result from arrays of the same length.
     Batch(
@@ -73,6 +76,7 @@ impl Function {
             parameters,
             optional: 0,
             repeats_last: false,
+            for_bytes: None,
             body,
         }
     }
@@ -85,6 +89,11 @@ impl Function {
 
     pub(super) const fn repeating(mut self) -> Self {
         self.repeats_last = true;
+        self
+    }
+
+    pub(super) const fn for_bytes(mut self, overload: &'static Function) -> Self {
+        self.for_bytes = Some(overload);
         self
     }
 
@@ -110,6 +119,12 @@ impl Function {
         arguments: Vec<Expr>,
         types: &[DataType],
     ) -> Result<Result<Expr, Vec<Expr>>> {
+        if let Some(overload) = self.for_bytes
+            && types.iter().any(DataType::is_binary)
+        {
+            overload.coerce(types)?;
+            return Ok(Ok(overload.udf().call(arguments)));
+        }
         let coerced = self.coerce(types)?;
         for (parameter, argument) in self.parameters.iter().zip(&arguments) {
             if let (Parameter::Syntax(validate), Expr::Literal(value, _)) = (parameter, argument)
@@ -172,6 +187,7 @@ impl Function {
             Body::Bytes(_) => SqlType::Bytes,
             Body::BigInts(_) => SqlType::Array(Box::new(SqlType::BigInt)),
             Body::Texts(_) => SqlType::Array(text()),
+            Body::ByteLists(_) => SqlType::Array(Box::new(SqlType::Bytes)),
             Body::TextMap(_) => SqlType::Map(text(), text()),
             Body::Batch(return_type, _) => return return_type(types),
             Body::Rewrite(_) => return internal_err!("{} was not rewritten", self.name),
@@ -189,7 +205,7 @@ struct Udf {
 
 impl PartialEq for Udf {
     fn eq(&self, other: &Udf) -> bool {
-        self.function.name == other.function.name
+        std::ptr::eq(self.function, other.function)
     }
 }
 
@@ -286,6 +302,12 @@ impl Batch<'_> {
             }
             Body::Texts(body) => {
                 let mut out = ListBuilder::new(StringBuilder::new());
+                let append = |it: Option<Vec<_>>| out.append_option(it.map(present));
+                self.each(&body, |it| it.iter().map(|it| it.len() + 4).sum(), append)?;
+                Arc::new(out.finish())
+            }
+            Body::ByteLists(body) => {
+                let mut out = ListBuilder::new(BinaryBuilder::new());
                 let append = |it: Option<Vec<_>>| out.append_option(it.map(present));
                 self.each(&body, |it| it.iter().map(|it| it.len() + 4).sum(), append)?;
                 Arc::new(out.finish())

@@ -8,7 +8,8 @@ use datafusion::logical_expr::{Expr, cast};
 use indexmap::IndexMap;
 use regex::Regex;
 
-use super::parameter::Parameter::{self, Any, Integer, Syntax, Text};
+use super::bytes;
+use super::parameter::Parameter::{self, Any, Integer, Syntax, Text, Texts};
 use super::row::{Compiled, NoValue, Row, Value, check_length, compiled, or_null};
 use super::scalar::{Body, Function};
 
@@ -23,16 +24,17 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("lcase", &[Text], Body::Rewrite(|it, _| string::lower().call(it))),
     Function::new("len", &[Any], Body::Rewrite(len)),
     Function::new("chr", &[Any], Body::Rewrite(chr)),
-    Function::new("substring", &[Text, Integer, Integer], Body::Text(substring)).optional(1),
+    Function::new("substring", &[Text, Integer, Integer], Body::Text(substring)).optional(1).for_bytes(&bytes::SUBSTRING),
+    Function::new("trim", &[Text, Text], Body::Text(trim)).optional(1),
     Function::new("initcap", &[Text], Body::Text(initcap)),
     Function::new("instr", &[Text, Text, Integer, Integer], Body::Int(instr)).optional(2),
-    Function::new("lpad", &[Text, Integer, Text], Body::Text(|row| pad(row, true))).optional(1),
-    Function::new("rpad", &[Text, Integer, Text], Body::Text(|row| pad(row, false))).optional(1),
+    Function::new("lpad", &[Text, Integer, Text], Body::Text(|row| pad(row, true))).optional(1).for_bytes(&bytes::LPAD),
+    Function::new("rpad", &[Text, Integer, Text], Body::Text(|row| pad(row, false))).optional(1).for_bytes(&bytes::RPAD),
     Function::new("repeat", &[Text, Integer], Body::Text(repeat)),
     Function::new("replace", &[Text, Text, Text], Body::Text(replace)),
-    Function::new("elt", &[Integer, Text], Body::Text(elt)).repeating(),
-    Function::new("field", &[Text, Text], Body::Int(field)).repeating(),
-    Function::new("split", &[Text, Text], Body::Texts(split)),
+    Function::new("elt", &[Integer, Texts], Body::Text(elt)).repeating(),
+    Function::new("field", &[Text, Texts], Body::Int(field)).repeating(),
+    Function::new("split", &[Text, Text], Body::Texts(split)).for_bytes(&bytes::SPLIT),
     Function::new("split_to_map", &[Text, Text, Text], Body::TextMap(split_to_map)),
     Function::new("mask", &[Text; 5], Body::Text(|row| mask(row, 1, |_| true))).optional(4),
     Function::new("mask_left", PARTIAL_MASK, Body::Text(|row| mask_part(row, true, true))).optional(4),
@@ -95,6 +97,18 @@ fn prefix(text: &str, characters: usize) -> &str {
     text.char_indices()
         .nth(characters)
         .map_or(text, |it| &text[..it.0])
+}
+
+/// By default, it removes spaces and control characters, as Java's `String.trim` does.
+fn trim(row: &Row) -> Value<String> {
+    let text = row.text(0)?;
+    if !row.has(1) {
+        return Ok(text.trim_matches(|it| it <= ' ').to_owned());
+    }
+    let removed = row.text(1)?;
+    Ok(text
+        .trim_matches(|it: char| removed.contains(it))
+        .to_owned())
 }
 
 fn initcap(row: &Row) -> Value<String> {
@@ -170,16 +184,17 @@ fn replace(row: &Row) -> Value<String> {
 
 fn elt(row: &Row) -> Value<String> {
     let position = usize::try_from(row.integer(0)?).ok();
-    let position = or_null(position.filter(|it| *it > 0 && row.has(*it)))?;
-    Ok(row.text(position)?.to_owned())
+    let index = or_null(position.and_then(|it| it.checked_sub(1)))?;
+    let found = row.texts(1).get(index).copied().flatten();
+    Ok(or_null(found)?.to_owned())
 }
 
 fn field(row: &Row) -> Value<i32> {
     let Ok(wanted) = row.text(0) else {
         return Ok(0);
     };
-    let found = (1..row.arguments.len()).find(|it| row.text(*it).is_ok_and(|it| it == wanted));
-    Ok(found.unwrap_or(0) as i32)
+    let found = row.texts(1).iter().position(|it| *it == Some(wanted));
+    Ok(found.map_or(0, |it| it as i32 + 1))
 }
 
 fn characters(text: &str) -> Vec<String> {

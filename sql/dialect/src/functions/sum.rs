@@ -23,18 +23,19 @@ use datafusion::logical_expr::{
 use super::collect::{Collector, list_state};
 use super::parameter::type_name;
 
+/// The planner replaces a call under the name `SUM_LIST` with a `SUM` of each array's total.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct Sum(Signature);
+pub(super) struct Sum(Signature, &'static str);
 
 impl Sum {
-    pub(super) fn new() -> Sum {
-        Sum(Signature::user_defined(Volatility::Immutable))
+    pub(super) fn new(name: &'static str) -> Sum {
+        Sum(Signature::user_defined(Volatility::Immutable), name)
     }
 }
 
 impl AggregateUDFImpl for Sum {
     fn name(&self) -> &str {
-        "sum"
+        self.1
     }
 
     fn signature(&self) -> &Signature {

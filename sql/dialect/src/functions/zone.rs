@@ -1,6 +1,8 @@
 //! Time zones, by the names that Java accepts.
 
-use chrono::{FixedOffset, LocalResult, NaiveDateTime, Offset, TimeDelta, TimeZone};
+use chrono::{
+    Datelike, FixedOffset, LocalResult, NaiveDate, NaiveDateTime, Offset, TimeDelta, TimeZone,
+};
 use chrono_tz::Tz;
 
 /// Abbreviations that the time zone database lacks.
@@ -17,6 +19,9 @@ const ABBREVIATIONS: [(&str, &str); 11] = [
     ("CEST", "+02:00"),
     ("EEST", "+03:00"),
 ];
+
+/// The last year whose changes of offset the time zone database lists.
+const LAST_YEAR: i32 = 2099;
 
 /// A region or a fixed offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +49,7 @@ impl Zone {
     /// The zone's offset at a time in UTC.
     pub(super) fn offset(self, utc: NaiveDateTime) -> FixedOffset {
         match self {
-            Zone::Region(region) => region.offset_from_utc_datetime(&utc).fix(),
+            Zone::Region(region) => region.offset_from_utc_datetime(&listed(utc)).fix(),
             Zone::Fixed(offset) => offset,
         }
     }
@@ -54,7 +59,7 @@ impl Zone {
     pub(super) fn to_utc(self, local: NaiveDateTime) -> Option<NaiveDateTime> {
         let offset = match self {
             Zone::Fixed(offset) => offset,
-            Zone::Region(region) => match region.offset_from_local_datetime(&local) {
+            Zone::Region(region) => match region.offset_from_local_datetime(&listed(local)) {
                 LocalResult::Single(it) | LocalResult::Ambiguous(it, _) => it.fix(),
                 LocalResult::None => self.offset(local.checked_sub_signed(TimeDelta::days(1))?),
             },
@@ -71,10 +76,22 @@ impl Zone {
 
     pub(super) fn abbreviation(self, utc: NaiveDateTime) -> String {
         match self {
-            Zone::Region(region) => region.offset_from_utc_datetime(&utc).to_string(),
+            Zone::Region(region) => region.offset_from_utc_datetime(&listed(utc)).to_string(),
             Zone::Fixed(offset) => offset.to_string(),
         }
     }
+}
+
+/// Moves a time after [`LAST_YEAR`] to a listed year with the same calendar, and so with the same
+/// days of daylight saving.
+fn listed(time: NaiveDateTime) -> NaiveDateTime {
+    if time.year() <= LAST_YEAR {
+        return time;
+    }
+    let calendar = |year| NaiveDate::from_yo_opt(year, 1).map(|it| (it.weekday(), it.leap_year()));
+    // Every calendar occurs within 28 years.
+    let same = (LAST_YEAR - 27..=LAST_YEAR).rfind(|it| calendar(*it) == calendar(time.year()));
+    same.and_then(|it| time.with_year(it)).unwrap_or(time)
 }
 
 /// Parses `+h`, `+hh`, `+hhmm` or `+hh:mm` at the start of `text`, and returns the remaining text.

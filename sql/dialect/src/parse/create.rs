@@ -165,6 +165,7 @@ fn persist(
             (Destination::Sink(sink), TopicProperties::default())
         }
     };
+    let sets_on_error = with.has("ON_ERROR");
     let options = with.options()?;
     let reset = with.boolean("RESET")?.unwrap_or(false);
     with.finish(head.kind.map_or("CREATE SINK", |_| "CREATE ... AS SELECT"))?;
@@ -179,6 +180,7 @@ fn persist(
         reset,
         properties,
         options,
+        sets_on_error,
         select: select::parse(parser, dialect)?,
     })))
 }
@@ -192,6 +194,7 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
     }
     let mut with = Properties::parse(parser)?;
     let id = with.text("QUERY_ID")?.map(|it| it.to_uppercase());
+    let sets_on_error = with.has("ON_ERROR");
     let options = with.options()?;
     with.finish("INSERT INTO")?;
     Ok(Statement::Persist(Box::new(Persist {
@@ -202,6 +205,7 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
         reset: false,
         properties: TopicProperties::default(),
         options,
+        sets_on_error,
         select: select::parse(parser, dialect)?,
     })))
 }

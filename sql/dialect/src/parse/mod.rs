@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan
 
 use self::expression::Ksql;
 use self::tokens::{Tokens, is_word};
-use crate::clauses::Start;
+use crate::clauses::{OnError, Start};
 use crate::error::{Error, Position, Result};
 use crate::limits::{MAX_STATEMENT_BYTES, with_deep_stack};
 use crate::name::Name;
@@ -217,12 +217,25 @@ fn explain(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<Statement> 
     }
 }
 
+fn set_on_error(parser: &mut Parser, has_value: bool) -> Result<Statement> {
+    if !has_value {
+        return Ok(Statement::SetOnError(OnError::default()));
+    }
+    parser.require_token(&Token::Eq)?;
+    let span = parser.span();
+    let value = OnError::parse(&parser.string()?).map(Statement::SetOnError);
+    value.ok_or_else(|| Error::spanning(span, format!("expected {}", OnError::NAMES)))
+}
+
 fn set(parser: &mut Parser, has_value: bool) -> Result<Statement> {
     let span = parser.span();
     let property = parser.string()?;
+    if property.eq_ignore_ascii_case("on_error") {
+        return set_on_error(parser, has_value);
+    }
     if property.trim_start_matches("ksql.streams.") != "auto.offset.reset" {
         let message = format!(
-            "the setting '{property}' is not supported; the only one is 'auto.offset.reset'"
+            "the setting '{property}' is not supported; use 'auto.offset.reset' or 'on_error'"
         );
         return Err(Error::spanning(span, message));
     }

@@ -114,15 +114,15 @@ impl Properties {
         }
     }
 
+    pub(super) fn has(&self, property: &str) -> bool {
+        self.entries
+            .iter()
+            .any(|it| it.0.text.eq_ignore_ascii_case(property))
+    }
+
     pub(super) fn options(&mut self) -> Result<QueryOptions> {
         let defaults = QueryOptions::default();
-        let on_error = self.take("ON_ERROR", "'log' or 'fail'", |it| {
-            match it.to_ascii_lowercase().as_str() {
-                "log" => Some(OnError::Log),
-                "fail" => Some(OnError::Fail),
-                _ => None,
-            }
-        })?;
+        let on_error = self.take("ON_ERROR", OnError::NAMES, OnError::parse)?;
         let timeout_rule = "'never', or a duration such as '30 SECONDS'";
         let idle_timeout_ms = self.take("IDLE_TIMEOUT", timeout_rule, |it| {
             if it.eq_ignore_ascii_case("never") {

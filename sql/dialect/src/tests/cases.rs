@@ -50,6 +50,11 @@ fn expressions_have_the_types_and_values_of_ksqldb() {
 }
 
 #[test]
+fn functions_have_the_results_of_ksqldb() {
+    check("functions.sql");
+}
+
+#[test]
 fn ad_hoc_queries_resolve_names_in_any_case() {
     check("ad_hoc.sql");
 }
@@ -79,6 +84,7 @@ fn mutated_statements_do_not_panic() {
     let rounds = std::env::var("MUTATIONS").map_or(1_500, |it| it.parse().unwrap());
     let script = [
         "expressions.sql",
+        "functions.sql",
         "ad_hoc.sql",
         "continuous.sql",
         "statements.sql",

@@ -11,7 +11,8 @@ use crate::codec::{Decoder, Encoder, conform};
 use crate::error::Result;
 
 /// The functions that can retract any value. DataFusion's others retract only the oldest one.
-const RETRACTING: [&str; 9] = [
+const RETRACTING: [&str; 10] = [
+    "attr",
     "collect_list",
     "histogram",
     "corr",

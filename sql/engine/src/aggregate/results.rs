@@ -90,7 +90,9 @@ impl Results {
             let values: Vec<_> = emissions.iter().map(value).collect();
             rows.columns
                 .extend(groups.functions.evaluate(&values, &mut failures)?);
-            failures.iter().for_each(|it| rows.exclude(it.0));
+            if !self.select.values.keeps_failed_rows() {
+                failures.iter().for_each(|it| rows.exclude(it.0));
+            }
             if let Some(having) = &self.having {
                 having.apply(&mut rows, &mut failures)?;
             }

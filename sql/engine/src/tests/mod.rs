@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod encoding;
+mod expressions;
 mod joins;
 mod merging;
 mod recovery;

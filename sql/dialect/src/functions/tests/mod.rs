@@ -1,6 +1,7 @@
 //! Runs the functions in DataFusion's own syntax. The expected values follow ksqlDB's manual.
 
 mod aggregates;
+mod failures;
 mod scalars;
 mod times;
 

@@ -45,7 +45,7 @@ fn numbers_round_ties_upward() {
         range(1, 5) !! Invalid function
         round(geo_distance(51.5, -0.13, 48.86, 2.35)), round(geo_distance(0, 0, 0, 1, 'miles')) => 343|69
         geo_distance(91, 0, 0, 0) !! not within
-        CAST('TRUE' AS BOOLEAN), CAST('yes' AS BOOLEAN), CAST('maybe' AS BOOLEAN) => true|false|false";
+        CAST('TRUE' AS BOOLEAN), CAST('yes' AS BOOLEAN), CAST('maybe' AS BOOLEAN) => true|true|false";
     check(cases, "");
 }
 
