@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::{OnError, StreamingPlan};
 
-/// The last part of the layout of a state whose nested keys are canonical.
-const CANONICAL: &str = ";canonical";
+/// The start of the layout of a state whose nested keys are canonical.
+const CANONICAL: &str = "canonical;";
 
 #[derive(Default)]
 pub(crate) struct Evaluation {
@@ -46,18 +46,18 @@ impl Evaluation {
         !self.has_verbatim_keys.load(Relaxed)
     }
 
-    /// The end of the layout, once all expressions are compiled.
-    pub(crate) fn layout_suffix(&self) -> &'static str {
+    /// Completes the layout, once all expressions are compiled.
+    pub(crate) fn mark_layout(&self, layout: String) -> String {
         match self.has_nested_keys.load(Relaxed) {
-            true => CANONICAL,
-            false => "",
+            true => format!("{CANONICAL}{layout}"),
+            false => layout,
         }
     }
 
-    /// Continues with the stored layout, if it differs from the query's only in the form of keys.
+    /// Continues with verbatim keys, if the stored layout has them.
     pub(crate) fn adopt_layout(&self, layout: &mut String, stored: &[u8]) {
-        if layout.strip_suffix(CANONICAL).map(str::as_bytes) == Some(stored) {
-            layout.truncate(stored.len());
+        if layout.starts_with(CANONICAL) && !stored.starts_with(CANONICAL.as_bytes()) {
+            layout.replace_range(..CANONICAL.len(), "");
             self.has_verbatim_keys.store(true, Relaxed);
         }
     }

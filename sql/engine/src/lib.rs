@@ -9,6 +9,7 @@ mod dataflow;
 mod error;
 mod evaluation;
 mod expressions;
+mod fingerprint;
 mod input;
 mod join;
 mod merge;
@@ -25,6 +26,7 @@ mod upserts;
 
 pub use dataflow::Dataflow;
 pub use error::{Error, Result};
+pub use fingerprint::Fingerprint;
 pub use input::{Input, PartitionId, Source};
 pub use options::{Limits, Options};
 pub use output::{BadRow, Cause, Checkpoint, Output, Position, StateEntry, Status};

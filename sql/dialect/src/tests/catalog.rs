@@ -154,9 +154,20 @@ fn records_of_version_1_stay_readable() {
 }
 
 #[test]
+fn query_that_keeps_failed_rows_needs_a_reader_of_version_2() {
+    let service = super::cases::shop();
+    for (on_error, start) in [("log", r#"{"version":1,"#), ("null", r#"{"version":2,"#)] {
+        let sql = format!("CREATE STREAM o WITH (ON_ERROR='{on_error}') AS SELECT * FROM payments");
+        let change = service.change(&sql).unwrap().unwrap();
+        assert!(change.encode().starts_with(start.as_bytes()), "{on_error}");
+        assert_eq!(Change::decode(&change.encode()), Ok(change));
+    }
+}
+
+#[test]
 fn unreadable_record_is_an_error() {
     let error = |record: &str| Change::decode(record.as_bytes()).unwrap_err().message;
-    assert!(error(r#"{"version":2,"change":{"rename":{}}}"#).ends_with("upgrade ottla-sql"));
+    assert!(error(r#"{"version":3,"change":{"rename":{}}}"#).ends_with("upgrade ottla-sql"));
     for record in ["", "{}", r#"{"version":1,"change":{"rename":{}}}"#] {
         assert!(error(record).starts_with("the record is not a catalog change"));
     }

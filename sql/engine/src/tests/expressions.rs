@@ -154,7 +154,8 @@ fn state_with_unsorted_maps_keeps_its_groups() {
     for entry in &mut run.state_topic {
         if entry.key[0] == HEADER {
             let header = entry.value.as_ref().unwrap();
-            entry.value = Some(header.strip_suffix(b";canonical").unwrap().to_vec().into());
+            let layout = header[9..].strip_prefix(b"canonical;").unwrap();
+            entry.value = Some([&header[..9], layout].concat().into());
         } else {
             let renamed = entry
                 .key

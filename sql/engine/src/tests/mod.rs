@@ -6,5 +6,6 @@ mod expressions;
 mod joins;
 mod merging;
 mod recovery;
+mod replacing;
 mod run;
 mod stateless;
