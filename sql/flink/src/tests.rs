@@ -77,6 +77,43 @@ fn errors_name_what_has_no_equivalent() {
             "SELECT EXPLODE(a), EXPLODE(b) FROM s EMIT CHANGES",
             "several arrays",
         ),
+        ("SELECT t FROM s EMIT CHANGES", "the column T"),
+        ("SELECT n FROM p EMIT CHANGES", "PROTOBUF"),
+        ("SELECT n FROM w EMIT CHANGES", "windowed keys"),
+        (
+            "SELECT COUNT(*) FROM s WINDOW SESSION (1 HOUR) GROUP BY k EMIT CHANGES",
+            "use EMIT FINAL",
+        ),
+        (
+            "SELECT COUNT(*) FROM s WINDOW HOPPING (SIZE 5 HOURS, ADVANCE BY 2 HOURS) GROUP BY k EMIT FINAL",
+            "not a multiple",
+        ),
+        (
+            &format!(
+                "SELECT COUNT(*) {join} WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY s.k EMIT FINAL"
+            ),
+            "a window after a join",
+        ),
+        (
+            &format!("SELECT s.n {join} JOIN v x WITHIN 1 HOUR ON s.k = x.k EMIT CHANGES"),
+            "a join after a join",
+        ),
+        (
+            "SELECT COUNT(*) FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY EXPLODE(a) EMIT FINAL",
+            "a window over EXPLODE",
+        ),
+        ("CREATE STREAM o AS SELECT k FROM s", "no value column"),
+        (
+            "CREATE SINK lake WITH (TARGET='x') AS SELECT k FROM s",
+            "CREATE SINK",
+        ),
+    ];
+    check_rejected(&cases);
+}
+
+#[test]
+fn errors_name_the_functions_that_flink_lacks() {
+    check_rejected(&[
         (
             "SELECT TRY(1 / n) FROM s EMIT CHANGES",
             "TRY, which Flink lacks",
@@ -109,37 +146,10 @@ fn errors_name_what_has_no_equivalent() {
             "CREATE STREAM o WITH (ON_ERROR='null') AS SELECT k, n FROM s",
             "ON_ERROR='null'",
         ),
-        ("SELECT t FROM s EMIT CHANGES", "the column T"),
-        ("SELECT n FROM p EMIT CHANGES", "PROTOBUF"),
-        ("SELECT n FROM w EMIT CHANGES", "windowed keys"),
-        (
-            "SELECT COUNT(*) FROM s WINDOW SESSION (1 HOUR) GROUP BY k EMIT CHANGES",
-            "use EMIT FINAL",
-        ),
-        (
-            "SELECT COUNT(*) FROM s WINDOW HOPPING (SIZE 5 HOURS, ADVANCE BY 2 HOURS) GROUP BY k EMIT FINAL",
-            "not a multiple",
-        ),
-        (
-            &format!(
-                "SELECT COUNT(*) {join} WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY s.k EMIT FINAL"
-            ),
-            "a window after a join",
-        ),
-        (
-            &format!("SELECT s.n {join} JOIN v x WITHIN 1 HOUR ON s.k = x.k EMIT CHANGES"),
-            "a join after a join",
-        ),
-        (
-            "SELECT COUNT(*) FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY EXPLODE(a) EMIT FINAL",
-            "a window over EXPLODE",
-        ),
-        ("CREATE STREAM o AS SELECT k FROM s", "no value column"),
-        (
-            "CREATE SINK lake WITH (TARGET='x') AS SELECT k FROM s",
-            "CREATE SINK",
-        ),
-    ];
+    ]);
+}
+
+fn check_rejected(cases: &[(&str, &str)]) {
     for (query, expected) in cases {
         let message = translate(query).unwrap_err().message;
         assert!(
