@@ -154,7 +154,7 @@ impl Session {
                     let relations = sources::relations(task, &catalog, &select.sources).await?;
                     let mut plan = plan_push(&self.resources.state()?, select, &relations)?;
                     plan.options.on_error = on_error;
-                    push::run(task, &plan, start).await?;
+                    push::run(task, &catalog, &plan, start).await?;
                 } else {
                     let sources = sources::resolve_all(task, &catalog, &select.sources).await?;
                     ad_hoc::run(task, select, sources).await?;
