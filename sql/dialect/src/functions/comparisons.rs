@@ -67,6 +67,12 @@ impl FunctionRewrite for CompareValues {
         schema: &DFSchema,
         _: &ConfigOptions,
     ) -> Result<Transformed<Expr>> {
+        if let Some(outer) = outer_operand(&mut expr)
+            && outer.get_type(schema)? == DataType::Float64
+        {
+            let is_changed = set_form(outer, Form::LowNan, schema)?;
+            return Ok(Transformed::new_transformed(expr, is_changed));
+        }
         let mut is_changed = false;
         if let Some((subquery, form)) = subquery(&mut expr) {
             is_changed = set_columns(subquery, form)?;
@@ -75,6 +81,18 @@ impl FunctionRewrite for CompareValues {
             is_changed |= set_form(operand, form, schema)?;
         }
         Ok(Transformed::new_transformed(expr, is_changed))
+    }
+}
+
+/// The side of an equality that refers to an outer query. DataFusion can plan a correlated aggregate
+/// only if the other side is a bare column, which is correct: the low NaN differs from all others.
+fn outer_operand(expr: &mut Expr) -> Option<&mut Expr> {
+    match expr {
+        Expr::BinaryExpr(it) if it.op == Operator::Eq => {
+            let sides = [&mut *it.left, &mut *it.right];
+            sides.into_iter().find(|it| it.contains_outer())
+        }
+        _ => None,
     }
 }
 
