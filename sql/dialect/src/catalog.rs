@@ -129,13 +129,29 @@ impl Change {
         Ok(record.change)
     }
 
-    /// The lowest version whose readers understand the change.
     fn version(&self) -> u32 {
-        let keeps_rows = |query: &Query| query.options.on_error == OnError::Null;
-        match self {
-            Change::Create { query, .. } if query.as_deref().is_some_and(keeps_rows) => 2,
-            _ => 1,
-        }
+        let needs_2 = self.has_newer_encoding() || self.keeps_failed_rows();
+        if needs_2 { 2 } else { 1 }
+    }
+
+    fn keeps_failed_rows(&self) -> bool {
+        matches!(self, Change::Create { query: Some(it), .. } if it.options.on_error == OnError::Null)
+    }
+}
+
+impl Change {
+    fn has_newer_encoding(&self) -> bool {
+        let Change::Create {
+            definition, query, ..
+        } = self
+        else {
+            return false;
+        };
+        let used = query
+            .iter()
+            .flat_map(|it| it.sources.iter().chain([&it.output]));
+        let mut relations = used.chain(definition.iter().map(|it| &it.relation));
+        relations.any(Relation::has_newer_encoding)
     }
 }
 
