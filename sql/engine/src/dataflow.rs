@@ -1,11 +1,14 @@
 //! A compiled continuous query.
 
+mod repair;
+
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
 
+use crate::audit::Place;
 use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
@@ -42,6 +45,8 @@ pub struct Dataflow {
     evaluation: Arc<Evaluation>,
     layout: String,
     fingerprint: Fingerprint,
+    /// For each source.
+    key_places: Vec<Option<Place>>,
     /// The rows that `LIMIT` still allows.
     remaining: Option<u64>,
     step_rows: usize,
@@ -63,6 +68,7 @@ impl Dataflow {
             operators,
             layout,
             fingerprint,
+            key_places,
         } = compile(state, plan, &options.limits)?;
         Ok(Dataflow {
             merge: Merge::new(sources, rules, &plan.options),
@@ -72,6 +78,7 @@ impl Dataflow {
             evaluation: Evaluation::of(state),
             layout,
             fingerprint,
+            key_places,
             remaining: plan.limit,
             step_rows: 64,
             is_started: false,

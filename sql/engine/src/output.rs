@@ -69,6 +69,8 @@ pub enum Cause {
     Late,
     /// An expression or an aggregate failed on the row.
     Failed,
+    /// The input was deleted before the query could read it.
+    Gap,
 }
 
 impl Cause {
@@ -78,6 +80,7 @@ impl Cause {
             Cause::Undecodable => "undecodable",
             Cause::Late => "late",
             Cause::Failed => "failed",
+            Cause::Gap => "gap",
         }
     }
 }

@@ -7,10 +7,10 @@ use ottla_sql_dialect::{
     Format, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_stored,
 };
 use ottla_sql_engine::{
-    BadRow, Dataflow, Disorder, Input, Options, Output, OutputTime, PartitionId, Promise,
+    BadRow, Dataflow, Disorder, Input, Limits, Options, Output, OutputTime, PartitionId, Promise,
 };
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
-use ottla_sql_query::{Writers, writes_row_time};
+use ottla_sql_query::{Replacer, Writers, writes_row_time};
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -25,6 +25,16 @@ pub(super) struct Environment {
     pub(super) errors: Vec<String>,
     /// The wall clock. It stands still, so no partition ever becomes idle.
     pub(super) now_ms: i64,
+}
+
+impl Environment {
+    pub(super) fn replacer(&self) -> Replacer {
+        Replacer {
+            state: self.state.clone(),
+            limits: Limits::default(),
+            schemas: self.schemas.clone(),
+        }
+    }
 }
 
 pub(super) struct RunningQuery {
@@ -75,15 +85,19 @@ impl RunningQuery {
     ) -> Outcome<RunningQuery> {
         let plan = plan_stored(&env.state, query)?;
         let dataflow = compile(&env.state, &plan)?;
-        if let Some(previous) = &previous {
-            let previous = previous.dataflow.fingerprint();
-            previous.check_replacement(dataflow.fingerprint(), &query.name)?;
-        }
         let disorder = previous.as_ref().map_or(Disorder::NEW, |it| it.disorder);
         let output_time = previous.as_ref().and_then(|it| it.output_time);
-        let (state, mut offsets) = previous
+        let generation = previous.as_ref().map(|it| it.query.narrower.len());
+        let (mut state, mut offsets) = previous
             .map(|it| (it.state, it.offsets))
             .unwrap_or_default();
+        let conversions = env.replacer().conversions(query, &dataflow);
+        let conversions = conversions.map_err(Failure::error)?;
+        if let Some(conversion) = generation.and_then(|it| conversions.get(it)) {
+            for (key, value) in &mut state {
+                *value = conversion.convert(key, value)?;
+            }
+        }
         let mut decoders = Vec::new();
         for (index, source) in dataflow.sources().iter().enumerate() {
             decoders.push(Decoder::new(

@@ -7,6 +7,7 @@ mod expressions;
 mod joins;
 mod merging;
 mod recovery;
+mod repairs;
 mod replacing;
 mod run;
 mod stateless;

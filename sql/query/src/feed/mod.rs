@@ -116,6 +116,11 @@ impl Feed {
         self.topics.iter().map(TopicFeed::lag).sum()
     }
 
+    /// The last known high watermark of each partition of a source, and their age.
+    pub fn ends(&self, source: usize) -> Option<(Vec<i64>, Duration)> {
+        self.topics[source].ends()
+    }
+
     /// Each topic with the result of `Decoder::unknown_fields`.
     pub(crate) fn unknown_fields(&self) -> impl Iterator<Item = (&str, Vec<String>)> {
         self.topics.iter().map(TopicFeed::unknown_fields)

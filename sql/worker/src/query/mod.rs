@@ -13,6 +13,8 @@
 mod bad_records;
 mod committer;
 mod destination;
+mod generations;
+mod inputs;
 mod offsets;
 mod output_topic;
 mod processor;
@@ -20,6 +22,7 @@ mod progress;
 mod records;
 mod restore;
 mod run;
+mod tables;
 mod task;
 mod thread;
 
