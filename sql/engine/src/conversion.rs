@@ -8,6 +8,7 @@ use datafusion::arrow::datatypes::{DataType, Fields};
 
 use crate::codec::{SET_BYTES, SET_MARKER, plain, read_length, write_length};
 use crate::error::{Error, Result};
+use crate::evaluation::split_layout;
 use crate::store::HEADER;
 
 /// The bytes of a header before its layout: the version and the watermark.
@@ -88,6 +89,7 @@ impl Conversion {
                 values.push((old.prefix, actions));
             }
         }
+        let layouts = layouts.map(|it| split_layout(it).1);
         let layout = layouts[0].split(';').zip(layouts[1].split(';'));
         let layout = layout.map(|(old, new)| (old.to_owned(), new.to_owned()));
         Some(Conversion {
@@ -131,13 +133,14 @@ impl Conversion {
     /// A part that is not the old query's stays, so that the restoration still rejects it.
     fn convert_header(&self, value: &[u8]) -> Option<Vec<u8>> {
         let (start, layout) = value.split_at_checked(LAYOUT_START)?;
-        let mut parts: Vec<&str> = str::from_utf8(layout).ok()?.split(';').collect();
+        let (mark, layout) = split_layout(str::from_utf8(layout).ok()?);
+        let mut parts: Vec<&str> = layout.split(';').collect();
         for (part, (old, new)) in parts.iter_mut().zip(&self.layout) {
             if part == old {
                 *part = new;
             }
         }
-        Some([start, parts.join(";").as_bytes()].concat())
+        Some([start, mark.as_bytes(), parts.join(";").as_bytes()].concat())
     }
 }
 

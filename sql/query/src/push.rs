@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use ottla_operations::units::now_ms;
-use ottla_sql_dialect::{Catalog, Kind, Start, StreamingPlan};
+use ottla_sql_dialect::{Catalog, Kind, OnError, Start, StreamingPlan};
 use ottla_sql_engine::{BadRow, Dataflow, Output};
 use tokio::sync::watch;
 
@@ -57,9 +57,11 @@ pub(crate) async fn run(
         feed,
         skipped: Skipped::default(),
         is_waiting: false,
+        on_error: plan.options.on_error,
         writers,
         stopped_writer: None,
     };
+    push.skipped.keeps_rows = push.on_error == OnError::Null;
     let result = tokio::select! {
         result = push.run() => result,
         Err(error) = watch_writers(task, plan, &sender), if needs_watermark => Err(error),
@@ -116,6 +118,7 @@ struct Push<'a> {
     skipped: Skipped,
     /// Whether the caller has been warned of an outage that continues.
     is_waiting: bool,
+    on_error: OnError,
     writers: watch::Receiver<Writers>,
     /// The writer of which the caller has been warned, as long as it holds the watermark back.
     stopped_writer: Option<String>,
@@ -193,6 +196,12 @@ impl Push<'_> {
 
     async fn forward(&mut self, output: Output) -> Result {
         for row in &output.bad_rows {
+            if self.on_error == OnError::Fail {
+                let row = describe(&self.dataflow, row);
+                return Err(Error::failed(format!(
+                    "'on_error' = 'fail' stopped the query at {row}"
+                )));
+            }
             self.skipped.add(|| describe(&self.dataflow, row));
         }
         self.task.warn(self.skipped.take_first()).await?;

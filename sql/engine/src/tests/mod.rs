@@ -3,6 +3,7 @@
 mod aggregates;
 mod clocks;
 mod encoding;
+mod expressions;
 mod joins;
 mod merging;
 mod recovery;
