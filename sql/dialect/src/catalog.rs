@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use crate::clauses::QueryOptions;
+use crate::clauses::{OnError, QueryOptions};
 use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::relation::Relation;
@@ -200,6 +200,7 @@ impl Query {
         let mut relations = self.sources.iter().chain([&self.output]);
         !self.start_offsets.is_empty()
             || !self.narrower.is_empty()
+            || self.options.on_error == OnError::Null
             || relations.any(Relation::has_newer_encoding)
     }
 

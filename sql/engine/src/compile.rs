@@ -11,6 +11,7 @@ use crate::aggregate::Aggregate;
 use crate::audit::{Place, places};
 use crate::codec::signatures;
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::expressions::Expressions;
 use crate::fingerprint::Fingerprint;
 use crate::input::Source;
@@ -81,7 +82,7 @@ pub(crate) fn compile(
         sources,
         rules,
         operators,
-        layout: compiler.layout.join(";"),
+        layout: Evaluation::of(state).mark_layout(compiler.layout.join(";")),
         fingerprint: compiler.fingerprint,
     })
 }

@@ -13,6 +13,7 @@ use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::fingerprint::Fingerprint;
 use crate::input::{Input, PartitionId, Source};
 use crate::merge::{Merge, Merged};
@@ -44,6 +45,7 @@ pub struct Dataflow {
     operators: Operators,
     delay: Delay,
     options: Options,
+    evaluation: Arc<Evaluation>,
     layout: String,
     fingerprint: Fingerprint,
     /// For each source.
@@ -80,6 +82,7 @@ impl Dataflow {
         plan: &StreamingPlan,
         options: &Options,
     ) -> Result<Dataflow> {
+        let state = &Evaluation::extend(state, plan);
         let Compiled {
             sources,
             rules,
@@ -93,6 +96,7 @@ impl Dataflow {
             delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
             operators,
             options: options.clone(),
+            evaluation: Evaluation::of(state),
             layout,
             fingerprint,
             key_places,
@@ -237,6 +241,7 @@ impl Dataflow {
             )));
         }
         let layout = value.get(9..).ok_or_else(Error::corrupt)?;
+        self.evaluation.adopt_layout(&mut self.layout, layout);
         self.operators.adopt_layout(&mut self.layout, layout);
         if layout != self.layout.as_bytes() {
             let stored = String::from_utf8_lossy(layout);

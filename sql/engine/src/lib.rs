@@ -9,6 +9,7 @@ mod compile;
 mod conversion;
 mod dataflow;
 mod error;
+mod evaluation;
 mod expressions;
 mod fingerprint;
 mod headers;

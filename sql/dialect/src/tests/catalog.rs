@@ -154,6 +154,17 @@ fn records_of_version_1_stay_readable() {
 }
 
 #[test]
+fn query_that_keeps_failed_rows_needs_a_reader_of_version_2() {
+    let service = super::cases::shop();
+    for (on_error, start) in [("log", r#"{"version":1,"#), ("null", r#"{"version":2,"#)] {
+        let sql = format!("CREATE STREAM o WITH (ON_ERROR='{on_error}') AS SELECT * FROM payments");
+        let change = service.change(&sql).unwrap().unwrap();
+        assert!(change.encode().starts_with(start.as_bytes()), "{on_error}");
+        assert_eq!(Change::decode(&change.encode()), Ok(change));
+    }
+}
+
+#[test]
 fn schema_properties_stop_a_reader_of_version_1() {
     for (properties, version) in [
         ("VALUE_FORMAT='AVRO'", 1),
