@@ -22,6 +22,8 @@ impl Declare {
             columns: [keys, self.columns.clone(), values].concat(),
             key_format: self.properties.key_format.unwrap_or(Format::Kafka),
             value_format: self.properties.value_format.unwrap_or(Format::Json),
+            key_schema: Default::default(),
+            value_schema: Default::default(),
             wraps_single_value: true,
             window: self.properties.window,
             event_time: None,
@@ -33,6 +35,7 @@ impl Declare {
 /// Applies the properties that depend on the columns, and validates the result.
 pub(crate) fn complete(mut relation: Relation, properties: &TopicProperties) -> Result<Relation> {
     check_columns(&relation)?;
+    crate::encoding::apply(&mut relation, properties)?;
     if let Some(wraps) = properties.wraps_single_value {
         let values = relation.columns.iter().filter(|it| it.role == Role::Value);
         if values.count() != 1 {
@@ -72,7 +75,7 @@ pub(crate) fn complete(mut relation: Relation, properties: &TopicProperties) -> 
 fn check_columns(relation: &Relation) -> Result<()> {
     let mut names = HashSet::new();
     for Column { name, .. } in &relation.columns {
-        if RESERVED.contains(&name.as_str()) {
+        if RESERVED.contains(&name.as_str()) && !relation.hides(name) {
             return Err(Error::new(format!(
                 "the name {name} is reserved; rename the column"
             )));
@@ -81,7 +84,6 @@ fn check_columns(relation: &Relation) -> Result<()> {
         }
     }
     let (name, keys) = (&relation.name, relation.keys().count());
-    let has_values = relation.columns.iter().any(|it| it.role == Role::Value);
     let problem = match (relation.key_format, keys) {
         (_, 0) if relation.kind == Kind::Table => "needs a column with PRIMARY KEY",
         (_, 0) if relation.window.is_some() => "has a window, so it needs a key column",
@@ -89,9 +91,7 @@ fn check_columns(relation: &Relation) -> Result<()> {
         (Format::Kafka, 2..) => {
             "has several key columns, but the format KAFKA holds only one; set KEY_FORMAT='JSON'"
         }
-        _ if !has_values => {
-            "needs a value column; declare one, or copy a key into the value with AS_VALUE"
-        }
+        _ if relation.columns.is_empty() => "needs a column",
         _ => return Ok(()),
     };
     Err(Error::new(format!(

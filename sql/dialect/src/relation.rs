@@ -7,6 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::PartSchema;
 use crate::error::Result;
 use crate::name::Name;
 use crate::types::SqlType;
@@ -37,6 +38,10 @@ pub(crate) const RESERVED: [&str; 6] = [
     TOMBSTONE,
 ];
 
+/// The reserved names that a key column can have, as after `PARTITION BY ROWOFFSET`. The column
+/// then hides the pseudo-column.
+pub(crate) const POSITIONS: [&str; 2] = [ROW_PARTITION, ROW_OFFSET];
+
 /// A stream or a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relation {
@@ -52,6 +57,12 @@ pub struct Relation {
     pub key_format: Format,
     /// The encoding of the value columns.
     pub value_format: Format,
+    /// The schema of the keys, if their format has one.
+    #[serde(default, skip_serializing_if = "PartSchema::is_default")]
+    pub key_schema: PartSchema,
+    /// The schema of the values, if their format has one.
+    #[serde(default, skip_serializing_if = "PartSchema::is_default")]
+    pub value_schema: PartSchema,
     /// False if the value is its only column, without an enclosing object.
     pub wraps_single_value: bool,
     /// The suffix of the keys, if they have a window.
@@ -114,6 +125,20 @@ pub enum Format {
     Avro,
     /// `PROTOBUF`, with a schema in the registry.
     Protobuf,
+    /// `PROTOBUF_NOSR`: a message without a schema id, whose fields are the columns in their order.
+    BareProtobuf,
+}
+
+impl Format {
+    /// Whether the format keeps its schemas in the registry.
+    pub fn has_schema(self) -> bool {
+        matches!(self, Format::Avro | Format::Protobuf | Format::JsonSchema)
+    }
+
+    /// Whether it is `PROTOBUF` or `PROTOBUF_NOSR`.
+    pub fn is_protobuf(self) -> bool {
+        matches!(self, Format::Protobuf | Format::BareProtobuf)
+    }
 }
 
 /// The suffix that Kafka Streams appends to the key of a window.
@@ -158,6 +183,7 @@ impl fmt::Display for Format {
             Format::JsonSchema => "JSON_SR",
             Format::Avro => "AVRO",
             Format::Protobuf => "PROTOBUF",
+            Format::BareProtobuf => "PROTOBUF_NOSR",
         })
     }
 }
@@ -179,6 +205,11 @@ impl Relation {
         self.columns.iter().filter(|it| it.role == Role::Key)
     }
 
+    /// Whether a key column has the name of `ROWPARTITION` or `ROWOFFSET`, and so hides it.
+    pub fn hides(&self, pseudo_column: &str) -> bool {
+        POSITIONS.contains(&pseudo_column) && self.keys().any(|it| it.name == pseudo_column)
+    }
+
     /// The schema of the rows that records decode to, and that encode to records: the columns, the
     /// bounds of the window if there is one, and the four pseudo-columns. Encoding ignores the
     /// partition and the offset, which may be null.
@@ -187,10 +218,14 @@ impl Relation {
         let columns = columns.map(|it| Field::new(&it.name, it.sql_type.to_arrow(), true));
         let bounds = self.window.iter().flat_map(|_| [WINDOW_START, WINDOW_END]);
         let bounds = bounds.map(|name| Field::new(name, DataType::Int64, true));
+        let position = |name: &str, data_type| match self.hides(name) {
+            true => Field::new(format!("${name}"), data_type, true),
+            false => Field::new(name, data_type, true),
+        };
         let pseudo = [
             Field::new(ROW_TIME, DataType::Int64, true),
-            Field::new(ROW_PARTITION, DataType::Int32, true),
-            Field::new(ROW_OFFSET, DataType::Int64, true),
+            position(ROW_PARTITION, DataType::Int32),
+            position(ROW_OFFSET, DataType::Int64),
             Field::new(TOMBSTONE, DataType::Boolean, false),
         ];
         let fields: Vec<Field> = columns.chain(bounds).chain(pseudo).collect();

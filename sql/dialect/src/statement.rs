@@ -4,7 +4,8 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::clauses::{Emit, QueryOptions, Start, Window, Within};
+use crate::clauses::{Emit, OnError, QueryOptions, Start, Window, Within};
+use crate::encoding::SchemaProperties;
 use crate::error::Position;
 use crate::name::Name;
 use crate::relation::{Column, Format, Kind, WindowKey};
@@ -36,6 +37,8 @@ pub enum Statement {
     ExplainQuery(Name),
     /// `SET 'auto.offset.reset' = ...`, or `UNSET`, which gives the default.
     SetStart(Start),
+    /// `SET 'on_error' = ...`, or `UNSET`, which gives the default.
+    SetOnError(OnError),
 }
 
 /// A `SELECT`, with its streaming clauses.
@@ -78,10 +81,18 @@ pub struct TopicProperties {
     pub retention_ms: Option<i64>,
     /// `CLEANUP_POLICY`.
     pub cleanup_policy: Option<String>,
-    /// `KEY_FORMAT` or `FORMAT`, with `KEY_DELIMITER`.
+    /// `KEY_FORMAT` or `FORMAT`.
     pub key_format: Option<Format>,
-    /// `VALUE_FORMAT` or `FORMAT`, with `VALUE_DELIMITER`.
+    /// `VALUE_FORMAT` or `FORMAT`.
     pub value_format: Option<Format>,
+    /// `KEY_DELIMITER`.
+    pub key_delimiter: Option<char>,
+    /// `VALUE_DELIMITER`.
+    pub value_delimiter: Option<char>,
+    /// The properties of the key's schema.
+    pub key_schema: SchemaProperties,
+    /// The properties of the value's schema.
+    pub value_schema: SchemaProperties,
     /// `WRAP_SINGLE_VALUE`.
     pub wraps_single_value: Option<bool>,
     /// `WINDOW_TYPE` and `WINDOW_SIZE`.
@@ -128,8 +139,19 @@ pub struct Persist {
     pub properties: TopicProperties,
     /// The options of the query. The caller sets `start` from its session.
     pub options: QueryOptions,
+    /// Whether it has the property `ON_ERROR`.
+    pub(crate) sets_on_error: bool,
     /// The query.
     pub select: Select,
+}
+
+impl Persist {
+    /// Applies the session's `on_error`, unless the statement has its own.
+    pub fn inherit(&mut self, on_error: OnError) {
+        if !self.sets_on_error {
+            self.options.on_error = on_error;
+        }
+    }
 }
 
 /// The receiver of a persistent query's rows.
@@ -184,6 +206,8 @@ pub enum Control {
     Pause,
     /// A paused or failed query continues.
     Resume,
+    /// `RESUME ... SKIP GAPS`: it continues with the oldest input that still exists.
+    SkipGaps,
     /// The query is removed. Its stream or table stays.
     Terminate,
 }

@@ -1,10 +1,11 @@
-//! The operators of a query, in the order in which rows pass them: the joins, `WHERE`, and the
-//! operator that produces the output.
+//! The operators of a query, in the order in which rows pass them: the joins, `WHERE`, `EXPLODE`,
+//! and the operator that produces the output.
 
 use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::aggregate::Aggregate;
 use crate::budget::Budget;
+use crate::conversion::Form;
 use crate::error::{Error, Result};
 use crate::join::Join;
 use crate::merge::Merged;
@@ -17,17 +18,18 @@ use crate::upserts::Upserts;
 pub(crate) struct Operators {
     pub(crate) joins: Vec<Join>,
     pub(crate) filter: Option<Filter>,
+    pub(crate) explodes: Vec<Explode>,
     pub(crate) last: Last,
     pub(crate) schema: SchemaRef,
-    /// Whether a stream's record with a null value gives an output record with a null value.
-    /// Otherwise it is a row whose value columns are null.
+    /// Whether a stream's record with a null value, which only a plain projection gets, gives an
+    /// output record with a null value. In a sink it is a row whose value columns are null.
     pub(crate) keeps_null_values: bool,
 }
 
 /// The operator that produces the output.
 pub(crate) enum Last {
-    Stream(Option<Explode>, Select),
-    Table(Select, Upserts),
+    Stream(Select),
+    Table(Select, Box<Upserts>),
     Aggregate(Box<Aggregate>),
 }
 
@@ -42,12 +44,20 @@ impl Operators {
         let Merged {
             rows: inputs,
             mut watermarks,
+            mut headers,
         } = merged;
         let mut rows = inputs[0].clone();
         for join in &mut self.joins {
             let right = inputs[join.source].clone();
-            rows = join.apply([rows, right], &mut watermarks, budget, &mut output.bad_rows)?;
+            rows = join.apply(
+                [rows, right],
+                &mut watermarks,
+                &mut headers,
+                budget,
+                &mut output.bad_rows,
+            )?;
         }
+        self.joins.iter_mut().for_each(|it| it.end_step(budget));
         for tag in rows
             .tags
             .iter_mut()
@@ -65,20 +75,21 @@ impl Operators {
                 rows = rows.without_skipped()?;
             }
         }
+        for explode in &self.explodes {
+            rows = explode.apply(rows, budget, &mut output.bad_rows)?;
+        }
         match &mut self.last {
-            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, output)?,
+            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, budget, output)?,
             Last::Table(select, upserts) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                upserts.push(rows, &self.schema, output)?;
+                upserts.push(rows, headers, &self.schema, output)?;
             }
-            Last::Stream(explode, select) => {
-                if let Some(explode) = explode {
-                    rows = explode.apply(rows, budget, &mut output.bad_rows)?;
-                }
+            Last::Stream(select) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
-                output.push(rows.into_batch(&self.schema)?);
+                let headers = headers.of_rows(&rows.tags);
+                output.push_with_headers(rows.into_batch(&self.schema)?, headers);
             }
         }
         Ok(())
@@ -95,20 +106,30 @@ impl Operators {
     pub(crate) fn restore(&mut self, prefix: u8, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let restored = match &mut self.last {
             Last::Aggregate(aggregate) => aggregate.restore(prefix, key, value),
-            Last::Table(
-                _,
-                Upserts {
-                    shown: Some(shown), ..
-                },
-            ) if shown.slab.prefix == prefix => {
-                shown.restore(key, value);
-                Some(Ok(()))
+            Last::Table(_, upserts) if upserts.shown.slab.prefix == prefix => {
+                Some(upserts.shown.restore(key, value))
             }
             _ => None,
         };
         let mut joins = self.joins.iter_mut();
         let restored = restored.or_else(|| joins.find_map(|it| it.restore(prefix, key, value)));
         restored.unwrap_or_else(|| Err(Error::State("an entry belongs to another query".into())))
+    }
+
+    /// The types in the entries of the joins and the aggregate.
+    pub(crate) fn forms(&self) -> Vec<Form> {
+        let mut forms: Vec<Form> = self.joins.iter().flat_map(Join::forms).collect();
+        if let Last::Aggregate(aggregate) = &self.last {
+            forms.extend(aggregate.forms());
+        }
+        forms
+    }
+
+    /// Changes the query's layout to the stored one, if the operators can use both.
+    pub(crate) fn adopt_layout(&mut self, layout: &mut String, stored: &[u8]) {
+        if let Last::Table(_, upserts) = &mut self.last {
+            upserts.adopt_layout(layout, stored);
+        }
     }
 
     /// Ends the restoration.
@@ -119,10 +140,33 @@ impl Operators {
         }
     }
 
+    /// The greatest watermark that closes no more than about a slice in any operator that must
+    /// close its entries in order with its rows.
+    pub(crate) fn max_watermark(&mut self, budget: &Budget) -> Result<i64> {
+        let mut least = match &mut self.last {
+            Last::Aggregate(aggregate) => aggregate.max_watermark(budget)?,
+            _ => i64::MAX,
+        };
+        for join in self.joins.iter_mut().rev() {
+            least = join.max_watermark(least, budget)?;
+        }
+        Ok(least)
+    }
+
+    /// Clears the indexes and timers, because all entries leave memory.
+    pub(crate) fn evict(&mut self) {
+        self.joins.iter_mut().for_each(Join::evict);
+        match &mut self.last {
+            Last::Stream(..) => {}
+            Last::Table(_, upserts) => upserts.shown.evict(),
+            Last::Aggregate(aggregate) => aggregate.evict(),
+        }
+    }
+
     pub(crate) fn slabs(&mut self) -> Vec<&mut Slab> {
         let mut slabs = match &mut self.last {
             Last::Stream(..) => Vec::new(),
-            Last::Table(_, upserts) => upserts.shown.iter_mut().map(|it| &mut it.slab).collect(),
+            Last::Table(_, upserts) => vec![&mut upserts.shown.slab],
             Last::Aggregate(aggregate) => aggregate.slabs(),
         };
         slabs.extend(self.joins.iter_mut().flat_map(Join::slabs));

@@ -15,6 +15,7 @@ const DEFINITIONS: &str = "
     CREATE STREAM s (k STRING KEY, n INT, a ARRAY<INT>, b ARRAY<INT>, t TIME) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
     CREATE STREAM v (k STRING KEY, n INT) WITH (KAFKA_TOPIC='v', VALUE_FORMAT='AVRO');
     CREATE STREAM p (n INT) WITH (KAFKA_TOPIC='p', VALUE_FORMAT='PROTOBUF');
+    CREATE TABLE e (k STRING PRIMARY KEY, boss STRING) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');
     CREATE TABLE w (k STRING PRIMARY KEY, n INT)
         WITH (KAFKA_TOPIC='w', VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 HOUR');";
 
@@ -98,10 +99,57 @@ fn errors_name_what_has_no_equivalent() {
             "a join after a join",
         ),
         (
+            "SELECT COUNT(*) FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY EXPLODE(a) EMIT FINAL",
+            "a window over EXPLODE",
+        ),
+        ("CREATE STREAM o AS SELECT k FROM s", "no value column"),
+        (
             "CREATE SINK lake WITH (TARGET='x') AS SELECT k FROM s",
             "CREATE SINK",
         ),
     ];
+    check_rejected(&cases);
+}
+
+#[test]
+fn errors_name_the_functions_that_flink_lacks() {
+    check_rejected(&[
+        (
+            "SELECT TRY(1 / n) FROM s EMIT CHANGES",
+            "TRY, which Flink lacks",
+        ),
+        (
+            "SELECT REDUCE(a, 0, (s, x) => s + x) FROM s EMIT CHANGES",
+            "a lambda",
+        ),
+        (
+            "SELECT SUBSTRING(X'01', 1) FROM s EMIT CHANGES",
+            "function SUBSTRING",
+        ),
+        (
+            "SELECT CAST(a AS STRING) FROM s EMIT CHANGES",
+            "CAST from ARRAY<INT>",
+        ),
+        (
+            "SELECT CUBE_EXPLODE(a) FROM s EMIT CHANGES",
+            "function CUBE_EXPLODE",
+        ),
+        (
+            "SELECT k, SUM_LIST(a) FROM s GROUP BY k EMIT CHANGES",
+            "function SUM_LIST",
+        ),
+        (
+            "SELECT k, ATTR(n) FROM s GROUP BY k EMIT CHANGES",
+            "function ATTR",
+        ),
+        (
+            "CREATE STREAM o WITH (ON_ERROR='null') AS SELECT k, n FROM s",
+            "ON_ERROR='null'",
+        ),
+    ]);
+}
+
+fn check_rejected(cases: &[(&str, &str)]) {
     for (query, expected) in cases {
         let message = translate(query).unwrap_err().message;
         assert!(
@@ -112,12 +160,41 @@ fn errors_name_what_has_no_equivalent() {
 }
 
 #[test]
+fn foreign_key_join_is_a_regular_join_with_the_left_key() {
+    let query = "CREATE TABLE o AS SELECT a.k, b.boss FROM e a LEFT JOIN e b ON b.k = a.boss";
+    let script = translate(query).unwrap();
+    let expected = "FROM `E` AS `A`\nLEFT JOIN `E` AS `B` ON `A`.`BOSS` = `B`.`K`";
+    assert!(script.contains(expected), "{script}");
+    assert!(script.contains("PRIMARY KEY (`A_K`)"), "{script}");
+}
+
+#[test]
 fn nested_calls_that_repeat_their_argument_hit_the_limit() {
     let nested = (0..20).fold("k".to_owned(), |it, _| {
         format!("EXTRACTJSONFIELD({it}, '$.a')")
     });
     let error = translate(&format!("SELECT {nested} FROM s EMIT CHANGES")).unwrap_err();
     assert!(error.message.contains("256 KiB"), "{error}");
+}
+
+#[test]
+fn casts_and_comparisons_that_the_analyzer_rewrites_are_translated() {
+    let query = "SELECT CAST(k AS BOOLEAN), TRY_CAST(k AS DATE), MD5(k), TRIM(k), MAP(k := n), ARRAY_SORT(a),
+        ARRAY_REMOVE(a, n) FROM s WHERE SQRT(n) < LN(n) EMIT CHANGES";
+    let script = translate(query).unwrap();
+    let parts = [
+        "`K`) IN ('t', ",
+        "`K` AS DATE)",
+        "MD5(",
+        "REGEXP_REPLACE(",
+        "MAP_FROM_ARRAYS(ARRAY[",
+        "`A`, TRUE, FALSE)",
+        "ARRAY_REMOVE(",
+        " AS DOUBLE)) < LN(",
+    ];
+    for part in parts {
+        assert!(script.contains(part), "{part} in {script}");
+    }
 }
 
 #[test]
@@ -160,4 +237,16 @@ fn literals_stay_on_one_line_and_within_flinks_digits() {
         "INTERVAL '0 00:01:40.500' DAY(3) TO SECOND"
     );
     assert!(interval(1000 * 86_400_000).is_err());
+}
+
+#[test]
+fn schema_properties_and_bare_protobuf_are_rejected() {
+    for (property, expected) in [
+        ("VALUE_SCHEMA_ID=1", "value's SCHEMA_ID=1"),
+        ("VALUE_FORMAT='PROTOBUF_NOSR'", "PROTOBUF_NOSR"),
+    ] {
+        let query = format!("CREATE STREAM o WITH ({property}) AS SELECT * FROM v");
+        let error = translate(&query).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }

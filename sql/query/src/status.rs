@@ -2,24 +2,23 @@
 //!
 //! The topic is compacted. A record's key is a query's id, and its value is a [`QueryStatus`] as
 //! JSON. A tombstone removes the status of a dropped query. Keys that start with `_` are
-//! reserved for workers. No result depends on this topic.
+//! reserved for workers. A query limits its watermark by the status of the queries that write its
+//! input, so a missing status delays its results.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::Message;
+use ottla_sql_engine::OutputTime;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::internal_topic::{Findings, InternalTopic};
 use crate::reader::Reader;
 
 /// Small segments let compaction keep the topic short, because every reader reads all of it.
-const CONFIGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("segment.bytes", "1048576"),
-    ("segment.ms", "3600000"),
-];
+const SEGMENTS: [(&str, &str); 2] = [("segment.bytes", "1048576"), ("segment.ms", "3600000")];
 
 /// What a persistent query is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +63,7 @@ pub struct QueryStatus {
     pub worker: Option<String>,
     /// The offsets of the input that it has not processed.
     pub lag: Option<u64>,
-    /// The memory of its state.
+    /// The size of its state, in memory or not.
     pub state_bytes: Option<u64>,
     /// The number of its bad records.
     pub errors: Option<u64>,
@@ -74,6 +73,11 @@ pub struct QueryStatus {
     pub watermark_ms: Option<i64>,
     /// The partition that holds the watermark back, as `TOPIC-INDEX`.
     pub watermark_partition: Option<String>,
+    /// The query that holds the watermark back because it writes that partition, with its state.
+    pub watermark_held_by: Option<String>,
+    /// The event time that its committed output has reached. It is only for the output's readers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub output_time: Option<OutputTime>,
 }
 
 /// A persistent query with its status: an element of the response to `GET /queries`.
@@ -92,10 +96,15 @@ impl QueryStatus {
     /// A worker repeats a status at least this often, even if it has not changed.
     pub const HEARTBEAT: Duration = Duration::from_secs(10);
 
-    /// Creates the status topic unless it exists.
-    pub async fn ensure_topic(cluster: &Cluster) -> Result {
-        let topic = cluster.service().status_topic();
-        cluster.ensure_internal_topic(&topic, &CONFIGS).await
+    /// Creates or checks the status topic.
+    pub async fn ensure_topic(cluster: &Cluster) -> Result<Findings> {
+        let topic = InternalTopic {
+            name: cluster.service().status_topic(),
+            required: &[("cleanup.policy", "compact")],
+            defaults: &SEGMENTS,
+        };
+        let catalog = cluster.service().catalog_topic();
+        topic.ensure(cluster, &[&catalog]).await
     }
 
     /// The record for the status topic. Send it outside of any transaction.
@@ -116,25 +125,22 @@ impl QueryStatus {
         while let Some(runs) = reader.next().await? {
             for record in runs.iter().flat_map(|it| it.records()) {
                 let id = String::from_utf8_lossy(record.key.unwrap_or_default());
-                match record.value {
+                match record.value.map(serde_json::from_slice) {
                     _ if id.starts_with('_') => None,
-                    Some(json) => latest.insert(id.into_owned(), (record.timestamp, json.to_vec())),
+                    Some(Ok(status)) => latest.insert(id.into_owned(), (record.timestamp, status)),
+                    // A foreign record must not hide the statuses.
+                    Some(Err(_)) => None,
                     None => latest.remove(&*id),
                 };
             }
         }
         let oldest_ms = ottla_operations::units::now_ms() - 3 * Self::HEARTBEAT.as_millis() as i64;
-        let parse = |(id, (written_ms, json)): (String, (i64, Vec<u8>))| {
-            let mut status: QueryStatus = serde_json::from_slice(&json).map_err(|why| {
-                Error::failed(format!(
-                    "topic {topic} has an invalid status for {id}: {why}"
-                ))
-            })?;
+        let expire = |(id, (written_ms, mut status)): (String, (i64, QueryStatus))| {
             if written_ms < oldest_ms && status.state != QueryState::Failed {
                 (status.state, status.worker, status.lag) = (QueryState::Waiting, None, None);
             }
-            Ok((id, status))
+            (id, status)
         };
-        latest.into_iter().map(parse).collect()
+        Ok(latest.into_iter().map(expire).collect())
     }
 }

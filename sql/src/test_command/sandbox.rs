@@ -9,11 +9,11 @@ use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::execution::SessionState;
 use ottla_operations::units::{count, now_ms};
 use ottla_sql_dialect::{
-    Catalog, Change, Insert, Name, Persist, Position, Relation, Role, Start, Statement,
+    Catalog, Change, Insert, Name, OnError, Persist, Position, Relation, Role, Start, Statement,
     plan_persistent, split,
 };
-use ottla_sql_formats::{Encoder, Schemas};
-use ottla_sql_query::declared_relation;
+use ottla_sql_formats::{Encoder, Schemas, declared_relation};
+use ottla_sql_query::{QueryState, Writers};
 
 use super::assertions::{self, Expected, check_definition};
 use super::command::{self, Command, Pace};
@@ -41,6 +41,7 @@ struct Sandbox {
     revision: i64,
     queries: Vec<RunningQuery>,
     start: Start,
+    on_error: OnError,
     /// The timestamp of a record that has none: the greatest one so far.
     time_ms: i64,
     /// True between `BEGIN` and `COMMIT`.
@@ -156,6 +157,7 @@ impl Sandbox {
             revision: 0,
             queries: Vec::new(),
             start: Start::default(),
+            on_error: OnError::default(),
             time_ms: 0,
             is_batching: false,
             asserted: BTreeMap::new(),
@@ -223,7 +225,9 @@ impl Sandbox {
         let change = match statement {
             Statement::Insert(rows) => return self.insert(rows, false),
             Statement::Declare(it) => {
-                let relation = declared_relation(&self.env.schemas, &it).map_err(Failure::error)?;
+                let topic = it.properties.topic.as_deref().unwrap_or_default();
+                let samples = self.env.topics.sample(topic);
+                let relation = declared_relation(&self.env.schemas, &it, &samples)?;
                 self.catalog.declare(&it, relation)?
             }
             Statement::Persist(it) => self.persist(*it)?,
@@ -242,6 +246,10 @@ impl Sandbox {
                 change
             }
             Statement::Control(action, name) => Some(self.catalog.control(action, name.as_ref())?),
+            Statement::SetOnError(on_error) => {
+                self.on_error = on_error;
+                None
+            }
             Statement::SetStart(start) => {
                 self.start = start;
                 None
@@ -253,11 +261,16 @@ impl Sandbox {
                 ));
             }
         };
-        change.map_or(Ok(()), |it| self.apply(&it))
+        let Some(change) = change else {
+            return Ok(());
+        };
+        let widened = self.env.replacer().follow(&self.catalog, change);
+        self.apply(&widened.map_err(Failure::error)?.change)
     }
 
     fn persist(&self, mut statement: Persist) -> Outcome<Option<Change>> {
         statement.options.start = self.start;
+        statement.inherit(self.on_error);
         let source = |name: &Name| {
             let found = self.catalog.relation(name).map(|it| it.relation.clone());
             found.ok_or_else(|| unknown(name))
@@ -265,7 +278,15 @@ impl Sandbox {
         let sources = statement.select.sources.iter().map(source);
         let sources: Vec<_> = sources.collect::<Outcome<_>>()?;
         let plan = plan_persistent(&self.env.state, &statement, &sources, &self.catalog)?;
-        Ok(self.catalog.persist(&statement, sources, plan.output)?)
+        let mut change = self.catalog.persist(&statement, sources, plan.output)?;
+        if let Some(Change::Create {
+            query: Some(query), ..
+        }) = &mut change
+        {
+            let taken = self.env.replacer().take_state(&self.catalog, query);
+            taken.map_err(Failure::error)?;
+        }
+        Ok(change)
     }
 
     /// Changes the catalog, and starts and stops queries to match it.
@@ -314,7 +335,7 @@ impl Sandbox {
         }
         self.env
             .topics
-            .append(&relation.topic, &encoded, self.time_ms);
+            .append(&relation.topic, &encoded, &[], self.time_ms);
         let times = encoded.records(self.time_ms).map(|it| it.timestamp);
         self.time_ms = times.fold(self.time_ms, i64::max);
         Ok(())
@@ -324,8 +345,12 @@ impl Sandbox {
     fn catch_up(&mut self, pace: Pace) -> Outcome {
         for _ in 0..=self.queries.len() {
             let mut has_worked = false;
-            for query in &mut self.queries {
-                has_worked |= query.catch_up(pace, &mut self.env)?;
+            for index in 0..self.queries.len() {
+                let mut writers = Writers::default();
+                for it in &self.queries {
+                    writers.add(&it.query, QueryState::Running, it.output_time);
+                }
+                has_worked |= self.queries[index].catch_up(pace, &writers, &mut self.env)?;
             }
             if !has_worked {
                 return Ok(());

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use ottla_sql_dialect::Query;
-use ottla_sql_query::{CatalogTopic, Result};
+use ottla_sql_query::{CatalogTopic, Result, WriterWatch};
 use tokio::time::sleep;
 
 use crate::group::{Change, Member};
@@ -27,20 +27,24 @@ use crate::{log, topics};
 /// The interval between checks of the catalog.
 const TICK: Duration = Duration::from_millis(200);
 const ERROR_DELAY: Duration = Duration::from_secs(1);
-/// The interval between checks for deleted internal topics, and between attempts at a cleanup.
+/// The interval between checks of the internal topics, and between attempts at a cleanup.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Supervisor<'a> {
     worker: &'a Arc<Worker>,
     publisher: &'a Publisher<'a>,
     catalog: CatalogTopic,
+    statuses: WriterWatch,
     /// `None` while there is no query to run.
     member: Option<Member>,
     subscribed: BTreeSet<String>,
     assigned: BTreeSet<String>,
     /// By the query's id. A query that has failed stays here.
     threads: BTreeMap<String, QueryThread>,
-    topics_checked: Instant,
+    next_upkeep: Instant,
+    /// The warnings that it has logged. Each check of a topic repeats them.
+    warnings: BTreeSet<String>,
+    caches_swept: Instant,
     /// For the id of each dropped query, the time of its cleanup, or `None` once that is done.
     cleanups: BTreeMap<String, Option<Instant>>,
 }
@@ -51,11 +55,14 @@ impl<'a> Supervisor<'a> {
             worker,
             publisher,
             catalog: CatalogTopic::new(&worker.cluster),
+            statuses: WriterWatch::new(&worker.cluster),
             member: None,
             subscribed: BTreeSet::new(),
             assigned: BTreeSet::new(),
             threads: BTreeMap::new(),
-            topics_checked: Instant::now(),
+            next_upkeep: Instant::now(),
+            warnings: BTreeSet::new(),
+            caches_swept: Instant::now(),
             cleanups: BTreeMap::new(),
         }
     }
@@ -65,12 +72,14 @@ impl<'a> Supervisor<'a> {
         loop {
             // Each part continues while another one fails.
             let catalog = self.catalog.refresh().await.map(drop);
+            self.warn(self.catalog.stray().map(str::to_owned));
+            let writers = self.follow_writers();
             self.stop_outdated().await;
             let subscription = self.subscribe().await;
             self.start_assigned();
             self.clean_up().await;
             let group = self.follow_group().await;
-            let problem = catalog.and(subscription).and(group).err();
+            let problem = catalog.and(subscription).and(group).and(writers).err();
             let problem = problem.map(|it| it.message);
             let is_new = self.worker.reports.set_problem(problem.clone());
             if let Some(problem) = problem {
@@ -88,6 +97,21 @@ impl<'a> Supervisor<'a> {
         if let Some(member) = self.member {
             member.leave().await;
         }
+    }
+
+    fn warn(&mut self, warnings: impl IntoIterator<Item = String>) {
+        for warning in warnings {
+            if self.warnings.insert(warning.clone()) {
+                log::warn(warning);
+            }
+        }
+    }
+
+    fn follow_writers(&mut self) -> Result {
+        let polled = self.statuses.poll();
+        let writers = self.statuses.writers(self.catalog.catalog());
+        self.worker.writers.send_replace(writers);
+        polled
     }
 
     fn active(&self) -> impl Iterator<Item = &Query> {
@@ -113,23 +137,27 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn subscribe(&mut self) -> Result {
-        let is_check_due = UPKEEP_INTERVAL <= self.topics_checked.elapsed();
+        let is_check_due = self.next_upkeep <= Instant::now();
         if is_check_due {
-            self.topics_checked = Instant::now();
+            self.next_upkeep = Instant::now() + UPKEEP_INTERVAL;
+            self.threads.retain(|_, it| it.has_started());
         }
         let (mut wanted, mut result) = (BTreeSet::new(), Ok(()));
+        let mut warnings = Vec::new();
         for query in self.active() {
             let topic = self.worker.state_topic(&query.id);
             let is_subscribed = self.subscribed.contains(&topic);
             let mut created = Ok(());
             if is_check_due || !is_subscribed {
-                created = topics::ensure_state(self.worker, &query.id).await;
+                let checked = topics::ensure_state(self.worker, query).await;
+                created = checked.map(|it| warnings.extend(it));
             }
             if is_subscribed || created.is_ok() {
                 wanted.insert(topic);
             }
             result = result.and(created);
         }
+        self.warn(warnings);
         if wanted != self.subscribed {
             match &self.member {
                 None => self.member = Some(Member::join(self.worker, &wanted)?),
@@ -142,7 +170,10 @@ impl<'a> Supervisor<'a> {
             self.subscribed = wanted;
         }
         if is_check_due {
-            topics::ensure_shared(&self.worker.cluster).await?;
+            let catalog = self.catalog.check().await?;
+            self.warn(catalog.into_all());
+            let shared = topics::ensure_shared(&self.worker.cluster).await?;
+            self.warn(shared);
         }
         result
     }
@@ -165,6 +196,9 @@ impl<'a> Supervisor<'a> {
         let (now, all) = (Instant::now(), self.cleanups.iter());
         let due = all.filter(|(_, at)| at.is_some_and(|it| it <= now));
         let due: BTreeSet<String> = due.map(|(id, _)| id.clone()).collect();
+        if !due.is_empty() || UPKEEP_INTERVAL <= self.caches_swept.elapsed() {
+            self.sweep_caches();
+        }
         if due.is_empty() {
             return;
         }
@@ -176,6 +210,15 @@ impl<'a> Supervisor<'a> {
             next = Some(Instant::now() + UPKEEP_INTERVAL);
         }
         self.cleanups.extend(due.into_iter().map(|id| (id, next)));
+    }
+
+    fn sweep_caches(&mut self) {
+        self.caches_swept = Instant::now();
+        if let Some(directory) = self.worker.state_directory.clone() {
+            let dropped = self.cleanups.keys().map(|it| self.worker.state_topic(it));
+            let dropped: Vec<String> = dropped.collect();
+            tokio::task::spawn_blocking(move || directory.sweep(&dropped));
+        }
     }
 
     async fn follow_group(&mut self) -> Result {

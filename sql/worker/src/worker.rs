@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use ottla_sql_query::{Cluster, Resources};
+use ottla_sql_query::{Cluster, Resources, Writers};
 use ottla_sql_sink::Targets;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
+use crate::disk::StateDirectory;
 use crate::reports::Reports;
 
 pub(crate) struct Worker {
@@ -14,12 +16,16 @@ pub(crate) struct Worker {
     /// The cluster, with the worker's own credentials.
     pub cluster: Cluster,
     pub resources: Resources,
+    /// `None` if all state must fit in memory.
+    pub state_directory: Option<StateDirectory>,
     pub targets: Targets,
     pub commit_interval: Duration,
     /// The group's `session.timeout.ms`.
     pub session_timeout_ms: String,
     pub runtime: Handle,
     pub reports: Reports,
+    /// The queries that write each topic. It has every query before that query starts here.
+    pub writers: watch::Sender<Writers>,
 }
 
 impl Worker {

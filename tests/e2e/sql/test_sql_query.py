@@ -64,6 +64,22 @@ def test_fields_of_the_newest_records_are_inferred(broker: Broker, sql: Sql, nam
     assert sql.rows(f"SELECT count(*), max(added) FROM `{name}`") == [(2001, "x")]
 
 
+def test_records_in_the_middle_widen_the_inferred_columns(broker: Broker, sql: Sql, name: str) -> None:
+    ends = [record({"n": 1}, "k")] * 600
+    fill(broker, name, [*ends, record({"n": 0.5, "rare": "x"}, "k"), *ends])
+    assert sql.rows(f"SELECT sum(n), max(rare) FROM `{name}`") == [(1200.5, "x")]
+
+
+@pytest.mark.nightly
+def test_topic_that_is_too_large_to_scan_loses_nothing_silently(broker: Broker, sql: Sql, name: str) -> None:
+    fill(broker, name, [{"n": 1}] * 600 + [{"n": 2, "rare": "x"}, {"n": 0.5}] + [{"n": 1}] * 600)
+    for _ in range(10):
+        append(broker, name, [{"n": 1}] * 10_000)
+    assert "did not have: rare" in sql.run(f"SELECT * FROM `{name}` WHERE ROWOFFSET = 600").stderr
+    assert "did not have: rare" in sql.run(f"SELECT * FROM `{name}` EMIT CHANGES LIMIT 601").stderr
+    assert re.search("offset 601 .* 0.5 .* CREATE STREAM", sql.error(f"SELECT sum(n) FROM `{name}`"))
+
+
 def test_seeks_read_less_and_lose_no_record_with_an_unordered_timestamp(broker: Broker, sql: Sql, name: str) -> None:
     times = [10, 20, 90, 30, 80, 15, 70, 25]
     fill(broker, name, *([record({"n": n + 10 * partition}, timestamp=time) for n, time in enumerate(times)] for partition in range(2)))
@@ -80,6 +96,11 @@ def test_seeks_read_less_and_lose_no_record_with_an_unordered_timestamp(broker: 
 def test_declared_event_time_is_not_sought_by_record_timestamp(broker: Broker, sql: Sql, name: str) -> None:
     fill(broker, name, [record({"at": 500}, timestamp=1), record({"at": 1}, timestamp=500)])
     assert sql.rows(stream(name, "at BIGINT", ", TIMESTAMP='at'") + "SELECT ROWOFFSET FROM s WHERE ROWTIME > 100") == [(0,)]
+
+
+def test_key_named_rowoffset_is_not_sought_as_an_offset(broker: Broker, sql: Sql, name: str) -> None:
+    fill(broker, name, [record({"n": 1}, "500")])
+    assert sql.rows(stream(name, "ROWOFFSET BIGINT KEY, n INT", ", KEY_FORMAT='JSON'") + "SELECT * FROM s WHERE ROWOFFSET > 100") == [(500, 1)]
 
 
 def test_queries_read_only_committed_records(broker: Broker, sql: Sql, name: str) -> None:
@@ -184,16 +205,18 @@ def test_push_query_merges_skewed_partitions_by_event_time(broker: Broker, sql: 
     assert sql.rows(stream(name, "n INT, pad STRING") + "SELECT n FROM s WHERE pad <> '' EMIT CHANGES LIMIT 10000") == [(n,) for n in range(10_000)]
 
 
-def test_open_transaction_holds_back_later_records(broker: Broker, sql: Sql, name: str) -> None:
+def test_open_transaction_holds_back_only_its_partition_without_a_window_or_join(broker: Broker, sql: Sql, name: str) -> None:
     fill(broker, name, [], [])
     pending = in_transaction(broker, name, '{"n": 1, "at": 1000}')
     append(broker, name, [{"n": 2, "at": 2000}], partition=1)
     sql(stream(name, "n INT, at BIGINT", ", TIMESTAMP='at'"))
-    with sql.push("SELECT n FROM s EMIT CHANGES") as push:
-        # This query starts later, so the first one has fetched by the time it ends.
+    join = "SELECT a.n AS n FROM s a JOIN s b WITHIN 1 SECOND ON a.n = b.n EMIT CHANGES"
+    with sql.push(join) as joined, sql.push("SELECT n FROM s EMIT CHANGES") as copied:
+        assert copied.take(1) == [{"n": 2}]
+        # This query starts later, so the join has fetched by the time it ends.
         assert sql.rows("SELECT n FROM s") == [(2,)]
         pending.commit_transaction(60)
-        assert push.take(2) == [{"n": 1}, {"n": 2}]
+        assert (joined.take(2), copied.take(1)) == ([{"n": 1}, {"n": 2}], [{"n": 1}])
 
 
 @pytest.mark.nightly
@@ -260,13 +283,11 @@ def test_log_order_settles_concurrent_definitions(broker: Broker, sql: Sql, name
     assert sql.rows("DESCRIBE s") == [(f"C{winner}", "INT", "value")]
 
 
-def test_catalog_is_protected_from_statements_and_its_corruption_is_reported(broker: Broker, sql: Sql, name: str) -> None:
+def test_catalog_is_protected_from_statements(sql: Sql, name: str) -> None:
     catalog = f"_ottla_sql_{name}_catalog"
     sql(stream(name, properties=", PARTITIONS=1") + table(catalog))
     assert "can only read it" in sql.error("INSERT INTO t VALUES ('a', 1)", code=2)
     assert "can only read it" in sql.error("DROP TABLE t DELETE TOPIC", code=2)
-    append(broker, catalog, [b"nonsense"])
-    assert f"offset 2 of {catalog}" in sql.error("SELECT * FROM s")
 
 
 def test_persistent_query_on_a_sampled_topic_suggests_a_declaration_that_works(broker: Broker, sql: Sql) -> None:

@@ -50,6 +50,11 @@ fn expressions_have_the_types_and_values_of_ksqldb() {
 }
 
 #[test]
+fn functions_have_the_results_of_ksqldb() {
+    check("functions.sql");
+}
+
+#[test]
 fn ad_hoc_queries_resolve_names_in_any_case() {
     check("ad_hoc.sql");
 }
@@ -62,6 +67,16 @@ fn continuous_queries_get_their_names_keys_and_plans() {
 #[test]
 fn statements_change_the_catalog_or_name_the_problem() {
     check("statements.sql");
+}
+
+#[test]
+fn definitions_in_use_can_only_grow() {
+    check("growth.sql");
+}
+
+#[test]
+fn properties_of_formats_are_checked_against_the_inherited_format() {
+    check("formats.sql");
 }
 
 #[test]
@@ -79,6 +94,7 @@ fn mutated_statements_do_not_panic() {
     let rounds = std::env::var("MUTATIONS").map_or(1_500, |it| it.parse().unwrap());
     let script = [
         "expressions.sql",
+        "functions.sql",
         "ad_hoc.sql",
         "continuous.sql",
         "statements.sql",

@@ -12,6 +12,7 @@ use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type};
 
 use crate::codec::{conform, read_i64, write_i64};
+use crate::conversion::Part;
 use crate::error::{Error, Result};
 
 /// The state of one function in one group, or the contribution of one row.
@@ -21,6 +22,18 @@ pub(super) struct Cell {
     pub(super) count: i64,
     /// An integer, the digits of a decimal, or `to_ordered` of a float.
     value: i128,
+}
+
+impl Cell {
+    /// The value of a function of floats, if it has one.
+    pub(super) fn float(self) -> Option<f64> {
+        (self.count != 0).then(|| to_float(self.value))
+    }
+
+    pub(super) fn with_float(self, float: f64) -> Cell {
+        let value = to_ordered(float);
+        Cell { value, ..self }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -117,8 +130,20 @@ impl Native {
             }
     }
 
+    /// The parts of the state.
+    pub(super) fn parts(&self) -> Vec<Part> {
+        match self.function {
+            Function::Count => vec![Part::Bytes(8)],
+            _ => vec![Part::Bytes(8), Part::Number(self.input.clone())],
+        }
+    }
+
     pub(super) fn can_overflow(&self) -> bool {
         matches!(self.function, Function::Sum | Function::Avg) && !self.is_float
+    }
+
+    pub(super) fn sums_floats(&self) -> bool {
+        matches!(self.function, Function::Sum | Function::Avg) && self.is_float
     }
 
     pub(super) fn can_subtract(&self) -> bool {
@@ -248,7 +273,7 @@ impl Native {
                 let factor = 10i128.pow((scale(&self.result) - scale(&self.input)).unsigned_abs());
                 cell.value
                     .checked_mul(factor)
-                    .map(|it| it / i128::from(cell.count))
+                    .map(|it| divide(it, cell.count.into()))
             }
             _ => Some(cell.value),
         };
@@ -273,6 +298,11 @@ impl Native {
         };
         conform(&array, &self.result)
     }
+}
+
+/// Rounds half away from zero, as the division of decimals does. The divisor is positive.
+fn divide(dividend: i128, divisor: i128) -> i128 {
+    dividend / divisor + 2 * (dividend % divisor) / divisor
 }
 
 /// Maps a float to an integer with the order of `f64::total_cmp`.

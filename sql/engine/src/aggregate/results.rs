@@ -90,7 +90,9 @@ impl Results {
             let values: Vec<_> = emissions.iter().map(value).collect();
             rows.columns
                 .extend(groups.functions.evaluate(&values, &mut failures)?);
-            failures.iter().for_each(|it| rows.exclude(it.0));
+            if !self.select.values.keeps_failed_rows() {
+                failures.iter().for_each(|it| rows.exclude(it.0));
+            }
             if let Some(having) = &self.having {
                 having.apply(&mut rows, &mut failures)?;
             }
@@ -134,11 +136,16 @@ impl Results {
                 Emission::Current(_) => (Change::Insert, end),
                 Emission::Tombstone(_) => (Change::Delete, read_i64(value, SHOWN)),
             };
+            // A tombstone has the time of the session that it deletes, which may have grown since.
+            let time = match self.bounds {
+                Bounds::Session => end,
+                _ => read_i64(value, TIME),
+            };
             keys.read(slab.key(slot))?;
             tags.push(Tag {
                 tick: 0,
                 change,
-                time: read_i64(value, TIME),
+                time,
                 origin: None,
             });
             starts.push(start);

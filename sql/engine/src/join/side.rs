@@ -7,6 +7,7 @@ use crate::budget::Budget;
 use crate::codec::{Decoder, Encoder, Keys};
 use crate::error::Result;
 use crate::expressions::Expressions;
+use crate::headers::HeadersByRecord;
 use crate::output::BadRow;
 use crate::rows::{Change, Rows, Tag, unused};
 
@@ -22,6 +23,8 @@ pub(crate) struct Side {
     pub(crate) width: usize,
     /// Whether the result includes rows without a match.
     pub(crate) is_outer: bool,
+    /// Whether `keys` is a value of a table's row. A deletion has none, and a failure deletes the row.
+    pub(crate) has_foreign_key: bool,
 }
 
 /// The rows of an input in one step.
@@ -34,7 +37,11 @@ pub(super) struct Prepared {
 impl Side {
     pub(super) fn prepare(&self, mut rows: Rows, bad_rows: &mut Vec<BadRow>) -> Result<Prepared> {
         let mut failures = Vec::new();
-        let keys = Keys::new(&self.keys.keys(&mut rows, &mut failures)?, rows.len())?;
+        let keys = match self.has_foreign_key {
+            true => self.keys.values(&mut rows, &mut failures)?,
+            false => self.keys.keys(&mut rows, &mut failures)?,
+        };
+        let keys = Keys::new(&keys, rows.len())?;
         rows.report(failures, bad_rows);
         let encoder = Encoder::new(self.kept.iter().map(|it| &rows.columns[it.0]))?;
         Ok(Prepared {
@@ -58,14 +65,19 @@ impl Side {
     }
 }
 
-/// The side and index of the rows of both inputs, in the order of their ticks.
+/// The side and index of the rows of both inputs, in the order of their ticks. Within a tick, the
+/// left rows of its record come first. Those that its watermark has closed come last, because they
+/// may continue in later steps.
 pub(super) fn in_order(inputs: &[Prepared; 2]) -> impl Iterator<Item = (usize, usize)> {
     let mut next = [0, 0];
     let all = std::iter::from_fn(move || {
-        let tick = |side: usize| inputs[side].rows.tags.get(next[side]).map(|it| it.tick);
-        let side = match (tick(0), tick(1)) {
+        let tag = |side: usize| inputs[side].rows.tags.get(next[side]);
+        let side = match (tag(0), tag(1)) {
             (None, None) => return None,
-            (Some(left), Some(right)) => usize::from(right < left),
+            (Some(left), Some(right)) if left.tick == right.tick => {
+                usize::from(left.origin != right.origin)
+            }
+            (Some(left), Some(right)) => usize::from(right.tick < left.tick),
             (left, _) => usize::from(left.is_none()),
         };
         next[side] += 1;
@@ -78,7 +90,7 @@ pub(super) fn in_order(inputs: &[Prepared; 2]) -> impl Iterator<Item = (usize, u
 pub(super) struct Joined<'a> {
     decoders: [Decoder; 2],
     tags: Vec<Tag>,
-    budget: &'a mut Budget,
+    pub(super) budget: &'a mut Budget,
 }
 
 impl<'a> Joined<'a> {
@@ -110,6 +122,23 @@ impl<'a> Joined<'a> {
             1,
             own.unwrap_or_default().len() + other.unwrap_or_default().len(),
         )
+    }
+
+    /// Adds a stored row without a match. The headers of its record follow the row.
+    pub(super) fn push_unmatched(
+        &mut self,
+        side: usize,
+        stored: &[u8],
+        tag: Tag,
+        headers: &mut HeadersByRecord,
+    ) -> Result<()> {
+        let own_headers = self.decoders[side].read(stored)?;
+        if let (Some(origin), [_, ..]) = (tag.origin, own_headers) {
+            headers.insert(origin, own_headers.into());
+        }
+        self.decoders[1 - side].push_nulls();
+        self.tags.push(tag);
+        self.budget.spend(1, stored.len())
     }
 
     pub(super) fn finish(self, sides: &[Side; 2], table_keys: Option<Keys>) -> Result<Rows> {

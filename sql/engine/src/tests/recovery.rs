@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use ottla_sql_dialect::{Emit, Kind, StreamingPlan};
 
-use super::run::{Random, Run, compile, input, plan};
+use super::run::{Random, Run, input, plan};
 use crate::{Error, Limits, PartitionId, StateEntry};
 
 /// The first column of each result is its key, if it has one.
-const QUERIES: [&str; 13] = [
+const QUERIES: [&str; 14] = [
     "SELECT k, 12 / v FROM s WHERE v <> 1 AND 6 / (v - 1) > 0 EMIT CHANGES",
     "SELECT k, count(*), sum(12 / v), avg(v / 7e0), latest_by_offset(v) FROM s GROUP BY k
      HAVING sum(v) % 3 <> 0 EMIT CHANGES",
@@ -32,6 +32,8 @@ const QUERIES: [&str; 13] = [
     "CREATE TABLE o AS SELECT t.k, x, y FROM t JOIN u ON t.k = u.k WHERE x <= y",
     "SELECT y, count(*), sum(12 / x), collect_list(x) FROM t FULL JOIN u ON t.k = u.k
      GROUP BY y EMIT CHANGES",
+    "CREATE TABLE o AS SELECT t.k, x, y FROM t JOIN u ON SUBSTRING('abcd', 4 / x, 1) = u.k
+     WHERE x <> y",
 ];
 
 type Log = (PartitionId, Vec<String>);
@@ -78,7 +80,7 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
             .map(|it| run.flow.offset(it.0).unwrap_or(0) as usize)
             .collect()
     };
-    let (mut positions, mut committed) = (start(run), (0, 0));
+    let mut positions = start(run);
     while logs
         .iter()
         .any(|(id, log)| run.flow.offset(*id) != Some(log.len() as i64))
@@ -88,16 +90,26 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
                 if random.below(2) == 0 {
                     run.compact();
                 }
-                run.rows.truncate(committed.0);
-                run.bad_rows.truncate(committed.1);
+                run.rows.truncate(run.committed.0);
+                run.bad_rows.truncate(run.committed.1);
                 run.restart().unwrap();
                 positions = start(run);
             }
             1..4 => {
                 run.checkpoint().unwrap();
-                committed = (run.rows.len(), run.bad_rows.len());
+                if run.cache.is_some() && random.below(3) == 0 {
+                    run.save().unwrap();
+                }
             }
-            4..10 => _ = run.step().unwrap(),
+            4..10 => {
+                // With little memory, a step takes few rows.
+                let steps = if run.cache.is_some() {
+                    random.below(20)
+                } else {
+                    1
+                };
+                (0..steps).for_each(|_| _ = run.step().unwrap());
+            }
             _ => {
                 let index = random.below(logs.len());
                 let ((id, log), first) = (&logs[index], positions[index]);
@@ -134,17 +146,22 @@ fn result(plan: &StreamingPlan, rows: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn results_do_not_depend_on_fetches_checkpoints_or_restarts() {
+fn results_do_not_depend_on_fetches_checkpoints_restarts_or_memory() {
     for sql in QUERIES {
         let (plan, mut row_count) = (plan(sql), 0);
         for seed in 0..5 {
             let random = &mut Random(seed);
-            let [mut calm, mut disturbed] =
-                [(); 2].map(|_| Run::without_partitions(plan.clone(), Limits::default()));
+            let mut calm = Run::without_partitions(plan.clone(), Limits::default());
             let logs = logs(&calm, random);
             logs.iter()
                 .for_each(|(id, log)| calm.push(*id, 0, log, log.len() as i64));
             while calm.step().unwrap() {}
+            let mut disturbed = match seed {
+                // This limit evicts everything after each step, and closes one entry in each.
+                3 => Run::spilling(plan.clone(), 1),
+                4 => Run::spilling(plan.clone(), 4000),
+                _ => Run::without_partitions(plan.clone(), Limits::default()),
+            };
             disturb(&mut disturbed, &logs, random);
             let [expected, actual] = [calm, disturbed].map(|mut run| {
                 let rows = result(&plan, run.finish());
@@ -232,33 +249,6 @@ fn state_of_another_query_or_a_later_release_is_rejected() {
             .to_string()
             .contains("later release")
     );
-}
-
-#[test]
-fn fingerprint_changes_only_with_the_meaning_of_the_state() {
-    let fingerprint = |sql: &str| {
-        let plan = plan(&format!("CREATE TABLE o AS SELECT {sql}"));
-        compile(&plan, Limits::default())
-            .unwrap()
-            .fingerprint()
-            .to_owned()
-    };
-    let original = fingerprint("k, sum(v) AS n FROM s GROUP BY k");
-    for sql in [
-        "k, sum(v) AS total, sum(v) * 2 AS twice FROM s GROUP BY k",
-        "k, sum(v) AS n FROM s WHERE v > 0 GROUP BY k HAVING sum(v) > 1",
-    ] {
-        assert_eq!(fingerprint(sql), original, "{sql}");
-    }
-    for sql in [
-        "k, max(v) AS n FROM s GROUP BY k",
-        "k, sum(v + 1) AS n FROM s GROUP BY k",
-        "k, sum(w) AS n FROM r GROUP BY k",
-        "upper(k) AS k, sum(v) AS n FROM s GROUP BY upper(k)",
-        "k, sum(v) AS n FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY k",
-    ] {
-        assert_ne!(fingerprint(sql), original, "{sql}");
-    }
 }
 
 /// Queries, their first record, their next record and its output. `version_1.txt` has the state

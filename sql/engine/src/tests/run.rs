@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray, StructArray};
 use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::{
@@ -11,6 +12,7 @@ use ottla_sql_dialect::{
     session_state, split,
 };
 
+use super::store::MemoryStore;
 use crate::{Dataflow, Input, Limits, Options, Output, PartitionId, Result, StateEntry};
 
 pub(super) static STATE: LazyLock<SessionState> =
@@ -26,6 +28,8 @@ const DECLARATIONS: &str = "
     CREATE TABLE u (k STRING PRIMARY KEY, y BIGINT) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');
     CREATE TABLE windowed (k STRING PRIMARY KEY, n BIGINT) WITH (KAFKA_TOPIC='windowed',
         VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
+    CREATE TABLE others (k STRING PRIMARY KEY, n BIGINT) WITH (KAFKA_TOPIC='others',
+        VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
     CREATE STREAM counts (k STRING KEY, n BIGINT) WITH (KAFKA_TOPIC='counts',
         VALUE_FORMAT='JSON', WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND');
     CREATE STREAM typed (k STRING KEY, i INT, f DOUBLE, d DECIMAL(6,2), t TIMESTAMP, day DATE)
@@ -37,20 +41,31 @@ fn statements(script: &str) -> impl Iterator<Item = Statement> {
         .map(|it| it.parse(MAX_STATEMENT_BYTES).unwrap())
 }
 
-static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| {
+static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| declare(DECLARATIONS));
+
+fn declare(script: &str) -> Vec<Relation> {
     let relation = |statement| match statement {
         Statement::Declare(it) => it.relation(Vec::new()).unwrap(),
         other => panic!("{other:?} is not a declaration"),
     };
-    statements(DECLARATIONS).map(relation).collect()
-});
+    statements(script).map(relation).collect()
+}
 
 /// Plans a push query or a persistent query.
 pub(super) fn plan(sql: &str) -> StreamingPlan {
+    plan_over(&RELATIONS, sql)
+}
+
+/// Plans a query whose sources a script declares.
+pub(super) fn plan_declared(declarations: &str, sql: &str) -> StreamingPlan {
+    plan_over(&declare(declarations), sql)
+}
+
+fn plan_over(relations: &[Relation], sql: &str) -> StreamingPlan {
     let resolve = |names: &[ottla_sql_dialect::Name]| -> Vec<Relation> {
         names
             .iter()
-            .map(|name| name.find(RELATIONS.iter(), |it| &it.name).unwrap().clone())
+            .map(|name| name.find(relations, |it| &it.name).unwrap().clone())
             .collect()
     };
     let plan = match statements(sql).next().unwrap() {
@@ -107,23 +122,38 @@ pub(super) fn input(
         let values = rows
             .iter()
             .map(|it| Some(&it[index]).filter(|it| *it != "null" && *it != "-"));
-        cast(
+        parse(
             &StringArray::from_iter(values),
             schema.field(index).data_type(),
         )
-        .unwrap()
     };
     let columns = (0..schema.fields().len()).map(column).collect();
     Input {
         rows: RecordBatch::try_new(schema, columns).unwrap(),
         undecodable,
+        headers: Vec::new(),
     }
+}
+
+/// All fields of a struct get the same value.
+fn parse(texts: &StringArray, data_type: &DataType) -> ArrayRef {
+    let DataType::Struct(fields) = data_type else {
+        return cast(texts, data_type).unwrap();
+    };
+    let columns = fields.iter().map(|it| parse(texts, it.data_type()));
+    Arc::new(StructArray::new(
+        fields.clone(),
+        columns.collect(),
+        texts.nulls().cloned(),
+    ))
 }
 
 /// A dataflow with its state topic, and its output as text.
 pub(super) struct Run {
     plan: StreamingPlan,
     pub(super) flow: Dataflow,
+    /// The limits after a restart.
+    pub(super) limits: Limits,
     pub(super) now_ms: i64,
     pub(super) state_topic: Vec<StateEntry>,
     /// The columns, any window, and the time after an `@`. A tombstone starts with `-`.
@@ -131,6 +161,10 @@ pub(super) struct Run {
     /// The cause and the position, such as `late s/0@3`.
     pub(super) bad_rows: Vec<String>,
     pub(super) reasons: Vec<String>,
+    /// The store, and the memory limit that goes with it.
+    pub(super) cache: Option<(Arc<MemoryStore>, usize)>,
+    /// The number of rows and bad rows at the last checkpoint.
+    pub(super) committed: (usize, usize),
 }
 
 impl Run {
@@ -147,12 +181,23 @@ impl Run {
         Run {
             plan,
             flow,
+            limits: Limits::default(),
             now_ms: NOW_MS,
             state_topic,
             rows,
             bad_rows,
             reasons,
+            cache: None,
+            committed: (0, 0),
         }
+    }
+
+    /// Starts a query whose state leaves memory at a limit.
+    pub(super) fn spilling(plan: StreamingPlan, memory_bytes: usize) -> Run {
+        let mut run = Run::without_partitions(plan, Limits::default());
+        run.cache = Some((Arc::default(), memory_bytes));
+        run.restart().unwrap();
+        run
     }
 
     pub(super) fn catch_up(&mut self) {
@@ -220,6 +265,12 @@ impl Run {
     }
 
     pub(super) fn step(&mut self) -> Result<bool> {
+        if self.flow.is_full() {
+            self.checkpoint()?;
+        }
+        if self.flow.must_save() {
+            self.save()?;
+        }
         let output = self.flow.step(self.now_ms)?;
         Ok(output.map(|it| self.record(it)).is_some())
     }
@@ -228,18 +279,49 @@ impl Run {
         let checkpoint = self.flow.checkpoint()?;
         self.record(checkpoint.output);
         self.state_topic.extend(checkpoint.entries);
+        self.committed = (self.rows.len(), self.bad_rows.len());
         Ok(())
     }
 
-    /// Replaces the dataflow with one that is restored from the state topic.
-    pub(super) fn restart(&mut self) -> Result<()> {
-        self.flow = compile(&self.plan, Limits::default())?;
-        let mut entries = self.state_topic.iter();
-        entries.try_for_each(|it| self.flow.restore(&it.key, it.value.as_deref()))
+    /// Saves the state directly after a checkpoint. The stamp is the length of the state topic.
+    pub(super) fn save(&mut self) -> Result<()> {
+        self.flow.save(&self.state_topic.len().to_be_bytes())
     }
 
-    /// Keeps only the last record of each key in the state topic, and no tombstones.
+    /// Continues with another query, as after `CREATE OR REPLACE`.
+    pub(super) fn replace(&mut self, plan: StreamingPlan) -> Result<()> {
+        let new = compile(&plan, Limits::default())?;
+        (self.flow.fingerprint()).check_replacement(new.fingerprint(), "O")?;
+        self.plan = plan;
+        self.restart()?;
+        self.catch_up();
+        Ok(())
+    }
+
+    /// Replaces the dataflow with one that is restored from the cache and the state topic.
+    pub(super) fn restart(&mut self) -> Result<()> {
+        self.flow = compile(&self.plan, self.limits)?;
+        let mut start = 0;
+        if let Some((store, memory_bytes)) = &self.cache {
+            self.flow.set_memory_limit(*memory_bytes);
+            let stamp = self.flow.attach(store.clone())?;
+            start = stamp.map_or(0, |it| usize::from_be_bytes(it.try_into().unwrap()));
+        }
+        for (offset, entry) in self.state_topic.iter().enumerate().skip(start) {
+            self.flow.restore(&entry.key, entry.value.as_deref())?;
+            if self.flow.must_save() {
+                self.flow.save(&(offset + 1).to_be_bytes())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps only the last record of each key in the state topic, and no tombstones. That
+    /// invalidates the cache, so a restart must follow.
     pub(super) fn compact(&mut self) {
+        if let Some((store, _)) = &mut self.cache {
+            *store = Arc::default();
+        }
         let mut seen = std::collections::HashSet::new();
         self.state_topic.reverse();
         self.state_topic
@@ -247,7 +329,7 @@ impl Run {
         self.state_topic.reverse();
     }
 
-    fn record(&mut self, output: Output) {
+    pub(super) fn record(&mut self, output: Output) {
         let options = FormatOptions::new().with_null("null");
         for batch in &output.rows {
             assert_eq!(batch.schema_ref(), self.flow.schema());

@@ -17,7 +17,8 @@ fn failing_rows_are_reported_and_their_neighbors_pass() {
 
 #[test]
 fn records_without_a_row_or_a_valid_time_advance_the_offset() {
-    let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
+    let mut run =
+        Run::new("SELECT a.k FROM s a JOIN s b WITHIN 1 SECOND ON a.k = b.k EMIT CHANGES");
     let future = format!("{} c 1", NOW_MS + 3_600_001);
     assert_eq!(
         run.send("s", &["?", "1 a 1", "null b 1", &future, "-1 d 1", "?"]),
@@ -33,6 +34,18 @@ fn records_without_a_row_or_a_valid_time_advance_the_offset() {
 }
 
 #[test]
+fn rows_without_a_usable_time_pass_and_leave_the_watermark_alone() {
+    let mut run = Run::new("SELECT k FROM s EMIT CHANGES");
+    let future = NOW_MS + 3_600_001;
+    let rows = run.send(
+        "s",
+        &["-1 a 1", "5 b 1", "null c 1", &format!("{future} d 1")],
+    );
+    assert_eq!(rows, ["a @5", "b @5", "c @5", &format!("d @{future}")]);
+    assert_eq!(run.flow.status().watermark_ms, Some(5));
+}
+
+#[test]
 fn persistent_stream_passes_null_values_on() {
     let mut run = Run::new("CREATE STREAM o AS SELECT * FROM s");
     assert_eq!(
@@ -40,7 +53,7 @@ fn persistent_stream_passes_null_values_on() {
         ["-a null @1", "a null @2"]
     );
     let mut run = Run::new("SELECT * FROM s EMIT CHANGES");
-    assert_eq!(run.send("s", &["1 a -"]), ["a null @1"]);
+    assert_eq!(run.send("s", &["1 a -"]), NONE);
 }
 
 #[test]
@@ -59,6 +72,26 @@ fn explode_zips_arrays_and_pads_the_shorter() {
     let rows = run.send("s", &["1 a,b 2", "2 c 0", "3 null 3"]);
     assert_eq!(rows, ["2 a 3 @1", "2 b null @1", "3 null 2 @3"]);
     assert_eq!(run.bad_rows, ["failed s/0@1"]);
+}
+
+#[test]
+fn nested_explode_repeats_the_outer_elements() {
+    let mut run = Run::new(
+        "SELECT v, EXPLODE(SPLIT(k, ';')), EXPLODE(SPLIT(EXPLODE(SPLIT(k, ';')), ',')) FROM s
+         EMIT CHANGES",
+    );
+    let rows = run.send("s", &["1 a,b;c 7", "2 null 8"]);
+    assert_eq!(rows, ["7 a,b a @1", "7 a,b b @1", "7 c c @1"]);
+}
+
+#[test]
+fn groups_count_the_exploded_rows() {
+    let mut run = Run::new(
+        "SELECT EXPLODE(SPLIT(k, ',')) AS tag, count(*), sum(v) FROM s
+         WINDOW TUMBLING (SIZE 1 SECOND) WHERE v > 0 GROUP BY tag EMIT FINAL",
+    );
+    assert_eq!(run.send("s", &["1 a,b 2", "2 b,b 3", "3 a 0"]), NONE);
+    assert_eq!(run.finish(), ["a 1 2 0 1000 @1", "b 3 8 0 1000 @2"]);
 }
 
 #[test]

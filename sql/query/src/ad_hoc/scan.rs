@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::Column;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -21,9 +22,10 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use ottla_client::Start;
 use ottla_client::admin::ListPartitionOffsets;
 use ottla_sql_dialect::{Kind, Role};
-use ottla_sql_formats::Decoder;
+use ottla_sql_formats::{Decoder, Undecodable};
 
 use super::predicates::{self, Bounds};
+use crate::definitions::declaration;
 use crate::error::{Error, ErrorKind, Result};
 use crate::index::{self, StoredRow};
 use crate::reader::{self, POLL_RECORDS, Ranges, Reader};
@@ -120,9 +122,13 @@ impl TableProvider for Provider {
 
 impl Provider {
     async fn seek(&self, filters: &[Expr]) -> Result<Ranges> {
+        // A key column may have the name of a pseudo-column, and says nothing about positions.
+        let is_key = |it: &Column| self.source.relation.hides(&it.name);
+        let mut filters = filters.to_vec();
+        filters.retain(|it| !it.column_refs().into_iter().any(is_key));
         let (mut ranges, mut times) = (Ranges::new(), ListPartitionOffsets::default().committed());
         for (id, stored) in &self.source.stored {
-            let bounds = Bounds::of(filters, id.partition);
+            let bounds = Bounds::of(&filters, id.partition);
             let end = stored.end.min(bounds.last_offset.saturating_add(1));
             let range = stored.start.max(bounds.first_offset)..end;
             if range.is_empty() {
@@ -191,16 +197,35 @@ impl Provider {
                 let runs = reader.next().await?;
                 this.work.lock().done += before.saturating_sub(reader.remaining());
                 let Some(runs) = runs else { return Ok(None) };
-                let decoded = decoder.decode(runs.iter().flat_map(|it| it.records()))?;
-                let topic = &this.source.topic.name;
-                this.work
-                    .lock()
-                    .skipped
-                    .add_undecodable(topic, &decoded.undecodable);
+                let records = runs.iter().flat_map(|it| it.records());
+                // A null value is no row of a stream. A query on a topic shows every record.
+                let is_topic = !this.source.is_declared;
+                let decoded =
+                    decoder.decode(records.filter(|it| is_topic || it.value.is_some()))?;
+                this.report(&decoded.undecodable, decoder.unknown_fields())?;
                 Ok(Some((decoded.rows, (this, reader, decoder))))
             },
         );
         Ok(batches.boxed())
+    }
+
+    /// A record that only a guessed type rejects is good, so a result without it would be wrong.
+    fn report(&self, undecodable: &[Undecodable], unknown_fields: Vec<String>) -> Result {
+        let topic = &self.source.topic.name;
+        if let Some(it) = undecodable.iter().find(|it| it.is_misguessed) {
+            return Err(Error::failed(format!(
+                "the record at offset {} of {topic}-{} does not fit the types from the topic's \
+                 sample: {}; widen the type in this declaration, and query that: {}",
+                it.offset,
+                it.partition,
+                it.reason,
+                declaration(&self.source.relation)
+            )));
+        }
+        let skipped = &mut self.work.lock().skipped;
+        skipped.add_undecodable(topic, undecodable);
+        skipped.add_unknown_fields(topic, unknown_fields);
+        Ok(())
     }
 
     async fn read_table(

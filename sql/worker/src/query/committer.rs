@@ -8,16 +8,17 @@
 //!   all its records were stored. Once a statement has changed the query, the old definition
 //!   therefore processes no new record, and writes nothing to a topic that was created again.
 
-use ottla_client::{Error, Message, Outgoing, Producer, Transaction};
-use ottla_sql_engine::StateEntry;
-use ottla_sql_formats::Encoded;
+use ottla_client::{Error, Message, Outgoing, Producer, RecordHeader, Transaction};
+use ottla_sql_engine::{OutputTime, StateEntry};
 use ottla_sql_query::CatalogTopic;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::bad_records::BadRecord;
+use super::generations::{self, GENERATION_HEADER};
 use super::offsets::Offsets;
 use super::output_topic::MAX_RECORD_BYTES;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress};
+use super::records::Records;
 use super::task::Task;
 use crate::failure::{Failure, Result};
 
@@ -27,16 +28,8 @@ const QUEUED_JOBS: usize = 8;
 pub(super) enum Job {
     Output(Records),
     BadRecords(Vec<BadRecord>),
-    Commit(Commit, oneshot::Sender<()>),
-}
-
-/// Records for the output topic.
-pub(super) struct Records {
-    pub encoded: Encoded,
-    /// The time of their encoding.
-    pub now_ms: i64,
-    /// The ascending indexes of the records that the topic would reject.
-    pub skipped: Vec<usize>,
+    /// The sender gets the offset of the progress record, if the commit has one.
+    Commit(Box<Commit>, oneshot::Sender<Option<i64>>),
 }
 
 /// The end of a transaction.
@@ -48,20 +41,28 @@ pub(super) struct Commit {
     pub offsets: Offsets,
     /// The number of output rows in the transaction.
     pub rows: u64,
+    /// The event time that the output reaches with the transaction.
+    pub output_time: Option<OutputTime>,
 }
 
 /// The processor's end of the queue. Dropping it ends the committer after the queued jobs.
 pub(super) struct Outbox {
     jobs: mpsc::Sender<Job>,
     /// Completes when the last commit has succeeded.
-    committed: Option<oneshot::Receiver<()>>,
+    committed: Option<oneshot::Receiver<Option<i64>>>,
+    /// The offset of the last progress record that `await_commit` has seen.
+    pub progress_offset: Option<i64>,
 }
 
 impl Outbox {
     pub fn new() -> (Outbox, mpsc::Receiver<Job>) {
         let (jobs, receiver) = mpsc::channel(QUEUED_JOBS);
-        let committed = None;
-        (Outbox { jobs, committed }, receiver)
+        let outbox = Outbox {
+            jobs,
+            committed: None,
+            progress_offset: None,
+        };
+        (outbox, receiver)
     }
 
     pub async fn send(&self, job: Job) -> Result {
@@ -71,14 +72,15 @@ impl Outbox {
     pub async fn commit(&mut self, commit: Commit) -> Result {
         let (done, committed) = oneshot::channel();
         self.committed = Some(committed);
-        self.send(Job::Commit(commit, done)).await
+        self.send(Job::Commit(commit.into(), done)).await
     }
 
     pub async fn await_commit(&mut self) -> Result {
-        match self.committed.take() {
-            Some(committed) => committed.await.map_err(|_| committer_ended()),
-            None => Ok(()),
+        if let Some(committed) = self.committed.take() {
+            let offset = committed.await.map_err(|_| committer_ended())?;
+            self.progress_offset = offset.or(self.progress_offset);
         }
+        Ok(())
     }
 }
 
@@ -147,9 +149,9 @@ impl<'a> Committer<'a> {
                 Job::Output(records) => self.write_output(&records).await?,
                 Job::BadRecords(records) => self.write_bad_records(&records).await?,
                 Job::Commit(commit, done) => {
-                    self.commit(&commit).await?;
+                    let progress_offset = self.commit(&commit).await?;
                     committed.send_replace(commit.offsets);
-                    let _processor_has_ended = done.send(());
+                    let _processor_has_ended = done.send(progress_offset);
                 }
             }
         }
@@ -158,8 +160,10 @@ impl<'a> Committer<'a> {
 
     async fn write_output(&self, records: &Records) -> Result {
         let mut skipped = records.skipped.iter().peekable();
-        for (index, record) in records.encoded.records(records.now_ms).enumerate() {
+        let mut headers = Vec::new();
+        for (index, record) in records.without_headers().enumerate() {
             if skipped.next_if_eq(&&index).is_none() {
+                let record = records.with_headers(index, record, &mut headers);
                 self.write(&self.task.query.output.topic, &record).await?;
             }
         }
@@ -176,21 +180,33 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    async fn commit(&mut self, commit: &Commit) -> Result {
-        let progress = commit
-            .progress
-            .as_ref()
-            .map(|it| (PROGRESS_KEY, it.encode()));
-        let files = commit.files.as_ref().map(|it| (FILES_KEY, it.encode()));
-        let own = progress.iter().chain(&files).map(|it| (it.0, Some(&*it.1)));
+    /// Returns the offset of the progress record.
+    async fn commit(&mut self, commit: &Commit) -> Result<Option<i64>> {
+        let files = commit.files.as_ref().map(|it| it.encode());
+        let own = files.iter().map(|it| (FILES_KEY, Some(&it[..])));
         let entries = commit
             .entries
             .iter()
             .map(|it| (&*it.key, it.value.as_deref()));
         let now_ms = Producer::now_ms();
+        let generation = generations::current(&self.task.query);
+        let header = generation.as_ref().map(|it| RecordHeader {
+            key: GENERATION_HEADER,
+            value: Some(it.as_bytes()),
+        });
         for (key, value) in entries.chain(own) {
-            self.write(&self.state_topic, &outgoing(key, value, now_ms))
-                .await?;
+            let mut record = outgoing(key, value, now_ms);
+            record.headers = header.as_slice();
+            self.write(&self.state_topic, &record).await?;
+        }
+        let mut delivery = None;
+        if let Some(progress) = commit.progress.as_ref().map(Progress::encode) {
+            let record = outgoing(PROGRESS_KEY, Some(&progress), now_ms);
+            delivery = Some(
+                self.producer
+                    .send_outgoing(&self.state_topic, &record)
+                    .await?,
+            );
         }
         // A sink that is paused or dropped still commits the rows that it has collected.
         if self.task.query.sink.is_none() {
@@ -201,13 +217,18 @@ impl<'a> Committer<'a> {
         }
         let transaction = self.open.take().expect("each job begins a transaction");
         transaction.commit().await?;
+        let offset = match delivery {
+            Some(delivery) => Some(delivery.await?.offset),
+            None => None,
+        };
         let mut report = self.task.report.lock();
         report.commits += 1;
+        report.output_time = commit.output_time;
         report.rows_committed += commit.rows;
         if let Some(progress) = &commit.progress {
             progress.report(&mut report);
         }
-        Ok(())
+        Ok(offset)
     }
 
     /// A failed delivery aborts the transaction, so no record needs a handle.

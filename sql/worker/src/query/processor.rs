@@ -7,17 +7,21 @@ use std::time::{Duration, Instant};
 use ottla_client::admin::PartitionOffset;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::OnError;
-use ottla_sql_engine::{Dataflow, Output, PartitionId};
-use ottla_sql_query::{Feed, QueryState, Reservation};
+use ottla_sql_engine::{BadRow, Output, OutputTime, PartitionId};
+use ottla_sql_query::{Feed, QueryState, writes_row_time};
 use tokio::task::yield_now;
 
 use super::bad_records::BadRecord;
+use super::cache::Cache;
 use super::committer::{Commit, Job, Outbox};
 use super::destination::Destination;
 use super::offsets::Offsets;
 use super::progress::Progress;
-use super::task::Task;
+use super::restore::State;
+use super::tables::{Outcome, Tables};
+use super::task::{Order, Task};
 use crate::failure::{Failure, Result};
+use crate::log;
 
 /// The longest wait for records, which bounds the delay of a stop and of the idle clock.
 const LONGEST_WAIT: Duration = Duration::from_millis(100);
@@ -26,11 +30,13 @@ const HELD_BAD_RECORDS: usize = 10_000;
 
 /// A query as of its last commit.
 pub(super) struct Recovered {
-    pub dataflow: Dataflow,
+    pub state: State,
     pub feed: Feed,
     pub destination: Destination,
-    pub memory: Reservation,
     pub progress: Progress,
+    /// The missing input that this run skips.
+    pub gaps: Vec<BadRow>,
+    pub tables: Tables,
 }
 
 pub(super) struct Processor<'a> {
@@ -44,6 +50,8 @@ pub(super) struct Processor<'a> {
     bad_records: Vec<BadRecord>,
     /// The output rows since the last checkpoint.
     rows: u64,
+    /// The watermark of the output as of the last checkpoint, if it applies to its timestamps.
+    promised_ms: i64,
     /// The earliest time for the next checkpoint. It stays in the past while nothing changes, so
     /// that the next record commits without delay.
     due: Instant,
@@ -58,6 +66,7 @@ impl<'a> Processor<'a> {
             stored_progress: None,
             bad_records: Vec::new(),
             rows: 0,
+            promised_ms: i64::MIN,
             due: Instant::now(),
         }
     }
@@ -65,14 +74,22 @@ impl<'a> Processor<'a> {
     /// Returns `Ok` after the last checkpoint of a query that is finishing.
     pub async fn run(mut self) -> Result {
         self.report(0);
-        while !self.task.is_finishing() {
+        for gap in std::mem::take(&mut self.query.gaps) {
+            self.report_gap(gap);
+        }
+        loop {
+            self.audit_tables().await?;
+            if self.task.is_finishing() {
+                break;
+            }
             // The steps must not see a later time than the partitions' ends, or they would take a
             // wait for the committer or a sink's target for idleness.
             let (wait, now_ms) = (self.wait(), now_ms());
-            let Recovered { feed, dataflow, .. } = &mut self.query;
-            let records = feed.pump(dataflow, wait).await?;
+            let Recovered { feed, state, .. } = &mut self.query;
+            let records = feed.pump(&mut state.dataflow, wait).await?;
+            feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow);
             while !self.task.is_finishing()
-                && let Some(output) = self.query.dataflow.step(now_ms)?
+                && let Some(output) = self.query.state.dataflow.step(now_ms)?
             {
                 self.emit(output).await?;
                 self.checkpoint_if_due().await?;
@@ -86,6 +103,53 @@ impl<'a> Processor<'a> {
         self.checkpoint().await
     }
 
+    /// Unlike a bad row, a gap does not stop a query with `ON_ERROR='fail'`.
+    fn report_gap(&mut self, gap: BadRow) {
+        let name = &self.task.query.name;
+        log::warn(format_args!("query {name} continues: {}", gap.reason));
+        let record = BadRecord::new(name, self.query.state.dataflow.sources(), gap);
+        self.query.progress.errors += 1;
+        self.query.progress.last_error = Some(record.summary());
+        self.bad_records.push(record);
+    }
+
+    /// Applies the deletions whose tombstones compaction has removed.
+    async fn audit_tables(&mut self) -> Result {
+        loop {
+            let query = &mut self.query;
+            let Some(source) = query
+                .tables
+                .next_suspect(&query.feed, &query.state.dataflow)
+            else {
+                return Ok(());
+            };
+            let started = Instant::now();
+            self.checkpoint().await?;
+            self.outbox.await_commit().await?;
+            let audit = (self.query.tables).audit(self.task, &self.query.state.dataflow, source);
+            let Some(outcome) = self.task.until(Order::Finish, audit).await else {
+                return Ok(());
+            };
+            match outcome? {
+                Outcome::Uncertain(gap) => self.report_gap(gap),
+                Outcome::Missed(mut audit) => {
+                    log::info(format_args!(
+                        "query {} has checked table {}, and had missed {} deletions",
+                        self.task.query.name,
+                        self.query.state.dataflow.sources()[source].relation.name,
+                        audit.missed()
+                    ));
+                    while let Some(output) = self.query.state.dataflow.delete_missed(&mut audit)? {
+                        self.emit(output).await?;
+                        self.checkpoint_if_due().await?;
+                        yield_now().await;
+                    }
+                }
+            }
+            (self.query.tables).on_audited(source, &self.query.state.dataflow, started);
+        }
+    }
+
     fn wait(&self) -> Duration {
         let left = self.due.checked_duration_since(Instant::now());
         left.map_or(LONGEST_WAIT, |it| it.min(LONGEST_WAIT))
@@ -97,27 +161,29 @@ impl<'a> Processor<'a> {
         sink.is_some_and(|it| is_full || it.is_due(Instant::now()))
     }
 
-    async fn emit(&mut self, output: Output) -> Result {
+    async fn emit(&mut self, mut output: Output) -> Result {
         let Recovered {
-            dataflow,
+            state,
             destination,
-            memory,
             progress,
             ..
         } = &mut self.query;
-        let mut bad_rows = output.bad_rows;
-        for rows in &output.rows {
+        let mut bad_rows = std::mem::take(&mut output.bad_rows);
+        for (batch, rows) in output.rows.iter().enumerate() {
             let known = bad_rows.len();
-            if let Some(records) = destination.write(rows, &mut bad_rows)? {
+            if let Some(records) = destination.write(rows, output.headers(batch), &mut bad_rows)? {
+                progress
+                    .disorder
+                    .add(records.times(), self.promised_ms, records.now_ms);
                 self.outbox.send(Job::Output(records)).await?;
             }
             self.rows += (rows.num_rows() - (bad_rows.len() - known)) as u64;
         }
         let sink = destination.unfinished_sink();
-        memory.resize(dataflow.status().state_bytes + sink.map_or(0, |it| it.buffered_bytes()))?;
+        state.reserve(sink.map_or(0, |it| it.buffered_bytes()))?;
 
         let (query, known) = (&self.task.query, self.bad_records.len());
-        let to_record = |row| BadRecord::new(&query.name, dataflow.sources(), row);
+        let to_record = |row| BadRecord::new(&query.name, state.dataflow.sources(), row);
         self.bad_records.extend(bad_rows.into_iter().map(to_record));
         let new = &self.bad_records[known..];
         if let Some((first, last)) = new.first().zip(new.last()) {
@@ -148,28 +214,68 @@ impl<'a> Processor<'a> {
             Some(_) => self.must_roll(),
             None => self.due <= Instant::now(),
         };
-        if is_due {
+        if is_due || self.query.state.dataflow.is_full() {
             self.checkpoint().await
         } else {
             Ok(())
         }
     }
 
-    /// Ends the transaction, unless nothing has changed.
+    /// Commits, and then saves the state to its cache if that is due.
     async fn checkpoint(&mut self) -> Result {
+        self.commit().await?;
+        // A sink's files may have left memory.
+        self.query.state.reserve(0)?;
+        let State {
+            dataflow, cache, ..
+        } = &mut self.query.state;
+        let is_stopping = self.task.is_finishing();
+        if let Some(cache) = cache
+            && cache.is_due(dataflow, is_stopping)
+        {
+            self.outbox.await_commit().await?;
+            let offset = self.outbox.progress_offset;
+            cache.save(
+                dataflow,
+                offset.expect("a cache adds to the progress"),
+                is_stopping,
+            )?;
+            self.due = self.due.max(Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Ends the transaction, unless nothing has changed.
+    async fn commit(&mut self) -> Result {
         let interval = self.task.worker.commit_interval;
         let is_late = self.due + interval < Instant::now();
         self.outbox.await_commit().await?;
         let started = Instant::now();
-        let checkpoint = self.query.dataflow.checkpoint()?;
+        let checkpoint = self.query.state.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
+        // The passing of time alone causes no commit.
+        if !checkpoint.entries.is_empty()
+            || self.stored_progress.as_ref() != Some(&self.query.progress)
+        {
+            self.query.progress.tables_read_ms = self.query.tables.read_ms();
+        }
+        let output_time = self.output_time();
         let progress = &self.query.progress;
         let is_new = self.stored_progress.as_ref() != Some(progress);
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
+            self.task.report.lock().output_time = output_time;
             return Ok(());
         }
-        let progress = is_new.then(|| self.stored_progress.insert(progress.clone()).clone());
         let files = self.query.destination.stage(self.task).await?;
+        let Recovered {
+            state, progress, ..
+        } = &mut self.query;
+        if let Some(cache) = &mut state.cache {
+            cache.on_commit(progress, checkpoint.entries.len(), files.as_ref());
+        }
+        progress.count(state.dataflow.status().state_entries);
+        let is_new = self.stored_progress.as_ref() != Some(progress);
+        let progress = is_new.then(|| self.stored_progress.insert(progress.clone()).clone());
         self.send_bad_records().await?;
         let commit = Commit {
             entries: checkpoint.entries,
@@ -177,6 +283,7 @@ impl<'a> Processor<'a> {
             files: files.clone(),
             offsets: self.offsets(),
             rows: std::mem::take(&mut self.rows),
+            output_time,
         };
         self.outbox.commit(commit).await?;
         self.due = started + interval;
@@ -195,15 +302,31 @@ impl<'a> Processor<'a> {
         Ok(())
     }
 
+    /// The event time that the output has reached at a checkpoint. A sink has no readers.
+    fn output_time(&mut self) -> Option<OutputTime> {
+        let query = &self.task.query;
+        let time = self
+            .query
+            .state
+            .dataflow
+            .output_time(&self.query.progress.disorder);
+        if writes_row_time(query) {
+            self.promised_ms = time.watermark_ms;
+        }
+        query.sink.is_none().then_some(time)
+    }
+
     fn topic(&self, id: PartitionId) -> &str {
-        &self.query.dataflow.sources()[id.source].relation.topic
+        &self.query.state.dataflow.sources()[id.source]
+            .relation
+            .topic
     }
 
     /// Two sources may read one topic, and then the slower one counts.
     fn offsets(&self) -> Offsets {
         let mut lowest = BTreeMap::new();
         for id in self.query.feed.partitions() {
-            if let Some(offset) = self.query.dataflow.offset(id) {
+            if let Some(offset) = self.query.state.dataflow.offset(id) {
                 let known = lowest
                     .entry((self.topic(id), id.partition))
                     .or_insert(offset);
@@ -221,8 +344,10 @@ impl<'a> Processor<'a> {
     }
 
     fn report(&self, records: usize) {
-        let (status, feed) = (self.query.dataflow.status(), &self.query.feed);
+        let (status, feed) = (self.query.state.dataflow.status(), &self.query.feed);
         let name = |id: PartitionId| format!("{}-{}", self.topic(id), id.partition);
+        let holder =
+            (self.task.worker.writers.borrow()).holder(&self.query.state.dataflow, now_ms());
         let mut report = self.task.report.lock();
         report.problem = feed.obstacle().map(str::to_owned);
         report.state = match report.problem {
@@ -233,7 +358,10 @@ impl<'a> Processor<'a> {
         report.lag = feed.lag();
         report.state_bytes = Some(status.state_bytes as u64);
         report.state_entries = Some(status.state_entries as u64);
+        report.state_memory_bytes = Some(status.memory_bytes as u64);
+        report.state_disk_bytes = self.query.state.cache.as_ref().map(Cache::disk_bytes);
         report.watermark_ms = status.watermark_ms;
         report.watermark_partition = status.watermark_partition.map(name);
+        report.watermark_held_by = holder.map(|it| it.to_string());
     }
 }

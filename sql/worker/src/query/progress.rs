@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_sql_engine::Disorder;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Failure, Result};
@@ -16,23 +17,52 @@ pub(super) const PROGRESS_KEY: &[u8] = b"progress";
 pub(super) const FILES_KEY: &[u8] = b"files";
 
 /// The advice for a query that cannot continue from its last commit.
-pub(super) const START_OVER: &str = "to start again without state, drop the query and create it \
-                                     again, or use CREATE OR REPLACE with RESET=true";
+pub(super) const START_OVER: &str =
+    "to start again without state, replace the query WITH (RESET=true)";
 
 const VERSION: u32 = 1;
+/// The runs whose caches stay usable.
+const KEPT_RUNS: usize = 8;
+
+/// A commit of a run that has a local cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CommitId {
+    /// A random number.
+    pub run: u64,
+    pub number: u64,
+}
 
 /// The facts that commit with a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     version: u32,
     /// The id of each input topic. The stored offsets mean nothing in another topic of that name.
-    topic_ids: BTreeMap<String, String>,
+    pub topic_ids: BTreeMap<String, String>,
     /// The id of the state topic from which the writer of this record was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_topic_id: Option<String>,
+    /// The last `Query::skip_request` that the query has followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip_request: Option<i64>,
+    /// For each compacted table, by the index of its source: the wall clock before which the query
+    /// has seen all its deletions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tables_read_ms: BTreeMap<usize, i64>,
+    /// For the plain projection of a table: the ends of the output topic before its first record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output_start: Option<Vec<i64>>,
     /// The number of bad records.
     pub errors: u64,
     pub last_error: Option<String>,
+    /// The disorder of the output's timestamps.
+    #[serde(default, skip_serializing_if = "Disorder::is_unmeasured")]
+    pub disorder: Disorder,
+    /// The last commit of each recent run. Release 0.2.0 drops them, which invalidates the caches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    commits: Vec<CommitId>,
+    /// The number of state entries, if there are `commits`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries: Option<usize>,
 }
 
 impl Default for Progress {
@@ -41,8 +71,14 @@ impl Default for Progress {
             version: VERSION,
             topic_ids: BTreeMap::new(),
             state_topic_id: None,
+            skip_request: None,
+            output_start: None,
+            tables_read_ms: BTreeMap::new(),
             errors: 0,
             last_error: None,
+            disorder: Disorder::NEW,
+            commits: Vec::new(),
+            entries: None,
         }
     }
 }
@@ -64,18 +100,25 @@ impl Progress {
         )))
     }
 
-    /// Takes the current ids of the input topics, and fails if a stored one differs.
-    pub fn adopt_inputs(&mut self, current: BTreeMap<String, String>) -> Result {
-        for (topic, id) in &current {
-            if self.topic_ids.get(topic).is_some_and(|it| it != id) {
-                return Err(Failure::permanent(format_args!(
-                    "input topic {topic} was deleted and created again, so the query's offsets are \
-                     invalid: {START_OVER}"
-                )));
-            }
+    /// Whether the state continues from that of a commit.
+    pub fn includes(&self, commit: CommitId) -> bool {
+        let mut known = self.commits.iter();
+        known.any(|it| it.run == commit.run && commit.number <= it.number)
+    }
+
+    /// Lists a commit, and makes its run the last one to be forgotten.
+    pub fn keep(&mut self, mut commit: CommitId) {
+        for known in self.commits.extract_if(.., |it| it.run == commit.run) {
+            commit.number = commit.number.max(known.number);
         }
-        self.topic_ids = current;
-        Ok(())
+        self.commits.push(commit);
+        self.commits
+            .drain(..self.commits.len().saturating_sub(KEPT_RUNS));
+    }
+
+    /// A worker without a cache keeps the count too, for the caches of other workers.
+    pub fn count(&mut self, entries: usize) {
+        self.entries = (!self.commits.is_empty()).then_some(entries);
     }
 
     pub fn report(&self, report: &mut Report) {
@@ -109,15 +152,23 @@ mod tests {
     }
 
     #[test]
-    fn recreated_input_stops_the_query() {
-        let mut progress = Progress::decode(STORED.as_bytes()).unwrap();
-        let ids = |id: &str| BTreeMap::from([("orders".to_owned(), id.to_owned())]);
-        assert_eq!(progress.adopt_inputs(ids("AQ")), Ok(()));
-        let failure = progress.adopt_inputs(ids("Ag")).unwrap_err();
-        assert!(
-            failure
-                .to_string()
-                .starts_with("input topic orders was deleted")
+    fn progress_includes_the_earlier_commits_of_recent_runs() {
+        let commit = |run, number| CommitId { run, number };
+        let mut progress = Progress::default();
+        (0..KEPT_RUNS as u64).for_each(|run| progress.keep(commit(run, 5)));
+        progress.keep(commit(0, 3));
+        progress.keep(commit(100, 1));
+        let progress = Progress::decode(&progress.encode()).unwrap();
+        let asked = [
+            commit(0, 4),
+            commit(0, 5),
+            commit(0, 6),
+            commit(1, 5),
+            commit(2, 5),
+        ];
+        assert_eq!(
+            asked.map(|it| progress.includes(it)),
+            [true, true, false, false, true]
         );
     }
 }
