@@ -7,7 +7,9 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ottla_cli::{Flags, move_leading_flags};
-use ottla_sql_query::Limits;
+use ottla_sql_query::{Limits, Python};
+
+use crate::defines::Defines;
 
 /// SQL over the topics of any Kafka cluster. Without statements, it starts a shell.
 #[derive(Parser)]
@@ -53,7 +55,11 @@ pub(crate) struct Script {
     #[arg(long, conflicts_with_all = ["csv", "json", "output"])]
     pub(crate) flink: bool,
     #[command(flatten)]
+    pub(crate) defines: Defines,
+    #[command(flatten)]
     pub(crate) limits: Limits,
+    #[command(flatten)]
+    pub(crate) python: Python,
 }
 
 #[derive(Subcommand)]

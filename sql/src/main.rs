@@ -1,8 +1,10 @@
 //! The `ottla-sql` command. `docs/sql/README.md` is its guide.
 
 mod args;
+mod defines;
 mod output;
 mod runner;
+mod script_file;
 mod shell;
 mod test_command;
 

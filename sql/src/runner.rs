@@ -9,11 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::StreamExt;
 use indicatif::ProgressBar;
 use ottla_cli::{Context, Error, Result, input, watch_reader};
-use ottla_sql_query::{Cluster, ErrorKind, Event, Events, Resources, Service, Session};
+use ottla_sql_query::{
+    Cluster, ErrorKind, Event, Events, PythonAccess, Resources, Service, Session,
+};
 use tokio::runtime::Runtime;
 
 use crate::args::Script;
 use crate::output::Results;
+use crate::script_file::{Parser, within};
 
 /// How a statement has ended, unless it has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +71,9 @@ impl<'a> Runner<'a> {
         }
         let (connection, resolved) = (self.cx.connection()?.clone(), self.cx.resolved()?);
         let cluster = Cluster::new(connection, resolved.registry()?, self.service.clone());
-        let mut session = Session::new(cluster.map_err(convert)?, self.resources.clone());
+        let mut session = Session::new(cluster.map_err(convert)?, self.resources.clone())
+            .with_python(PythonAccess::Local(self.args.python.clone()))
+            .with_variables(self.args.defines.variables()?);
         if let Some(profile) = resolved.profile.as_ref().filter(|_| resolved.read_only) {
             session = session.read_only(format!("profile {profile} is read-only"));
         }
@@ -77,29 +82,32 @@ impl<'a> Runner<'a> {
 
     /// Runs the statements up to the first that fails. `file` is their origin, for errors.
     pub(crate) fn run(&mut self, script: &str, file: Option<&Path>) -> Result {
-        let located = |error: Error| match file {
-            Some(path) => error.within(input::name(path)),
-            None => error,
+        let variables = match self.session.get() {
+            Some(session) => session.variables(),
+            None => self.args.defines.variables()?,
         };
-        let statements = self.resources.parse(script);
-        let statements = statements.map_err(convert).map_err(located)?;
-        if let Some(path) = file.filter(|_| statements.is_empty()) {
+        let mut parser = Parser {
+            variables,
+            max_statement_bytes: self.args.limits.max_statement_size,
+        };
+        let steps = parser.parse(script, file, 0)?;
+        if let Some(path) = file.filter(|_| steps.is_empty()) {
             let name = input::name(path);
             self.cx.out.warn(format!("{name} has no statements"));
         }
         let session = self.session()?;
-        let (mut results, count) = (Results::new(self.cx, self.args)?, statements.len());
+        let (mut results, count) = (Results::new(self.cx, self.args)?, steps.len());
         if self.args.flink {
-            let events = session.translate_to_flink(statements);
-            return self.follow(events, &mut results).map(drop).map_err(located);
+            let events =
+                session.translate_to_flink(steps.into_iter().map(|it| it.statement).collect());
+            let end = self.follow(events, &mut results);
+            return end
+                .map(drop)
+                .map_err(|why| within(why, file.map(input::name).as_slice()));
         }
-        for (number, statement) in (1..).zip(statements) {
-            let numbered = |error: Error| match count {
-                1 => error,
-                _ => error.within(format!("statement {number}")),
-            };
-            let end = self.follow(session.execute_parsed(statement), &mut results);
-            let end = end.map_err(numbered).map_err(located)?;
+        for (number, step) in (1..).zip(steps) {
+            let end = self.follow(session.execute_parsed(step.statement), &mut results);
+            let end = end.map_err(|why| within(why, &step.origin))?;
             if end == End::Stopped && number < count {
                 self.cx
                     .out

@@ -134,9 +134,7 @@ SELECT * FROM information_schema.tables;
 COPY orders TO 'orders.csv';
 --> error: line 1, column 1: COPY is not supported; use --output, or CREATE SINK
 CREATE EXTERNAL TABLE t STORED AS CSV LOCATION 'orders.csv';
---> error: line 1, column 8: CREATE EXTERNAL is not supported; CREATE takes STREAM, TABLE or SINK
-CREATE FUNCTION f() RETURNS INT RETURN 1;
---> error: line 1, column 8: CREATE FUNCTION is not supported; CREATE takes STREAM, TABLE or SINK
+--> error: line 1, column 8: CREATE EXTERNAL is not supported; CREATE takes STREAM, TABLE, SINK, FUNCTION or TYPE
 SET datafusion.catalog.location = 'data';
 --> error: line 1, column 5: expected a string in single quotes, found datafusion
 SELECT * INTO copy FROM orders;

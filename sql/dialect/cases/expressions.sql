@@ -95,7 +95,7 @@ SELECT CAST(1 AS DECIMAL);
 SELECT CAST(1 AS VARCHAR(5));
 --> error: line 1, column 18: VARCHAR has no length; write STRING instead
 SELECT CAST(1 AS UUID);
---> error: line 1, column 18: the type UUID is not supported; use BOOLEAN, INT, BIGINT, DOUBLE, DECIMAL, STRING, BYTES, DATE, TIME, TIMESTAMP, ARRAY, MAP or STRUCT
+--> error: line 1, column 18: the type UUID is not supported; use BOOLEAN, INT, BIGINT, DOUBLE, DECIMAL, STRING, BYTES, DATE, TIME, TIMESTAMP, ARRAY, MAP, STRUCT, or one of SHOW TYPES
 
 -- Times compare with dates in strings, which may be incomplete.
 SELECT id FROM orders WHERE ROWTIME >= '2026-01-31T13+01:00';

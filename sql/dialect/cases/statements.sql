@@ -178,30 +178,99 @@ SET 'auto.offset.reset' = 'latest';
 UNSET 'ksql.streams.auto.offset.reset';
 --> SetStart(Earliest)
 
--- ksqlDB's other statements are rejected by name.
+SET 'ksql.streams.consumer.auto.offset.reset' = 'LATEST';
+--> SetStart(Latest)
 SET 'processing.guarantee' = 'at_least_once';
---> error: line 1, column 5: the setting 'processing.guarantee' is not supported; the only one is 'auto.offset.reset'
-PRINT 'orders' FROM BEGINNING;
---> error: line 1, column 1: PRINT is not supported; use SELECT * FROM topic EMIT CHANGES, or `ottla consume`
-SHOW CONNECTORS;
---> error: line 1, column 6: SHOW CONNECTORS is not supported; SHOW takes STREAMS, TABLES, SINKS, QUERIES, TOPICS, ALL TOPICS, FUNCTIONS
-CREATE SOURCE CONNECTOR c WITH ('connector.class' = 'x');
---> error: line 1, column 15: CREATE CONNECTOR is not supported; CREATE takes STREAM, TABLE or SINK
-CREATE SINK CONNECTOR c WITH ('connector.class' = 'x');
---> error: line 1, column 8: CREATE CONNECTOR is not supported; CREATE takes STREAM, TABLE or SINK
-CREATE TYPE address AS STRUCT<city STRING>;
---> error: line 1, column 8: CREATE TYPE is not supported; CREATE takes STREAM, TABLE or SINK
-DROP TYPE address;
---> error: line 1, column 6: DROP TYPE is not supported; DROP takes STREAM, TABLE or SINK
-ALTER STREAM payments ADD COLUMN x INT;
---> error: line 1, column 1: ALTER is not supported; use CREATE OR REPLACE
+--> SetIgnored("processing.guarantee")
+SET 'ksql.streams.producer.linger.ms' = '5';
+--> SetIgnored("ksql.streams.producer.linger.ms")
+SET 'ksql.query.pull.table.scan.enabled' = 'true';
+--> SetIgnored("ksql.query.pull.table.scan.enabled")
+SET 'ksql.persistence.wrap.single.values' = 'true';
+--> SetIgnored("ksql.persistence.wrap.single.values")
+SET 'ksql.persistence.wrap.single.values' = 'false';
+--> error: line 1, column 5: the setting 'ksql.persistence.wrap.single.values' is not supported; use WRAP_SINGLE_VALUE
+UNSET 'ksql.persistence.default.format.value';
+--> SetIgnored("ksql.persistence.default.format.value")
+SET 'ksql.functions.collect_list.limit' = '10';
+--> error: line 1, column 5: the setting 'ksql.functions.collect_list.limit' is not supported; only 'auto.offset.reset' has an effect, so remove this statement
 DEFINE format = 'JSON';
---> error: line 1, column 1: DEFINE is not supported; substitute variables before you run the statement
-RUN SCRIPT 'more.sql';
---> error: line 1, column 1: RUN is not supported; pass the script with --file
-ASSERT TOPIC orders;
---> error: line 1, column 1: ASSERT is not supported; use `ottla sql test`
-DESCRIBE STREAMS;
---> error: line 1, column 10: DESCRIBE STREAMS is not supported; use SHOW STREAMS, or put a name in backticks
+--> define format Some("JSON")
+UNDEFINE format;
+--> define format None
 SELECT * FROM ${source};
---> error: line 1, column 15: variables such as ${name} are not supported; substitute them first
+--> error: line 1, column 15: ${source} is not a defined variable; use DEFINE, or pass --define NAME=VALUE
+SHOW VARIABLES;
+--> Show(Variables)
+LIST PROPERTIES;
+--> Show(Properties)
+SHOW TYPES;
+--> Show(Types)
+DESCRIBE STREAMS EXTENDED;
+--> DescribeAll(Stream)
+RUN SCRIPT 'more.sql';
+--> RunScript("more.sql")
+PRINT 'rider-locations' FROM BEGINNING SAMPLE 2 LIMIT 3;
+--> Print(Print { topic: "rider-locations", from_beginning: true, interval: 2, limit: Some(3) })
+PRINT shop.Orders;
+--> Print(Print { topic: "shop.Orders", from_beginning: false, interval: 1, limit: None })
+PRINT orders INTERVAL 0;
+--> error: line 1, column 23: 0 is out of range
+PRINT 'a/b';
+--> error: line 1, column 7: a topic's name has 1 to 249 letters, digits, '.', '_' and '-'
+ASSERT TOPIC orders WITH (PARTITIONS=3, REPLICAS=1) TIMEOUT 10 SECONDS;
+--> Assert(Assert { subject: Topic { name: "orders", partitions: Some(3), replicas: Some(1) }, exists: true, timeout_ms: 10000 })
+ASSERT TOPIC orders WITH (CLEANUP_POLICY='compact');
+--> error: line 1, column 27: the property CLEANUP_POLICY is not supported in ASSERT TOPIC, which takes PARTITIONS, REPLICAS
+ASSERT NOT EXISTS SCHEMA SUBJECT 'orders-value' ID 7;
+--> Assert(Assert { subject: Schema { subject: Some("orders-value"), id: Some(7) }, exists: false, timeout_ms: 1000 })
+ASSERT SCHEMA;
+--> error: line 1, column 14: expected SUBJECT or ID, found the end of the statement
+ASSERT VALUES orders VALUES (1);
+--> error: line 1, column 8: expected TOPIC or SCHEMA, found VALUES; `ottla sql test` has the other assertions
+SELECT 1. AS a, .5 AS b, +100 AS c, 1.332434e+2 AS d, 1e-3 AS e, TRUE AS f;
+--> a DECIMAL(1, 0) | b DECIMAL(1, 1) | c INT | d DOUBLE | e DOUBLE | f BOOLEAN
+--> 1 | 0.5 | 100 | 133.2434 | 0.001 | true
+
+-- ALTER
+CREATE OR REPLACE STREAM grown (a INT) WITH (KAFKA_TOPIC='grown', FORMAT='JSON');
+--> stream (A INT)
+--> in grown: Json, Json
+ALTER STREAM grown ADD COLUMN b STRUCT<x INT>, ADD `c` BYTES HEADER('c') ADD d INT;
+--> Altered stream GROWN.
+--> stream (A INT, B STRUCT<X INT>, c BYTES Header("c"), D INT)
+--> in grown: Json, Json
+CREATE STREAM of_grown AS SELECT b FROM grown;
+--> stream (B STRUCT<X INT>)
+--> in OF_GROWN: Json, Json
+CREATE OR REPLACE STREAM grown (a INT) WITH (KAFKA_TOPIC='grown', FORMAT='JSON');
+--> unchanged
+ALTER STREAM grown ADD COLUMN b STRUCT<x INT>;
+--> GROWN already has these columns.
+ALTER STREAM grown ADD COLUMN b INT;
+--> error: line 1, column 14: there are two columns named B
+ALTER STREAM grown ADD COLUMN k INT KEY;
+--> error: line 1, column 31: ALTER cannot add a key column
+ALTER STREAM grown ADD COLUMN rowtime BIGINT;
+--> error: line 1, column 14: the name ROWTIME is reserved; rename the column
+ALTER TABLE grown ADD COLUMN e INT;
+--> error: line 1, column 13: there is no table grown
+ALTER STREAM of_grown ADD COLUMN e INT;
+--> error: line 1, column 14: a query defines the columns of OF_GROWN; add them with CREATE OR REPLACE
+CREATE STREAM bare (a INT) WITH (KAFKA_TOPIC='bare', FORMAT='JSON', WRAP_SINGLE_VALUE=false);
+--> stream (A INT)
+--> in bare: Json, Json, unwrapped
+ALTER STREAM bare ADD COLUMN e INT;
+--> error: line 1, column 14: the value of BARE is its only column, without an object around it, so it cannot have another
+
+-- ksqlDB's other statements are rejected by name.
+SHOW CONNECTORS;
+--> error: line 1, column 6: SHOW CONNECTORS is not supported; SHOW takes STREAMS, TABLES, SINKS, QUERIES, TOPICS, ALL TOPICS, FUNCTIONS, TYPES, VARIABLES, PROPERTIES
+CREATE SOURCE CONNECTOR c WITH ('connector.class' = 'x');
+--> error: line 1, column 15: CREATE CONNECTOR is not supported; CREATE takes STREAM, TABLE, SINK, FUNCTION or TYPE
+CREATE SINK CONNECTOR c WITH ('connector.class' = 'x');
+--> error: line 1, column 8: CREATE CONNECTOR is not supported; CREATE takes STREAM, TABLE, SINK, FUNCTION or TYPE
+ALTER SYSTEM 'auto.offset.reset' = 'earliest';
+--> error: line 1, column 7: ALTER SYSTEM is not supported; use SET, or the flags of the workers
+SPOOL 'out.txt';
+--> error: line 1, column 1: SPOOL is not supported; use --output, or redirect the output

@@ -16,6 +16,9 @@ use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::relation::Relation;
 use crate::statement::{Control, Sink};
+use crate::swap::Swap;
+use crate::types::SqlType;
+use crate::user_function::Function;
 
 /// The version of the records that this release writes.
 const VERSION: u32 = 1;
@@ -25,6 +28,8 @@ const VERSION: u32 = 1;
 pub struct Catalog {
     relations: BTreeMap<String, Definition>,
     queries: BTreeMap<String, Query>,
+    pub(crate) functions: BTreeMap<String, Function>,
+    pub(crate) types: BTreeMap<String, SqlType>,
 }
 
 /// A stream or table in the catalog.
@@ -53,6 +58,9 @@ pub struct Query {
     pub sql: String,
     /// The relations of [`crate::Select::sources`], as they were when the statement ran.
     pub sources: Vec<Relation>,
+    /// The user-defined functions that it calls, as they were when the statement ran.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<Function>,
     /// The layout of the output rows. For a sink, the topic is empty.
     pub output: Relation,
     /// The destination, if the query writes files instead of a topic.
@@ -95,6 +103,10 @@ pub enum Change {
         /// The ids of the queries.
         ids: Vec<String>,
     },
+    /// Adds, replaces or removes a user-defined function.
+    Function(Box<Swap<Function>>),
+    /// Adds, replaces or removes a type.
+    Type(Box<Swap<SqlType>>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -195,6 +207,8 @@ impl Catalog {
                     self.queries.insert(query.name.clone(), query);
                 }
             }
+            Change::Function(swap) => swap.apply(&mut self.functions),
+            Change::Type(swap) => swap.apply(&mut self.types),
             Change::Drop { name, .. } => {
                 self.relations.remove(name);
                 self.queries.remove(name);
@@ -234,6 +248,9 @@ impl Catalog {
                 let mut expected = replaced.chain(uses);
                 expected.try_for_each(|(name, revision)| self.check_revision(name, *revision))
             }
+            Change::Function(it) if !it.is_current(&self.functions) => Err(conflict(&it.name)),
+            Change::Type(it) if !it.is_current(&self.types) => Err(conflict(&it.name)),
+            Change::Function(_) | Change::Type(_) => Ok(()),
             Change::Drop { name, revision } => {
                 self.check_revision(name, *revision)?;
                 let relation = self.relations.get(name).map(|it| &it.relation);

@@ -17,7 +17,7 @@ impl Catalog {
         let name = &statement.name;
         let replaces = self.revision(&relation.name);
         if replaces.is_some() {
-            if !should_replace(name, statement.if_exists)? {
+            if !should_replace(name, statement.if_exists)? || self.was_altered_from(statement) {
                 return Ok(None);
             } else if self.exact_query(&relation.name).is_some() {
                 let message = format!("a query writes {name}; TERMINATE it before you replace it");
@@ -126,7 +126,7 @@ impl Catalog {
 
     /// A record that readers cannot decode would block the catalog for good. Types that are nested
     /// too deeply can cause that.
-    fn checked(&self, name: &Name, change: Change) -> Result<Change> {
+    pub(crate) fn checked(&self, name: &Name, change: Change) -> Result<Change> {
         self.check(&change).map_err(|it| it.at(name.position))?;
         let too_deep = |_| name.error(format!("the types of {name} have too many levels to store"));
         Change::decode(&change.encode()).map_err(too_deep)
@@ -254,6 +254,7 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
         id,
         sql: statement.sql.clone(),
         sources,
+        functions: statement.select.functions.definitions.clone(),
         output,
         sink,
         options: statement.options,

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// A place in a script. Both numbers start at 1, and columns count characters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The line.
     pub line: u64,
@@ -31,6 +31,15 @@ impl Position {
     pub(crate) fn of(span: Span) -> Option<Position> {
         let (line, column) = (span.start.line, span.start.column);
         (line > 0).then_some(Position { line, column })
+    }
+
+    /// Moves past a character.
+    pub(crate) fn advance(&mut self, character: char) {
+        self.column += 1;
+        if character == '\n' {
+            self.line += 1;
+            self.column = 1;
+        }
     }
 }
 

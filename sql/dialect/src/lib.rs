@@ -1,16 +1,19 @@
 //! Parses and plans statements in ksqlDB's syntax. It does no I/O.
 //!
-//! [`split`] a script, [`StatementText::parse`] each part, resolve [`Select::sources`] in the
-//! [`Catalog`] or among the topics, and pass the relations to one of the `plan_` functions.
+//! [`split`] a script, [`StatementText::parse`] each part, [`Catalog::link`] it, resolve
+//! [`Select::sources`] in the [`Catalog`] or among the topics, and pass the relations to one of the
+//! `plan_` functions.
 
 mod bind;
 mod catalog;
 mod changes;
 mod clauses;
 mod definition;
+mod edits;
 mod error;
 mod fields;
 pub mod functions;
+mod library;
 mod limits;
 mod literal;
 mod name;
@@ -22,16 +25,21 @@ mod script;
 mod session;
 mod statement;
 mod streaming_plan;
+mod swap;
 mod syntax;
 mod types;
+mod user_call;
+mod user_function;
+mod variables;
 
 pub use catalog::{Catalog, Change, Definition, Query};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
+pub use edits::Edited;
 pub use error::{Error, Position, Result};
 pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};
 pub use parse::parse;
-pub use plan::{insert_rows, plan_ad_hoc, plan_persistent, plan_push, plan_stored};
+pub use plan::{insert_rows, plan_ad_hoc, plan_persistent, plan_push, plan_running, plan_stored};
 pub use relation::{
     Column, EventTime, Format, INTERNAL_TOPIC_PREFIX, Kind, ROW_OFFSET, ROW_PARTITION, ROW_TIME,
     Relation, Role, TOMBSTONE, WINDOW_END, WINDOW_START, WindowKey,
@@ -39,11 +47,16 @@ pub use relation::{
 pub use script::{StatementText, is_complete, split};
 pub use session::{physical_expr, session_state};
 pub use statement::{
-    Control, Declare, Destination, DropObject, IfExists, Insert, Listing, Persist, Select, Sink,
-    Statement, TopicProperties,
+    AddColumns, Assert, Asserted, Control, CreateFunction, Declare, Destination, DropObject, Edit,
+    FunctionBody, IfExists, Insert, Listing, Persist, Print, PythonBody, Select, Sink, Statement,
+    TopicProperties, WithTypes,
 };
 pub use streaming_plan::{JoinKind, Source, StreamingPlan};
+pub use swap::Swap;
 pub use types::SqlType;
+pub use user_call::UserCall;
+pub use user_function::{Foreign, Function, Functions, Language};
+pub use variables::Variables;
 
 #[cfg(test)]
 mod tests;

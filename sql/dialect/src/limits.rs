@@ -21,6 +21,10 @@ pub(crate) const MAX_TERMS: usize = 20_000;
 /// Columns of a `SELECT`. Planning is quadratic in their number.
 pub(crate) const MAX_COLUMNS: usize = 1_000;
 
+/// User-defined functions of a statement, including those that they call. It also bounds the depth
+/// of their calls.
+pub(crate) const MAX_FUNCTIONS: usize = 64;
+
 /// Runs a step with enough stack for [`MAX_DEPTH`] in an unoptimized build, on any thread.
 pub(crate) fn with_deep_stack<T>(step: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(32 << 20, 64 << 20, step)

@@ -35,33 +35,37 @@ fn scan(script: &str) -> (Vec<StatementText<'_>>, Option<StatementText<'_>>) {
     let mut index = 0;
     while let Some(first) = script[index..].chars().next() {
         let rest = &script[index..];
-        let (length, is_blank) = match first {
-            '-' if rest.starts_with("--") => (rest.find('\n').unwrap_or(rest.len()), true),
-            // An unclosed comment is a statement, so that the parser reports it.
-            '/' if rest.starts_with("/*") => match rest[2..].find("*/") {
-                Some(end) => (end + 4, true),
-                None => (rest.len(), false),
-            },
-            // A doubled quote scans as two adjacent strings.
-            '\'' | '"' | '`' => (rest[1..].find(first).map_or(rest.len(), |it| it + 2), false),
-            _ => (
-                first.len_utf8(),
-                first.is_whitespace() || first == '\u{feff}',
-            ),
-        };
+        let (length, is_blank) = piece(rest);
         if first == ';' {
             statements.extend(current.take().map(|it| text(it, index)));
         } else if !is_blank {
             current.get_or_insert((index, position));
         }
-        for character in rest[..length].chars() {
-            position.column += 1;
-            if character == '\n' {
-                position.line += 1;
-                position.column = 1;
-            }
-        }
+        rest[..length].chars().for_each(|it| position.advance(it));
         index += length;
     }
     (statements, current.map(|it| text(it, script.len())))
+}
+
+/// The length of the comment, quoted text or single character at the start of `rest`, and whether
+/// it is blank.
+pub(crate) fn piece(rest: &str) -> (usize, bool) {
+    let first = rest.chars().next().expect("the text is not empty");
+    match first {
+        '-' if rest.starts_with("--") => (rest.find('\n').unwrap_or(rest.len()), true),
+        // An unclosed comment is a statement, so that the parser reports it.
+        '/' if rest.starts_with("/*") => match rest[2..].find("*/") {
+            Some(end) => (end + 4, true),
+            None => (rest.len(), false),
+        },
+        '$' if rest.starts_with("$$") => {
+            (rest[2..].find("$$").map_or(rest.len(), |it| it + 4), false)
+        }
+        // A doubled quote scans as two adjacent strings.
+        '\'' | '"' | '`' => (rest[1..].find(first).map_or(rest.len(), |it| it + 2), false),
+        _ => (
+            first.len_utf8(),
+            first.is_whitespace() || first == '\u{feff}',
+        ),
+    }
 }

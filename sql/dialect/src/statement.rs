@@ -1,13 +1,17 @@
 //! Parsed statements. Names in them are not yet resolved, and properties are already validated.
 
+use std::ops::Range;
+
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::clauses::{Emit, QueryOptions, Start, Window, Within};
 use crate::error::Position;
-use crate::name::Name;
+use crate::name::{Name, quote};
 use crate::relation::{Column, Format, Kind, WindowKey};
+use crate::types::SqlType;
+use crate::user_function::Functions;
 
 /// A parsed statement.
 #[derive(Clone, Debug)]
@@ -24,10 +28,14 @@ pub enum Statement {
     Drop(DropObject),
     /// `PAUSE`, `RESUME` or `TERMINATE`, for one query or, without a name, for `ALL`.
     Control(Control, Option<Name>),
+    /// `CREATE` or `DROP` of a function or a type, or `ALTER`.
+    Edit(Box<Edit>),
     /// `SHOW` or `LIST`.
     Show(Listing),
     /// `DESCRIBE name [EXTENDED]`, for a stream, table, sink, query or topic.
     Describe(Name),
+    /// `DESCRIBE STREAMS` or `DESCRIBE TABLES`.
+    DescribeAll(Kind),
     /// `DESCRIBE FUNCTION name`.
     DescribeFunction(Name),
     /// `EXPLAIN` before a [`Statement::Select`] or a [`Statement::Persist`].
@@ -36,6 +44,40 @@ pub enum Statement {
     ExplainQuery(Name),
     /// `SET 'auto.offset.reset' = ...`, or `UNSET`, which gives the default.
     SetStart(Start),
+    /// `SET` or `UNSET` of one of ksqlDB's settings that has no effect here.
+    SetIgnored(String),
+    /// `DEFINE name = 'value'`, or `UNDEFINE name`.
+    Define(Name, Option<String>),
+    /// `RUN SCRIPT 'file'`. Only the command line reads the file.
+    RunScript(String),
+    /// `PRINT topic`.
+    Print(Print),
+    /// `ASSERT TOPIC` or `ASSERT SCHEMA`.
+    Assert(Assert),
+    /// A statement that names types of the catalog. [`crate::Catalog::link`] parses it again.
+    WithTypes(Box<WithTypes>),
+}
+
+impl Statement {
+    /// The user-defined functions that the statement runs, or stores in a persistent query.
+    pub fn functions_mut(&mut self) -> Option<&mut Functions> {
+        match self {
+            Statement::Select(it) => Some(&mut it.functions),
+            Statement::Persist(it) => Some(&mut it.select.functions),
+            Statement::Insert(it) => Some(&mut it.functions),
+            _ => None,
+        }
+    }
+}
+
+/// A statement whose syntax is valid, and whose types are not yet known.
+#[derive(Clone, Debug)]
+pub struct WithTypes {
+    pub(crate) sql: String,
+    pub(crate) start: Position,
+    pub(crate) max_bytes: usize,
+    /// The names of the types, with their ascending places in `sql`.
+    pub(crate) names: Vec<(Name, Range<usize>)>,
 }
 
 /// A `SELECT`, with its streaming clauses.
@@ -46,6 +88,8 @@ pub struct Select {
     pub sources: Vec<Name>,
     /// `None` without an `EMIT` clause. A [`Statement::Select`] with one is a push query.
     pub emit: Option<Emit>,
+    /// The user-defined functions that it calls.
+    pub functions: Functions,
     pub(crate) query: ast::Query,
     pub(crate) window: Option<(Window, Span)>,
     /// Each clause with the number of its join, from 1.
@@ -160,6 +204,8 @@ pub struct Insert {
     pub name: Name,
     /// The listed columns. Without a list, the rows have all key and value columns.
     pub columns: Vec<Name>,
+    /// The user-defined functions that the values call.
+    pub functions: Functions,
     pub(crate) rows: Vec<Vec<ast::Expr>>,
 }
 
@@ -205,4 +251,153 @@ pub enum Listing {
     AllTopics,
     /// `FUNCTIONS`.
     Functions,
+    /// `TYPES`.
+    Types,
+    /// `VARIABLES`.
+    Variables,
+    /// `PROPERTIES`.
+    Properties,
+}
+
+/// A statement that changes only the catalog. [`crate::Catalog::edit`] returns its change.
+#[derive(Clone, Debug)]
+pub enum Edit {
+    /// `CREATE FUNCTION`.
+    CreateFunction(CreateFunction),
+    /// `DROP FUNCTION`.
+    DropFunction {
+        /// The name.
+        name: Name,
+        /// `IF EXISTS`.
+        if_exists: bool,
+    },
+    /// `CREATE TYPE`.
+    CreateType {
+        /// The name.
+        name: Name,
+        /// `OR REPLACE` or `IF NOT EXISTS`.
+        if_exists: IfExists,
+        /// The type that the name stands for.
+        sql_type: SqlType,
+    },
+    /// `DROP TYPE`.
+    DropType {
+        /// The name.
+        name: Name,
+        /// `IF EXISTS`.
+        if_exists: bool,
+    },
+    /// `ALTER STREAM` or `ALTER TABLE`.
+    AddColumns(AddColumns),
+}
+
+/// `ALTER STREAM` or `ALTER TABLE ... ADD COLUMN`.
+#[derive(Clone, Debug)]
+pub struct AddColumns {
+    pub(crate) sql: String,
+    pub(crate) name: Name,
+    pub(crate) kind: Kind,
+    pub(crate) columns: Vec<Column>,
+}
+
+/// `CREATE FUNCTION`.
+#[derive(Clone, Debug)]
+pub struct CreateFunction {
+    /// The text of the statement.
+    pub sql: String,
+    /// The name, in upper case.
+    pub name: Name,
+    /// `OR REPLACE` or `IF NOT EXISTS`.
+    pub if_exists: IfExists,
+    /// The names and types of the parameters.
+    pub parameters: Vec<(String, SqlType)>,
+    /// The type of the result.
+    pub returns: SqlType,
+    /// The implementation.
+    pub body: FunctionBody,
+}
+
+impl CreateFunction {
+    /// The name and the parameters, as in `NET(TOTAL DOUBLE)`.
+    pub fn syntax(&self) -> String {
+        let parameters = self.parameters.iter();
+        let parameters = parameters.map(|(name, it)| format!("{} {it}", quote(name)));
+        format!(
+            "{}({})",
+            self.name,
+            parameters.collect::<Vec<_>>().join(", ")
+        )
+    }
+
+    /// Whether both define the same function. The layout and the comments of SQL do not matter.
+    pub(crate) fn is_same(&self, other: &CreateFunction) -> bool {
+        self.parameters == other.parameters
+            && self.returns == other.returns
+            && self.body == other.body
+    }
+}
+
+/// The implementation of a user-defined function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FunctionBody {
+    /// `RETURN expression`.
+    Sql(Box<ast::Expr>),
+    /// `LANGUAGE PYTHON`.
+    Python(PythonBody),
+}
+
+/// The source and the properties of a Python function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PythonBody {
+    /// A module that defines the function.
+    pub source: String,
+    /// `PER_ROW`: the function takes the values of one row instead of Arrow arrays.
+    pub is_per_row: bool,
+    /// `TIMEOUT`: the longest time for one call.
+    pub timeout_ms: i64,
+}
+
+/// `PRINT`.
+#[derive(Clone, Debug)]
+pub struct Print {
+    /// The exact name of the topic.
+    pub topic: String,
+    /// `FROM BEGINNING`. Otherwise only new records are printed.
+    pub from_beginning: bool,
+    /// `INTERVAL`: one of this many records is printed.
+    pub interval: u64,
+    /// `LIMIT`.
+    pub limit: Option<u64>,
+}
+
+/// `ASSERT TOPIC` or `ASSERT SCHEMA`.
+#[derive(Clone, Debug)]
+pub struct Assert {
+    /// The topic or the schema.
+    pub subject: Asserted,
+    /// False for `NOT EXISTS`.
+    pub exists: bool,
+    /// `TIMEOUT`: the time for which the statement waits for the assertion to become true.
+    pub timeout_ms: i64,
+}
+
+/// The subject of an [`Assert`].
+#[derive(Clone, Debug)]
+pub enum Asserted {
+    /// `TOPIC`.
+    Topic {
+        /// The exact name.
+        name: String,
+        /// `PARTITIONS`.
+        partitions: Option<usize>,
+        /// `REPLICAS`.
+        replicas: Option<usize>,
+    },
+    /// `SCHEMA`, with at least one of its fields.
+    Schema {
+        /// `SUBJECT`.
+        subject: Option<String>,
+        /// `ID`.
+        id: Option<i32>,
+    },
 }

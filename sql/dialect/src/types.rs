@@ -149,3 +149,28 @@ pub(crate) fn describe(data_type: &DataType) -> String {
         None => data_type.to_string(),
     }
 }
+
+/// Whether `INSERT`, or a call of a user-defined function, converts a value without a `CAST`.
+pub(crate) fn is_assignable(found: &DataType, wanted: &SqlType) -> bool {
+    use SqlType::{BigInt, Date, Decimal, Double, Int, Time, Timestamp};
+    match (found, wanted) {
+        (DataType::Null, _) => true,
+        (DataType::List(item), SqlType::Array(wanted)) => is_assignable(item.data_type(), wanted),
+        (DataType::Map(entries, _), SqlType::Map(key, value)) => {
+            matches!(entries.data_type(), DataType::Struct(entry)
+                if is_assignable(entry[0].data_type(), key)
+                    && is_assignable(entry[1].data_type(), value))
+        }
+        (DataType::Struct(fields), SqlType::Struct(wanted)) => fields.iter().all(|field| {
+            let mut wanted = wanted.iter();
+            wanted.any(|(name, it)| name == field.name() && is_assignable(field.data_type(), it))
+        }),
+        _ => match (SqlType::from_arrow(found), wanted) {
+            (Some(Int | BigInt), Int | BigInt | Double | Decimal(..))
+            | (Some(Decimal(..)), Double)
+            | (Some(SqlType::String), Date | Time | Timestamp) => true,
+            (Some(Decimal(_, scale)), Decimal(_, wanted)) => scale <= *wanted,
+            (found, _) => found.as_ref() == Some(wanted),
+        },
+    }
+}

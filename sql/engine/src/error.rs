@@ -8,8 +8,9 @@ use datafusion::error::DataFusionError;
 /// The result of a call that can stop a query.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The reason why a query cannot start or continue. Retrying does not help. After an error, the
-/// caller must discard the dataflow with its uncommitted output.
+/// The reason why a query cannot start or continue. Retrying helps only after
+/// [`Error::Unavailable`]. After an error, the caller must discard the dataflow with its uncommitted
+/// output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// Continuous queries do not support a part of the statement.
@@ -20,6 +21,8 @@ pub enum Error {
     State(String),
     /// DataFusion failed, and no single row is the cause.
     Failed(String),
+    /// A function failed for a temporary reason, such as a process that cannot start.
+    Unavailable(String),
 }
 
 impl Error {
@@ -37,9 +40,10 @@ impl From<ottla_sql_dialect::Error> for Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Unsupported(text) | Error::Limit(text) | Error::Failed(text) => {
-                f.write_str(text)
-            }
+            Error::Unsupported(text)
+            | Error::Limit(text)
+            | Error::Failed(text)
+            | Error::Unavailable(text) => f.write_str(text),
             Error::State(text) => write!(
                 f,
                 "cannot use the query's stored state: {text}; drop the query and create it again"
@@ -52,10 +56,11 @@ impl std::error::Error for Error {}
 
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Error {
-        Error::Failed(match error.find_root() {
-            DataFusionError::ArrowError(error, _) => error.to_string(),
-            error => error.message().into_owned(),
-        })
+        match error.find_root() {
+            DataFusionError::IoError(error) => Error::Unavailable(error.to_string()),
+            DataFusionError::ArrowError(error, _) => Error::Failed(error.to_string()),
+            error => Error::Failed(error.message().into_owned()),
+        }
     }
 }
 

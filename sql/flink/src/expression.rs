@@ -5,7 +5,7 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, Like, Operator};
 use ottla_sql_dialect::functions::checked_operator;
-use ottla_sql_dialect::{Result, SqlType};
+use ottla_sql_dialect::{Result, SqlType, UserCall};
 
 use crate::functions::{self, Argument};
 use crate::syntax::{self, sql_type, type_name, untranslatable};
@@ -173,7 +173,25 @@ impl Scope<'_> {
         exprs.iter().map(argument).collect()
     }
 
+    /// Copies the body of a SQL function, with the arguments in the place of its parameters.
+    fn inline(&self, function: &UserCall, call: &ScalarFunction) -> Result<String> {
+        let name = call.name();
+        let Some((body, schema)) = function.sql_body() else {
+            return Err(untranslatable(format!("the Python function {name}")));
+        };
+        if call.args.iter().any(Expr::is_volatile) {
+            let what = format!("a call of {name} with a random argument, which Flink would repeat");
+            return Err(untranslatable(what));
+        }
+        let columns: Vec<_> = call.args.iter().map(|it| self.sql(it)).collect();
+        let columns = &columns;
+        Scope { schema, columns }.sql(body)
+    }
+
     fn scalar(&self, call: &ScalarFunction, result: &DataType) -> Result<String> {
+        if let Some(function) = UserCall::of(&call.func) {
+            return self.inline(function, call);
+        }
         match (checked_operator(&call.func), &call.args[..]) {
             (Some(operator), [left, right]) => self.binary(left, operator, right),
             // This is how the dialect plans `map[key]` for a computed key.

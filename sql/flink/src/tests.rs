@@ -33,7 +33,11 @@ fn translate(queries: &str) -> Result<String> {
                 .map(|it| catalog.relation(it).unwrap().relation.clone())
                 .collect()
         };
-        match text.parse(MAX_STATEMENT_BYTES)? {
+        match catalog.link(text.parse(MAX_STATEMENT_BYTES)?)? {
+            Statement::Edit(it) => {
+                let change = catalog.edit(&state, &it)?.change;
+                catalog.apply(offset, &change.unwrap())?;
+            }
             Statement::Declare(it) => {
                 let change = catalog.declare(&it, it.relation(Vec::new())?)?;
                 catalog.apply(offset, &change.unwrap())?;
@@ -49,6 +53,15 @@ fn translate(queries: &str) -> Result<String> {
         }
     }
     Ok(script)
+}
+
+#[test]
+fn sql_functions_are_inlined() {
+    let functions = "CREATE FUNCTION square(k INT) RETURNS INT RETURN k * k;
+        CREATE FUNCTION f(x INT) RETURNS INT RETURN square(x + 1) - x;";
+    let called = translate(&format!("{functions} SELECT f(n) AS r FROM s EMIT CHANGES"));
+    let written = translate("SELECT (n + 1) * (n + 1) - n AS r FROM s EMIT CHANGES");
+    assert_eq!(called.unwrap(), written.unwrap());
 }
 
 #[test]
@@ -75,6 +88,10 @@ fn errors_name_what_has_no_equivalent() {
         (
             "SELECT EXPLODE(a), EXPLODE(b) FROM s EMIT CHANGES",
             "several arrays",
+        ),
+        (
+            "CREATE FUNCTION f(n INT) RETURNS INT LANGUAGE PYTHON AS $$ $$; SELECT f(n) FROM s EMIT CHANGES",
+            "the Python function F",
         ),
         ("SELECT t FROM s EMIT CHANGES", "the column T"),
         ("SELECT n FROM p EMIT CHANGES", "PROTOBUF"),

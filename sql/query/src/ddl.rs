@@ -8,10 +8,10 @@ use ottla_client::ErrorCode;
 use ottla_client::admin::{CreateTopic, DeleteTopic, TopicDescription};
 use ottla_operations::units::count;
 use ottla_sql_dialect::{
-    Catalog, Change, Control, Declare, Destination, DropObject, Kind, Name, Persist, Query,
+    Catalog, Change, Control, Declare, Destination, DropObject, Edit, Kind, Name, Persist, Query,
     Relation, Statement, StreamingPlan, TopicProperties, plan_stored,
 };
-use ottla_sql_formats::{Encoder, Part};
+use ottla_sql_formats::{Decoder, Encoder, Part};
 
 use crate::catalog_topic::CatalogTopic;
 use crate::definitions::{self, has_schema};
@@ -43,7 +43,7 @@ impl Prepared {
     }
 }
 
-/// Runs `CREATE`, `DROP`, `PAUSE`, `RESUME`, `TERMINATE` or `INSERT INTO ... SELECT`.
+/// Runs `CREATE`, `ALTER`, `DROP`, `PAUSE`, `RESUME`, `TERMINATE` or `INSERT INTO ... SELECT`.
 pub(crate) async fn run(task: &Task, topic: &mut CatalogTopic, statement: &Statement) -> Result {
     topic.refresh().await?;
     let mut attempts = 0;
@@ -53,6 +53,7 @@ pub(crate) async fn run(task: &Task, topic: &mut CatalogTopic, statement: &State
             Statement::Declare(it) => declare(task, catalog, it).await?,
             Statement::Persist(it) => persist(task, catalog, it).await?,
             Statement::Drop(it) => drop_object(catalog, it)?,
+            Statement::Edit(it) => edit(task, catalog, it).await?,
             Statement::Control(action, name) => control(catalog, *action, name.as_ref())?,
             _ => unreachable!("the session passes only these statements"),
         };
@@ -89,6 +90,19 @@ fn verb(change: &Change) -> &'static str {
         } => "Replaced",
         _ => "Created",
     }
+}
+
+async fn edit(task: &Task, catalog: &Catalog, statement: &Edit) -> Result<Prepared> {
+    let edited = catalog.edit(&task.resources.state()?, statement)?;
+    if let Some(Change::Create {
+        definition: Some(altered),
+        ..
+    }) = &edited.change
+    {
+        Decoder::new(&altered.relation, None, &task.schemas).map_err(Error::invalid)?;
+    }
+    task.warn(edited.warning).await?;
+    Ok(Prepared::new(edited.change, edited.message))
 }
 
 async fn declare(task: &Task, catalog: &Catalog, statement: &Declare) -> Result<Prepared> {

@@ -21,13 +21,15 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
     let mut start = Start::default();
     // These revisions are above those of all real records.
     for (revision, statement) in (i64::MAX / 2..).zip(script) {
-        let statement = match statement {
+        let statement = match catalog.link(statement)? {
             Statement::Explain(inner) => *inner,
             other => other,
         };
         let (mut text, mut change): (Option<String>, Option<Change>) = (None, None);
         match statement {
             Statement::SetStart(value) => start = value,
+            Statement::SetIgnored(_) | Statement::Define(..) => {}
+            Statement::Edit(it) => change = catalog.edit(&task.resources.state()?, &it)?.change,
             Statement::Declare(it) => {
                 change =
                     catalog.declare(&it, definitions::declared_relation(&task.schemas, &it)?)?;

@@ -5,6 +5,7 @@
 //! definitions, the [`Feed`] that reads a query's input, and the [`QueryStatus`] that they publish.
 
 mod ad_hoc;
+mod assert;
 mod catalog_topic;
 mod cluster;
 mod ddl;
@@ -18,7 +19,9 @@ mod index;
 mod insert;
 mod limits;
 mod memory;
+mod print;
 mod push;
+mod python;
 mod reader;
 mod resources;
 mod service;
@@ -38,6 +41,7 @@ pub use event::Event;
 pub use feed::Feed;
 pub use limits::Limits;
 pub use memory::Reservation;
+pub use python::{Cancel, Python, PythonAccess};
 pub use resources::Resources;
 pub use service::Service;
 pub use session::{Events, Session};

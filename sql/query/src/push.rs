@@ -9,7 +9,7 @@ use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Kind, Start, StreamingPlan};
 use ottla_sql_engine::{BadRow, Dataflow, Output};
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::event::{Event, PROGRESS_INTERVAL};
 use crate::feed::Feed;
 use crate::skipped::{self, Skipped};
@@ -22,12 +22,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until the query's `LIMIT`, an error, or until the future is dropped.
 pub(crate) async fn run(task: &Task, plan: &StreamingPlan, start: Start) -> Result {
-    let limit = task.resources.limits().max_push_queries;
-    let _permit = task.resources.0.push_queries.try_acquire().map_err(|_| {
-        Error::failed(format!(
-            "{limit} push queries are already running: end one, or raise --max-push-queries"
-        ))
-    })?;
+    let _permit = task.resources.admit_push_query()?;
     let mut dataflow = task.compile(plan)?;
     let feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
     let fields = &dataflow.schema().fields()[..plan.output.columns.len()];

@@ -3,10 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use datafusion::execution::SessionState;
-use ottla_sql_dialect::{Statement, StatementText, split};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::index::Indexes;
 use crate::limits::Limits;
 use crate::memory::{Memory, Reservation};
@@ -19,7 +18,7 @@ pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) memory: Memory,
     pub(crate) indexes: Indexes,
-    pub(crate) push_queries: Semaphore,
+    push_queries: Semaphore,
     state: OnceLock<Result<SessionState>>,
 }
 
@@ -51,10 +50,14 @@ impl Resources {
         self.0.memory.reserve_persistent()
     }
 
-    /// Splits and parses a script. Errors count lines from its start.
-    pub fn parse(&self, script: &str) -> Result<Vec<Statement>> {
-        let parse = |text: &StatementText<'_>| Ok(text.parse(self.0.limits.max_statement_size)?);
-        split(script).iter().map(parse).collect()
+    /// Counts a push query until the permit is dropped.
+    pub(crate) fn admit_push_query(&self) -> Result<SemaphorePermit<'_>> {
+        let limit = self.0.limits.max_push_queries;
+        self.0.push_queries.try_acquire().map_err(|_| {
+            Error::failed(format!(
+                "{limit} push queries are already running: end one, or raise --max-push-queries"
+            ))
+        })
     }
 
     /// The planner's state for one statement, in which `now()` is the current time.

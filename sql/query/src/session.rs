@@ -4,11 +4,11 @@
 //! pauses while its reader does, and ends when its reader is dropped.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use futures::future;
 use futures::stream::{self, BoxStream, StreamExt};
-use ottla_sql_dialect::{Catalog, Listing, Start, Statement, plan_push};
+use ottla_sql_dialect::{Catalog, Listing, Start, Statement, Variables, plan_push, split};
 use ottla_sql_formats::Schemas;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc};
@@ -17,10 +17,11 @@ use crate::catalog_topic::CatalogTopic;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
+use crate::python::{Python, PythonAccess};
 use crate::resources::Resources;
 use crate::status::{QueryReport, QueryStatus};
 use crate::task::Task;
-use crate::{ad_hoc, ddl, explain, flink, insert, push, show, sources};
+use crate::{ad_hoc, assert, ddl, explain, flink, insert, print, push, show, sources};
 
 /// The events that a statement may be ahead of its reader.
 const QUEUED_EVENTS: usize = 2;
@@ -30,13 +31,17 @@ const QUEUED_EVENTS: usize = 2;
 /// multi-threaded Tokio runtime, such as that of [`runtime`](crate::runtime).
 pub type Events = BoxStream<'static, Result<Event>>;
 
-/// One user's connection and `SET` properties. It is cheap to create, and clones share both.
+/// One user's connection, `SET` properties and variables. It is cheap to create, and clones share
+/// them.
 #[derive(Clone)]
 pub struct Session {
     cluster: Cluster,
     resources: Resources,
     schemas: Schemas,
     read_only: Option<String>,
+    python: PythonAccess,
+    /// A cancelled statement may still hold `state` when the next script is parsed.
+    variables: Arc<std::sync::Mutex<Variables>>,
     state: Arc<Mutex<State>>,
 }
 
@@ -59,6 +64,8 @@ impl Session {
             cluster,
             resources,
             read_only: None,
+            python: PythonAccess::Local(Python::default()),
+            variables: Arc::default(),
             state: Arc::new(Mutex::new(state)),
         }
     }
@@ -69,19 +76,42 @@ impl Session {
         self
     }
 
+    /// Sets what statements may do with Python functions. By default, they cannot run one.
+    pub fn with_python(mut self, python: PythonAccess) -> Session {
+        self.python = python;
+        self
+    }
+
+    /// Sets the variables with which the session starts.
+    pub fn with_variables(self, variables: Variables) -> Session {
+        *self.lock_variables() = variables;
+        self
+    }
+
+    /// The variables after the statements so far, with which to parse the next script.
+    pub fn variables(&self) -> Variables {
+        self.lock_variables().clone()
+    }
+
     /// Executes the statements of a script in order, up to the first that fails. After a syntax
     /// error, it executes none.
     pub fn execute(&self, script: &str) -> Events {
         let (session, script) = (self.clone(), script.to_owned());
         self.spawn(async move |task| {
-            for statement in session.resources.parse(&script)? {
+            let max_bytes = session.resources.limits().max_statement_size;
+            let mut variables = session.variables();
+            let mut statements = Vec::new();
+            for text in split(&script) {
+                statements.push(variables.parse(text, max_bytes)?);
+            }
+            for statement in statements {
                 session.run(task, statement).await?;
             }
             Ok(())
         })
     }
 
-    /// Executes a result of [`Resources::parse`].
+    /// Executes a result of [`Variables::parse`].
     pub fn execute_parsed(&self, statement: Statement) -> Events {
         let session = self.clone();
         self.spawn(async move |task| session.run(task, statement).await)
@@ -135,6 +165,9 @@ impl Session {
     }
 
     async fn run(&self, task: &Task, mut statement: Statement) -> Result {
+        if let Statement::WithTypes(_) = statement {
+            statement = self.catalog().await?.link(statement)?;
+        }
         if let Some(reason) = self.read_only.as_ref().filter(|_| !only_reads(&statement)) {
             let message = format!("{reason}, and this statement changes the cluster");
             return Err(Error::invalid(message));
@@ -143,39 +176,48 @@ impl Session {
         if let Statement::Persist(it) = &mut statement {
             it.options.start = start;
         }
-        match &statement {
+        let catalog = self.catalog_for(task, &statement).await?;
+        let mut statement = catalog.link(statement)?;
+        self.python.prepare(&mut statement, &task.cancel())?;
+        self.dispatch(task, &catalog, &statement, start).await?;
+        task.emit(Event::Finished).await
+    }
+
+    async fn dispatch(
+        &self,
+        task: &Task,
+        catalog: &Catalog,
+        statement: &Statement,
+        start: Start,
+    ) -> Result {
+        match statement {
+            Statement::Select(select) if select.emit.is_some() => {
+                let relations = sources::relations(task, catalog, &select.sources).await?;
+                let plan = plan_push(&self.resources.state()?, select, &relations)?;
+                push::run(task, &plan, start).await
+            }
             Statement::Select(select) => {
-                let catalog = self.catalog_or_none(task).await?;
-                if select.emit.is_some() {
-                    let relations = sources::relations(task, &catalog, &select.sources).await?;
-                    let plan = plan_push(&self.resources.state()?, select, &relations)?;
-                    push::run(task, &plan, start).await?;
-                } else {
-                    let sources = sources::resolve_all(task, &catalog, &select.sources).await?;
-                    ad_hoc::run(task, select, sources).await?;
-                }
+                let sources = sources::resolve_all(task, catalog, &select.sources).await?;
+                ad_hoc::run(task, select, sources).await
             }
             Statement::Declare(_)
             | Statement::Persist(_)
             | Statement::Drop(_)
+            | Statement::Edit(_)
             | Statement::Control(..) => {
-                ddl::run(task, &mut self.state.lock().await.catalog, &statement).await?;
+                ddl::run(task, &mut self.state.lock().await.catalog, statement).await
             }
-            Statement::Insert(it) => insert::run(task, &self.catalog().await?, it).await?,
-            Statement::Show(it @ (Listing::Topics | Listing::AllTopics | Listing::Functions)) => {
-                show::show(task, &Catalog::default(), *it).await?;
-            }
-            Statement::Show(it) => show::show(task, &self.catalog().await?, *it).await?,
-            Statement::Describe(name) => {
-                show::describe(task, &self.catalog_or_none(task).await?, name).await?;
-            }
-            Statement::DescribeFunction(name) => show::describe_function(task, name).await?,
-            Statement::Explain(it) => {
-                explain::statement(task, &self.catalog_or_none(task).await?, it).await?;
-            }
-            Statement::ExplainQuery(name) => {
-                explain::query(task, &self.catalog().await?, name).await?
-            }
+            Statement::Insert(it) => insert::run(task, catalog, it).await,
+            Statement::Show(Listing::Variables) => show::variables(task, self.variables()).await,
+            Statement::Show(Listing::Properties) => show::properties(task, start).await,
+            Statement::Show(it) => show::show(task, catalog, *it).await,
+            Statement::Describe(name) => show::describe(task, catalog, name).await,
+            Statement::DescribeAll(kind) => show::describe_all(task, catalog, *kind).await,
+            Statement::DescribeFunction(name) => show::describe_function(task, catalog, name).await,
+            Statement::Explain(it) => explain::statement(task, catalog, it).await,
+            Statement::ExplainQuery(name) => explain::query(task, catalog, name).await,
+            Statement::Print(it) => print::run(task, it).await,
+            Statement::Assert(it) => assert::run(task, it).await,
             Statement::SetStart(start) => {
                 self.state.lock().await.start = *start;
                 let place = if *start == Start::Latest {
@@ -184,10 +226,47 @@ impl Session {
                     "start"
                 };
                 let message = format!("New continuous queries read streams from their {place}.");
-                task.message(message).await?;
+                task.message(message).await
             }
+            Statement::SetIgnored(name) => {
+                task.warn([format!("the setting '{name}' has no effect")])
+                    .await
+            }
+            Statement::Define(name, value) => {
+                Ok(self.lock_variables().set(&name.text, value.as_deref())?)
+            }
+            Statement::RunScript(_) => Err(Error::invalid(
+                "RUN SCRIPT reads a file, so only the command line runs it: send the statements \
+                 of the file instead",
+            )),
+            Statement::WithTypes(_) => unreachable!("linking replaces this statement"),
         }
-        task.emit(Event::Finished).await
+    }
+
+    /// The catalog, if the statement refers to it. The other changes read it themselves.
+    async fn catalog_for(&self, task: &Task, statement: &Statement) -> Result<Catalog> {
+        match statement {
+            Statement::Show(
+                Listing::Topics | Listing::AllTopics | Listing::Variables | Listing::Properties,
+            ) => Ok(Catalog::default()),
+            Statement::Select(_)
+            | Statement::Show(Listing::Functions)
+            | Statement::Describe(_)
+            | Statement::DescribeFunction(_)
+            | Statement::Explain(_) => self.catalog_or_none(task).await,
+            Statement::Persist(_)
+            | Statement::Insert(_)
+            | Statement::Show(_)
+            | Statement::DescribeAll(_)
+            | Statement::ExplainQuery(_) => self.catalog().await,
+            _ => Ok(Catalog::default()),
+        }
+    }
+
+    fn lock_variables(&self) -> MutexGuard<'_, Variables> {
+        self.variables
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn catalog(&self) -> Result<Catalog> {
@@ -222,5 +301,11 @@ fn only_reads(statement: &Statement) -> bool {
             | Statement::Explain(_)
             | Statement::ExplainQuery(_)
             | Statement::SetStart(_)
+            | Statement::SetIgnored(_)
+            | Statement::DescribeAll(_)
+            | Statement::Define(..)
+            | Statement::RunScript(_)
+            | Statement::Print(_)
+            | Statement::Assert(_)
     )
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use datafusion::arrow::array::ArrayRef;
 use datafusion::logical_expr::Documentation;
 use ottla_client::admin::ListTopics;
 use ottla_operations::records::format_time;
 use ottla_sql_dialect::{
-    Catalog, Kind, Listing, Name, Query, Relation, Role, SqlType, WINDOW_END, WINDOW_START,
+    Catalog, Function, Kind, Language, Listing, Name, Query, Relation, Role, SqlType, Start,
+    Variables, WINDOW_END, WINDOW_START,
 };
 
 use crate::definitions::declaration;
@@ -37,14 +39,60 @@ pub(crate) async fn show(task: &Task, catalog: &Catalog, listing: Listing) -> Re
         Listing::Topics => topics(task, false).await,
         Listing::AllTopics => topics(task, true).await,
         Listing::Functions => {
-            let all: Vec<_> = functions(task)?.into_iter().collect();
+            let mut all = functions(task)?;
+            all.extend(
+                catalog
+                    .functions()
+                    .map(|it| (it.name.clone(), (language(it), None))),
+            );
+            let all: Vec<_> = all.into_iter().collect();
             let columns = vec![
                 ("name", texts(&all, |it| it.0.clone())),
                 ("kind", texts(&all, |it| it.1.0.to_owned())),
             ];
             task.table(columns).await
         }
+        Listing::Types => {
+            let all: Vec<_> = catalog.types().collect();
+            let columns = vec![
+                ("name", texts(&all, |it| it.0.clone())),
+                ("type", texts(&all, |it| it.1.to_string())),
+            ];
+            task.table(columns).await
+        }
+        Listing::Variables | Listing::Properties => unreachable!("the session has their values"),
     }
+}
+
+pub(crate) async fn variables(task: &Task, variables: Variables) -> Result {
+    let all = variables
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.clone()));
+    values(task, &all.collect::<Vec<_>>()).await
+}
+
+/// Lists ksqlDB's settings that have a counterpart. A client's settings could have credentials.
+pub(crate) async fn properties(task: &Task, start: Start) -> Result {
+    let start = if start == Start::Latest {
+        "latest"
+    } else {
+        "earliest"
+    };
+    let all = [
+        ("auto.offset.reset", start.to_owned()),
+        ("isolation.level", "read_committed".to_owned()),
+        ("ksql.service.id", task.cluster.service().to_string()),
+        ("processing.guarantee", "exactly_once_v2".to_owned()),
+    ];
+    values(task, &all).await
+}
+
+async fn values(task: &Task, all: &[(&str, String)]) -> Result {
+    let columns = vec![
+        ("name", texts(all, |it| it.0.to_owned())),
+        ("value", texts(all, |it| it.1.clone())),
+    ];
+    task.table(columns).await
 }
 
 async fn relations(task: &Task, catalog: &Catalog, kind: Kind) -> Result {
@@ -144,7 +192,7 @@ pub(crate) async fn describe(task: &Task, catalog: &Catalog, name: &Name) -> Res
             (inferred, sql, Vec::new())
         }
     };
-    columns(task, &relation).await?;
+    task.table(columns(&column_rows(&relation))).await?;
     task.message(sql).await?;
     if writers.is_empty() {
         return Ok(());
@@ -159,7 +207,25 @@ pub(crate) async fn describe(task: &Task, catalog: &Catalog, name: &Name) -> Res
     }
 }
 
-async fn columns(task: &Task, relation: &Relation) -> Result {
+/// Returns the columns of all streams, or of all tables.
+pub(crate) async fn describe_all(task: &Task, catalog: &Catalog, kind: Kind) -> Result {
+    let mut names = Vec::new();
+    let mut rows = Vec::new();
+    for relation in catalog.relations().map(|it| &it.relation) {
+        if relation.kind == kind {
+            rows.extend(column_rows(relation));
+            names.resize(rows.len(), &relation.name);
+        }
+    }
+    let mut columns = columns(&rows);
+    columns.insert(0, ("name", texts(&names, |it| it.to_string())));
+    task.table(columns).await
+}
+
+/// The name, the type and the role of a column.
+type ColumnRow<'a> = (&'a str, &'a SqlType, String);
+
+fn column_rows(relation: &Relation) -> Vec<ColumnRow<'_>> {
     let declared = relation.columns.iter().map(|it| {
         let role = match (&it.role, relation.kind) {
             (Role::Key, Kind::Stream) => "key".into(),
@@ -175,13 +241,15 @@ async fn columns(task: &Task, relation: &Relation) -> Result {
         .iter()
         .flat_map(|_| [WINDOW_START, WINDOW_END]);
     let bounds = bounds.map(|name| (name, &SqlType::BigInt, "window".to_owned()));
-    let all: Vec<_> = declared.chain(bounds).collect();
-    let columns = vec![
-        ("column", texts(&all, |it| it.0.to_owned())),
-        ("type", texts(&all, |it| it.1.to_string())),
-        ("role", texts(&all, |it| it.2.clone())),
-    ];
-    task.table(columns).await
+    declared.chain(bounds).collect()
+}
+
+fn columns(rows: &[ColumnRow<'_>]) -> Vec<(&'static str, ArrayRef)> {
+    vec![
+        ("column", texts(rows, |it| it.0.to_owned())),
+        ("type", texts(rows, |it| it.1.to_string())),
+        ("role", texts(rows, |it| it.2.clone())),
+    ]
 }
 
 /// The kind and the documentation of each function, by its name in upper case.
@@ -209,7 +277,29 @@ fn functions(task: &Task) -> Result<BTreeMap<String, (&'static str, Option<Docum
     Ok(all)
 }
 
-pub(crate) async fn describe_function(task: &Task, name: &Name) -> Result {
+fn language(function: &Function) -> &'static str {
+    match function.language {
+        Language::Sql => "sql",
+        Language::Python => "python",
+    }
+}
+
+async fn describe_user_function(task: &Task, function: &Function) -> Result {
+    let parsed = function.parse()?;
+    let syntax = format!("{} RETURNS {}", parsed.syntax(), parsed.returns);
+    let columns = vec![
+        ("name", texts(&[function], |it| it.name.clone())),
+        ("kind", texts(&[function], |it| language(it).to_owned())),
+        ("syntax", texts(&[syntax], String::clone)),
+    ];
+    task.table(columns).await?;
+    task.message(function.sql.clone() + ";").await
+}
+
+pub(crate) async fn describe_function(task: &Task, catalog: &Catalog, name: &Name) -> Result {
+    if let Some(function) = catalog.function(name) {
+        return describe_user_function(task, function).await;
+    }
     let Some(found) = functions(task)?.remove_entry(&name.text.to_uppercase()) else {
         let message = format!("there is no function named {name}: SHOW FUNCTIONS lists them");
         return Err(name.error(message).into());

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::python::Cancel;
 use crate::resources::Resources;
 
 /// A statement has a thread of its own, so it may block on the registry and on computation.
@@ -27,6 +28,12 @@ impl Task {
     pub(crate) async fn emit(&self, event: Event) -> Result {
         let sent = self.events.send(Ok(event)).await;
         sent.map_err(|_| Error::failed("the statement was cancelled"))
+    }
+
+    /// Tells a blocked Python call that the reader has cancelled the statement.
+    pub(crate) fn cancel(&self) -> Cancel {
+        let events = self.events.downgrade();
+        Arc::new(move || events.upgrade().is_none_or(|it| it.is_closed()))
     }
 
     pub(crate) async fn message(&self, text: impl Into<String>) -> Result {

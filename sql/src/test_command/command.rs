@@ -1,7 +1,9 @@
 //! Parses the statements of a test. Those with rows or columns are rewritten for the dialect's
 //! parser, so that they have the same syntax as `INSERT` and `CREATE`.
 
-use ottla_sql_dialect::{Declare, Insert, MAX_STATEMENT_BYTES, Name, Statement, StatementText};
+use ottla_sql_dialect::{
+    Catalog, Declare, Insert, MAX_STATEMENT_BYTES, Name, Statement, StatementText,
+};
 
 use super::failure::Outcome;
 use super::topics::Message;
@@ -26,7 +28,6 @@ pub(super) enum Command {
         format: String,
         file: String,
     },
-    RunScript(String),
     AdvanceTime(i64),
     Begin,
     Commit(Pace),
@@ -61,8 +62,8 @@ impl Pace {
     };
 }
 
-pub(super) fn parse(text: StatementText<'_>) -> Outcome<Command> {
-    let words = &mut Words::new(text);
+pub(super) fn parse(text: StatementText<'_>, catalog: &Catalog) -> Outcome<Command> {
+    let words = &mut Words::new(text, catalog);
     let command = if words.accept("ASSERT") {
         match assertion(words)? {
             short @ (Command::AssertNoValues(_)
@@ -82,8 +83,6 @@ pub(super) fn parse(text: StatementText<'_>) -> Outcome<Command> {
             format,
             file,
         }
-    } else if words.accept("RUN SCRIPT") {
-        Command::RunScript(words.string()?)
     } else if words.accept("ADVANCE") {
         words.require("TIME TO")?;
         Command::AdvanceTime(if words.accept("END") {
@@ -98,7 +97,9 @@ pub(super) fn parse(text: StatementText<'_>) -> Outcome<Command> {
     } else if words.accept("RESTART") {
         Command::Restart
     } else {
-        return Ok(Command::Sql(text.parse(MAX_STATEMENT_BYTES)?));
+        return Ok(Command::Sql(
+            catalog.link(text.parse(MAX_STATEMENT_BYTES)?)?,
+        ));
     };
     match words.is_at_end() {
         true => Ok(command),

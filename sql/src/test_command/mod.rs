@@ -1,8 +1,8 @@
 //! `ottla sql test`, which `docs/sql/testing.md` describes.
 //!
-//! `script` cuts a file into tests, and `command` parses their statements. A `sandbox` runs one test
-//! on `topics` in memory, with the real planner, formats and engine, and one `query` per persistent
-//! query. `assertions` compares rows, and `report` prints the results.
+//! `script` cuts a file into tests, `steps` lists their statements, and `command` parses those. A
+//! `sandbox` runs one test on `topics` in memory, with the real planner, formats and engine, and one
+//! `query` per persistent query. `assertions` compares rows, and `report` prints the results.
 
 mod assertions;
 mod command;
@@ -11,6 +11,7 @@ mod query;
 mod report;
 mod sandbox;
 mod script;
+mod steps;
 mod topics;
 mod words;
 
@@ -20,8 +21,10 @@ use std::sync::Arc;
 use ottla_cli::{Context, Error, Result, input};
 use ottla_operations::units::count;
 use ottla_sql_dialect::session_state;
+use ottla_sql_query::Python;
 
 use self::script::Test;
+use crate::defines::Defines;
 
 /// The arguments of `ottla sql test`.
 #[derive(Debug, clap::Args)]
@@ -40,6 +43,10 @@ pub(crate) struct Args {
     /// Run only the tests whose names contain this text
     #[arg(long, value_name = "TEXT")]
     filter: Option<String>,
+    #[command(flatten)]
+    defines: Defines,
+    #[command(flatten)]
+    python: Python,
 }
 
 /// Runs the tests, and fails if one of them does.
@@ -61,11 +68,15 @@ pub(crate) fn run(cx: &Context, args: &Args) -> Result {
     // Its threads have the deep stacks that planning needs.
     let runtime = ottla_sql_query::runtime().map_err(Error::failed)?;
     let state = Arc::new(session_state(Arc::default()).map_err(Error::failed)?);
+    let variables = args.defines.variables()?;
     let (total, mut failed) = (tests.len(), 0);
     for test in tests {
         let (test, state) = (Arc::new(test), state.clone());
         let shared = test.clone();
-        let running = runtime.spawn_blocking(move || sandbox::run(&state, &shared));
+        let variables = variables.clone();
+        let python = args.python.clone();
+        let running =
+            runtime.spawn_blocking(move || sandbox::run(&state, &shared, variables, python));
         let failure = runtime.block_on(running).map_err(Error::failed)?.err();
         failed += usize::from(failure.is_some());
         report::print(&cx.out, &test, failure.as_deref())?;

@@ -1,13 +1,15 @@
 //! Runs a persistent query on the topics of a test, as a worker does on a cluster.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::{
-    Format, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_stored,
+    Format, Functions, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_running,
 };
 use ottla_sql_engine::{BadRow, Dataflow, Input, Options, Output, PartitionId};
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
+use ottla_sql_query::{Cancel, Python};
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -16,12 +18,23 @@ use super::topics::Topics;
 /// Everything that the queries of a test share.
 pub(super) struct Environment {
     pub(super) state: SessionState,
+    pub(super) python: Python,
     pub(super) schemas: Schemas,
     pub(super) topics: Topics,
     /// The bad rows that no assertion has matched.
     pub(super) errors: Vec<String>,
     /// The wall clock. It stands still, so no partition ever becomes idle.
     pub(super) now_ms: i64,
+}
+
+impl Environment {
+    /// Starts the Python functions among these.
+    pub(super) fn start(&self, functions: &mut Functions) -> Outcome {
+        let never: Cancel = Arc::new(|| false);
+        self.python
+            .start(functions, "this command", &never)
+            .map_err(Failure::error)
+    }
 }
 
 pub(super) struct RunningQuery {
@@ -65,7 +78,9 @@ impl RunningQuery {
         previous: Option<RunningQuery>,
         env: &Environment,
     ) -> Outcome<RunningQuery> {
-        let plan = plan_stored(&env.state, query)?;
+        let mut functions = Functions::from(query.functions.clone());
+        env.start(&mut functions)?;
+        let plan = plan_running(&env.state, query, functions)?;
         let dataflow = compile(&env.state, &plan)?;
         if previous
             .as_ref()

@@ -2,37 +2,30 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::execution::SessionState;
 use ottla_operations::units::{count, now_ms};
 use ottla_sql_dialect::{
-    Catalog, Change, Insert, Name, Persist, Position, Relation, Role, Start, Statement,
-    plan_persistent, split,
+    Catalog, Change, Insert, Name, Persist, Position, Relation, Role, Start, Statement, Variables,
+    plan_persistent,
 };
 use ottla_sql_formats::{Encoder, Schemas};
-use ottla_sql_query::declared_relation;
+use ottla_sql_query::{Python, declared_relation};
 
 use super::assertions::{self, Expected, check_definition};
-use super::command::{self, Command, Pace};
+use super::command::{Command, Pace};
 use super::failure::{Failure, Outcome};
 use super::query::{Environment, RunningQuery, output_of};
 use super::script::Test;
+use super::steps::{self, Step};
 use super::topics::Topics;
+use crate::script_file::beside;
 
-/// The nesting of `RUN SCRIPT`.
-const MAX_DEPTH: usize = 16;
 /// The bad rows that one message lists.
 const MAX_LISTED: usize = 5;
-
-/// A statement with its place.
-struct Step {
-    file: PathBuf,
-    position: Position,
-    command: Outcome<Command>,
-}
 
 struct Sandbox {
     env: Environment,
@@ -49,30 +42,24 @@ struct Sandbox {
     asserted: BTreeMap<String, Vec<usize>>,
 }
 
-pub(super) fn run(state: &SessionState, test: &Test) -> Outcome {
-    let mut steps = Vec::new();
-    parse(&test.file, &test.setup, 1, 0, &mut steps);
-    parse(&test.file, &test.body, test.line, 0, &mut steps);
-    let mut sandbox = Sandbox::new(state);
+pub(super) fn run(
+    state: &SessionState,
+    test: &Test,
+    variables: Variables,
+    python: Python,
+) -> Outcome {
+    let (steps, end) = steps::of(test, variables);
+    let mut sandbox = Sandbox::new(state, python);
     // Queries know all partitions from their start, as they would on a cluster.
-    for step in &steps {
-        if let Ok(Command::Produce {
-            topic, partition, ..
-        }) = &step.command
-        {
-            sandbox.env.topics.partition(topic, *partition);
-        }
+    for (topic, partition) in steps.iter().filter_map(Step::produced_partition) {
+        sandbox.env.topics.partition(&topic, partition);
     }
-    let result = steps.into_iter().try_for_each(
-        |Step {
-             file,
-             position,
-             command,
-         }| {
-            let result = command.and_then(|it| sandbox.execute(it, &file));
-            result.map_err(|it| it.at(&file, position))
-        },
-    );
+    let result = steps.iter().try_for_each(|step| {
+        let command = step.parse(&sandbox.catalog);
+        let result = command.and_then(|it| sandbox.execute(it, &step.file));
+        result.map_err(|it| it.at(&step.file, step.start))
+    });
+    let result = result.and(end);
     let result = match (result, &test.expected_error) {
         (Ok(()), None) => sandbox.finish(),
         (Ok(()), Some(text)) => Err(Failure::assertion(format!(
@@ -98,55 +85,21 @@ pub(super) fn run(state: &SessionState, test: &Test) -> Outcome {
     })
 }
 
-/// Appends the statements of a text that starts in `line`, and of the scripts that it runs.
-fn parse(file: &Path, text: &str, line: u64, depth: usize, steps: &mut Vec<Step>) {
-    for mut statement in split(text) {
-        statement.start.line += line - 1;
-        let command = match command::parse(statement) {
-            Ok(Command::RunScript(name)) if depth < MAX_DEPTH => match read_beside(file, &name) {
-                Ok((path, text)) => {
-                    parse(&path, &text, 1, depth + 1, steps);
-                    // After an error, the test ends. Scripts that run each other then end too.
-                    match steps.last().is_some_and(|it| it.command.is_err()) {
-                        true => return,
-                        false => continue,
-                    }
-                }
-                Err(failure) => Err(failure),
-            },
-            Ok(Command::RunScript(_)) => Err(Failure::error(format!(
-                "RUN SCRIPT is nested {MAX_DEPTH} deep: check that no script runs itself"
-            ))),
-            other => other,
-        };
-        let (file, position, is_last) = (file.to_owned(), statement.start, command.is_err());
-        steps.push(Step {
-            file,
-            position,
-            command,
-        });
-        if is_last {
-            return;
-        }
-    }
-}
-
 /// Reads a file whose name is relative to a script.
-fn read_beside(script: &Path, name: &str) -> Outcome<(PathBuf, String)> {
-    let path = script.parent().unwrap_or(Path::new("")).join(name);
+fn read_beside(script: &Path, name: &str) -> Outcome<String> {
+    let path = beside(script, name);
     let text = std::fs::read_to_string(&path);
-    let text =
-        text.map_err(|why| Failure::error(format!("cannot read {}: {why}", path.display())))?;
-    Ok((path, text))
+    text.map_err(|why| Failure::error(format!("cannot read {}: {why}", path.display())))
 }
 
 impl Sandbox {
-    fn new(state: &SessionState) -> Sandbox {
+    fn new(state: &SessionState, python: Python) -> Sandbox {
         let mut state = state.clone();
         state.mark_start_execution();
         Sandbox {
             env: Environment {
                 state,
+                python,
                 schemas: Schemas::in_memory(),
                 topics: Topics::default(),
                 errors: Vec::new(),
@@ -195,9 +148,8 @@ impl Sandbox {
             } => {
                 self.env
                     .schemas
-                    .add(&subject, &format, &read_beside(file, &name)?.1)?;
+                    .add(&subject, &format, &read_beside(file, &name)?)?;
             }
-            Command::RunScript(_) => unreachable!("parsing replaces it with its statements"),
             Command::AdvanceTime(time_ms) => self.advance(time_ms)?,
             Command::Begin => self.is_batching = true,
             Command::Commit(_) if !self.is_batching => {
@@ -226,6 +178,8 @@ impl Sandbox {
                 let relation = declared_relation(&self.env.schemas, &it).map_err(Failure::error)?;
                 self.catalog.declare(&it, relation)?
             }
+            Statement::Edit(it) => self.catalog.edit(&self.env.state, &it)?.change,
+            Statement::SetIgnored(_) => None,
             Statement::Persist(it) => self.persist(*it)?,
             Statement::Drop(it) => {
                 let dropped = self
@@ -248,8 +202,8 @@ impl Sandbox {
             }
             _ => {
                 return Err(Failure::error(
-                    "a test cannot run SELECT, SHOW, DESCRIBE or EXPLAIN: put the query into \
-                     CREATE ... AS SELECT, and check its result with ASSERT",
+                    "a test cannot run SELECT, PRINT, SHOW, DESCRIBE or EXPLAIN: put the query \
+                     into CREATE ... AS SELECT, and check its result with ASSERT",
                 ));
             }
         };
@@ -297,6 +251,7 @@ impl Sandbox {
         if are_tombstones {
             list_keys(&mut statement, &relation);
         }
+        self.env.start(&mut statement.functions)?;
         let mut rows = assertions::evaluate(&self.env.state, &statement, &relation, self.time_ms)?;
         if are_tombstones {
             let mut columns = rows.columns().to_vec();
@@ -364,7 +319,7 @@ impl Sandbox {
                 if are_tombstones {
                     list_keys(&mut rows, &relation);
                 }
-                let expected = Expected::new(&self.env.state, &rows, &relation)?;
+                let expected = self.expected(*rows, &relation)?;
                 self.assert_next(&relation, &expected, are_tombstones)
             }
             Command::AssertNoValues(name) => {
@@ -374,7 +329,7 @@ impl Sandbox {
             Command::AssertRows(name, rows) => {
                 let relation = self.relation(&name)?;
                 let expected = match rows {
-                    Some(rows) => Expected::new(&self.env.state, &rows, &relation)?,
+                    Some(rows) => self.expected(*rows, &relation)?,
                     None => Expected::nothing(&relation),
                 };
                 expected.check_content(&relation, assertions::read(&self.env, &relation, &[])?)
@@ -402,6 +357,11 @@ impl Sandbox {
             ),
             _ => unreachable!("the other commands are not assertions"),
         }
+    }
+
+    fn expected(&self, mut rows: Insert, relation: &Relation) -> Outcome<Expected> {
+        self.env.start(&mut rows.functions)?;
+        Expected::new(&self.env.state, &rows, relation)
     }
 
     fn assert_next(

@@ -1,6 +1,6 @@
 //! Reads the keywords and literals of the statements that only tests have.
 
-use ottla_sql_dialect::{Name, Position, Statement, StatementText};
+use ottla_sql_dialect::{Catalog, Name, Position, Statement, StatementText};
 
 use super::failure::{Failure, Outcome};
 
@@ -8,13 +8,19 @@ use super::failure::{Failure, Outcome};
 #[derive(Clone, Copy)]
 pub(super) struct Words<'a> {
     statement: StatementText<'a>,
+    /// It has the types and the functions of the statement.
+    catalog: &'a Catalog,
     rest: &'a str,
 }
 
 impl<'a> Words<'a> {
-    pub(super) fn new(statement: StatementText<'a>) -> Words<'a> {
+    pub(super) fn new(statement: StatementText<'a>, catalog: &'a Catalog) -> Words<'a> {
         let rest = statement.sql;
-        Words { statement, rest }
+        Words {
+            statement,
+            catalog,
+            rest,
+        }
     }
 
     /// Moves to `rest`, and past the blanks and comments at its start.
@@ -182,6 +188,7 @@ impl<'a> Words<'a> {
             lines => "\n".repeat(lines as usize) + &" ".repeat(here.column as usize - 1),
         };
         let sql = &format!("{keywords}{padding}{text}");
-        Ok(StatementText { sql, start }.parse(usize::MAX)?)
+        let statement = StatementText { sql, start }.parse(usize::MAX)?;
+        Ok(self.catalog.link(statement)?)
     }
 }

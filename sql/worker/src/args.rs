@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_operations::connection::Connection;
 use ottla_operations::units::parse_duration;
 use ottla_settings::address::Address;
-use ottla_sql_query::Limits;
+use ottla_sql_query::{Limits, Python};
 use ottla_web::{OAUTH, PASSWORD_MECHANISMS};
 
 /// The flags of `ottla-sql serve`, besides the connection flags and `--service`.
@@ -44,6 +44,13 @@ pub struct Args {
 
     #[command(flatten)]
     pub(crate) sinks: ottla_sql_sink::Args,
+
+    #[command(flatten)]
+    pub(crate) python: Python,
+
+    /// Let HTTP callers create and call Python functions
+    #[arg(long, requires = "python", help_heading = "Python functions")]
+    pub(crate) python_over_http: bool,
 }
 
 impl Args {

@@ -69,7 +69,10 @@ impl From<ottla_sql_sink::Error> for Failure {
 
 impl From<ottla_sql_engine::Error> for Failure {
     fn from(error: ottla_sql_engine::Error) -> Failure {
-        Failure::permanent(error)
+        match error {
+            ottla_sql_engine::Error::Unavailable(why) => Failure::Transient(why),
+            _ => Failure::permanent(error),
+        }
     }
 }
 

@@ -58,6 +58,8 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
         cluster: cluster.map_err(Error::failed)?,
         resources: Resources::new(args.limits),
         targets,
+        python: args.python,
+        python_over_http: args.python_over_http,
         commit_interval: args.commit_interval,
         session_timeout_ms: session_timeout_ms.unwrap_or(SESSION_TIMEOUT_MS).to_owned(),
         runtime: runtime.handle().clone(),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use datafusion::execution::SessionState;
 use fastrand::Rng;
 use ottla_sql_dialect::{
-    MAX_STATEMENT_BYTES, Relation, Statement, StreamingPlan, is_complete, parse, plan_push,
-    session_state, split,
+    MAX_STATEMENT_BYTES, Relation, Statement, StreamingPlan, Variables, is_complete, parse,
+    plan_push, session_state, split,
 };
 use ottla_sql_engine::{Dataflow, Input, Options, PartitionId, StateEntry};
 use ottla_sql_formats::{Decoder, Record, Schemas};
@@ -34,6 +34,19 @@ const QUERIES: [&str; 8] = [
     "SELECT a.r, b.d FROM s a FULL JOIN s b WITHIN 1 SECOND GRACE PERIOD 1 SECOND ON a.n = b.n \
      EMIT CHANGES",
     "SELECT t.k, t.a, u.n FROM t JOIN u ON t.k = u.k EMIT CHANGES",
+];
+
+/// The statements that are only parsed.
+const OTHERS: [&str; 9] = [
+    "CREATE OR REPLACE FUNCTION f(a ARRAY<é>, b INT) RETURNS é RETURN CAST(a[b] AS `é`)",
+    "CREATE FUNCTION g() RETURNS INT LANGUAGE PYTHON WITH (TIMEOUT='1 SECOND') AS $$\ndef g(): 1; $$",
+    "CREATE TYPE IF NOT EXISTS é AS STRUCT<a INT, b MAP<STRING, other>>; DROP TYPE IF EXISTS é",
+    "ALTER TABLE t ADD COLUMN a INT, ADD b other; DESCRIBE TABLES EXTENDED",
+    "DEFINE a = '''x'''; DEFINE b = '-1'; SELECT ${a}, '$${a} ${a}', `${b}` -${b}; UNDEFINE a",
+    "PRINT 'a-b' FROM BEGINNING INTERVAL 2 LIMIT 3; RUN SCRIPT 'a.sql'",
+    "ASSERT TOPIC a.b WITH (PARTITIONS=1) TIMEOUT 1 SECOND",
+    "ASSERT NOT EXISTS SCHEMA SUBJECT 'a-value' ID 7",
+    "SET 'ksql.streams.commit.interval.ms' = '1'; UNSET 'auto.offset.reset'",
 ];
 
 const RECORDS: i64 = 6;
@@ -63,9 +76,13 @@ fn mutate(rng: &mut Rng, bytes: &[u8], pieces: &[&[u8]]) -> Vec<u8> {
 
 #[test]
 fn mutated_scripts_parse_or_fail() {
-    let pieces = "' \" ` ; -- /* */ \n \r \0 ( ) [ < > -> \\ $$ é 💥 99999999999999999999 1e999";
+    let pieces =
+        "' \" ` ; -- /* */ \n \r \0 ( ) [ < > -> \\ $$ ${a} ${ é 💥 99999999999999999999 1e999";
     let pieces: Vec<&[u8]> = pieces.split(' ').map(str::as_bytes).collect();
-    let (mut rng, all) = (Rng::with_seed(1), [&RELATIONS[..], &QUERIES].concat());
+    let (mut rng, all) = (
+        Rng::with_seed(1),
+        [&RELATIONS[..], &QUERIES, &OTHERS].concat(),
+    );
     let (mut accepted, mut rejected) = (0, 0);
     for _ in 0..rounds(3_000) {
         let mut script = all[rng.usize(..all.len())].as_bytes().to_vec();
@@ -75,7 +92,8 @@ fn mutated_scripts_parse_or_fail() {
         let script = String::from_utf8_lossy(&script);
         let parsed = catch_unwind(|| {
             is_complete(&script);
-            (split(&script).iter()).all(|it| it.parse(MAX_STATEMENT_BYTES).is_ok())
+            let mut variables = Variables::default();
+            (split(&script).iter()).all(|it| variables.parse(*it, MAX_STATEMENT_BYTES).is_ok())
         });
         match parsed.unwrap_or_else(|_| panic!("panic in {script:?}")) {
             true => accepted += 1,

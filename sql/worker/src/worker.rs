@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_sql_query::{Cluster, Resources};
+use ottla_sql_query::{Cluster, Python, Resources};
 use ottla_sql_sink::Targets;
 use tokio::runtime::Handle;
 
@@ -15,6 +15,9 @@ pub(crate) struct Worker {
     pub cluster: Cluster,
     pub resources: Resources,
     pub targets: Targets,
+    pub python: Python,
+    /// Whether HTTP callers may create and call Python functions.
+    pub python_over_http: bool,
     pub commit_interval: Duration,
     /// The group's `session.timeout.ms`.
     pub session_timeout_ms: String,

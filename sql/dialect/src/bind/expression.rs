@@ -104,7 +104,12 @@ impl Visitor<'_, '_> {
             *expr = lowered;
         }
         match expr {
-            Expr::Function(function) => self.binder.function(function)?,
+            Expr::Function(function) => {
+                let copies = self.enclosing.last().map_or(1, |it| it.copies);
+                if !self.binder.user_function(function, copies)? {
+                    self.binder.function(function)?;
+                }
+            }
             Expr::Lambda(lambda) => {
                 let ast::OneOrManyWithParens::Many(parameters) = &mut lambda.params else {
                     return Err(Error::new("this form of a lambda is not supported"));

@@ -7,6 +7,7 @@ mod expression;
 mod from;
 mod scope;
 mod select_list;
+mod user_function;
 
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{
@@ -15,6 +16,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::tokenizer::Span;
 
 use self::scope::{Computed, Field, Part, Scope};
+pub(crate) use self::user_function::function_body;
 use crate::clauses::{Window, WindowShape};
 use crate::error::{Error, Result};
 use crate::limits::{MAX_RELATIONS, MAX_TERMS};

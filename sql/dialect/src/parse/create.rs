@@ -5,8 +5,8 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::expression::Ksql;
 use super::properties::Properties;
+use super::select;
 use super::tokens::Tokens;
-use super::{select, sql_type};
 use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::relation::{Column, Format, Kind, Role};
@@ -29,7 +29,7 @@ pub(super) fn create(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
     let head = head(parser)?;
     let mut columns = Vec::new();
     if let (Some(kind), Token::LParen) = (head.kind, parser.token(0)) {
-        columns = parser.list(|it| column(it, kind))?;
+        columns = parser.list(|it| column(it, dialect, kind))?;
     }
     let properties = Properties::parse(parser)?;
     let position = head.name.position;
@@ -62,11 +62,12 @@ pub(super) fn object_kind(parser: &mut Parser, verb: &str) -> Result<Option<Kind
         Ok(None)
     } else if let Token::Word(word) = parser.token(usize::from(is_connector)) {
         let object = word.value.to_uppercase();
-        let message =
-            format!("{verb} {object} is not supported; {verb} takes STREAM, TABLE or SINK");
+        let message = format!(
+            "{verb} {object} is not supported; {verb} takes STREAM, TABLE, SINK, FUNCTION or TYPE"
+        );
         Err(Error::spanning(parser.span(), message))
     } else {
-        Err(parser.unexpected("STREAM, TABLE or SINK"))
+        Err(parser.unexpected("STREAM, TABLE, SINK, FUNCTION or TYPE"))
     }
 }
 
@@ -74,14 +75,7 @@ fn head(parser: &mut Parser) -> Result<Head> {
     let replaces = parser.eat("OR REPLACE");
     let read_only = parser.eat("SOURCE");
     let kind = object_kind(parser, "CREATE")?;
-    let skips = parser.eat("IF NOT EXISTS");
-    let name = parser.name()?;
-    let if_exists = match (replaces, skips) {
-        (false, false) => IfExists::Fail,
-        (false, true) => IfExists::Skip,
-        (true, false) => IfExists::Replace,
-        (true, true) => return Err(name.error("use either OR REPLACE or IF NOT EXISTS")),
-    };
+    let (name, if_exists) = new_name(parser, replaces)?;
     Ok(Head {
         name,
         kind,
@@ -90,9 +84,22 @@ fn head(parser: &mut Parser) -> Result<Head> {
     })
 }
 
-fn column(parser: &mut Parser, kind: Kind) -> Result<Column> {
+/// Reads `[IF NOT EXISTS] name`.
+pub(super) fn new_name(parser: &mut Parser, replaces: bool) -> Result<(Name, IfExists)> {
+    let skips = parser.eat("IF NOT EXISTS");
     let name = parser.name()?;
-    let sql_type = sql_type::parse(parser, true)?;
+    let if_exists = match (replaces, skips) {
+        (false, false) => IfExists::Fail,
+        (false, true) => IfExists::Skip,
+        (true, false) => IfExists::Replace,
+        (true, true) => return Err(name.error("use either OR REPLACE or IF NOT EXISTS")),
+    };
+    Ok((name, if_exists))
+}
+
+pub(super) fn column(parser: &mut Parser, dialect: &Ksql, kind: Kind) -> Result<Column> {
+    let name = parser.name()?;
+    let sql_type = dialect.sql_type(parser)?;
     let (key, other_key) = match kind {
         Kind::Stream => ("KEY", "PRIMARY KEY"),
         Kind::Table => ("PRIMARY KEY", "KEY"),
@@ -113,7 +120,9 @@ fn column(parser: &mut Parser, kind: Kind) -> Result<Column> {
     } else {
         (Role::Value, None)
     };
-    if let Some(required) = required.filter(|it| *it != sql_type) {
+    // The type may be a placeholder, and the statement is then parsed again.
+    let is_known = dialect.type_names.borrow().is_empty();
+    if let Some(required) = required.filter(|it| is_known && *it != sql_type) {
         return Err(name.error(format!("the column {name} must have the type {required}")));
     }
     Ok(Column {
@@ -223,6 +232,7 @@ fn values(parser: &mut Parser, name: Name) -> Result<Statement> {
     Ok(Statement::Insert(Box::new(Insert {
         name,
         columns,
+        functions: Default::default(),
         rows,
     })))
 }

@@ -1,29 +1,40 @@
 //! Teaches sqlparser ksqlDB's expressions: `->`, `STRUCT(a := 1)`, `MAP('a' := 1)`, lambdas and
 //! the types in casts.
 
+use std::cell::RefCell;
+
 use datafusion::sql::sqlparser::ast::{self, CastKind, Expr, Ident};
 use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::sql_type;
 use super::tokens::Tokens;
 use crate::error::Result;
 use crate::limits::MAX_DEPTH;
+use crate::name::Name;
 use crate::syntax;
+use crate::types::SqlType;
 
 type Parsed = std::result::Result<Expr, ParserError>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Ksql {
     /// Whether the unquoted names of new fields become upper case.
     pub(super) folds: bool,
+    /// The names that can only be types of the catalog.
+    pub(super) type_names: RefCell<Vec<(Name, Span)>>,
 }
 
 impl Ksql {
     pub(super) fn parser(&self, tokens: Vec<TokenWithSpan>) -> Parser<'_> {
         let parser = Parser::new(self).with_recursion_limit(2 * MAX_DEPTH);
         parser.with_tokens_with_locations(tokens)
+    }
+
+    /// Parses a type. The name of a type of the catalog is recorded, and gives a placeholder.
+    pub(super) fn sql_type(&self, parser: &mut Parser) -> Result<SqlType> {
+        sql_type::parse(parser, self.folds, &mut self.type_names.borrow_mut())
     }
 
     fn cast(&self, parser: &mut Parser, kind: CastKind) -> Result<Expr> {
@@ -40,7 +51,7 @@ impl Ksql {
         let target = Expr::Cast {
             kind,
             expr: Box::new(syntax::null()),
-            data_type: syntax::data_type(&sql_type::parse(parser, self.folds)?),
+            data_type: syntax::data_type(&self.sql_type(parser)?),
             format: None,
         };
         Ok(syntax::custom(operand, syntax::CAST, target))

@@ -3,23 +3,28 @@
 
 mod create;
 mod depth;
+mod edit;
 mod expression;
 mod properties;
 mod select;
+mod settings;
 mod sql_type;
 mod tokens;
+mod topic;
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use self::expression::Ksql;
+pub(crate) use self::sql_type::unknown_type;
 use self::tokens::{Tokens, is_word};
-use crate::clauses::Start;
 use crate::error::{Error, Position, Result};
 use crate::limits::{MAX_STATEMENT_BYTES, with_deep_stack};
 use crate::name::Name;
+use crate::relation::Kind;
 use crate::script::{StatementText, split};
-use crate::statement::{Control, DropObject, Listing, Statement};
+use crate::statement::{Control, CreateFunction, DropObject, Edit, Listing, Statement, WithTypes};
+use crate::user_function::Function;
 
 /// Parses a script that has exactly one statement, of at most [`MAX_STATEMENT_BYTES`].
 pub fn parse(sql: &str) -> Result<Statement> {
@@ -43,23 +48,65 @@ impl StatementText<'_> {
         let tokens = self.tokens()?;
         depth::check(&tokens)?;
         let is_variable =
-            |it: &&TokenWithSpan| matches!(&it.token, Token::Placeholder(it) if it == "$");
-        if let Some(variable) = tokens.iter().find(is_variable) {
-            let message = "variables such as ${name} are not supported; substitute them first";
-            return Err(Error::spanning(variable.span, message));
+            |it: &TokenWithSpan| matches!(&it.token, Token::Placeholder(it) if it == "$");
+        if let Some(index) = tokens.iter().position(is_variable) {
+            let reference = tokens[index..]
+                .iter()
+                .take(4)
+                .map(|it| it.token.to_string());
+            let message = format!(
+                "{} is not a defined variable; use DEFINE, or pass --define NAME=VALUE",
+                reference.collect::<String>()
+            );
+            return Err(Error::spanning(tokens[index].span, message));
         }
         // Errors at the end of the text have no token, and so no position.
         let end = tokens.last().map(|it| Span::new(it.span.end, it.span.end));
-        let creates =
-            |it: &TokenWithSpan| ["CREATE", "INSERT"].iter().any(|w| is_word(&it.token, w));
+        let creates = |it: &TokenWithSpan| {
+            ["ALTER", "CREATE", "INSERT"]
+                .iter()
+                .any(|w| is_word(&it.token, w))
+        };
         let folds = tokens.iter().take(2).any(creates);
-        let dialect = Ksql { folds };
+        let dialect = Ksql {
+            folds,
+            ..Ksql::default()
+        };
         let parsed = with_deep_stack(|| {
             let mut parser = dialect.parser(tokens);
             let statement = statement(&mut parser, &dialect, self.sql)?;
             parser.require_end().map(|()| statement)
         });
-        parsed.map_err(|it| it.at(end.and_then(Position::of)))
+        let statement = parsed.map_err(|it| it.at(end.and_then(Position::of)))?;
+        match dialect.type_names.into_inner() {
+            names if names.is_empty() => Ok(statement),
+            names => Ok(self.with_types(names, max_bytes)),
+        }
+    }
+
+    /// Finds the bytes of each name of a type.
+    fn with_types(&self, mut names: Vec<(Name, Span)>, max_bytes: usize) -> Statement {
+        // The parser may read a part of the statement twice, and reads `PARTITION BY` first.
+        names.sort_by_key(|it| it.0.position);
+        names.dedup();
+        let mut characters = self.sql.chars();
+        let mut position = self.start;
+        let mut offset_of = |Location { line, column }| {
+            while position < (Position { line, column })
+                && let Some(character) = characters.next()
+            {
+                position.advance(character);
+            }
+            self.sql.len() - characters.as_str().len()
+        };
+        let names = names.into_iter();
+        let names = names.map(|(name, span)| (name, offset_of(span.start)..offset_of(span.end)));
+        Statement::WithTypes(Box::new(WithTypes {
+            sql: self.sql.to_owned(),
+            start: self.start,
+            max_bytes,
+            names: names.collect(),
+        }))
     }
 
     /// The tokens, without white space and comments, and with their positions in the script.
@@ -68,7 +115,7 @@ impl StatementText<'_> {
             line: line + self.start.line - 1,
             column: column + if line == 1 { self.start.column - 1 } else { 0 },
         };
-        let tokens = Tokenizer::new(&Ksql { folds: false }, self.sql).tokenize_with_location();
+        let tokens = Tokenizer::new(&Ksql::default(), self.sql).tokenize_with_location();
         let mut tokens = tokens.map_err(|error| {
             let place = shift(error.location);
             Error::spanning(Span::new(place, place), error.message)
@@ -81,6 +128,23 @@ impl StatementText<'_> {
     }
 }
 
+impl Function {
+    /// Parses the stored statement. The limit on its length applied when it was created.
+    pub fn parse(&self) -> Result<CreateFunction> {
+        let parsed = split(&self.sql).first().map(|it| it.parse(usize::MAX));
+        if let Some(Statement::Edit(edit)) = parsed.transpose()?
+            && let Edit::CreateFunction(function) = *edit
+            && function.name.text == self.name
+        {
+            return Ok(function);
+        }
+        Err(Error::new(format!(
+            "the statement of the function {} is corrupt; replace it",
+            self.name
+        )))
+    }
+}
+
 fn statement(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<Statement> {
     if parser.is_word(0, "SELECT") || parser.is_word(0, "WITH") || *parser.token(0) == Token::LParen
     {
@@ -90,37 +154,50 @@ fn statement(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<Statement
         .name()
         .map_err(|_| parser.unexpected("a statement"))?;
     match verb.folded().as_str() {
-        "CREATE" => create::create(parser, dialect, sql),
+        "CREATE" => match edit::create(parser, dialect, sql)? {
+            Some(edit) => Ok(Statement::Edit(Box::new(edit))),
+            None => create::create(parser, dialect, sql),
+        },
         "INSERT" => create::insert(parser, dialect, sql),
-        "DROP" => Ok(Statement::Drop(DropObject {
-            kind: create::object_kind(parser, "DROP")?,
-            if_exists: parser.eat("IF EXISTS"),
-            name: parser.name()?,
-            delete_topic: parser.eat("DELETE TOPIC"),
-        })),
+        "DROP" => match edit::drop(parser)? {
+            Some(edit) => Ok(Statement::Edit(Box::new(edit))),
+            None => Ok(Statement::Drop(DropObject {
+                kind: create::object_kind(parser, "DROP")?,
+                if_exists: parser.eat("IF EXISTS"),
+                name: parser.name()?,
+                delete_topic: parser.eat("DELETE TOPIC"),
+            })),
+        },
+        "ALTER" => Ok(Statement::Edit(Box::new(edit::alter(
+            parser, dialect, sql,
+        )?))),
         "PAUSE" => control(parser, Control::Pause),
         "RESUME" => control(parser, Control::Resume),
         "TERMINATE" => control(parser, Control::Terminate),
         "SHOW" | "LIST" => show(parser),
         "DESCRIBE" => describe(parser),
         "EXPLAIN" => explain(parser, dialect, sql),
-        "SET" => set(parser, true),
-        "UNSET" => set(parser, false),
+        "SET" => settings::set(parser, true),
+        "UNSET" => settings::set(parser, false),
+        "DEFINE" => settings::define(parser, true),
+        "UNDEFINE" => settings::define(parser, false),
+        "PRINT" => topic::print(parser).map(Statement::Print),
+        "ASSERT" => topic::assert(parser).map(Statement::Assert),
+        "RUN" => {
+            parser.require("SCRIPT")?;
+            parser.string().map(Statement::RunScript)
+        }
         other => Err(verb.error(unsupported(other))),
     }
 }
 
 fn unsupported(verb: &str) -> String {
     let remedy = match verb {
-        "PRINT" => "use SELECT * FROM topic EMIT CHANGES, or `ottla consume`",
-        "ALTER" => "use CREATE OR REPLACE",
-        "RUN" => "pass the script with --file",
-        "DEFINE" | "UNDEFINE" => "substitute variables before you run the statement",
-        "ASSERT" => "use `ottla sql test`",
+        "SPOOL" => "use --output, or redirect the output",
         "COPY" => "use --output, or CREATE SINK",
         _ => {
-            "a statement starts with SELECT, WITH, CREATE, INSERT, DROP, SHOW, DESCRIBE, EXPLAIN, \
-             PAUSE, RESUME, TERMINATE, SET or UNSET"
+            "a statement starts with SELECT, WITH, CREATE, INSERT, ALTER, DROP, SHOW, DESCRIBE, \
+             EXPLAIN, PRINT, ASSERT, PAUSE, RESUME, TERMINATE, SET, UNSET, DEFINE, UNDEFINE or RUN"
         }
     };
     format!("{verb} is not supported; {remedy}")
@@ -158,6 +235,9 @@ fn show(parser: &mut Parser) -> Result<Statement> {
         ("TOPICS", Listing::Topics),
         ("ALL TOPICS", Listing::AllTopics),
         ("FUNCTIONS", Listing::Functions),
+        ("TYPES", Listing::Types),
+        ("VARIABLES", Listing::Variables),
+        ("PROPERTIES", Listing::Properties),
     ];
     let Some((_, listing)) = listings.into_iter().find(|(words, _)| parser.eat(words)) else {
         let known = listings.map(|(words, _)| words).join(", ");
@@ -173,13 +253,11 @@ fn show(parser: &mut Parser) -> Result<Statement> {
 }
 
 fn describe(parser: &mut Parser) -> Result<Statement> {
-    if let Some(all) = ["STREAMS", "TABLES"]
-        .iter()
-        .find(|it| parser.is_word(0, it))
-    {
-        let message =
-            format!("DESCRIBE {all} is not supported; use SHOW {all}, or put a name in backticks");
-        return Err(Error::spanning(parser.span(), message));
+    for (word, kind) in [("STREAMS", Kind::Stream), ("TABLES", Kind::Table)] {
+        if parser.eat(word) {
+            parser.eat("EXTENDED");
+            return Ok(Statement::DescribeAll(kind));
+        }
     }
     if matches!(parser.token(1), Token::Word(_)) && !parser.is_word(1, "EXTENDED") {
         if parser.eat("FUNCTION") {
@@ -214,26 +292,5 @@ fn explain(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<Statement> 
     match statement(parser, dialect, inner)? {
         it @ (Statement::Select(_) | Statement::Persist(_)) => Ok(Statement::Explain(Box::new(it))),
         _ => Err(unsupported()),
-    }
-}
-
-fn set(parser: &mut Parser, has_value: bool) -> Result<Statement> {
-    let span = parser.span();
-    let property = parser.string()?;
-    if property.trim_start_matches("ksql.streams.") != "auto.offset.reset" {
-        let message = format!(
-            "the setting '{property}' is not supported; the only one is 'auto.offset.reset'"
-        );
-        return Err(Error::spanning(span, message));
-    }
-    if !has_value {
-        return Ok(Statement::SetStart(Start::default()));
-    }
-    parser.require_token(&Token::Eq)?;
-    let span = parser.span();
-    match parser.string()?.to_ascii_lowercase().as_str() {
-        "earliest" => Ok(Statement::SetStart(Start::Earliest)),
-        "latest" => Ok(Statement::SetStart(Start::Latest)),
-        _ => Err(Error::spanning(span, "expected 'earliest' or 'latest'")),
     }
 }

@@ -56,6 +56,7 @@ pub(super) fn parse(parser: &mut Parser, dialect: &Ksql) -> Result<Select> {
     Ok(Select {
         sources: sources.names,
         emit: clauses.emit,
+        functions: Default::default(),
         query: *query,
         window: clauses.window,
         within: clauses.within,

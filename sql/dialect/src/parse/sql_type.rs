@@ -1,18 +1,41 @@
 //! Parses the types of declarations and casts.
 
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::Token;
+use datafusion::sql::sqlparser::tokenizer::{Span, Token};
 
 use super::tokens::Tokens;
 use crate::error::{Error, Result};
 use crate::limits::MAX_NESTING;
+use crate::name::Name;
 use crate::types::SqlType;
 
-/// Parses a type. `folds` turns the unquoted names of fields into upper case.
-pub(super) fn parse(parser: &mut Parser, folds: bool) -> Result<SqlType> {
+const BUILT_IN: &str = "ARRAY BIGINT BOOL BOOLEAN BYTES DATE DECIMAL DOUBLE FLOAT INT INTEGER MAP \
+                        NUMERIC STRING STRUCT TEXT TIME TIMESTAMP VARCHAR";
+
+pub(super) fn is_built_in(name: &Name) -> bool {
+    BUILT_IN
+        .split(' ')
+        .any(|it| it.eq_ignore_ascii_case(&name.text))
+}
+
+pub(crate) fn unknown_type(name: &Name) -> Error {
+    name.error(format!(
+        "the type {name} is not supported; use BOOLEAN, INT, BIGINT, DOUBLE, DECIMAL, STRING, \
+         BYTES, DATE, TIME, TIMESTAMP, ARRAY, MAP, STRUCT, or one of SHOW TYPES"
+    ))
+}
+
+/// Parses a type. `folds` turns the unquoted names of fields into upper case. `unknown` gets the
+/// names that are not built in.
+pub(super) fn parse(
+    parser: &mut Parser,
+    folds: bool,
+    unknown: &mut Vec<(Name, Span)>,
+) -> Result<SqlType> {
     let mut reader = Reader {
         parser,
         folds,
+        unknown,
         has_pending_bracket: false,
     };
     let sql_type = reader.sql_type(0)?;
@@ -26,6 +49,7 @@ pub(super) fn parse(parser: &mut Parser, folds: bool) -> Result<SqlType> {
 struct Reader<'a, 'b> {
     parser: &'a mut Parser<'b>,
     folds: bool,
+    unknown: &'a mut Vec<(Name, Span)>,
     /// The tokenizer reads `>>` as one token, which closes two types.
     has_pending_bracket: bool,
 }
@@ -35,6 +59,7 @@ impl Reader<'_, '_> {
         if !matches!(self.parser.token(0), Token::Word(_)) {
             return Err(self.parser.unexpected("a type"));
         }
+        let span = self.parser.span();
         let name = self.parser.name()?;
         if depth > MAX_NESTING {
             return Err(name.error(format!("the type has more than {MAX_NESTING} levels")));
@@ -64,11 +89,10 @@ impl Reader<'_, '_> {
             "ARRAY" => SqlType::Array(Box::new(self.bracketed(|it| it.sql_type(depth + 1))?)),
             "MAP" => self.bracketed(|it| it.map(depth + 1))?,
             "STRUCT" => self.bracketed(|it| it.fields(depth + 1))?,
+            _ if *self.parser.token(0) == Token::LParen => return Err(unknown_type(&name)),
             _ => {
-                return Err(name.error(format!(
-                    "the type {name} is not supported; use BOOLEAN, INT, BIGINT, DOUBLE, DECIMAL, \
-                     STRING, BYTES, DATE, TIME, TIMESTAMP, ARRAY, MAP or STRUCT"
-                )));
+                self.unknown.push((name, span));
+                SqlType::String
             }
         })
     }

@@ -6,6 +6,7 @@ mod context;
 mod continuous;
 mod input;
 mod output;
+mod user_functions;
 mod values;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use datafusion::logical_expr::LogicalPlan;
 
 use self::context::Context;
 use self::continuous::Body;
+pub(crate) use self::user_functions::{check_function, with_functions};
 use crate::bind::Mode;
 use crate::catalog::{Catalog, Query};
 use crate::clauses::{Emit, QueryOptions};
@@ -26,6 +28,7 @@ use crate::relation::{Kind, Relation};
 use crate::script::split;
 use crate::statement::{Destination, Insert, Persist, Select, Statement};
 use crate::streaming_plan::StreamingPlan;
+use crate::user_function::Functions;
 
 /// Plans an ad-hoc query or a lookup, for `SessionState::create_physical_plan`. Each provider has
 /// its relation's [`Relation::schema`]. For a table it returns only the current rows. Every column
@@ -35,6 +38,7 @@ pub fn plan_ad_hoc(
     select: &Select,
     sources: &[(Relation, Arc<dyn TableProvider>)],
 ) -> Result<LogicalPlan> {
+    let state = &with_functions(state, &select.functions)?;
     with_deep_stack(|| ad_hoc::plan(state, select, sources)).map_err(|it| it.at(select.position))
 }
 
@@ -79,15 +83,25 @@ pub fn plan_persistent(
     })
 }
 
-/// Plans a query of the catalog again, as a worker does before it runs the query.
+/// Plans a query of the catalog again. The plan cannot call Python functions.
 pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan> {
+    plan_running(state, query, query.functions.clone().into())
+}
+
+/// Plans a query of the catalog to run it. `functions` has its functions, which have been started.
+pub fn plan_running(
+    state: &SessionState,
+    query: &Query,
+    functions: Functions,
+) -> Result<StreamingPlan> {
     // The limit on the length applied when the query was created.
     let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
-    let Some(Statement::Persist(statement)) = parsed.transpose()? else {
+    let Some(Statement::Persist(mut statement)) = parsed.transpose()? else {
         let name = &query.name;
         let message = format!("the statement of the query {name} is corrupt; create it again");
         return Err(Error::new(message));
     };
+    statement.select.functions = functions;
     let (select, sources) = (&statement.select, &query.sources);
     let output = |_: &mut Body| Ok(query.output.clone());
     plan_continuous(
@@ -108,6 +122,8 @@ fn plan_continuous(
     options: QueryOptions,
     output: impl FnOnce(&mut Body) -> Result<Relation>,
 ) -> Result<StreamingPlan> {
+    let state = &with_functions(state, &select.functions)?;
+    user_functions::check_no_clock(state, &select.functions)?;
     let context = Context::new(state);
     let sources: Vec<&Relation> = sources.iter().collect();
     let plan = with_deep_stack(|| {
@@ -127,5 +143,6 @@ pub fn insert_rows(
     target: &Relation,
     now_ms: i64,
 ) -> Result<RecordBatch> {
+    let state = &with_functions(state, &statement.functions)?;
     with_deep_stack(|| values::rows(&Context::new(state), statement, target, now_ms))
 }

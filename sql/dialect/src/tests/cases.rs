@@ -65,6 +65,11 @@ fn statements_change_the_catalog_or_name_the_problem() {
 }
 
 #[test]
+fn user_defined_functions_and_types_are_checked_and_evaluated() {
+    check("user_functions.sql");
+}
+
+#[test]
 fn examples_of_the_reference_run_in_their_order() {
     let blocks = include_str!("../../../../docs/sql/reference.md").split("```sql\n");
     let blocks = blocks.skip(1).map(|it| it.split_once("```").unwrap().0);
@@ -82,6 +87,7 @@ fn mutated_statements_do_not_panic() {
         "ad_hoc.sql",
         "continuous.sql",
         "statements.sql",
+        "user_functions.sql",
     ]
     .map(read);
     let script = script

@@ -6,3 +6,5 @@ mod limits;
 mod script;
 mod service;
 mod shape;
+mod user_functions;
+mod variables;

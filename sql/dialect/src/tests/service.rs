@@ -28,6 +28,7 @@ impl Service {
     pub(super) fn new(statements: &[&str]) -> Service {
         let mut state = session_state(Arc::default()).unwrap();
         state.config_mut().options_mut().execution.target_partitions = 1;
+        state.mark_start_execution();
         let mut service = Service {
             state,
             catalog: Catalog::default(),
@@ -41,7 +42,7 @@ impl Service {
     }
 
     pub(super) fn run(&mut self, sql: &str) -> Result<Vec<String>> {
-        Ok(match parse(sql)? {
+        Ok(match self.parse(sql)? {
             Statement::Select(select) if select.emit.is_none() => self.ad_hoc(&select)?,
             Statement::Select(select) => {
                 let plan = self.push(&select)?;
@@ -66,6 +67,17 @@ impl Service {
                 None => vec!["unchanged".to_owned()],
                 Some(change) => self.append(&change).map(|()| describe(&change))?,
             },
+            Statement::Edit(it) => {
+                let edited = self.catalog.edit(&self.state, &it)?;
+                let mut lines = vec![edited.message];
+                if let Some(change) = &edited.change {
+                    self.append(change)?;
+                    lines.extend(describe(change));
+                }
+                lines.extend(edited.warning);
+                lines
+            }
+            Statement::Define(name, value) => vec![format!("define {name} {value:?}")],
             Statement::Describe(name) => vec![format!("describe {name}")],
             Statement::DescribeFunction(name) => vec![format!("describe function {name}")],
             Statement::ExplainQuery(name) => vec![format!("explain {name}")],
@@ -73,11 +85,16 @@ impl Service {
         })
     }
 
+    fn parse(&self, sql: &str) -> Result<Statement> {
+        self.catalog.link(parse(sql)?)
+    }
+
     /// The change that a statement would append.
     pub(super) fn change(&self, sql: &str) -> Result<Option<Change>> {
-        match parse(sql)? {
+        match self.parse(sql)? {
             Statement::Declare(it) => self.catalog.declare(&it, it.relation(Vec::new())?),
             Statement::Drop(it) => self.catalog.drop_object(&it),
+            Statement::Edit(it) => Ok(self.catalog.edit(&self.state, &it)?.change),
             Statement::Control(action, name) => {
                 self.catalog.control(action, name.as_ref()).map(Some)
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use ottla_schema_client::Registry;
-use ottla_sql_query::{Cluster, Error, ErrorKind, Session};
+use ottla_sql_query::{Cluster, Error, ErrorKind, PythonAccess, Session};
 use ottla_web::{ApiError, Caller, Request, Response, Service, complete, streamed};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -62,7 +62,11 @@ impl Routes {
                 cached.get_or_init(|| cluster)
             }
         };
-        Ok(Session::new(cluster.clone(), self.worker.resources.clone()))
+        let python = match self.worker.python_over_http {
+            true => PythonAccess::Remote(self.worker.python.clone()),
+            false => PythonAccess::Denied,
+        };
+        Ok(Session::new(cluster.clone(), self.worker.resources.clone()).with_python(python))
     }
 
     fn connect(&self, caller: &Caller) -> Result<Cluster, Error> {

@@ -23,6 +23,8 @@ use crate::failure::{Failure, Result};
 
 /// The processor stops when this many jobs wait. Each has up to a few thousand rows.
 const QUEUED_JOBS: usize = 8;
+/// The processor commits early when its outbox holds back this many jobs.
+const HELD_JOBS: usize = 32;
 
 pub(super) enum Job {
     Output(Records),
@@ -55,23 +57,53 @@ pub(super) struct Outbox {
     jobs: mpsc::Sender<Job>,
     /// Completes when the last commit has succeeded.
     committed: Option<oneshot::Receiver<()>>,
+    /// The jobs of the next transaction, after [`Outbox::hold_back`].
+    held: Option<Vec<Job>>,
 }
 
 impl Outbox {
     pub fn new() -> (Outbox, mpsc::Receiver<Job>) {
         let (jobs, receiver) = mpsc::channel(QUEUED_JOBS);
         let committed = None;
-        (Outbox { jobs, committed }, receiver)
+        (
+            Outbox {
+                jobs,
+                committed,
+                held: None,
+            },
+            receiver,
+        )
     }
 
-    pub async fn send(&self, job: Job) -> Result {
-        self.jobs.send(job).await.map_err(|_| committer_ended())
+    /// Keeps each transaction open only during [`Outbox::commit`]. A step that blocks for long would
+    /// otherwise block the output's readers, and make the transaction time out after each recovery.
+    pub fn hold_back(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.held.as_ref().is_some_and(|it| HELD_JOBS <= it.len())
+    }
+
+    pub async fn send(&mut self, job: Job) -> Result {
+        let Some(held) = &mut self.held else {
+            return self.jobs.send(job).await.map_err(|_| committer_ended());
+        };
+        held.push(job);
+        Ok(())
     }
 
     pub async fn commit(&mut self, commit: Commit) -> Result {
         let (done, committed) = oneshot::channel();
         self.committed = Some(committed);
-        self.send(Job::Commit(commit, done)).await
+        self.send(Job::Commit(commit, done)).await?;
+        let Some(held) = &mut self.held else {
+            return Ok(());
+        };
+        for job in std::mem::take(held) {
+            self.jobs.send(job).await.map_err(|_| committer_ended())?;
+        }
+        self.await_commit().await
     }
 
     pub async fn await_commit(&mut self) -> Result {

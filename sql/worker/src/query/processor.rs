@@ -146,7 +146,7 @@ impl<'a> Processor<'a> {
     async fn checkpoint_if_due(&mut self) -> Result {
         let is_due = match self.query.destination.unfinished_sink() {
             Some(_) => self.must_roll(),
-            None => self.due <= Instant::now(),
+            None => self.due <= Instant::now() || self.outbox.is_full(),
         };
         if is_due {
             self.checkpoint().await

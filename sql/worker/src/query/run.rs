@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use ottla_sql_dialect::plan_stored;
+use ottla_sql_dialect::{Function, plan_running};
 use ottla_sql_engine::{Dataflow, Options};
 use ottla_sql_query::{Feed, QueryState};
 use tokio::sync::watch;
@@ -22,7 +22,10 @@ pub(super) async fn run(task: &Task) -> Result {
         return Ok(());
     };
     let (committer, recovered) = recovered?;
-    let (outbox, jobs) = Outbox::new();
+    let (mut outbox, jobs) = Outbox::new();
+    if task.query.functions.iter().any(Function::is_python) {
+        outbox.hold_back();
+    }
     let (committed, mut offsets) = watch::channel(Vec::new());
     let processor = Processor::new(task, recovered, outbox);
     let work = async { tokio::try_join!(processor.run(), committer.run(jobs, &committed)) };
@@ -44,7 +47,8 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
         limits: worker.resources.limits().engine(),
     };
     let planner = worker.resources.state()?;
-    let mut dataflow = Dataflow::compile(&planner, &plan_stored(&planner, query)?, &options)?;
+    let plan = plan_running(&planner, query, task.start_functions()?)?;
+    let mut dataflow = Dataflow::compile(&planner, &plan, &options)?;
     let mut destination = Destination::open(task, dataflow.schema(), marker).await?;
     task.report.lock().state = QueryState::Restoring;
     let memory = worker.resources.reserve_persistent();

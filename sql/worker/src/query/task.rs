@@ -1,13 +1,18 @@
 //! A query as its thread sees it, for all of its runs.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-use ottla_sql_dialect::Query;
+use ottla_sql_dialect::{Functions, Query};
+use ottla_sql_query::Cancel;
 use tokio::sync::watch;
 
 use crate::failure::{Failure, Result};
 use crate::reports::SharedReport;
 use crate::worker::Worker;
+
+/// The time that Python functions get for a last commit. A hung one must not delay the supervisor.
+const PYTHON_GRACE: Duration = Duration::from_secs(1);
 
 /// The supervisor's order to a query's thread. It only increases.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +40,20 @@ impl Task {
         let topic = self.worker.cluster.describe(&self.state_topic()).await;
         let id = topic.map_err(Failure::transient)?.map(|it| it.id);
         id.ok_or_else(|| Failure::transient("the state topic does not exist"))
+    }
+
+    /// The query's functions, with a process for each one in Python.
+    pub fn start_functions(&self) -> Result<Functions> {
+        let order = self.order.clone();
+        let noticed = OnceLock::new();
+        let cancel: Cancel = Arc::new(move || {
+            Order::Run < *order.borrow()
+                && PYTHON_GRACE <= noticed.get_or_init(Instant::now).elapsed()
+        });
+        let mut functions = Functions::from(self.query.functions.clone());
+        let host = format!("the worker {}", self.worker.name);
+        self.worker.python.start(&mut functions, &host, &cancel)?;
+        Ok(functions)
     }
 
     pub fn is_finishing(&self) -> bool {
