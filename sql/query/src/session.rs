@@ -194,7 +194,7 @@ impl Session {
             Statement::Select(select) if select.emit.is_some() => {
                 let relations = sources::relations(task, catalog, &select.sources).await?;
                 let plan = plan_push(&self.resources.state()?, select, &relations)?;
-                push::run(task, &plan, start).await
+                push::run(task, catalog, &plan, start).await
             }
             Statement::Select(select) => {
                 let sources = sources::resolve_all(task, catalog, &select.sources).await?;
