@@ -69,6 +69,9 @@ WITH t(x) AS (VALUES (0e0 / 0e0), (1e0), (-(0e0 / 0e0)))
 --> 1.0 | 1 | 1.0 | true
 --> NaN | 2 | NULL | false
 --> NaN | 2 | NULL | false
+SELECT id, (SELECT COUNT(*) FROM orders r WHERE r.weight = l.weight) AS n FROM orders l WHERE id = 1;
+--> id BIGINT | n BIGINT
+--> 1 | 1
 
 -- The order of a map's entries does not matter.
 SELECT counts = m, ARRAY[STRUCT(f := counts)] <> ARRAY[STRUCT(f := m)], counts IN (m), MAP(1 := counts) IS DISTINCT FROM MAP(1 := m),

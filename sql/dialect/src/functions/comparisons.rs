@@ -67,6 +67,18 @@ impl FunctionRewrite for CompareValues {
         schema: &DFSchema,
         _: &ConfigOptions,
     ) -> Result<Transformed<Expr>> {
+        // DataFusion can plan a correlated aggregate only if it equates a bare column. One side
+        // suffices, because the low NaN differs from all others.
+        if let Expr::BinaryExpr(it) = &mut expr
+            && it.op == Operator::Eq
+            && let Some(outer) = [&mut it.left, &mut it.right]
+                .into_iter()
+                .find(|it| it.contains_outer())
+            && outer.get_type(schema)? == DataType::Float64
+        {
+            let is_changed = set_form(outer, Form::LowNan, schema)?;
+            return Ok(Transformed::new_transformed(expr, is_changed));
+        }
         let mut is_changed = false;
         if let Some((subquery, form)) = subquery(&mut expr) {
             is_changed = set_columns(subquery, form)?;
