@@ -193,7 +193,7 @@ SET 'ksql.persistence.wrap.single.values' = 'false';
 UNSET 'ksql.persistence.default.format.value';
 --> SetIgnored("ksql.persistence.default.format.value")
 SET 'ksql.functions.collect_list.limit' = '10';
---> error: line 1, column 5: the setting 'ksql.functions.collect_list.limit' is not supported; only 'auto.offset.reset' has an effect, so remove this statement
+--> error: line 1, column 5: the setting 'ksql.functions.collect_list.limit' is not supported; only 'auto.offset.reset' and 'on_error' have an effect, so remove this statement
 DEFINE format = 'JSON';
 --> define format Some("JSON")
 UNDEFINE format;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use crate::clauses::QueryOptions;
+use crate::clauses::{OnError, QueryOptions};
 use crate::error::{Error, Result};
 use crate::name::Name;
 use crate::relation::Relation;
@@ -20,8 +20,8 @@ use crate::swap::Swap;
 use crate::types::SqlType;
 use crate::user_function::Function;
 
-/// The version of the records that this release writes.
-const VERSION: u32 = 1;
+/// The highest version of the records that this release reads and writes.
+const VERSION: u32 = 2;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +119,7 @@ impl Change {
     /// The value of the record: JSON with a format version.
     pub fn encode(&self) -> Vec<u8> {
         let record = Record {
-            version: VERSION,
+            version: self.version(),
             change: self,
         };
         serde_json::to_vec(&record).expect("a change has only maps with string keys")
@@ -131,14 +131,27 @@ impl Change {
         let corrupt = |error| Error::new(format!("the record is not a catalog change: {error}"));
         let Record::<IgnoredAny> { version, .. } =
             serde_json::from_slice(value).map_err(corrupt)?;
-        if version != VERSION {
+        if !(1..=VERSION).contains(&version) {
             return Err(Error::new(format!(
-                "the record has format version {version}, and this program reads version \
+                "the record has format version {version}, and this program reads up to version \
                  {VERSION}; upgrade ottla-sql"
             )));
         }
         let record: Record<Change> = serde_json::from_slice(value).map_err(corrupt)?;
         Ok(record.change)
+    }
+
+    /// The lowest version whose readers understand the change.
+    fn version(&self) -> u32 {
+        let keeps_rows = |query: &Query| query.options.on_error == OnError::Null;
+        match self {
+            Change::Create { query, .. } if query.as_deref().is_some_and(keeps_rows) => 2,
+            Change::Create {
+                query: Some(it), ..
+            } if !it.functions.is_empty() => 2,
+            Change::Function(_) | Change::Type(_) => 2,
+            _ => 1,
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod bind;
 mod catalog;
 mod changes;
 mod clauses;
+mod coercion;
 mod definition;
 mod edits;
 mod error;

@@ -10,6 +10,7 @@ use ottla_sql_dialect::{JoinKind, Kind, Role, StreamingPlan};
 use crate::aggregate::Aggregate;
 use crate::codec::signatures;
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::expressions::Expressions;
 use crate::fingerprint::Fingerprint;
 use crate::input::Source;
@@ -82,7 +83,7 @@ pub(crate) fn compile(
         sources,
         rules,
         operators,
-        layout: compiler.layout.join(";"),
+        layout: Evaluation::of(state).mark_layout(compiler.layout.join(";")),
         fingerprint: compiler.fingerprint,
     })
 }

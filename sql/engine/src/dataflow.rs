@@ -1,5 +1,7 @@
 //! A compiled continuous query.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::StreamingPlan;
@@ -8,6 +10,7 @@ use crate::budget::Budget;
 use crate::codec::read_i64;
 use crate::compile::{Compiled, compile};
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::fingerprint::Fingerprint;
 use crate::input::{Input, PartitionId, Source};
 use crate::merge::{Merge, Merged};
@@ -36,6 +39,7 @@ pub struct Dataflow {
     operators: Operators,
     delay: Delay,
     options: Options,
+    evaluation: Arc<Evaluation>,
     layout: String,
     fingerprint: Fingerprint,
     /// The rows that `LIMIT` still allows.
@@ -52,6 +56,7 @@ impl Dataflow {
         plan: &StreamingPlan,
         options: &Options,
     ) -> Result<Dataflow> {
+        let state = &Evaluation::extend(state, plan);
         let Compiled {
             sources,
             rules,
@@ -64,6 +69,7 @@ impl Dataflow {
             delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
             operators,
             options: options.clone(),
+            evaluation: Evaluation::of(state),
             layout,
             fingerprint,
             remaining: plan.limit,
@@ -111,6 +117,7 @@ impl Dataflow {
             )));
         }
         let layout = value.get(9..).ok_or_else(Error::corrupt)?;
+        self.evaluation.adopt_layout(&mut self.layout, layout);
         self.operators.adopt_layout(&mut self.layout, layout);
         if layout != self.layout.as_bytes() {
             let stored = String::from_utf8_lossy(layout);

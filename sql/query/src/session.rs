@@ -8,7 +8,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 
 use futures::future;
 use futures::stream::{self, BoxStream, StreamExt};
-use ottla_sql_dialect::{Catalog, Listing, Start, Statement, Variables, plan_push, split};
+use ottla_sql_dialect::{Catalog, Listing, OnError, Start, Statement, Variables, plan_push, split};
 use ottla_sql_formats::Schemas;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc};
@@ -48,6 +48,7 @@ pub struct Session {
 struct State {
     catalog: CatalogTopic,
     start: Start,
+    on_error: OnError,
     has_warned_of_catalog: bool,
 }
 
@@ -57,6 +58,7 @@ impl Session {
         let state = State {
             catalog: CatalogTopic::new(&cluster),
             start: Start::default(),
+            on_error: OnError::default(),
             has_warned_of_catalog: false,
         };
         Session {
@@ -173,13 +175,16 @@ impl Session {
             return Err(Error::invalid(message));
         }
         let start = self.state.lock().await.start;
+        let on_error = self.state.lock().await.on_error;
         if let Statement::Persist(it) = &mut statement {
             it.options.start = start;
+            it.inherit(on_error);
         }
         let catalog = self.catalog_for(task, &statement).await?;
         let mut statement = catalog.link(statement)?;
         self.python.prepare(&mut statement, &task.cancel())?;
-        self.dispatch(task, &catalog, &statement, start).await?;
+        self.dispatch(task, &catalog, &statement, start, on_error)
+            .await?;
         task.emit(Event::Finished).await
     }
 
@@ -189,11 +194,13 @@ impl Session {
         catalog: &Catalog,
         statement: &Statement,
         start: Start,
+        on_error: OnError,
     ) -> Result {
         match statement {
             Statement::Select(select) if select.emit.is_some() => {
                 let relations = sources::relations(task, catalog, &select.sources).await?;
-                let plan = plan_push(&self.resources.state()?, select, &relations)?;
+                let mut plan = plan_push(&self.resources.state()?, select, &relations)?;
+                plan.options.on_error = on_error;
                 push::run(task, catalog, &plan, start).await
             }
             Statement::Select(select) => {
@@ -209,7 +216,7 @@ impl Session {
             }
             Statement::Insert(it) => insert::run(task, catalog, it).await,
             Statement::Show(Listing::Variables) => show::variables(task, self.variables()).await,
-            Statement::Show(Listing::Properties) => show::properties(task, start).await,
+            Statement::Show(Listing::Properties) => show::properties(task, start, on_error).await,
             Statement::Show(it) => show::show(task, catalog, *it).await,
             Statement::Describe(name) => show::describe(task, catalog, name).await,
             Statement::DescribeAll(kind) => show::describe_all(task, catalog, *kind).await,
@@ -218,15 +225,13 @@ impl Session {
             Statement::ExplainQuery(name) => explain::query(task, catalog, name).await,
             Statement::Print(it) => print::run(task, it).await,
             Statement::Assert(it) => assert::run(task, it).await,
+            Statement::SetOnError(value) => {
+                self.state.lock().await.on_error = *value;
+                task.message(describe_on_error(*value)).await
+            }
             Statement::SetStart(start) => {
                 self.state.lock().await.start = *start;
-                let place = if *start == Start::Latest {
-                    "end"
-                } else {
-                    "start"
-                };
-                let message = format!("New continuous queries read streams from their {place}.");
-                task.message(message).await
+                task.message(describe_start(*start)).await
             }
             Statement::SetIgnored(name) => {
                 task.warn([format!("the setting '{name}' has no effect")])
@@ -291,6 +296,23 @@ impl Session {
     }
 }
 
+fn describe_start(start: Start) -> String {
+    let place = match start {
+        Start::Earliest => "start",
+        Start::Latest => "end",
+    };
+    format!("New continuous queries read streams from their {place}.")
+}
+
+fn describe_on_error(on_error: OnError) -> String {
+    let behavior = match on_error {
+        OnError::Log => "report and skip a row that fails",
+        OnError::Null => "report an expression that fails, and continue with NULL",
+        OnError::Fail => "stop at the first bad row",
+    };
+    format!("New continuous queries {behavior}.")
+}
+
 fn only_reads(statement: &Statement) -> bool {
     matches!(
         statement,
@@ -301,6 +323,7 @@ fn only_reads(statement: &Statement) -> bool {
             | Statement::Explain(_)
             | Statement::ExplainQuery(_)
             | Statement::SetStart(_)
+            | Statement::SetOnError(_)
             | Statement::SetIgnored(_)
             | Statement::DescribeAll(_)
             | Statement::Define(..)

@@ -7,8 +7,8 @@ use datafusion::logical_expr::Documentation;
 use ottla_client::admin::ListTopics;
 use ottla_operations::records::format_time;
 use ottla_sql_dialect::{
-    Catalog, Function, Kind, Language, Listing, Name, Query, Relation, Role, SqlType, Start,
-    Variables, WINDOW_END, WINDOW_START,
+    Catalog, Function, Kind, Language, Listing, Name, OnError, Query, Relation, Role, SqlType,
+    Start, Variables, WINDOW_END, WINDOW_START,
 };
 
 use crate::definitions::declaration;
@@ -71,8 +71,8 @@ pub(crate) async fn variables(task: &Task, variables: Variables) -> Result {
     values(task, &all.collect::<Vec<_>>()).await
 }
 
-/// Lists ksqlDB's settings that have a counterpart. A client's settings could have credentials.
-pub(crate) async fn properties(task: &Task, start: Start) -> Result {
+/// Lists the settings that affect results. A client's settings could have credentials.
+pub(crate) async fn properties(task: &Task, start: Start, on_error: OnError) -> Result {
     let start = if start == Start::Latest {
         "latest"
     } else {
@@ -82,6 +82,7 @@ pub(crate) async fn properties(task: &Task, start: Start) -> Result {
         ("auto.offset.reset", start.to_owned()),
         ("isolation.level", "read_committed".to_owned()),
         ("ksql.service.id", task.cluster.service().to_string()),
+        ("on_error", format!("{on_error:?}").to_lowercase()),
         ("processing.guarantee", "exactly_once_v2".to_owned()),
     ];
     values(task, &all).await

@@ -9,8 +9,8 @@ use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::execution::SessionState;
 use ottla_operations::units::{count, now_ms};
 use ottla_sql_dialect::{
-    Catalog, Change, Insert, Name, Persist, Position, Relation, Role, Start, Statement, Variables,
-    plan_persistent,
+    Catalog, Change, Insert, Name, OnError, Persist, Position, Relation, Role, Start, Statement,
+    Variables, plan_persistent,
 };
 use ottla_sql_formats::{Encoder, Schemas};
 use ottla_sql_query::{Python, QueryState, Writers, declared_relation};
@@ -34,6 +34,7 @@ struct Sandbox {
     revision: i64,
     queries: Vec<RunningQuery>,
     start: Start,
+    on_error: OnError,
     /// The timestamp of a record that has none: the greatest one so far.
     time_ms: i64,
     /// True between `BEGIN` and `COMMIT`.
@@ -109,6 +110,7 @@ impl Sandbox {
             revision: 0,
             queries: Vec::new(),
             start: Start::default(),
+            on_error: OnError::default(),
             time_ms: 0,
             is_batching: false,
             asserted: BTreeMap::new(),
@@ -196,6 +198,10 @@ impl Sandbox {
                 change
             }
             Statement::Control(action, name) => Some(self.catalog.control(action, name.as_ref())?),
+            Statement::SetOnError(on_error) => {
+                self.on_error = on_error;
+                None
+            }
             Statement::SetStart(start) => {
                 self.start = start;
                 None
@@ -212,6 +218,7 @@ impl Sandbox {
 
     fn persist(&self, mut statement: Persist) -> Outcome<Option<Change>> {
         statement.options.start = self.start;
+        statement.inherit(self.on_error);
         let source = |name: &Name| {
             let found = self.catalog.relation(name).map(|it| it.relation.clone());
             found.ok_or_else(|| unknown(name))

@@ -131,6 +131,8 @@ def test_rows_that_raise_hang_or_crash_fail_alone(sql: Sql) -> None:
         CREATE STREAM out AS SELECT trouble(n) AS n FROM s;
         BEGIN; INSERT INTO s VALUES (1), (0), (2), (-1), (5), (-2), (10); COMMIT;
         ASSERT ROWS out VALUES (10), (5), (2), (1);
+        INSERT INTO s VALUES (COALESCE(TRY(trouble(0)), 1));
+        ASSERT ROWS out VALUES (10), (5), (2), (1), (10);
         ASSERT ERROR 's/0@1: TROUBLE raised ZeroDivisionError';
         ASSERT ERROR 's/0@3: TROUBLE timed out after 1000 ms';
         ASSERT ERROR 's/0@5: the process of TROUBLE ended with exit status: 7';

@@ -174,6 +174,7 @@ fn persist(
             (Destination::Sink(sink), TopicProperties::default())
         }
     };
+    let sets_on_error = with.has("ON_ERROR");
     let options = with.options()?;
     let reset = with.boolean("RESET")?.unwrap_or(false);
     with.finish(head.kind.map_or("CREATE SINK", |_| "CREATE ... AS SELECT"))?;
@@ -188,6 +189,7 @@ fn persist(
         reset,
         properties,
         options,
+        sets_on_error,
         select: select::parse(parser, dialect)?,
     })))
 }
@@ -201,6 +203,7 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
     }
     let mut with = Properties::parse(parser)?;
     let id = with.text("QUERY_ID")?.map(|it| it.to_uppercase());
+    let sets_on_error = with.has("ON_ERROR");
     let options = with.options()?;
     with.finish("INSERT INTO")?;
     Ok(Statement::Persist(Box::new(Persist {
@@ -211,6 +214,7 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
         reset: false,
         properties: TopicProperties::default(),
         options,
+        sets_on_error,
         select: select::parse(parser, dialect)?,
     })))
 }

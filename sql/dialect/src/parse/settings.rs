@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::tokens::Tokens;
-use crate::clauses::Start;
+use crate::clauses::{OnError, Start};
 use crate::error::{Error, Result};
 use crate::statement::Statement;
 
@@ -93,6 +93,11 @@ pub(super) fn set(parser: &mut Parser, has_value: bool) -> Result<Statement> {
     let value_span = parser.span();
     let value = has_value.then(|| parser.string()).transpose()?;
     let value = value.map(|it| it.to_ascii_lowercase());
+    if property.eq_ignore_ascii_case("on_error") {
+        let parsed = value.map_or(Some(OnError::default()), |it| OnError::parse(&it));
+        let expected = || Error::spanning(value_span, format!("expected {}", OnError::NAMES));
+        return parsed.map(Statement::SetOnError).ok_or_else(expected);
+    }
     let mut name = property.as_str();
     for prefix in ["ksql.streams.", "consumer.", "producer."] {
         name = name.strip_prefix(prefix).unwrap_or(name);
@@ -112,7 +117,7 @@ pub(super) fn set(parser: &mut Parser, has_value: bool) -> Result<Statement> {
     let remedy = match FIXED.iter().find(|it| it.0 == name) {
         Some((_, own, remedy)) if has_value && value.as_deref() != *own => remedy,
         None if !WITHOUT_EFFECT.iter().any(is_named) => {
-            "only 'auto.offset.reset' has an effect, so remove this statement"
+            "only 'auto.offset.reset' and 'on_error' have an effect, so remove this statement"
         }
         _ => return Ok(Statement::SetIgnored(property)),
     };
