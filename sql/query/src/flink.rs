@@ -38,8 +38,7 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
             Statement::SetIgnored(_) | Statement::Define(..) => {}
             Statement::Edit(it) => change = catalog.edit(&task.resources.state()?, &it)?.change,
             Statement::Declare(it) => {
-                change =
-                    catalog.declare(&it, definitions::declared_relation(&task.schemas, &it)?)?;
+                change = catalog.declare(&it, definitions::declared(task, &it).await?)?;
             }
             Statement::Drop(it) => change = catalog.drop_object(&it)?,
             Statement::Select(it) => {

@@ -36,7 +36,6 @@ mod writers;
 
 pub use catalog_topic::CatalogTopic;
 pub use cluster::Cluster;
-pub use definitions::declared_relation;
 pub use error::{Error, ErrorKind, Result};
 pub use event::Event;
 pub use feed::Feed;

@@ -61,7 +61,7 @@ pub(crate) async fn run(
         result = push.run() => result,
         Err(error) = watch_writers(task, plan, &sender), if needs_watermark => Err(error),
     };
-    task.warn(push.skipped.take_all()).await?;
+    task.warn(push.take_warnings()).await?;
     result
 }
 
@@ -151,18 +151,22 @@ impl Push<'_> {
                     .await?;
             }
             if is_due(&mut warned, WARNING_INTERVAL) {
-                let warnings = self
-                    .skipped
-                    .take_all()
-                    .into_iter()
-                    .chain(self.outage_warning())
-                    .chain(self.writer_warning());
+                let mut warnings = self.take_warnings();
+                warnings.extend(self.outage_warning());
+                warnings.extend(self.writer_warning());
                 self.task.warn(warnings).await?;
             }
             // `watch_writers` shares this thread.
             tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    fn take_warnings(&mut self) -> Vec<String> {
+        for (topic, fields) in self.feed.unknown_fields() {
+            self.skipped.add_unknown_fields(topic, fields);
+        }
+        self.skipped.take_all()
     }
 
     /// Reports the start and the end of an outage.

@@ -67,13 +67,7 @@ impl FunctionRewrite for CompareValues {
         schema: &DFSchema,
         _: &ConfigOptions,
     ) -> Result<Transformed<Expr>> {
-        // DataFusion can plan a correlated aggregate only if it equates a bare column. One side
-        // suffices, because the low NaN differs from all others.
-        if let Expr::BinaryExpr(it) = &mut expr
-            && it.op == Operator::Eq
-            && let Some(outer) = [&mut it.left, &mut it.right]
-                .into_iter()
-                .find(|it| it.contains_outer())
+        if let Some(outer) = outer_operand(&mut expr)
             && outer.get_type(schema)? == DataType::Float64
         {
             let is_changed = set_form(outer, Form::LowNan, schema)?;
@@ -87,6 +81,18 @@ impl FunctionRewrite for CompareValues {
             is_changed |= set_form(operand, form, schema)?;
         }
         Ok(Transformed::new_transformed(expr, is_changed))
+    }
+}
+
+/// The side of an equality that refers to an outer query. DataFusion can plan a correlated aggregate
+/// only if the other side is a bare column, which is correct: the low NaN differs from all others.
+fn outer_operand(expr: &mut Expr) -> Option<&mut Expr> {
+    match expr {
+        Expr::BinaryExpr(it) if it.op == Operator::Eq => {
+            let sides = [&mut *it.left, &mut *it.right];
+            sides.into_iter().find(|it| it.contains_outer())
+        }
+        _ => None,
     }
 }
 

@@ -70,6 +70,11 @@ fn statements_change_the_catalog_or_name_the_problem() {
 }
 
 #[test]
+fn properties_of_formats_are_checked_against_the_inherited_format() {
+    check("formats.sql");
+}
+
+#[test]
 fn user_defined_functions_and_types_are_checked_and_evaluated() {
     check("user_functions.sql");
 }
