@@ -72,7 +72,7 @@ pub(crate) fn complete(mut relation: Relation, properties: &TopicProperties) -> 
     Ok(relation)
 }
 
-fn check_columns(relation: &Relation) -> Result<()> {
+pub(crate) fn check_columns(relation: &Relation) -> Result<()> {
     let mut names = HashSet::new();
     for Column { name, .. } in &relation.columns {
         if RESERVED.contains(&name.as_str()) && !relation.hides(name) {

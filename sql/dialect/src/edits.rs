@@ -11,9 +11,7 @@ use crate::error::Result;
 use crate::name::Name;
 use crate::plan::{check_function, with_functions};
 use crate::script::split;
-use crate::statement::{
-    AddColumns, CreateFunction, Declare, Edit, FunctionBody, IfExists, TopicProperties,
-};
+use crate::statement::{AddColumns, CreateFunction, Declare, Edit, FunctionBody, IfExists};
 use crate::swap::Swap;
 use crate::types::SqlType;
 use crate::user_function::{Function, Language};
@@ -222,9 +220,12 @@ impl Catalog {
                 "the value of {exact} is its only column, without an object around it, so it \
                  cannot have another"
             )));
+        } else if old.relation.value_schema.stated.id.is_some() {
+            return Err(name.error(format!(
+                "VALUE_SCHEMA_ID supplies the columns of {exact}; set another with CREATE OR REPLACE"
+            )));
         }
-        let relation = definition::complete(new.relation, &TopicProperties::default());
-        new.relation = relation.map_err(|it| it.at(name.position))?;
+        definition::check_columns(&new.relation).map_err(|it| it.at(name.position))?;
         // A statement can end with a comment.
         let has_comment = old.sql.lines().last().is_some_and(|it| it.contains("--"));
         let separator = if has_comment { "\n;\n" } else { ";\n" };
