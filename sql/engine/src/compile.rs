@@ -8,6 +8,7 @@ use datafusion::logical_expr::{self as logical, Expr};
 use ottla_sql_dialect::{JoinKind, Kind, Role, StreamingPlan};
 
 use crate::aggregate::Aggregate;
+use crate::audit::{Place, places};
 use crate::codec::signatures;
 use crate::error::{Error, Result};
 use crate::evaluation::Evaluation;
@@ -31,6 +32,7 @@ pub(crate) struct Compiled {
     /// For each source.
     pub(crate) rules: Vec<Rules>,
     pub(crate) operators: Operators,
+    pub(crate) key_places: Vec<Option<Place>>,
     /// The encoding of the state. It is stored, so it must not change between releases.
     pub(crate) layout: String,
     /// The meaning of the state.
@@ -80,6 +82,7 @@ pub(crate) fn compile(
     let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind);
     let rules = sources.iter().map(rules).collect();
     Ok(Compiled {
+        key_places: places(plan, &compiler.shape, &sources),
         sources,
         rules,
         operators,

@@ -46,7 +46,7 @@ impl fmt::Display for Error {
             | Error::Unavailable(text) => f.write_str(text),
             Error::State(text) => write!(
                 f,
-                "cannot use the query's stored state: {text}; drop the query and create it again"
+                "cannot use the query's stored state: {text}; replace the query WITH (RESET=true)"
             ),
         }
     }

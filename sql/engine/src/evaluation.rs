@@ -11,6 +11,12 @@ use ottla_sql_dialect::{OnError, StreamingPlan};
 /// The start of the layout of a state whose nested keys are canonical.
 const CANONICAL: &str = "canonical;";
 
+/// Splits a layout into its mark of canonical keys, which may be empty, and the rest.
+pub(crate) fn split_layout(layout: &str) -> (&str, &str) {
+    let rest = layout.strip_prefix(CANONICAL).unwrap_or(layout);
+    layout.split_at(layout.len() - rest.len())
+}
+
 #[derive(Default)]
 pub(crate) struct Evaluation {
     /// `ON_ERROR='null'`.

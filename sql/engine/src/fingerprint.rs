@@ -19,8 +19,16 @@ struct Part {
     subject: String,
     /// The form that must stay the same.
     meaning: String,
+    /// The meaning without the types of stored values, if it has any.
+    untyped: Option<String>,
     /// The form for errors.
     text: String,
+}
+
+impl Part {
+    fn without_types(&self) -> &str {
+        self.untyped.as_ref().unwrap_or(&self.meaning)
+    }
 }
 
 impl Fingerprint {
@@ -43,6 +51,21 @@ impl Fingerprint {
         )))
     }
 
+    /// Whether a replacement stores the same values, whatever their types are.
+    pub(crate) fn differs_only_in_types(&self, replacement: &Fingerprint) -> bool {
+        let own = self.0.iter().map(Part::without_types);
+        own.eq(replacement.0.iter().map(Part::without_types))
+    }
+
+    /// Sets the untyped meaning of the last part.
+    fn set_untyped(&mut self, exprs: &[Expr], input: &DFSchema) -> Result<()> {
+        let texts = exprs.iter().map(|it| Ok(plain(it, input)?.to_string()));
+        let texts = texts.collect::<Result<Vec<_>>>()?;
+        let part = self.0.last_mut().expect("the caller has added a part");
+        part.untyped = Some(texts.join("\n"));
+        Ok(())
+    }
+
     fn add(&mut self, subject: String, meaning: String, items: &[String]) {
         let text = match items {
             [] => "none".to_owned(),
@@ -51,6 +74,7 @@ impl Fingerprint {
         self.0.push(Part {
             subject,
             meaning,
+            untyped: None,
             text,
         });
     }
@@ -117,7 +141,7 @@ impl Fingerprint {
             ));
         }
         self.add(subject, meanings.join("\n"), &items);
-        Ok(())
+        self.set_untyped(exprs, input)
     }
 
     /// `signature` describes the encoding of the functions' states.
@@ -146,7 +170,7 @@ impl Fingerprint {
             ));
         }
         self.add("its aggregates".into(), meanings.join("\n"), &items);
-        Ok(())
+        self.set_untyped(calls, input)
     }
 
     /// Adds whether the query aggregates, and its window.

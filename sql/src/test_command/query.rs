@@ -8,10 +8,10 @@ use ottla_sql_dialect::{
     Format, Functions, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_running,
 };
 use ottla_sql_engine::{
-    BadRow, Dataflow, Disorder, Input, Options, Output, OutputTime, PartitionId, Promise,
+    BadRow, Dataflow, Disorder, Input, Limits, Options, Output, OutputTime, PartitionId, Promise,
 };
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
-use ottla_sql_query::{Cancel, Python, Writers, writes_row_time};
+use ottla_sql_query::{Cancel, Python, Replacer, Writers, writes_row_time};
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -30,6 +30,14 @@ pub(super) struct Environment {
 }
 
 impl Environment {
+    pub(super) fn replacer(&self) -> Replacer {
+        Replacer {
+            state: self.state.clone(),
+            limits: Limits::default(),
+            schemas: self.schemas.clone(),
+        }
+    }
+
     /// Starts the Python functions among these.
     pub(super) fn start(&self, functions: &mut Functions) -> Outcome {
         let never: Cancel = Arc::new(|| false);
@@ -89,15 +97,19 @@ impl RunningQuery {
         env.start(&mut functions)?;
         let plan = plan_running(&env.state, query, functions)?;
         let dataflow = compile(&env.state, &plan)?;
-        if let Some(previous) = &previous {
-            let previous = previous.dataflow.fingerprint();
-            previous.check_replacement(dataflow.fingerprint(), &query.name)?;
-        }
         let disorder = previous.as_ref().map_or(Disorder::NEW, |it| it.disorder);
         let output_time = previous.as_ref().and_then(|it| it.output_time);
-        let (state, mut offsets) = previous
+        let generation = previous.as_ref().map(|it| it.query.narrower.len());
+        let (mut state, mut offsets) = previous
             .map(|it| (it.state, it.offsets))
             .unwrap_or_default();
+        let conversions = env.replacer().conversions(query, &dataflow);
+        let conversions = conversions.map_err(Failure::error)?;
+        if let Some(conversion) = generation.and_then(|it| conversions.get(it)) {
+            for (key, value) in &mut state {
+                *value = conversion.convert(key, value)?;
+            }
+        }
         let mut decoders = Vec::new();
         for (index, source) in dataflow.sources().iter().enumerate() {
             decoders.push(Decoder::new(

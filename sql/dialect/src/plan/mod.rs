@@ -112,14 +112,7 @@ pub fn plan_running(
     query: &Query,
     functions: Functions,
 ) -> Result<StreamingPlan> {
-    // The limit on the length applied when the query was created.
-    let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
-    let Some(Statement::Persist(mut statement)) = parsed.transpose()? else {
-        let name = &query.name;
-        let message = format!("the statement of the query {name} is corrupt; create it again");
-        return Err(Error::new(message));
-    };
-    statement.select.functions = functions;
+    let statement = stored_statement(query, functions)?;
     let (select, sources) = (&statement.select, &query.sources);
     let output = |_: &mut Body| Ok(query.output.clone());
     plan_continuous(
@@ -131,6 +124,24 @@ pub fn plan_running(
         query.options,
         output,
     )
+}
+
+/// Plans a query's statement as if it were new, so that its output follows its sources' types.
+pub fn plan_again(state: &SessionState, query: &Query, catalog: &Catalog) -> Result<StreamingPlan> {
+    let statement = stored_statement(query, query.functions.clone().into())?;
+    plan_persistent(state, &statement, &query.sources, catalog)
+}
+
+fn stored_statement(query: &Query, functions: Functions) -> Result<Box<Persist>> {
+    // The limit on the length applied when the query was created.
+    let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
+    let Some(Statement::Persist(mut statement)) = parsed.transpose()? else {
+        let name = &query.name;
+        let message = format!("the statement of the query {name} is corrupt; create it again");
+        return Err(Error::new(message));
+    };
+    statement.select.functions = functions;
+    Ok(statement)
 }
 
 fn plan_continuous(

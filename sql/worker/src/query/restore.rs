@@ -3,6 +3,7 @@
 //! The marker follows every transaction of the earlier runs, and this run has fenced them. The
 //! committed records before it are therefore exactly the state after the last commit.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use ottla_client::{Polled, Start, TopicPartition};
@@ -10,11 +11,12 @@ use ottla_sql_engine::{Dataflow, StateEntry};
 use ottla_sql_query::Reservation;
 use ottla_sql_sink::Commit;
 
+use super::generations::Generations;
 use super::offsets;
 use super::progress::{FILES_KEY, OWNER_KEY, PROGRESS_KEY, Progress, START_OVER};
 use super::task::Task;
 use crate::failure::{Failure, Result};
-use crate::topics::{Configs, TOMBSTONE_RETENTION};
+use crate::topics::{Configs, TOMBSTONE_RETENTION, has_lost_records};
 
 const POLL_RECORDS: usize = 16_384;
 const FETCH_BYTES: usize = 4 << 20;
@@ -40,9 +42,9 @@ pub(super) async fn restore(
 ) -> Result<Stored> {
     let topic = task.state_topic();
     let configs = Configs::of(&task.worker.cluster, &topic).await?;
-    if configs.has_policy("delete") {
+    if has_lost_records(&task.worker.cluster, &topic).await? {
         return Err(Failure::permanent(format_args!(
-            "retention may have deleted state from topic {topic}, whose cleanup.policy must be \
+            "retention has deleted state from topic {topic}, whose cleanup.policy must be \
              compact: {START_OVER}"
         )));
     }
@@ -92,6 +94,8 @@ async fn read(
         .set("max.partition.fetch.bytes", FETCH_BYTES);
     let consumer = consumer.build()?;
     consumer.assign([(TopicPartition::new(topic.as_str(), 0), Start::Earliest)])?;
+    let generations = Generations::new(task, dataflow)?;
+    let mut unknown = BTreeMap::new();
     let (mut values, timeout) = (Values::default(), cluster.timeout());
     loop {
         let Some(Polled::Records(batch)) = consumer.poll(POLL_RECORDS, timeout).await? else {
@@ -104,7 +108,7 @@ async fn read(
             let chunk = slice.chunk();
             for entry in slice.entries() {
                 if entry.offset == marker {
-                    return Ok(values);
+                    return check_known(&topic, &unknown).map(|()| values);
                 }
                 // Compaction has replaced the marker with that of a later run.
                 if marker < entry.offset {
@@ -114,11 +118,14 @@ async fn read(
                 }
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
                 match key.unwrap_or_default() {
-                    key if StateEntry::is_key(key) => dataflow.restore(key, value)?,
+                    key if StateEntry::is_key(key) => {
+                        dataflow.restore(key, generations.value(chunk, entry)?.as_deref())?;
+                    }
                     OWNER_KEY => {}
                     PROGRESS_KEY => values.progress = value.map(<[u8]>::to_vec),
                     FILES_KEY => values.files = value.map(<[u8]>::to_vec),
-                    _ => return Err(unknown_record(&topic, entry.offset)),
+                    key if key.is_empty() || value.is_none() => _ = unknown.remove(key),
+                    key => _ = unknown.insert(key.to_vec(), entry.offset),
                 }
             }
         }
@@ -126,9 +133,13 @@ async fn read(
     }
 }
 
-fn unknown_record(topic: &str, offset: i64) -> Failure {
-    Failure::permanent(format_args!(
+/// `unknown` has the offset of each key that no worker of this release writes.
+fn check_known(topic: &str, unknown: &BTreeMap<Vec<u8>, i64>) -> Result {
+    let Some(offset) = unknown.values().min() else {
+        return Ok(());
+    };
+    Err(Failure::permanent(format_args!(
         "topic {topic} has an unknown record at offset {offset}: if a newer ottla-sql wrote it, \
-         upgrade this worker; {START_OVER}"
-    ))
+         upgrade this worker; otherwise write a tombstone with its key, and RESUME the query"
+    )))
 }
