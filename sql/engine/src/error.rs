@@ -8,9 +8,8 @@ use datafusion::error::DataFusionError;
 /// The result of a call that can stop a query.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The reason why a query cannot start or continue. Retrying helps only after
-/// [`Error::Unavailable`]. After an error, the caller must discard the dataflow with its uncommitted
-/// output.
+/// The reason why a query cannot start or continue. Retrying helps only after `Store` and
+/// `Unavailable`. After an error, the caller must discard the dataflow with its uncommitted output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// Continuous queries do not support a part of the statement.
@@ -21,6 +20,8 @@ pub enum Error {
     State(String),
     /// DataFusion failed, and no single row is the cause.
     Failed(String),
+    /// The `Store` failed. The state topic still has the state.
+    Store(String),
     /// A function failed for a temporary reason, such as a process that cannot start.
     Unavailable(String),
 }
@@ -43,6 +44,7 @@ impl fmt::Display for Error {
             Error::Unsupported(text)
             | Error::Limit(text)
             | Error::Failed(text)
+            | Error::Store(text)
             | Error::Unavailable(text) => f.write_str(text),
             Error::State(text) => write!(
                 f,

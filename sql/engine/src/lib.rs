@@ -38,3 +38,4 @@ pub use input::{Input, PartitionId, Source};
 pub use options::{Limits, Options};
 pub use output::{BadRow, Cause, Checkpoint, Output, Position, StateEntry, Status};
 pub use promise::{Disorder, OutputTime, Promise};
+pub use store::{Put, Store, Visit};

@@ -49,7 +49,7 @@ pub use event::Event;
 pub use feed::Feed;
 pub use internal_topic::{Findings, InternalTopic};
 pub use limits::Limits;
-pub use memory::Reservation;
+pub use memory::{PersistentReservation, Reservation};
 pub use python::{Cancel, Python, PythonAccess};
 pub use reader::stored_offsets;
 pub use replacement::{Replacer, Widened};

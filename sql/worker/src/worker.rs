@@ -7,6 +7,7 @@ use ottla_sql_sink::Targets;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::disk::StateDirectory;
 use crate::reports::Reports;
 
 pub(crate) struct Worker {
@@ -15,6 +16,8 @@ pub(crate) struct Worker {
     /// The cluster, with the worker's own credentials.
     pub cluster: Cluster,
     pub resources: Resources,
+    /// `None` if all state must fit in memory.
+    pub state_directory: Option<StateDirectory>,
     pub targets: Targets,
     pub python: Python,
     /// Whether HTTP callers may create and call Python functions.

@@ -45,6 +45,8 @@ impl Dataflow {
         let time = self.merge.greatest_ms(index);
         // A step without rows, in which the watermark stays.
         let mut merged = self.merge.advance_watermark(i64::MIN)?;
+        // It may continue the work of the tick that reached the watermark.
+        merged.watermarks.0[0] = i64::MIN;
         merged.rows[index] =
             audit.take_deletions(&self.sources()[index], &merged.rows[index], time)?;
         let mut output = Output::default();

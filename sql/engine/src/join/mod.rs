@@ -1,5 +1,6 @@
 //! The joins. Each adds one source to the rows of the sources before it.
 
+mod buffer;
 mod interval;
 mod side;
 mod table;
@@ -38,7 +39,9 @@ impl Join {
             JoinKind::StreamTable => State::StreamTable(Map::new(prefix + 1)),
             JoinKind::TableTable => State::TableTable([prefix, prefix + 1].map(Map::new).into()),
             JoinKind::ForeignKey => unreachable!("the compiler rejects it"),
-            JoinKind::StreamStream(it) => State::StreamStream(IntervalJoin::new(it, prefix).into()),
+            JoinKind::StreamStream(it) => {
+                State::StreamStream(IntervalJoin::new(it, &sides, prefix).into())
+            }
         };
         Join {
             source,
@@ -69,7 +72,7 @@ impl Join {
             }
             State::StreamStream(join) => {
                 let mut joined = Joined::new(sides, budget);
-                join.apply(sides, &inputs, watermarks, headers, &mut joined, bad_rows)?;
+                join.apply(&inputs, watermarks, headers, &mut joined, bad_rows)?;
                 joined.finish(sides, None)
             }
         }
@@ -78,7 +81,7 @@ impl Join {
     /// The time for which it holds unmatched rows back.
     pub(crate) fn delay_ms(&self) -> i64 {
         match &self.state {
-            State::StreamStream(join) => join.delay_ms(&self.sides),
+            State::StreamStream(join) => join.delay_ms(),
             _ => 0,
         }
     }
@@ -90,18 +93,35 @@ impl Join {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Option<Result<()>> {
-        match (
-            &mut self.state,
-            usize::from(prefix.checked_sub(self.prefix)?),
-        ) {
-            (State::StreamTable(table), 1) => table.restore(key, value),
-            (State::TableTable(tables), side @ 0..2) => tables[side].restore(key, value),
-            (State::StreamStream(join), side @ 0..2) => {
-                return Some(join.restore(side, key, value));
-            }
-            _ => return None,
+        Some(
+            match (
+                &mut self.state,
+                usize::from(prefix.checked_sub(self.prefix)?),
+            ) {
+                (State::StreamTable(table), 1) => table.restore(key, value),
+                (State::TableTable(tables), side @ 0..2) => tables[side].restore(key, value),
+                (State::StreamStream(join), side @ 0..2) => join.restore(side, key, value),
+                _ => return None,
+            },
+        )
+    }
+
+    /// The greatest watermark that closes no more than about a slice here, and does not exceed
+    /// `after` for the later operators.
+    pub(crate) fn max_watermark(&mut self, after: i64, budget: &Budget) -> Result<i64> {
+        match &mut self.state {
+            State::StreamStream(join) => join.max_watermark(after, budget),
+            _ => Ok(after),
         }
-        Some(Ok(()))
+    }
+
+    /// Clears the indexes and timers, because all entries leave memory.
+    pub(crate) fn evict(&mut self) {
+        match &mut self.state {
+            State::StreamTable(table) => table.evict(),
+            State::TableTable(tables) => tables.iter_mut().for_each(Map::evict),
+            State::StreamStream(join) => join.evict(),
+        }
     }
 
     /// The types in the entries of each stored input.

@@ -142,10 +142,16 @@ impl Merge {
         self.partitions[index].hold.add_mark(watermark_ms, end);
     }
 
-    pub(crate) fn output_time(&self, delay: &Delay, disorder: &Disorder) -> OutputTime {
+    /// The operators have emitted all that a watermark of `emitted_ms` closes.
+    pub(crate) fn output_time(
+        &self,
+        emitted_ms: i64,
+        delay: &Delay,
+        disorder: &Disorder,
+    ) -> OutputTime {
         let clock = &self.clock;
         let counted = || self.partitions.iter().filter(|it| it.rules.sets_watermark);
-        let watermark_ms = delay.output_watermark(clock.watermark_ms.min(clock.limit_ms));
+        let watermark_ms = delay.output_watermark(emitted_ms.min(clock.limit_ms));
         let is_emitted = |it: &Partition| {
             it.progress.greatest_ms == i64::MIN || it.progress.greatest_ms < watermark_ms
         };
@@ -190,6 +196,13 @@ impl Merge {
         Some(self.partitions[self.clock.limiter().or_else(|| self.clock.holder())?].id)
     }
 
+    /// A step without rows, for the rest of the work of the tick that reached the watermark.
+    pub(crate) fn repeat_last_tick(&mut self, now_ms: i64) -> Result<Merged> {
+        self.clock.set_time(&mut self.partitions, now_ms);
+        let picked = self.sources.iter().map(|_| Picked::default()).collect();
+        self.assemble(picked, vec![i64::MIN, self.clock.watermark_ms])
+    }
+
     /// A step without rows.
     pub(crate) fn advance_watermark(&mut self, watermark_ms: i64) -> Result<Merged> {
         let before = self.clock.watermark_ms;
@@ -199,11 +212,13 @@ impl Merge {
     }
 
     /// Takes up to `max_rows` rows. Returns `None` if there is none and the watermark stays. If
-    /// the state `is_nearly_full`, the merge keeps one partition from holding everything open.
+    /// the state `is_nearly_full`, the merge keeps one partition from holding everything open. The
+    /// step ends once the watermark exceeds `max_watermark`.
     pub(crate) fn step(
         &mut self,
         now_ms: i64,
         max_rows: usize,
+        max_watermark: i64,
         is_nearly_full: bool,
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Merged>> {
@@ -213,7 +228,11 @@ impl Merge {
         (self.clock).on_step(&mut self.partitions, now_ms, is_nearly_full);
         watermarks.push(self.clock.watermark_ms);
         let waits = is_nearly_full && self.clock.awaits_idleness(&self.partitions);
-        let picked = self.pick(if waits { 0 } else { max_rows }, &mut watermarks);
+        let picked = self.pick(
+            if waits { 0 } else { max_rows },
+            max_watermark,
+            &mut watermarks,
+        );
         self.advance_offsets(bad_rows);
         if watermarks.len() == 2 && watermarks[0] == watermarks[1] {
             return Ok(None);
@@ -227,7 +246,12 @@ impl Merge {
             .for_each(|it| it.advance_offset(bad_rows));
     }
 
-    fn pick(&mut self, max_rows: usize, watermarks: &mut Vec<i64>) -> Vec<Picked> {
+    fn pick(
+        &mut self,
+        max_rows: usize,
+        max_watermark: i64,
+        watermarks: &mut Vec<i64>,
+    ) -> Vec<Picked> {
         let mut picked: Vec<Picked> = self.sources.iter().map(|_| Picked::default()).collect();
         let is_loading = self.partitions.iter().any(|it| !it.progress.is_loaded);
         let mut heads = BinaryHeap::new();
@@ -242,6 +266,9 @@ impl Merge {
         // The place of each partition's first chunk in `Picked::chunks`.
         let mut places = vec![None; self.partitions.len()];
         for tick in 1..=max_rows as u32 {
+            if max_watermark < self.clock.watermark_ms {
+                break;
+            }
             let Some(mut head) = heads.peek_mut() else {
                 break;
             };

@@ -10,4 +10,6 @@ mod recovery;
 mod repairs;
 mod replacing;
 mod run;
+mod spilling;
 mod stateless;
+mod store;
