@@ -12,7 +12,7 @@ use ottla_sql_engine::{BadRow, Dataflow, Output};
 use tokio::sync::watch;
 
 use crate::catalog_topic::CatalogTopic;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::event::{Event, PROGRESS_INTERVAL};
 use crate::feed::Feed;
 use crate::skipped::{self, Skipped};
