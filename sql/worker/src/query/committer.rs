@@ -31,7 +31,7 @@ pub(super) enum Job {
     Output(Records),
     BadRecords(Vec<BadRecord>),
     /// The sender gets the offset of the progress record, if the commit has one.
-    Commit(Commit, oneshot::Sender<Option<i64>>),
+    Commit(Box<Commit>, oneshot::Sender<Option<i64>>),
 }
 
 /// The end of a transaction.
@@ -91,7 +91,7 @@ impl Outbox {
     pub async fn commit(&mut self, commit: Commit) -> Result {
         let (done, committed) = oneshot::channel();
         self.committed = Some(committed);
-        self.send(Job::Commit(commit, done)).await?;
+        self.send(Job::Commit(commit.into(), done)).await?;
         let Some(held) = &mut self.held else {
             return Ok(());
         };
