@@ -57,6 +57,7 @@ impl Operators {
                 &mut output.bad_rows,
             )?;
         }
+        self.joins.iter_mut().for_each(|it| it.end_step(budget));
         for tag in rows
             .tags
             .iter_mut()

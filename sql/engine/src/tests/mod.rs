@@ -4,6 +4,7 @@ mod aggregates;
 mod clocks;
 mod encoding;
 mod expressions;
+mod foreign_keys;
 mod joins;
 mod merging;
 mod recovery;
