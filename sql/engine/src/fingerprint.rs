@@ -59,7 +59,7 @@ impl Fingerprint {
 
     /// Sets the untyped meaning of the last part.
     fn set_untyped(&mut self, exprs: &[Expr], input: &DFSchema) -> Result<()> {
-        let texts = exprs.iter().map(|it| Ok(plain(it, input)?.to_string()));
+        let texts = exprs.iter().map(|it| identity(&plain(it, input)?));
         let texts = texts.collect::<Result<Vec<_>>>()?;
         let part = self.0.last_mut().expect("the caller has added a part");
         part.untyped = Some(texts.join("\n"));
@@ -132,8 +132,7 @@ impl Fingerprint {
         for expr in exprs {
             let data_type = expr.get_type(input)?;
             let expr = plain(expr, input)?;
-            let functions = UserCall::digests(&expr)?;
-            meanings.push(format!("{expr} {data_type} {functions:?}"));
+            meanings.push(format!("{} {data_type}", identity(&expr)?));
             items.push(format!(
                 "{} {}",
                 expr.human_display(),
@@ -161,8 +160,7 @@ impl Fingerprint {
             let names: Vec<String> = types.iter().map(type_name).collect();
             let types: Vec<DataType> = types.into_iter().map(|it| widest(&function, it)).collect();
             let call = plain(call, input)?;
-            let functions = UserCall::digests(&call)?;
-            meanings.push(format!("{call} {types:?} {functions:?}"));
+            meanings.push(format!("{} {types:?}", identity(&call)?));
             items.push(format!(
                 "{} of {}",
                 call.human_display(),
@@ -181,6 +179,11 @@ impl Fingerprint {
         let emit = format!("{:?}", plan.emit).to_uppercase();
         self.add_text("its EMIT".into(), &[emit]);
     }
+}
+
+/// The text of an expression has only the names of user-defined functions, which can be replaced.
+fn identity(expr: &Expr) -> Result<String> {
+    Ok(format!("{expr} {:?}", UserCall::digests(expr)?))
 }
 
 /// The expression without aliases, and without the casts that a source's `INT` needs only until

@@ -216,7 +216,7 @@ def test_command_checks_lists_and_runs_functions(service: Service, broker: Broke
     assert "has no `def f(...)`" in sql.error("CREATE FUNCTION f() RETURNS INT LANGUAGE PYTHON AS $$ $$", *PYTHON)
     sql(f"{STREAM.format(name)} {TROUBLE.format(timeout='1 HOUR')} CREATE FUNCTION twice(n INT) RETURNS INT RETURN 2 * trouble(n)")
     assert {("TROUBLE", "python"), ("TWICE", "sql")} < set(sql.rows("SHOW FUNCTIONS"))
-    assert "RETURN 2 * trouble(n);" in sql("DESCRIBE FUNCTION twice")
+    assert "RETURN 2 * trouble(n);" in sql.run("DESCRIBE FUNCTION twice").stderr
     assert "TWICE(" in sql("EXPLAIN SELECT twice(1)")
     assert "--python" in sql.error("SELECT twice(1)", code=2)
     assert "the Python function TROUBLE" in sql.error("--flink", "SELECT twice(n) FROM s", code=2)
@@ -240,6 +240,11 @@ def test_changed_function_in_the_state_needs_a_reset(sql: Sql) -> None:
         {query}
         INSERT INTO s VALUES (15);
         ASSERT VALUES t VALUES (1, 1), (1, 2), (1, -3);
+        --@test: a function in an aggregate does not
+        --@expected.message: RESET=true
+        CREATE TABLE u AS SELECT n, sum(width()) AS total FROM s GROUP BY n;
+        CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
+        CREATE OR REPLACE TABLE u AS SELECT n, sum(width()) AS total FROM s GROUP BY n;
         --@test: a function of the key does not
         --@expected.message: RESET=true
         CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
