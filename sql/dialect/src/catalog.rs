@@ -20,6 +20,9 @@ use crate::name::Name;
 use crate::relation::Relation;
 use crate::sink_tables::SinkTables;
 use crate::statement::{Control, Sink};
+use crate::swap::Swap;
+use crate::types::SqlType;
+use crate::user_function::Function;
 
 /// The highest version of the records that this release reads and writes.
 const VERSION: u32 = 2;
@@ -29,6 +32,8 @@ const VERSION: u32 = 2;
 pub struct Catalog {
     relations: BTreeMap<String, Definition>,
     queries: BTreeMap<String, Query>,
+    pub(crate) functions: BTreeMap<String, Function>,
+    pub(crate) types: BTreeMap<String, SqlType>,
     pub(crate) sink_tables: SinkTables,
 }
 
@@ -59,6 +64,9 @@ pub struct Query {
     /// The relations of [`crate::Select::sources`], with the columns that they had when the
     /// statement ran.
     pub sources: Vec<Relation>,
+    /// The user-defined functions that it calls, as they were when the statement ran.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<Function>,
     /// The layout of the output rows. For a sink, the topic is empty.
     pub output: Relation,
     /// The destination, if the query writes files instead of a topic.
@@ -130,6 +138,10 @@ pub enum Change {
         /// The ids of the queries.
         ids: Vec<String>,
     },
+    /// Adds, replaces or removes a user-defined function.
+    Function(Box<Swap<Function>>),
+    /// Adds, replaces or removes a type.
+    Type(Box<Swap<SqlType>>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -181,7 +193,7 @@ impl Change {
                     .is_some_and(|it| it.relation.has_newer_encoding())
                     || query.as_ref().is_some_and(|it| it.needs_version_2())
             }
-            Change::Widen { .. } => true,
+            Change::Widen { .. } | Change::Function(_) | Change::Type(_) => true,
             Change::Drop { .. } => false,
             Change::Control { action, .. } => *action == Control::SkipGaps,
         };
@@ -200,6 +212,7 @@ impl Query {
         let mut relations = self.sources.iter().chain([&self.output]);
         !self.start_offsets.is_empty()
             || !self.narrower.is_empty()
+            || !self.functions.is_empty()
             || self.options.on_error == OnError::Null
             || relations.any(Relation::has_newer_encoding)
     }
@@ -274,6 +287,8 @@ impl Catalog {
                     self.replace_query(offset, query.clone());
                 }
             }
+            Change::Function(swap) => swap.apply(&mut self.functions),
+            Change::Type(swap) => swap.apply(&mut self.types),
             Change::Drop { name, .. } => {
                 self.relations.remove(name);
                 self.queries.remove(name);
@@ -371,6 +386,9 @@ impl Catalog {
                 let mut expected = replaces.iter();
                 expected.try_for_each(|(name, revision)| self.check_revision(name, *revision))
             }
+            Change::Function(it) if !it.is_current(&self.functions) => Err(conflict(&it.name)),
+            Change::Type(it) if !it.is_current(&self.types) => Err(conflict(&it.name)),
+            Change::Function(_) | Change::Type(_) => Ok(()),
             Change::Drop { name, revision } => {
                 self.check_revision(name, *revision)?;
                 let relation = self.relations.get(name).map(|it| &it.relation);

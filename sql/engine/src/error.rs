@@ -8,8 +8,8 @@ use datafusion::error::DataFusionError;
 /// The result of a call that can stop a query.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The reason why a query cannot start or continue. Retrying helps only after `Store`. After an
-/// error, the caller must discard the dataflow with its uncommitted output.
+/// The reason why a query cannot start or continue. Retrying helps only after `Store` and
+/// `Unavailable`. After an error, the caller must discard the dataflow with its uncommitted output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// Continuous queries do not support a part of the statement.
@@ -22,6 +22,8 @@ pub enum Error {
     Failed(String),
     /// The `Store` failed. The state topic still has the state.
     Store(String),
+    /// A function failed for a temporary reason, such as a process that cannot start.
+    Unavailable(String),
 }
 
 impl Error {
@@ -42,7 +44,8 @@ impl fmt::Display for Error {
             Error::Unsupported(text)
             | Error::Limit(text)
             | Error::Failed(text)
-            | Error::Store(text) => f.write_str(text),
+            | Error::Store(text)
+            | Error::Unavailable(text) => f.write_str(text),
             Error::State(text) => write!(
                 f,
                 "cannot use the query's stored state: {text}; replace the query WITH (RESET=true)"
@@ -55,10 +58,11 @@ impl std::error::Error for Error {}
 
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Error {
-        Error::Failed(match error.find_root() {
-            DataFusionError::ArrowError(error, _) => error.to_string(),
-            error => error.message().into_owned(),
-        })
+        match error.find_root() {
+            DataFusionError::IoError(error) => Error::Unavailable(error.to_string()),
+            DataFusionError::ArrowError(error, _) => Error::Failed(error.to_string()),
+            error => Error::Failed(error.message().into_owned()),
+        }
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
     let mut start = Start::default();
     // These revisions are above those of all real records.
     for (revision, statement) in (i64::MAX / 2..).zip(script) {
-        let statement = match statement {
+        let statement = match catalog.link(statement)? {
             Statement::Explain(inner) => *inner,
             other => other,
         };
@@ -35,6 +35,8 @@ pub(crate) async fn translate(task: &Task, mut catalog: Catalog, script: Vec<Sta
                 ));
             }
             Statement::SetOnError(_) => {}
+            Statement::SetIgnored(_) | Statement::Define(..) => {}
+            Statement::Edit(it) => change = catalog.edit(&task.resources.state()?, &it)?.change,
             Statement::Declare(it) => {
                 change = catalog.declare(&it, definitions::declared(task, &it).await?)?;
             }

@@ -5,6 +5,7 @@
 //! definitions, the [`Feed`] that reads a query's input, and the [`QueryStatus`] that they publish.
 
 mod ad_hoc;
+mod assert;
 mod catalog_topic;
 mod cluster;
 mod configs;
@@ -21,7 +22,9 @@ mod insert;
 mod internal_topic;
 mod limits;
 mod memory;
+mod print;
 mod push;
+mod python;
 mod reader;
 mod relation_topic;
 mod replacement;
@@ -47,6 +50,7 @@ pub use feed::Feed;
 pub use internal_topic::{Findings, InternalTopic};
 pub use limits::Limits;
 pub use memory::{PersistentReservation, Reservation};
+pub use python::{Cancel, Python, PythonAccess};
 pub use reader::stored_offsets;
 pub use replacement::{Replacer, Widened};
 pub use resources::Resources;

@@ -33,12 +33,7 @@ pub(crate) async fn run(
     plan: &StreamingPlan,
     start: Start,
 ) -> Result {
-    let limit = task.resources.limits().max_push_queries;
-    let _permit = task.resources.0.push_queries.try_acquire().map_err(|_| {
-        Error::failed(format!(
-            "{limit} push queries are already running: end one, or raise --max-push-queries"
-        ))
-    })?;
+    let _permit = task.resources.admit_push_query()?;
     let mut dataflow = task.compile(plan)?;
     let feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
     let fields = &dataflow.schema().fields()[..plan.output.columns.len()];

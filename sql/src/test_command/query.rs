@@ -1,16 +1,17 @@
 //! Runs a persistent query on the topics of a test, as a worker does on a cluster.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use datafusion::execution::SessionState;
 use ottla_sql_dialect::{
-    Format, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_stored,
+    Format, Functions, Kind, OnError, Query, Relation, Start, StreamingPlan, plan_running,
 };
 use ottla_sql_engine::{
     BadRow, Dataflow, Disorder, Input, Limits, Options, Output, OutputTime, PartitionId, Promise,
 };
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
-use ottla_sql_query::{Replacer, Writers, writes_row_time};
+use ottla_sql_query::{Cancel, Python, Replacer, Writers, writes_row_time};
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -19,6 +20,7 @@ use super::topics::Topics;
 /// Everything that the queries of a test share.
 pub(super) struct Environment {
     pub(super) state: SessionState,
+    pub(super) python: Python,
     pub(super) schemas: Schemas,
     pub(super) topics: Topics,
     /// The bad rows that no assertion has matched.
@@ -34,6 +36,14 @@ impl Environment {
             limits: Limits::default(),
             schemas: self.schemas.clone(),
         }
+    }
+
+    /// Starts the Python functions among these.
+    pub(super) fn start(&self, functions: &mut Functions) -> Outcome {
+        let never: Cancel = Arc::new(|| false);
+        self.python
+            .start(functions, "this command", &never)
+            .map_err(Failure::error)
     }
 }
 
@@ -83,7 +93,9 @@ impl RunningQuery {
         previous: Option<RunningQuery>,
         env: &Environment,
     ) -> Outcome<RunningQuery> {
-        let plan = plan_stored(&env.state, query)?;
+        let mut functions = Functions::from(query.functions.clone());
+        env.start(&mut functions)?;
+        let plan = plan_running(&env.state, query, functions)?;
         let dataflow = compile(&env.state, &plan)?;
         let disorder = previous.as_ref().map_or(Disorder::NEW, |it| it.disorder);
         let output_time = previous.as_ref().and_then(|it| it.output_time);

@@ -72,7 +72,9 @@ impl From<ottla_sql_sink::Error> for Failure {
 impl From<ottla_sql_engine::Error> for Failure {
     fn from(error: ottla_sql_engine::Error) -> Failure {
         match error {
-            ottla_sql_engine::Error::Store(why) => Failure::Transient(why),
+            ottla_sql_engine::Error::Store(why) | ottla_sql_engine::Error::Unavailable(why) => {
+                Failure::Transient(why)
+            }
             _ => Failure::permanent(error),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_sql_query::{Cluster, Resources, Writers};
+use ottla_sql_query::{Cluster, Python, Resources, Writers};
 use ottla_sql_sink::Targets;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -19,6 +19,9 @@ pub(crate) struct Worker {
     /// `None` if all state must fit in memory.
     pub state_directory: Option<StateDirectory>,
     pub targets: Targets,
+    pub python: Python,
+    /// Whether HTTP callers may create and call Python functions.
+    pub python_over_http: bool,
     pub commit_interval: Duration,
     /// The group's `session.timeout.ms`.
     pub session_timeout_ms: String,

@@ -6,6 +6,7 @@ mod context;
 mod continuous;
 mod input;
 mod output;
+mod user_functions;
 mod values;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use datafusion::logical_expr::LogicalPlan;
 
 use self::context::Context;
 use self::continuous::Body;
+pub(crate) use self::user_functions::{check_function, with_functions};
 use crate::bind::Mode;
 use crate::catalog::{Catalog, Query};
 use crate::clauses::{Emit, QueryOptions};
@@ -26,6 +28,7 @@ use crate::relation::{Kind, POSITIONS, Relation};
 use crate::script::split;
 use crate::statement::{Destination, Insert, Persist, Select, Statement};
 use crate::streaming_plan::StreamingPlan;
+use crate::user_function::Functions;
 
 /// Plans an ad-hoc query or a lookup, for `SessionState::create_physical_plan`. Each provider has
 /// its relation's [`Relation::schema`]. For a table it returns only the current rows. Every column
@@ -35,6 +38,7 @@ pub fn plan_ad_hoc(
     select: &Select,
     sources: &[(Relation, Arc<dyn TableProvider>)],
 ) -> Result<LogicalPlan> {
+    let state = &with_functions(state, &select.functions)?;
     with_deep_stack(|| ad_hoc::plan(state, select, sources)).map_err(|it| it.at(select.position))
 }
 
@@ -97,9 +101,18 @@ fn has_position_key(relation: &Relation) -> bool {
     POSITIONS.iter().any(|it| relation.hides(it))
 }
 
-/// Plans a query of the catalog again, as a worker does before it runs the query.
+/// Plans a query of the catalog again. The plan cannot call Python functions.
 pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan> {
-    let statement = stored_statement(query)?;
+    plan_running(state, query, query.functions.clone().into())
+}
+
+/// Plans a query of the catalog to run it. `functions` has its functions, which have been started.
+pub fn plan_running(
+    state: &SessionState,
+    query: &Query,
+    functions: Functions,
+) -> Result<StreamingPlan> {
+    let statement = stored_statement(query, functions)?;
     let (select, sources) = (&statement.select, &query.sources);
     let output = |_: &mut Body| Ok(query.output.clone());
     plan_continuous(
@@ -115,18 +128,19 @@ pub fn plan_stored(state: &SessionState, query: &Query) -> Result<StreamingPlan>
 
 /// Plans a query's statement as if it were new, so that its output follows its sources' types.
 pub fn plan_again(state: &SessionState, query: &Query, catalog: &Catalog) -> Result<StreamingPlan> {
-    let statement = stored_statement(query)?;
+    let statement = stored_statement(query, query.functions.clone().into())?;
     plan_persistent(state, &statement, &query.sources, catalog)
 }
 
-fn stored_statement(query: &Query) -> Result<Box<Persist>> {
+fn stored_statement(query: &Query, functions: Functions) -> Result<Box<Persist>> {
     // The limit on the length applied when the query was created.
     let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
-    let Some(Statement::Persist(statement)) = parsed.transpose()? else {
+    let Some(Statement::Persist(mut statement)) = parsed.transpose()? else {
         let name = &query.name;
         let message = format!("the statement of the query {name} is corrupt; create it again");
         return Err(Error::new(message));
     };
+    statement.select.functions = functions;
     Ok(statement)
 }
 
@@ -139,6 +153,8 @@ fn plan_continuous(
     options: QueryOptions,
     output: impl FnOnce(&mut Body) -> Result<Relation>,
 ) -> Result<StreamingPlan> {
+    let state = &with_functions(state, &select.functions)?;
+    user_functions::check_no_clock(state, &select.functions)?;
     let context = Context::new(state);
     let sources: Vec<&Relation> = sources.iter().collect();
     let plan = with_deep_stack(|| {
@@ -158,5 +174,6 @@ pub fn insert_rows(
     target: &Relation,
     now_ms: i64,
 ) -> Result<RecordBatch> {
+    let state = &with_functions(state, &statement.functions)?;
     with_deep_stack(|| values::rows(&Context::new(state), statement, target, now_ms))
 }
