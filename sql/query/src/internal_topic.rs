@@ -9,7 +9,7 @@ use ottla_client::admin::{
 
 use crate::cluster::Cluster;
 use crate::configs::Configs;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 
 /// The least replication factor of a new topic, if the cluster has that many brokers.
 const SAFE_REPLICAS: usize = 3;
@@ -110,7 +110,11 @@ async fn replication_factor(cluster: &Cluster, related: &[&str]) -> Result<Optio
     let brokers = cluster.admin().run(DescribeCluster {}).await?.brokers;
     let mut wanted = brokers.len().min(SAFE_REPLICAS);
     for topic in related {
-        let described = cluster.describe(topic).await?;
+        let described = match cluster.describe(topic).await {
+            // The query reports a missing ACL, and it runs only once its state topic exists.
+            Err(error) if error.kind == ErrorKind::Denied => None,
+            described => described?,
+        };
         wanted = wanted.max(described.as_ref().map_or(0, replicas));
     }
     let Some(broker) = brokers.first().filter(|_| 1 < wanted) else {

@@ -121,6 +121,21 @@ def test_statements_run_with_the_rights_of_their_caller(secured: Broker, authori
         assert password_of("bob") not in worker.log()
 
 
+def test_missing_acl_on_an_input_delays_only_its_query(secured: Broker, authority: Authority, tmp_path: Path, name: str) -> None:
+    fill(secured, name)
+    with Service(tmp_path, secured.address, secured.login.librdkafka()) as service, secured.connect() as admin:
+        kinds = (Resource.TOPIC, Resource.GROUP, Resource.TRANSACTIONAL_ID)
+        grant(admin, [Acl("User:bob", Operation.ALL, kind, service.topic(""), PREFIXED) for kind in kinds])
+        service.sql.run(f"""CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON');
+                            CREATE STREAM copy WITH (KAFKA_TOPIC='{name}-out') AS SELECT * FROM s""",
+                        "--command-config", secured.login.java(tmp_path))
+        (tmp_path / "bob").mkdir()
+        worker = service.worker("--command-config", sasl_login(authority, "bob").java(tmp_path / "bob"))
+        bob = Http(worker.url, ("bob", password_of("bob")))
+        assert "AUTHORIZATION_FAILED" in bob.await_status("COPY", state="retrying")["last_error"]
+        assert bob.get("/health") == "ok\n"
+
+
 def test_callers_never_get_the_workers_certificate(secured: Broker, authority: Authority, tmp_path: Path) -> None:
     settings = Login(authority.certificate, authority.issue("admin")).java(tmp_path)
     with Service(tmp_path, secured.address_of("MTLS")) as service:
