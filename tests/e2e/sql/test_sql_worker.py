@@ -222,6 +222,20 @@ def test_deleted_input_records_stop_the_query_until_it_skips_them(service: Servi
     assert service.values(f"{name}-out") == numbers(1, 2, 4)
 
 
+def test_deleted_records_of_an_added_partition_are_a_gap(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
+    worker = start_copy(service, broker, name)
+    worker.stop()
+    admin.create_partitions([NewPartitions(name, 2)])[name].result(30)
+    wait_until(lambda: len(admin.list_topics(name, 30).topics[name].partitions) == 2, "the partition", pause=0.05)
+    append(broker, name, numbers(3, 4), 1)
+    [deletion] = admin.delete_records([TopicPartition(name, 1, 1)]).values()
+    deletion.result(30)
+    worker.start()
+    assert f"offsets 0 to 0 of {name}-1" in worker.http.await_status("COPY", state="failed")["last_error"]
+    worker.http.run("RESUME copy SKIP GAPS")
+    await_output(service, name, 1, 2, 4)
+
+
 def test_recreated_input_stops_the_query_until_it_skips_the_gap(service: Service, broker: Broker, admin: AdminClient, name: str) -> None:
     fill(broker, name, numbers(1), numbers(1, 1))
     worker = service.worker()

@@ -44,6 +44,10 @@ pub(super) async fn position(
         } else {
             for (partition, stored) in (0..).zip(&stored) {
                 let id = PartitionId { source, partition };
+                // The partition was added while the query was stopped, so all its records count.
+                if known_id.is_some() && dataflow.offset(id).is_none() {
+                    dataflow.seek(id, 0);
+                }
                 gaps.extend(skip(dataflow, id, stored, may_skip));
             }
         }
