@@ -1,12 +1,13 @@
 //! The meaning of a query's state. `CREATE OR REPLACE` keeps the state if that stays the same.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinType};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use ottla_sql_dialect::{JoinKind, Kind, SqlType, StreamingPlan, Window, WindowShape};
 
+use crate::codec;
 use crate::error::{Error, Result};
 
 /// Everything that a query's state depends on. It may change between releases: do not store it.
@@ -63,6 +64,34 @@ impl Fingerprint {
         let texts = texts.collect::<Result<Vec<_>>>()?;
         let part = self.0.last_mut().expect("the caller has added a part");
         part.untyped = Some(texts.join("\n"));
+        Ok(())
+    }
+
+    /// Adds the values that expressions turn into strings. A wider type can change such a string,
+    /// as from `1.5` to `1.50`, and no conversion of the state can follow that.
+    fn add_formatted(&mut self, exprs: &[Expr], input: &DFSchema) -> Result<()> {
+        let (mut forms, mut items) = (Vec::new(), Vec::new());
+        let mut add = |argument: &Expr| {
+            if let Ok(data_type) = argument.get_type(input)
+                && let Some(form) = text_form(&data_type)
+            {
+                forms.push(form);
+                items.push(format!(
+                    "{} {}",
+                    argument.human_display(),
+                    type_name(&data_type)
+                ));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        };
+        for expr in exprs {
+            expr.apply(|it| match makes_string(it, input) {
+                true => it.apply_children(&mut add),
+                false => Ok(TreeNodeRecursion::Continue),
+            })?;
+        }
+        let subject = "the values that it stores as strings".into();
+        self.add(subject, forms.join("\n"), &items);
         Ok(())
     }
 
@@ -140,7 +169,8 @@ impl Fingerprint {
             ));
         }
         self.add(subject, meanings.join("\n"), &items);
-        self.set_untyped(exprs, input)
+        self.set_untyped(exprs, input)?;
+        self.add_formatted(exprs, input)
     }
 
     /// `signature` describes the encoding of the functions' states.
@@ -168,7 +198,8 @@ impl Fingerprint {
             ));
         }
         self.add("its aggregates".into(), meanings.join("\n"), &items);
-        self.set_untyped(calls, input)
+        self.set_untyped(calls, input)?;
+        self.add_formatted(calls, input)
     }
 
     /// Adds whether the query aggregates, and its window.
@@ -193,6 +224,32 @@ fn plain(expr: &Expr, input: &DFSchema) -> Result<Expr> {
         other => Ok(Transformed::no(other)),
     })?;
     Ok(stripped.data)
+}
+
+/// Whether an expression computes a string from its arguments.
+fn makes_string(expr: &Expr, input: &DFSchema) -> bool {
+    let computes = match expr {
+        Expr::Cast(_) | Expr::TryCast(_) => true,
+        Expr::ScalarFunction(call) => call.name() != "get_field",
+        _ => false,
+    };
+    let is_string = |it: DataType| codec::plain(&it) == DataType::Utf8;
+    computes && expr.get_type(input).is_ok_and(is_string)
+}
+
+/// The properties of a type that appear in the text of its values, and that widening can change.
+fn text_form(data_type: &DataType) -> Option<String> {
+    match codec::plain(data_type) {
+        DataType::Decimal128(_, scale) => Some(scale.to_string()),
+        DataType::List(item) | DataType::Map(item, _) => text_form(item.data_type()),
+        DataType::Struct(fields) => {
+            let forms = fields
+                .iter()
+                .map(|it| (it.name(), text_form(it.data_type())));
+            Some(format!("{:?}", forms.collect::<Vec<_>>()))
+        }
+        _ => None,
+    }
 }
 
 /// One type for all types of an argument that give a function the same state.

@@ -136,3 +136,28 @@ fn widened_values_in_the_state_need_a_reset() {
         assert!(message.contains(" INT) to ("), "{message}");
     }
 }
+
+#[test]
+fn stored_text_of_a_decimal_keeps_its_scale() {
+    let declared = |d_type: &str, select: &str| {
+        let declaration = format!(
+            "CREATE STREAM s (k STRING KEY, d {d_type}, a STRUCT<name STRING, d {d_type}>) \
+             WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON')"
+        );
+        plan_declared(&declaration, &format!("SELECT {select} EMIT CHANGES"))
+    };
+    for (select, keeps_state) in [
+        ("count(*) FROM s GROUP BY CAST(d AS STRING)", false),
+        ("k, max(TO_JSON_STRING(a)) FROM s GROUP BY k", false),
+        ("a->name, sum(d) FROM s GROUP BY a->name", true),
+    ] {
+        let [old, longer, finer] = ["DECIMAL(4, 1)", "DECIMAL(9, 1)", "DECIMAL(9, 2)"]
+            .map(|it| start(declared(it, select)).flow);
+        assert!(old.conversion_to(&longer).is_some(), "{select}");
+        assert_eq!(old.conversion_to(&finer).is_some(), keeps_state, "{select}");
+        let replaced = old
+            .fingerprint()
+            .check_replacement(finer.fingerprint(), "O");
+        assert!(replaced.is_err(), "{select}");
+    }
+}
