@@ -13,16 +13,20 @@ use crate::reader::{self, Ranges, Reader};
 
 /// Gives `audit` the keys of `table`, and then those that `query` has committed. If only its output
 /// has them, they follow the offsets `output_start`.
+///
+/// The query reads the table next at `offsets`. The result is true if there are tombstones from
+/// there on. The audit leaves their keys to the query, which deletes them at their event times.
 pub async fn find_missed_deletions(
     cluster: &Cluster,
     query: &Query,
     output_start: &[i64],
     table: &Relation,
+    offsets: &[i64],
     audit: &mut Audit,
     memory: &Reservation,
-) -> Result {
+) -> Result<bool> {
     let schemas = Schemas::new(cluster.registry().cloned());
-    read_table(cluster, &schemas, table, audit, memory).await?;
+    let has_tombstones = read_table(cluster, &schemas, table, offsets, audit, memory).await?;
     if audit.needs_output() {
         let topic = cluster.topic_of(&query.output).await?;
         let mut decoder = key_decoder(&query.output, &schemas)?;
@@ -33,7 +37,7 @@ pub async fn find_missed_deletions(
             }
             memory.resize(audit.bytes())?;
         }
-        return Ok(());
+        return Ok(has_tombstones);
     }
     let name = cluster.service().state_topic(&query.id);
     let missing = || Error::new(ErrorKind::Rejected, format!("topic {name} does not exist"));
@@ -45,18 +49,21 @@ pub async fn find_missed_deletions(
         }
         memory.resize(audit.bytes())?;
     }
-    Ok(())
+    Ok(has_tombstones)
 }
 
 /// A key counts while any record has a value for it. A tombstone that follows such a record
-/// outlives it by `delete.retention.ms`, so the query will still read that one.
+/// outlives it by `delete.retention.ms`, so the query will still read that one. The key of an
+/// unread tombstone counts too, and the result says whether there is one.
 async fn read_table(
     cluster: &Cluster,
     schemas: &Schemas,
     table: &Relation,
+    offsets: &[i64],
     audit: &mut Audit,
     memory: &Reservation,
-) -> Result {
+) -> Result<bool> {
+    let mut has_tombstones = false;
     let partitions = reader::partitions(&cluster.topic_of(table).await?);
     let mut decoder = key_decoder(table, schemas)?;
     let mut done = Ranges::new();
@@ -70,8 +77,14 @@ async fn read_table(
         let mut reader = Reader::new(cluster, unread.collect())?;
         while let Some(runs) = reader.next().await? {
             for run in runs {
+                let next = offsets.get(run.partition().partition as usize);
+                let next = next.copied().unwrap_or(0);
+                has_tombstones |= run
+                    .records()
+                    .any(|it| it.value.is_none() && next <= it.offset);
                 // A key with an undecodable value counts too.
-                let records = run.records().filter(|it| it.value.is_some());
+                let records = run.records();
+                let records = records.filter(|it| it.value.is_some() || next <= it.offset);
                 let keys = records.map(|it| Record { value: None, ..it });
                 audit.add_table_rows(&decoder.decode(keys)?.rows)?;
             }
@@ -79,7 +92,7 @@ async fn read_table(
         }
         done = stored;
     }
-    Ok(())
+    Ok(has_tombstones)
 }
 
 fn key_decoder(relation: &Relation, schemas: &Schemas) -> Result<Decoder> {

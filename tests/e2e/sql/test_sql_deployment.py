@@ -1,15 +1,17 @@
 """Deploying and changing a pipeline: the topics that it gets, scripts that run twice, wider types, and tables that compaction overtakes."""
 
+import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from brokers import Broker, wait_until
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 from launcher import Cluster
 from sql import append, fill, record
-from sql_workers import BROKER_SETTINGS, Service
+from sql_workers import BROKER_SETTINGS, Service, frozen
 
 SETTINGS = {**BROKER_SETTINGS, "log.cleaner.backoff.ms": "50"}
 HOUR_MS = 3_600_000
@@ -171,6 +173,79 @@ def test_deletions_apply_although_compaction_has_removed_their_tombstones(servic
     wait_until(lambda: http.run("SELECT * FROM copy") == [*remaining, ["older", "none"]], "the copy", 60, 0.1)
     wait_until(lambda: http.run("SELECT * FROM plans") == [["free", 1], ["pro", 1]], "the counts", 60, 0.1)
     assert [it["errors"] for it in http.queries().values()] == [0, 0]
+
+
+def await_compaction(service: Service, broker: Broker, topic: str, key: bytes, values: list[None]) -> None:
+    """Rolls the topic's segment until the key has only these values."""
+
+    def is_compacted() -> bool:
+        append(broker, topic, [record({"plan": "free"}, "filler")])
+        return [it.value() for it in service.committed(topic) if it.key() == key] == values
+
+    wait_until(is_compacted, "compaction", 60, 0.1)
+
+
+def test_remaining_tombstone_applies_at_its_time_after_a_long_stop(service: Service, broker: Broker, name: str) -> None:
+    fill(broker, name, [record({"plan": "pro"}, "a", 1)], cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0)
+    fill(broker, f"{name}-s", [record({"n": 1}, "a", 2)])
+    worker = service.worker()
+    worker.http.run(f"""CREATE TABLE t (k STRING PRIMARY KEY, plan STRING) {on(name)};
+                        CREATE STREAM s (k STRING KEY, n INT) {on(f"{name}-s")};
+                        CREATE STREAM j {on(f"{name}-out")} AS SELECT s.k, plan FROM s LEFT JOIN t ON s.k = t.k""")
+    service.await_values(f"{name}-out", bool)
+    worker.stop()
+    append(broker, f"{name}-s", [record({"n": 2}, "a", 3), record({"n": 3}, "a", 5)])
+    append(broker, name, [record(None, "a", 4)])
+    await_compaction(service, broker, name, b"a", [None])
+    # The query has last read the table in 1970.
+    rewrite_progress(service, broker, tables_read_ms={"1": 1})
+    worker.start()
+    assert [it["PLAN"] for it in service.await_values(f"{name}-out", lambda it: len(it) >= 3)] == ["pro", "pro", None]
+    assert "has checked table T" in worker.log()
+
+
+def rewrite_progress(service: Service, broker: Broker, **fields: object) -> None:
+    [state] = service.state_topics()
+    *_, progress = (json.loads(it.value()) for it in service.committed(state) if it.key() == b"progress")
+    append(broker, state, [record({**progress, **fields}, "progress")])
+
+
+def test_state_without_a_read_time_is_as_recent_as_its_last_commit(service: Service, broker: Broker, name: str) -> None:
+    fill(broker, name, [record({"plan": "pro"}, it) for it in "ab"], cleanup_policy="compact,delete")
+    worker = service.worker()
+    worker.http.run(f"""CREATE TABLE t (k STRING PRIMARY KEY, plan STRING) {on(name)};
+                        CREATE TABLE plans {on(f"{name}-out")} AS SELECT plan, count(*) AS n FROM t GROUP BY plan""")
+    service.await_values(f"{name}-out", lambda it: {"N": 2} in it)
+    worker.stop()
+    # Release 0.2.0 stores no such time.
+    rewrite_progress(service, broker, tables_read_ms={})
+    admin = AdminClient(service.servers)
+    [deletion] = admin.delete_records([TopicPartition(name, 0, 1)]).values()
+    deletion.result(30)
+    append(broker, name, [record({"plan": "pro"}, "c")])
+    worker.start()
+    service.await_values(f"{name}-out", lambda it: {"N": 3} in it)
+    assert service.values(service.topic("errors")) == []
+
+
+@pytest.mark.nightly
+def test_query_that_restarts_before_its_audit_still_applies_the_deletions(service: Service, broker: Broker, name: str) -> None:
+    fill(broker, name, [record({"plan": "pro"}, "a")], cleanup_policy="compact", segment_ms=1, delete_retention_ms=1, min_cleanable_dirty_ratio=0)
+    worker = service.worker()
+    worker.http.run(f"""CREATE TABLE t (k STRING PRIMARY KEY, plan STRING) {on(name)};
+                        CREATE TABLE plans {on(f"{name}-out")} AS SELECT plan, count(*) AS n FROM t GROUP BY plan""")
+    service.await_values(f"{name}-out", bool)
+    with frozen(worker.process):
+        # A fetch that is in flight returns this record instead of the tombstone.
+        append(broker, name, [record({"plan": "free"}, "filler")])
+        append(broker, name, [record(None, "a")])
+        await_compaction(service, broker, name, b"a", [])
+    # The audit at the start has postponed the next one.
+    append(broker, name, [record({"plan": "last"}, "z")])
+    wait_until(lambda: ["last", 1] in worker.http.run("SELECT * FROM plans"), "the backlog", 60, 0.1)
+    worker.stop()
+    worker.start()
+    wait_until(lambda: worker.http.run("SELECT * FROM plans") == [["free", 1], ["last", 1]], "the deletion", 20, 0.1)
 
 
 def test_lookup_needs_no_memory_for_deleted_keys(service: Service, broker: Broker, name: str) -> None:

@@ -35,9 +35,12 @@ pub(super) struct Progress {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skip_request: Option<i64>,
     /// For each compacted table, by the index of its source: the wall clock before which the query
-    /// has seen all its deletions.
+    /// has seen all its deletions, or -1 if an audit is overdue.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tables_read_ms: BTreeMap<usize, i64>,
+    /// The timestamp of the last restored state entry, or 0.
+    #[serde(skip)]
+    pub committed_ms: i64,
     /// For the plain projection of a table: the ends of the output topic before its first record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output_start: Option<Vec<i64>>,
@@ -56,6 +59,7 @@ impl Default for Progress {
             topic_ids: BTreeMap::new(),
             state_topic_id: None,
             skip_request: None,
+            committed_ms: 0,
             output_start: None,
             tables_read_ms: BTreeMap::new(),
             errors: 0,

@@ -30,6 +30,7 @@ pub(super) struct Stored {
 /// Their latest values.
 #[derive(Default)]
 struct Values {
+    committed_ms: i64,
     progress: Option<Vec<u8>>,
     files: Option<Vec<u8>>,
 }
@@ -75,6 +76,7 @@ pub(super) async fn restore(
         )));
     }
     let mut progress = progress.unwrap_or_default();
+    progress.committed_ms = values.committed_ms;
     progress.state_topic_id = topic_id;
     Ok(Stored {
         progress,
@@ -117,6 +119,9 @@ async fn read(
                     ));
                 }
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
+                if key.is_some_and(StateEntry::is_key) {
+                    values.committed_ms = entry.timestamp;
+                }
                 match key.unwrap_or_default() {
                     key if StateEntry::is_key(key) => {
                         dataflow.restore(key, generations.value(chunk, entry)?.as_deref())?;

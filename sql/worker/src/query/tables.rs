@@ -21,6 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// An audit stalls the query, which can make the next one due. So it waits for this long, and for
 /// ten times its own duration.
 const AUDIT_PAUSE: Duration = Duration::from_secs(60);
+/// The stored time of a table that needs an audit, even if the query has read all its records.
+const OVERDUE_MS: i64 = -1;
 
 /// The offsets of a topic's partitions at some time.
 struct Mark {
@@ -39,6 +41,8 @@ struct Table {
     goal: Option<Mark>,
     /// True until the first goal of this run.
     is_starting: bool,
+    /// Whether the last audit has left deletions to tombstones that the query has yet to read.
+    awaits_tombstones: bool,
     next_audit: Instant,
 }
 
@@ -67,9 +71,7 @@ impl Tables {
             if input.relation.kind != Kind::Table {
                 continue;
             }
-            let offsets =
-                (0..).map_while(|partition| dataflow.offset(PartitionId { source, partition }));
-            let offsets: Vec<i64> = offsets.collect();
+            let mut offsets = offsets_of(dataflow, source);
             if offsets.is_empty() && dataflow.audit(source).is_some_and(|it| it.needs_output()) {
                 let output = cluster.topic_of(&task.query.output).await?;
                 let stored = stored_offsets(cluster, &output).await?;
@@ -83,9 +85,12 @@ impl Tables {
             let default_ms = if offsets.iter().all(|it| *it == 0) {
                 now_ms()
             } else {
-                0
+                progress.committed_ms
             };
             let time_ms = progress.tables_read_ms.get(&source).copied();
+            if time_ms == Some(OVERDUE_MS) {
+                offsets.clear();
+            }
             let retention_ms = configs.number("delete.retention.ms");
             let retention_ms = retention_ms.unwrap_or(TOMBSTONE_RETENTION.as_millis() as u64);
             tables.push(Table {
@@ -98,6 +103,7 @@ impl Tables {
                 },
                 goal: None,
                 is_starting: true,
+                awaits_tombstones: false,
                 next_audit: Instant::now(),
             });
         }
@@ -110,7 +116,10 @@ impl Tables {
 
     /// The value of `Progress::tables_read_ms`.
     pub fn read_ms(&self) -> BTreeMap<usize, i64> {
-        let times = self.tables.iter().map(|it| (it.source, it.read.time_ms));
+        let times = self.tables.iter().map(|it| match it.is_stale() {
+            true => (it.source, OVERDUE_MS),
+            false => (it.source, it.read.time_ms),
+        });
         times.collect()
     }
 
@@ -129,7 +138,15 @@ impl Tables {
     }
 
     /// Audits a source. All changes of the query must be committed.
-    pub async fn audit(&self, task: &Task, dataflow: &Dataflow, source: usize) -> Result<Outcome> {
+    pub async fn audit(
+        &mut self,
+        task: &Task,
+        dataflow: &Dataflow,
+        source: usize,
+    ) -> Result<Outcome> {
+        let table = self.tables.iter_mut().find(|it| it.source == source);
+        let table = table.expect("the source is a suspect");
+        table.awaits_tombstones = false;
         let cluster = &task.worker.cluster;
         let relation = &dataflow.sources()[source].relation;
         let uncertain = |why: &str| {
@@ -150,16 +167,20 @@ impl Tables {
         };
         let memory = task.worker.resources.reserve();
         let start = self.output_start.as_deref().unwrap_or_default();
-        match find_missed_deletions(cluster, &task.query, start, relation, &mut audit, &memory)
-            .await
-        {
+        let offsets = offsets_of(dataflow, source);
+        let query = &task.query;
+        let found = find_missed_deletions(
+            cluster, query, start, relation, &offsets, &mut audit, &memory,
+        );
+        let has_tombstones = match found.await {
             Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Failed) => {
                 return uncertain(&format!("it cannot check that ({error})"));
             }
             result => result?,
-        }
+        };
         let count = audit.missed();
         if count == 0 {
+            table.awaits_tombstones = has_tombstones;
             return Ok(Outcome::Missed(audit));
         }
         if audit.needs_output() && (self.output_start.is_none() || shares_output(task).await?) {
@@ -168,17 +189,14 @@ impl Tables {
             ));
         }
         let stored = stored_offsets(cluster, &cluster.topic_of(relation).await?).await?;
-        let is_only_compacted = self
-            .tables
-            .iter()
-            .any(|it| it.source == source && it.is_only_compacted);
-        let has_expired = !is_only_compacted && stored.iter().any(|it| 0 < it.start);
+        let has_expired = !table.is_only_compacted && stored.iter().any(|it| 0 < it.start);
         // A running query keeps the rows that retention deletes.
         if has_expired {
             return uncertain(&format!(
                 "it keeps {count} rows that were deleted or have expired"
             ));
         }
+        table.awaits_tombstones = has_tombstones;
         Ok(Outcome::Missed(audit))
     }
 
@@ -186,13 +204,24 @@ impl Tables {
     pub fn on_audited(&mut self, source: usize, dataflow: &Dataflow, started: Instant) {
         for table in self.tables.iter_mut().filter(|it| it.source == source) {
             let goal = table.goal.take().expect("an audit follows a goal");
+            let is_reached = table.has_reached(&goal, dataflow);
+            // Compaction may yet remove those tombstones, so another audit follows the backlog.
+            if table.awaits_tombstones && !is_reached {
+                continue;
+            }
             table.next_audit = Instant::now() + AUDIT_PAUSE.max(10 * started.elapsed());
             table.read.time_ms = goal.time_ms;
-            if table.has_reached(&goal, dataflow) {
+            if is_reached {
                 table.read = goal;
             }
         }
     }
+}
+
+/// The query's next offset in each partition of a source.
+fn offsets_of(dataflow: &Dataflow, source: usize) -> Vec<i64> {
+    let offset = |partition| dataflow.offset(PartitionId { source, partition });
+    (0..).map_while(offset).collect()
 }
 
 /// Whether another query writes to the query's output topic.
@@ -205,6 +234,10 @@ async fn shares_output(task: &Task) -> Result<bool> {
 }
 
 impl Table {
+    fn is_stale(&self) -> bool {
+        self.tombstone_retention_ms <= now_ms() - self.read.time_ms
+    }
+
     fn has_reached(&self, goal: &Mark, dataflow: &Dataflow) -> bool {
         let source = self.source;
         let offset = |partition| dataflow.offset(PartitionId { source, partition });
@@ -223,8 +256,7 @@ impl Table {
             return false;
         };
         let is_starting = std::mem::take(&mut self.is_starting);
-        let is_stale = self.tombstone_retention_ms <= now_ms() - self.read.time_ms;
-        let is_suspect = is_stale && goal.offsets != self.read.offsets;
+        let is_suspect = self.is_stale() && goal.offsets != self.read.offsets;
         let is_reached = self.has_reached(&goal, dataflow);
         // At the start, the audit precedes the backlog, whose rows must not join with deleted ones.
         let is_due = is_suspect && (is_starting || is_reached && self.next_audit <= Instant::now());
