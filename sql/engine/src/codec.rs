@@ -12,6 +12,12 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 
+/// In the place of a function's state, it starts a reference to a set of distinct values. A value
+/// starts with 0 or 1.
+pub(crate) const SET_MARKER: u8 = 2;
+/// The rest of that reference: the set's id and its size.
+pub(crate) const SET_BYTES: usize = 16;
+
 /// Describes how values of a type are encoded, or rejects the type.
 pub(crate) fn signature(data_type: &DataType) -> Result<String> {
     Ok(match plain(data_type) {

@@ -4,6 +4,7 @@
 //! functions where their results equal those that ksqlDB documents.
 
 mod attr;
+mod average;
 mod bytes;
 mod canonical;
 mod casts;
@@ -86,6 +87,8 @@ pub fn register(state: &mut SessionState) -> Result<()> {
     for aggregate in collect::aggregates().into_iter().chain(aggregates) {
         state.register_udaf(Arc::new(aggregate))?;
     }
+    let average = average::Average(state.udaf("avg")?);
+    state.register_udaf(Arc::new(average.into()))?;
     for (name, alias) in [("corr", "correlation"), ("stddev", "stddev_sample")] {
         let aggregate = Arc::unwrap_or_clone(state.udaf(name)?);
         state.register_udaf(Arc::new(aggregate.with_aliases([alias])))?;

@@ -51,13 +51,17 @@ impl Clock {
         self.is_restored = true;
     }
 
-    /// Decides which partitions are idle. If all are, the watermark follows the elapsed time.
-    /// With `looks_ahead`, a partition counts as having reached the time of its next row.
-    pub(super) fn on_step(&mut self, partitions: &mut [Partition], now_ms: i64, looks_ahead: bool) {
+    pub(super) fn set_time(&mut self, partitions: &mut [Partition], now_ms: i64) {
         self.now_ms = now_ms;
         if std::mem::take(&mut self.is_restored) {
             self.forget_future(partitions);
         }
+    }
+
+    /// Decides which partitions are idle. If all are, the watermark follows the elapsed time.
+    /// With `looks_ahead`, a partition counts as having reached the time of its next row.
+    pub(super) fn on_step(&mut self, partitions: &mut [Partition], now_ms: i64, looks_ahead: bool) {
+        self.set_time(partitions, now_ms);
         self.times.clear();
         let mut greatest = self.watermark_ms;
         for partition in partitions.iter_mut() {

@@ -78,7 +78,7 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
             .map(|it| run.flow.offset(it.0).unwrap_or(0) as usize)
             .collect()
     };
-    let (mut positions, mut committed) = (start(run), (0, 0));
+    let mut positions = start(run);
     while logs
         .iter()
         .any(|(id, log)| run.flow.offset(*id) != Some(log.len() as i64))
@@ -88,16 +88,26 @@ fn disturb(run: &mut Run, logs: &[Log], random: &mut Random) {
                 if random.below(2) == 0 {
                     run.compact();
                 }
-                run.rows.truncate(committed.0);
-                run.bad_rows.truncate(committed.1);
+                run.rows.truncate(run.committed.0);
+                run.bad_rows.truncate(run.committed.1);
                 run.restart().unwrap();
                 positions = start(run);
             }
             1..4 => {
                 run.checkpoint().unwrap();
-                committed = (run.rows.len(), run.bad_rows.len());
+                if run.cache.is_some() && random.below(3) == 0 {
+                    run.save().unwrap();
+                }
             }
-            4..10 => _ = run.step().unwrap(),
+            4..10 => {
+                // With little memory, a step takes few rows.
+                let steps = if run.cache.is_some() {
+                    random.below(20)
+                } else {
+                    1
+                };
+                (0..steps).for_each(|_| _ = run.step().unwrap());
+            }
             _ => {
                 let index = random.below(logs.len());
                 let ((id, log), first) = (&logs[index], positions[index]);
@@ -134,17 +144,22 @@ fn result(plan: &StreamingPlan, rows: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn results_do_not_depend_on_fetches_checkpoints_or_restarts() {
+fn results_do_not_depend_on_fetches_checkpoints_restarts_or_memory() {
     for sql in QUERIES {
         let (plan, mut row_count) = (plan(sql), 0);
         for seed in 0..5 {
             let random = &mut Random(seed);
-            let [mut calm, mut disturbed] =
-                [(); 2].map(|_| Run::without_partitions(plan.clone(), Limits::default()));
+            let mut calm = Run::without_partitions(plan.clone(), Limits::default());
             let logs = logs(&calm, random);
             logs.iter()
                 .for_each(|(id, log)| calm.push(*id, 0, log, log.len() as i64));
             while calm.step().unwrap() {}
+            let mut disturbed = match seed {
+                // This limit evicts everything after each step, and closes one entry in each.
+                3 => Run::spilling(plan.clone(), 1),
+                4 => Run::spilling(plan.clone(), 4000),
+                _ => Run::without_partitions(plan.clone(), Limits::default()),
+            };
             disturb(&mut disturbed, &logs, random);
             let [expected, actual] = [calm, disturbed].map(|mut run| {
                 let rows = result(&plan, run.finish());

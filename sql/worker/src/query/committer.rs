@@ -28,7 +28,8 @@ const QUEUED_JOBS: usize = 8;
 pub(super) enum Job {
     Output(Records),
     BadRecords(Vec<BadRecord>),
-    Commit(Commit, oneshot::Sender<()>),
+    /// The sender gets the offset of the progress record, if the commit has one.
+    Commit(Box<Commit>, oneshot::Sender<Option<i64>>),
 }
 
 /// The end of a transaction.
@@ -48,14 +49,20 @@ pub(super) struct Commit {
 pub(super) struct Outbox {
     jobs: mpsc::Sender<Job>,
     /// Completes when the last commit has succeeded.
-    committed: Option<oneshot::Receiver<()>>,
+    committed: Option<oneshot::Receiver<Option<i64>>>,
+    /// The offset of the last progress record that `await_commit` has seen.
+    pub progress_offset: Option<i64>,
 }
 
 impl Outbox {
     pub fn new() -> (Outbox, mpsc::Receiver<Job>) {
         let (jobs, receiver) = mpsc::channel(QUEUED_JOBS);
-        let committed = None;
-        (Outbox { jobs, committed }, receiver)
+        let outbox = Outbox {
+            jobs,
+            committed: None,
+            progress_offset: None,
+        };
+        (outbox, receiver)
     }
 
     pub async fn send(&self, job: Job) -> Result {
@@ -65,14 +72,15 @@ impl Outbox {
     pub async fn commit(&mut self, commit: Commit) -> Result {
         let (done, committed) = oneshot::channel();
         self.committed = Some(committed);
-        self.send(Job::Commit(commit, done)).await
+        self.send(Job::Commit(commit.into(), done)).await
     }
 
     pub async fn await_commit(&mut self) -> Result {
-        match self.committed.take() {
-            Some(committed) => committed.await.map_err(|_| committer_ended()),
-            None => Ok(()),
+        if let Some(committed) = self.committed.take() {
+            let offset = committed.await.map_err(|_| committer_ended())?;
+            self.progress_offset = offset.or(self.progress_offset);
         }
+        Ok(())
     }
 }
 
@@ -141,9 +149,9 @@ impl<'a> Committer<'a> {
                 Job::Output(records) => self.write_output(&records).await?,
                 Job::BadRecords(records) => self.write_bad_records(&records).await?,
                 Job::Commit(commit, done) => {
-                    self.commit(&commit).await?;
+                    let progress_offset = self.commit(&commit).await?;
                     committed.send_replace(commit.offsets);
-                    let _processor_has_ended = done.send(());
+                    let _processor_has_ended = done.send(progress_offset);
                 }
             }
         }
@@ -172,13 +180,10 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    async fn commit(&mut self, commit: &Commit) -> Result {
-        let progress = commit
-            .progress
-            .as_ref()
-            .map(|it| (PROGRESS_KEY, it.encode()));
-        let files = commit.files.as_ref().map(|it| (FILES_KEY, it.encode()));
-        let own = progress.iter().chain(&files).map(|it| (it.0, Some(&*it.1)));
+    /// Returns the offset of the progress record.
+    async fn commit(&mut self, commit: &Commit) -> Result<Option<i64>> {
+        let files = commit.files.as_ref().map(|it| it.encode());
+        let own = files.iter().map(|it| (FILES_KEY, Some(&it[..])));
         let entries = commit
             .entries
             .iter()
@@ -194,6 +199,15 @@ impl<'a> Committer<'a> {
             record.headers = header.as_slice();
             self.write(&self.state_topic, &record).await?;
         }
+        let mut delivery = None;
+        if let Some(progress) = commit.progress.as_ref().map(Progress::encode) {
+            let record = outgoing(PROGRESS_KEY, Some(&progress), now_ms);
+            delivery = Some(
+                self.producer
+                    .send_outgoing(&self.state_topic, &record)
+                    .await?,
+            );
+        }
         // A sink that is paused or dropped still commits the rows that it has collected.
         if self.task.query.sink.is_none() {
             self.producer
@@ -203,6 +217,10 @@ impl<'a> Committer<'a> {
         }
         let transaction = self.open.take().expect("each job begins a transaction");
         transaction.commit().await?;
+        let offset = match delivery {
+            Some(delivery) => Some(delivery.await?.offset),
+            None => None,
+        };
         let mut report = self.task.report.lock();
         report.commits += 1;
         report.output_time = commit.output_time;
@@ -210,7 +228,7 @@ impl<'a> Committer<'a> {
         if let Some(progress) = &commit.progress {
             progress.report(&mut report);
         }
-        Ok(())
+        Ok(offset)
     }
 
     /// A failed delivery aborts the transaction, so no record needs a handle.
