@@ -69,6 +69,7 @@ pub(super) struct Stored {
 /// Their latest values.
 #[derive(Default)]
 struct Values {
+    committed_ms: i64,
     progress: Option<Vec<u8>>,
     files: Option<Vec<u8>>,
     records: u64,
@@ -113,6 +114,7 @@ pub(super) async fn restore(task: &Task, marker: i64, state: &mut State) -> Resu
         )));
     }
     let mut progress = progress.unwrap_or_default();
+    progress.committed_ms = values.committed_ms;
     progress.state_topic_id = topic_id;
     Ok(Stored {
         progress,
@@ -163,6 +165,9 @@ async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
                 }
                 values.records += 1;
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
+                if key.is_some_and(StateEntry::is_key) {
+                    values.committed_ms = entry.timestamp;
+                }
                 match key.unwrap_or_default() {
                     key if StateEntry::is_key(key) => {
                         state.restore(key, generations.value(chunk, entry)?.as_deref())?;
