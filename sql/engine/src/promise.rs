@@ -31,6 +31,10 @@ pub struct OutputTime {
 pub struct Promise {
     /// No record that they write from now on is older.
     pub watermark_ms: i64,
+    /// The same, if the idle ones among them have received rows since their reports.
+    pub firm_watermark_ms: i64,
+    /// The wall clock of the oldest report of an idle one, or `i64::MAX`.
+    pub idle_at_ms: i64,
     /// The time for which they hold rows back.
     pub delay_ms: i64,
     /// The greatest time by which an existing record is older than an earlier one.
@@ -43,6 +47,8 @@ impl Promise {
     /// The promise of a topic that no query writes. It holds nothing back.
     pub const NO_WRITER: Promise = Promise {
         watermark_ms: i64::MAX,
+        firm_watermark_ms: i64::MAX,
+        idle_at_ms: i64::MAX,
         delay_ms: 0,
         disorder_ms: 0,
         is_caught_up: true,
@@ -65,6 +71,8 @@ impl Promise {
     pub fn and(self, other: Promise) -> Promise {
         Promise {
             watermark_ms: self.watermark_ms.min(other.watermark_ms),
+            firm_watermark_ms: self.firm_watermark_ms.min(other.firm_watermark_ms),
+            idle_at_ms: self.idle_at_ms.min(other.idle_at_ms),
             delay_ms: self.delay_ms.max(other.delay_ms),
             disorder_ms: i64::MAX,
             is_caught_up: self.is_caught_up && other.is_caught_up,

@@ -156,8 +156,15 @@ impl Writer {
         } else {
             i64::MAX
         };
+        let is_idle = watermark_ms == own_ms && time.watermark_ms < own_ms;
+        let (firm_watermark_ms, idle_at_ms) = match is_idle {
+            true => (time.watermark_ms, time.now_ms),
+            false => (watermark_ms, i64::MAX),
+        };
         Promise {
             watermark_ms,
+            firm_watermark_ms,
+            idle_at_ms,
             delay_ms: time.delay_ms,
             disorder_ms: time.disorder_ms,
             is_caught_up,

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from brokers import Broker
+from brokers import Broker, wait_until
 from sql import append, fill, offline, record
 from sql_workers import BROKER_SETTINGS, Service
 from wire import Record
@@ -158,3 +158,23 @@ def test_push_query_waits_for_a_paused_writer_until_that_is_idle(service: Servic
         append(broker, name, [record({"n": 1}, timestamp=1995)])
         http.run(f"CREATE OR REPLACE STREAM copy WITH (KAFKA_TOPIC='{name}-copy', IDLE_TIMEOUT='1 SECOND') AS SELECT * FROM s; RESUME copy")
         assert push.take(1) == [{"n": 1, "c": 2}]
+
+
+@pytest.mark.nightly
+def test_old_records_after_idleness_are_not_late(service: Service, broker: Broker, name: str) -> None:
+    for side in "ab":
+        fill(broker, f"{name}-{side}")
+    http = service.worker().http
+    http.run(f"""CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{name}-a', {JSON});
+        CREATE STREAM b (k STRING KEY, m INT) WITH (KAFKA_TOPIC='{name}-b', {JSON});
+        CREATE STREAM mid WITH (KAFKA_TOPIC='{name}-mid', RETENTION_MS=-1, IDLE_TIMEOUT='2 SECONDS') AS {OUTER_JOIN};
+        {COUNT.replace("counts AS", f"counts WITH (KAFKA_TOPIC='{name}-out', IDLE_TIMEOUT='2 SECONDS') AS")}""")
+
+    def has_reported_idleness() -> bool:
+        times = [it["output_time"] for it in service.values(service.topic("status")) if it and "output_time" in it]
+        return sum(it["delay_ms"] > 1000 and it["running_watermark_ms"] > 0 for it in times) >= 3
+
+    wait_until(has_reported_idleness, "the reports of the idle join", 60, 0.5)
+    append(broker, f"{name}-b", [record({"m": 3}, f"x{it}", timestamp=it) for it in SECONDS])
+    append(broker, f"{name}-a", [record({"n": 1}, f"{key}{it}", timestamp=it) for it in SECONDS for key in "xy"])
+    assert service.await_values(f"{name}-out", lambda it: len(it) >= len(SECONDS)) == [{"C": 2}] * len(SECONDS)

@@ -2,6 +2,7 @@
 //! never decreases, and never passes the limit that the writers of the input topics set.
 
 use super::partition::Partition;
+use super::waking::Waking;
 use crate::promise::MAX_FUTURE_MS;
 
 /// The time of a partition that does not hold the watermark back.
@@ -29,6 +30,7 @@ pub(super) struct Clock {
     times: Vec<i64>,
     /// The wall clock of the last step, if all partitions were idle.
     idle_at_ms: Option<i64>,
+    waking: Waking,
 }
 
 impl Clock {
@@ -43,6 +45,7 @@ impl Clock {
             idle_timeout_ms,
             times: Vec::new(),
             idle_at_ms: None,
+            waking: Waking::new(),
         }
     }
 
@@ -60,11 +63,11 @@ impl Clock {
         }
         self.times.clear();
         let mut greatest = self.watermark_ms;
+        let allows_idleness = |it: &i64| self.waking.allows_idleness(partitions, now_ms, *it);
+        let idle_timeout_ms = self.idle_timeout_ms.filter(allows_idleness);
         for partition in partitions.iter_mut() {
             let quiet_ms = partition.on_step(now_ms);
-            let is_idle = quiet_ms
-                .zip(self.idle_timeout_ms)
-                .is_some_and(|it| it.1 <= it.0);
+            let is_idle = quiet_ms.zip(idle_timeout_ms).is_some_and(|it| it.1 <= it.0);
             if partition.rules.sets_watermark {
                 greatest = greatest.max(partition.progress.greatest_ms);
             }
@@ -76,6 +79,9 @@ impl Clock {
                 });
         }
         self.find_limit(partitions, looks_ahead);
+        if self.is_idle() {
+            self.waking.on_all_idle(now_ms);
+        }
         if self.holder().is_some() || greatest == i64::MIN {
             self.idle_at_ms = None;
             return self.follow_partitions();
@@ -107,9 +113,11 @@ impl Clock {
 
     fn find_limit(&mut self, partitions: &mut [Partition], looks_ahead: bool) {
         self.limit_ms = i64::MAX;
+        self.waking.follow_reports(partitions);
         for (index, partition) in partitions.iter_mut().enumerate() {
             let reached_ms = partition.reached_ms(looks_ahead);
-            let limit_ms = partition.hold.limit(partition.progress.offset, reached_ms);
+            let promised_ms = partition.hold.limit(partition.progress.offset, reached_ms);
+            let limit_ms = promised_ms.min(self.waking.limit(partition).max(self.watermark_ms));
             if limit_ms < self.limit_ms {
                 self.limit_ms = limit_ms;
                 self.limiter = index;

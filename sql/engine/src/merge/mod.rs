@@ -9,6 +9,7 @@ mod hold;
 mod offsets;
 mod partition;
 mod rules;
+mod waking;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

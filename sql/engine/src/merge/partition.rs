@@ -68,6 +68,8 @@ pub(super) struct Partition {
     load_until: Option<i64>,
     /// Whether its unread records cannot be fetched now, and the merge continues without them.
     is_passed_over: bool,
+    /// The last wall clock at which the query has read a row that moves the watermark.
+    pub(super) read_ms: i64,
     pub(super) activity: Activity,
     pub(super) hold: Hold,
 }
@@ -93,6 +95,7 @@ impl Partition {
             end: None,
             load_until: None,
             is_passed_over: false,
+            read_ms: i64::MIN,
             activity: Activity::default(),
             hold: Hold::new(),
         }
@@ -140,6 +143,9 @@ impl Partition {
             read_ms: now_ms,
             bytes: rows.get_array_memory_size(),
         };
+        if self.rules.sets_watermark && (0..rows.num_rows()).any(|it| self.counts(&chunk, it)) {
+            self.read_ms = now_ms;
+        }
         self.queued_bytes += chunk.bytes;
         self.chunks.push_back(Arc::new(chunk));
         Ok(())
@@ -203,18 +209,18 @@ impl Partition {
     pub(super) fn reached_ms(&self, looks_ahead: bool) -> i64 {
         let greatest_ms = self.progress.greatest_ms;
         match self.chunks.front() {
-            Some(chunk) if looks_ahead && self.counts(chunk) => {
+            Some(chunk) if looks_ahead && self.counts(chunk, self.row) => {
                 greatest_ms.max(chunk.times[self.row])
             }
             _ => greatest_ms,
         }
     }
 
-    /// Whether the next row moves the watermark. A null value has no `TIMESTAMP` column, so its
+    /// Whether a row moves the watermark. A null value has no `TIMESTAMP` column, so its
     /// time may be unrelated to that of the other rows.
-    fn counts(&self, chunk: &Chunk) -> bool {
-        let is_null_value = self.rules.is_stream && chunk.tombstones.value(self.row);
-        !is_null_value && 0 <= chunk.times[self.row] && !chunk.is_early(self.row)
+    fn counts(&self, chunk: &Chunk, row: usize) -> bool {
+        let is_null_value = self.rules.is_stream && chunk.tombstones.value(row);
+        !is_null_value && 0 <= chunk.times[row] && !chunk.is_early(row)
     }
 
     fn has_read(&self, end: Option<i64>) -> bool {
@@ -254,7 +260,7 @@ impl Partition {
     pub(super) fn pop(&mut self) -> bool {
         let chunk = &self.chunks[0];
         let time = chunk.times[self.row];
-        if self.counts(chunk) {
+        if self.counts(chunk, self.row) {
             self.progress.greatest_ms = self.progress.greatest_ms.max(time);
             self.activity.on_punctual_row();
         } else {

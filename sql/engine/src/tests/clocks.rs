@@ -137,6 +137,58 @@ fn stopped_writer_keeps_idle_time_from_passing_until_it_is_dropped() {
     assert!(!run.flow.status().is_held_by_writers);
 }
 
+/// Sets the promise of a writer that has never had a row.
+fn report_idle(run: &mut Run) {
+    let idle = Promise {
+        firm_watermark_ms: i64::MIN,
+        idle_at_ms: run.now_ms,
+        ..promise(run.now_ms, 0)
+    };
+    run.flow.set_promise(run.id("s", 0), idle);
+}
+
+#[test]
+fn report_of_an_idle_writer_does_not_cover_its_next_rows() {
+    let mut run = Run::new(COUNT);
+    report_idle(&mut run);
+    wait(&mut run, 100);
+    assert_eq!(run.send("s", &["100 a 1", "9000 a 1"]), NONE);
+    assert_eq!(wait(&mut run, 100), NONE);
+    assert_eq!(run.send("s", &["200 a 1"]), NONE);
+    assert_eq!(run.bad_rows, NONE);
+    report_idle(&mut run);
+    assert_eq!(run.commit(), ["a 2 0 1000 @200"]);
+}
+
+#[test]
+fn idle_writer_delays_the_rows_of_other_producers_by_two_reports() {
+    let mut run = Run::new(COUNT);
+    for second in 0..10 {
+        report_idle(&mut run);
+        run.now_ms += 1000;
+        send_at(&mut run, "s", 1000 * second);
+    }
+    assert_eq!(run.flow.status().watermark_ms, Some(7000));
+}
+
+#[test]
+fn first_rows_after_idleness_wait_for_the_other_partitions() {
+    let mut run = Run::new(OUTER_JOIN);
+    run.commit();
+    wait(&mut run, 10_000);
+    run.send("r", &["100 a 1", "9000 b 1"]);
+    wait(&mut run, 200);
+    assert_eq!(run.send("s", &["100 a 2"]).len(), 1);
+    assert_eq!(run.bad_rows, NONE);
+
+    let mut run = Run::new(OUTER_JOIN);
+    run.commit();
+    wait(&mut run, 10_000);
+    run.send("r", &["9000 b 1"]);
+    wait(&mut run, 1000);
+    assert_eq!(run.flow.status().watermark_ms, Some(9000));
+}
+
 #[test]
 fn writer_promises_no_time_after_a_row_that_it_holds() {
     let mut run = Run::new(OUTER_JOIN);
