@@ -6,7 +6,7 @@
 
 use datafusion::arrow::datatypes::{DataType, Fields};
 
-use crate::codec::{plain, read_length, write_length};
+use crate::codec::{SET_BYTES, SET_MARKER, plain, read_length, write_length};
 use crate::error::{Error, Result};
 use crate::evaluation::split_layout;
 use crate::store::HEADER;
@@ -36,6 +36,8 @@ pub(crate) enum Part {
     State {
         arguments: Vec<DataType>,
         types: Vec<DataType>,
+        /// Whether the function may have its values in the keys of other entries.
+        has_sets: bool,
     },
 }
 
@@ -161,10 +163,15 @@ fn action(old: &Part, new: &Part) -> Option<Action> {
             _ => Action::Raw(Step::Fixed(size_of::<i128>())),
         },
         (
-            Part::State { arguments, types },
+            Part::State {
+                arguments,
+                types,
+                has_sets,
+            },
             Part::State {
                 arguments: new_arguments,
                 types: new_types,
+                ..
             },
         ) => {
             let steps = row_steps(types, new_types)?;
@@ -173,6 +180,10 @@ fn action(old: &Part, new: &Part) -> Option<Action> {
                 .all(Step::is_identity);
             // The state then has its arguments in a form of its own, such as their hashes.
             if !keeps_arguments && steps.iter().all(Step::is_identity) {
+                return None;
+            }
+            // Keys keep their bytes, and those of a set have every integer as a BIGINT.
+            if *has_sets && !keeps_arguments && arguments[..] != [DataType::Int32] {
                 return None;
             }
             Action::Row(steps)
@@ -253,6 +264,9 @@ impl Step {
         out.push(marker);
         if marker == 0 {
             return Some(());
+        }
+        if marker == SET_MARKER {
+            return Step::Fixed(SET_BYTES).convert(input, out);
         }
         self.convert(input, out)
     }

@@ -78,7 +78,7 @@ impl Operators {
             rows = explode.apply(rows, budget, &mut output.bad_rows)?;
         }
         match &mut self.last {
-            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, output)?,
+            Last::Aggregate(aggregate) => aggregate.apply(rows, &watermarks, budget, output)?,
             Last::Table(select, upserts) => {
                 select.apply(&mut rows, &mut failures)?;
                 rows.report(failures, &mut output.bad_rows);
@@ -106,8 +106,7 @@ impl Operators {
         let restored = match &mut self.last {
             Last::Aggregate(aggregate) => aggregate.restore(prefix, key, value),
             Last::Table(_, upserts) if upserts.shown.slab.prefix == prefix => {
-                upserts.shown.restore(key, value);
-                Some(Ok(()))
+                Some(upserts.shown.restore(key, value))
             }
             _ => None,
         };
@@ -137,6 +136,29 @@ impl Operators {
         self.joins.iter_mut().for_each(Join::start);
         if let Last::Aggregate(aggregate) = &mut self.last {
             aggregate.start();
+        }
+    }
+
+    /// The greatest watermark that closes no more than about a slice in any operator that must
+    /// close its entries in order with its rows.
+    pub(crate) fn max_watermark(&mut self, budget: &Budget) -> Result<i64> {
+        let mut least = match &mut self.last {
+            Last::Aggregate(aggregate) => aggregate.max_watermark(budget)?,
+            _ => i64::MAX,
+        };
+        for join in self.joins.iter_mut().rev() {
+            least = join.max_watermark(least, budget)?;
+        }
+        Ok(least)
+    }
+
+    /// Clears the indexes and timers, because all entries leave memory.
+    pub(crate) fn evict(&mut self) {
+        self.joins.iter_mut().for_each(Join::evict);
+        match &mut self.last {
+            Last::Stream(..) => {}
+            Last::Table(_, upserts) => upserts.shown.evict(),
+            Last::Aggregate(aggregate) => aggregate.evict(),
         }
     }
 

@@ -88,7 +88,7 @@ impl Upserts {
         for (batch, mut rows) in pending.into_iter().enumerate() {
             for (row, tag) in rows.tags.iter_mut().enumerate() {
                 let key = keys[batch].key(row);
-                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values()) {
+                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values())? {
                     tag.change = Change::Skip;
                 }
             }
@@ -99,14 +99,14 @@ impl Upserts {
     }
 
     /// Records a change, and returns false if it deletes a key that the output does not have.
-    fn is_needed(&mut self, key: Key, exists: bool) -> bool {
+    fn is_needed(&mut self, key: Key, exists: bool) -> Result<bool> {
         if !self.tracks_keys {
-            return true;
+            return Ok(true);
         }
-        let existed = self.shown.get(key).is_some();
+        let existed = self.shown.get(key)?.is_some();
         if existed != exists {
-            self.shown.set(key, exists.then_some(&[1]));
+            self.shown.set(key, exists.then_some(&[1]))?;
         }
-        existed || exists
+        Ok(existed || exists)
     }
 }

@@ -46,7 +46,7 @@ pub use event::Event;
 pub use feed::Feed;
 pub use internal_topic::{Findings, InternalTopic};
 pub use limits::Limits;
-pub use memory::Reservation;
+pub use memory::{PersistentReservation, Reservation};
 pub use reader::stored_offsets;
 pub use replacement::{Replacer, Widened};
 pub use resources::Resources;

@@ -1,0 +1,94 @@
+"""State beyond memory, and the local cache that holds it."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from brokers import Broker, wait_until
+from confluent_kafka import Producer
+from sql import append, fill, record
+from sql_workers import BROKER_SETTINGS, QUICK_FAILOVER, Service, Worker
+
+SETTINGS = BROKER_SETTINGS
+KEYS = 3000
+
+
+@pytest.fixture
+def service(broker: Broker, tmp_path: Path) -> Iterator[Service]:
+    with Service(tmp_path, broker.address) as service:
+        yield service
+
+
+class Counts:
+    """The query COUNTS, and the number of input records of each key."""
+
+    def __init__(self, service: Service, broker: Broker, topic: str, worker: Worker) -> None:
+        self.service, self.broker, self.topic, self.worker = service, broker, fill(broker, topic), worker
+        self.expected: dict[int, int] = {}
+        worker.http.run(f"""CREATE STREAM source (n BIGINT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON');
+            CREATE TABLE counts WITH (KAFKA_TOPIC='{topic}-out') AS SELECT n AS k, AS_VALUE(n) AS n, count(*) AS c FROM source GROUP BY n""")
+
+    def add(self, keys: range) -> None:
+        """Appends one record for each key, and waits for the exact counts."""
+        append(self.broker, self.topic, [record({"n": it}) for it in keys])
+        self.expected.update({it: self.expected.get(it, 0) + 1 for it in keys})
+        self.service.await_values(f"{self.topic}-out", lambda rows: {it["N"]: it["C"] for it in rows} == self.expected)
+
+    def metric(self, name: str) -> float:
+        return float(wait_until(lambda: self.worker.http.metric(name), f"the metric {name}")["COUNTS"])
+
+
+def test_state_beyond_memory_survives_a_kill_and_a_corrupt_cache(service: Service, broker: Broker, name: str, tmp_path: Path) -> None:
+    worker = service.worker("--max-query-memory", "64KiB", *QUICK_FAILOVER)
+    counts = Counts(service, broker, name, worker)
+    counts.add(range(KEYS))
+    wait_until(lambda: counts.metric("state_entries") == KEYS, "the report")
+    assert counts.metric("state_memory_bytes") <= 64 << 10 < counts.metric("state_bytes") / 4
+
+    worker.kill()
+    worker.start()
+    counts.add(range(0, KEYS, 10))
+    assert counts.metric("restore_records") < KEYS / 4 and 0 < counts.metric("state_disk_bytes")
+
+    worker.stop()
+    [cache] = (tmp_path / ".cache" / "ottla" / "sql-state").iterdir()
+    table = max(cache.glob("data/tables/*"), key=lambda it: it.stat().st_size)
+    data = table.read_bytes()
+    table.write_bytes(bytes(len(data) // 2) + data[len(data) // 2:])
+    worker.start()
+    counts.add(range(0, KEYS, 7))
+    assert "is corrupt" in worker.log() and KEYS <= counts.metric("restore_records")
+
+    worker.http.run("DROP TABLE counts")
+    wait_until(lambda: not cache.exists(), "the deletion of the cache")
+
+
+@pytest.mark.nightly
+def test_cache_continues_after_another_worker_unless_it_misses_records(service: Service, broker: Broker, name: str, tmp_path: Path) -> None:
+    first = service.worker("--state-dir", tmp_path / "first")
+    counts = Counts(service, broker, name, first)
+    counts.add(range(KEYS))
+    first.stop()
+    second = service.worker("--in-memory")
+    counts.add(range(KEYS - 5, KEYS + 5))
+    second.stop()
+    first.start()
+    counts.add(range(KEYS - 10, KEYS + 10))
+    assert counts.metric("restore_records") < 50 and "rebuilding" not in first.log()
+
+    # The topic now says what it would if compaction had removed a tombstone: the cache has an entry too many.
+    first.stop()
+    [topic] = service.state_topics()
+    progress = [it.value() for it in service.committed(topic) if it.key() == b"progress"][-1]
+    producer = Producer(service.servers)
+    producer.produce(topic, progress.replace(b'"entries":%d' % (KEYS + 10), b'"entries":%d' % (KEYS + 9)), b"progress")
+    assert producer.flush(30) == 0
+    first.start()
+    counts.add(range(10))
+    assert "rebuilding its local cache from the state topic: compaction has removed tombstones" in first.log()
+
+
+def test_only_a_named_state_directory_must_be_writable(service: Service, tmp_path: Path) -> None:
+    (tmp_path / ".cache").write_text("a file")
+    assert "--state-dir" in service.sql.error("serve", "--listen", "127.0.0.1:0", "--state-dir", tmp_path / ".cache", code=2)
+    assert "state must fit in memory" in service.worker().log()
