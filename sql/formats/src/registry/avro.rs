@@ -189,19 +189,13 @@ fn scalar(of: &Value) -> Option<Shape> {
         _ => 0,
     };
     let logical = string(of, "logicalType").unwrap_or_default();
-    let unit = |prefix| {
-        matches!(
-            logical.strip_prefix(prefix),
-            Some("millis" | "micros" | "nanos")
-        )
-    };
+    if let Some(ticks) = ticks(kind(of)?, logical) {
+        return Some(ticks);
+    }
     Some(Shape::Scalar(match (kind(of)?, logical) {
         ("boolean", _) => SqlType::Boolean,
         ("int", "date") => SqlType::Date,
-        ("int", "time-millis") | ("long", "time-micros") => SqlType::Time,
         ("int", _) => SqlType::Int,
-        ("long", _) if unit("timestamp-") => SqlType::Timestamp,
-        ("long", _) if unit("local-timestamp-") => return Some(Shape::LocalTimestamp),
         ("long", _) => SqlType::BigInt,
         ("float" | "double", _) => SqlType::Double,
         ("string", _) => SqlType::String,
@@ -218,6 +212,26 @@ fn scalar(of: &Value) -> Option<Shape> {
         ("bytes" | "fixed", _) => SqlType::Bytes,
         _ => return None,
     }))
+}
+
+fn ticks(kind: &str, logical: &str) -> Option<Shape> {
+    let (name, unit) = logical.rsplit_once('-')?;
+    let sql_type = match (kind, name, unit) {
+        ("int", "time", "millis") | ("long", "time", "micros") => SqlType::Time,
+        ("long", "timestamp" | "local-timestamp", _) => SqlType::Timestamp,
+        _ => return None,
+    };
+    let unit_ns = match unit {
+        "millis" => 1_000_000,
+        "micros" => 1000,
+        "nanos" => 1,
+        _ => return None,
+    };
+    Some(Shape::Ticks {
+        sql_type,
+        unit_ns,
+        is_local: name == "local-timestamp",
+    })
 }
 
 fn string<'a>(of: &'a Value, member: &str) -> Option<&'a str> {

@@ -3,41 +3,76 @@
 //! A column names a field of the declaration's schema. Protobuf identifies that field in another
 //! version by its number, and Avro by its name and aliases. If the declaration's schema is unknown
 //! or lacks the column, the writer's own name counts, and then the subject's other versions.
+//!
+//! Kafka Connect numbers the fields of each version by position. Across such a version, only a
+//! field's name identifies it.
 
 use std::collections::BTreeSet;
 
 use ottla_sql_dialect::SqlType;
 
+use super::renumbering::is_renumbered;
 use super::shape::{Field, Presence, Record};
 use crate::layout::find_column;
 
 /// The versions of one record type.
 pub struct Versions<'a> {
-    pub writer: &'a Record,
-    pub declared: Option<&'a Record>,
+    writer: &'a Record,
+    declared: Option<&'a Record>,
     /// Newest first.
-    pub others: Vec<&'a Record>,
+    others: Vec<&'a Record>,
+    /// All versions, newest first. One that the subject lacks was deleted, and so counts as old.
+    timeline: Vec<&'a Record>,
+    /// For each of them but the oldest, whether it has numbered its Protobuf fields anew.
+    renumberings: Vec<bool>,
 }
 
 type Columns = [(String, SqlType)];
 
 impl<'a> Versions<'a> {
+    pub fn new(writer: &'a Record, declared: Option<&'a Record>, others: Vec<&'a Record>) -> Self {
+        let mut timeline = others.clone();
+        let unlisted = [writer].into_iter().chain(declared);
+        timeline.extend(unlisted.filter(|it| !others.contains(it)));
+        let steps = timeline.windows(2);
+        Versions {
+            writer,
+            declared,
+            others,
+            renumberings: steps.map(|it| is_renumbered(it[1], it[0])).collect(),
+            timeline,
+        }
+    }
+
+    /// Whether the writer and the declaration disagree about a Protobuf number. The versions
+    /// between them tell a rename from a renumbering.
+    pub fn has_conflict(&self) -> bool {
+        let conflicts = |own: &Field| {
+            let mut fields = self.writer.fields.iter();
+            own.number.is_some()
+                && fields.any(|it| (it.number == own.number) != (it.name == own.name))
+        };
+        let mut declared = self.declared.iter().flat_map(|it| &it.fields);
+        !self.writer.is_generated() && declared.any(conflicts)
+    }
+
     /// For each column, the position of the writer's field.
     pub fn sources(&self, columns: &Columns) -> Vec<Option<usize>> {
         let declared = self.declared.iter().flat_map(|record| {
             let fields = record.fields.iter();
-            fields.filter_map(|it| follow(it, record, self.writer))
+            fields.filter_map(|it| self.follow(it, record, self.writer))
         });
         let declared: BTreeSet<usize> = declared.collect();
         let direct = columns.iter().map(|(column, _)| {
             let by_name = find_column(names(self.writer), columns, column);
             match self.declared.zip(self.own(columns, column)) {
-                Some((record, own)) if is_numbered(own, record, self.writer) => {
-                    follow(own, record, self.writer)
+                Some((record, own)) if self.is_numbered(own, record, self.writer) => {
+                    self.follow(own, record, self.writer)
                 }
                 // The writer may spell the name in another case.
                 Some((record, own)) => {
-                    follow(own, record, self.writer).or(by_name.filter(|it| !declared.contains(it)))
+                    let by_name = by_name.filter(|it| !declared.contains(it));
+                    self.follow(own, record, self.writer).or(by_name)
                 }
                 None => by_name,
             }
@@ -73,7 +108,8 @@ impl<'a> Versions<'a> {
     pub fn counterparts(&self, field: &Field) -> Vec<&'a Field> {
         let chain = self.chain([field]);
         let counterpart = |record: &&'a Record| {
-            let direct = follow(field, self.writer, record).map(|it| &record.fields[it]);
+            let direct = self.follow(field, self.writer, record);
+            let direct = direct.map(|it| &record.fields[it]);
             direct.or_else(|| record.fields.iter().find(|it| chain.contains(&*it.name)))
         };
         self.others.iter().filter_map(counterpart).collect()
@@ -93,7 +129,7 @@ impl<'a> Versions<'a> {
         };
         let direct = seeds
             .iter()
-            .filter_map(|it| follow(it.1, it.0, self.writer));
+            .filter_map(|it| self.follow(it.1, it.0, self.writer));
         let mut found: Vec<usize> = direct.collect();
         let chain = self.chain(seeds.iter().map(|it| it.1));
         let fields = names(self.writer).enumerate();
@@ -118,6 +154,44 @@ impl<'a> Versions<'a> {
         }
         chain
     }
+
+    /// Whether its number identifies a field of `record` in `target`.
+    fn is_numbered(&self, field: &Field, record: &Record, target: &Record) -> bool {
+        if field.number.is_none() || record.is_generated() || target.is_generated() {
+            return false;
+        }
+        let has_number = |it: &Field| it.number == field.number;
+        let holder = target.fields.iter().find(|it| has_number(it));
+        if holder.is_some_and(|it| it.name == field.name) {
+            return true;
+        }
+        let mut ends = [record, target].map(|version| {
+            let position = self.timeline.iter().position(|it| *it == version);
+            position.expect("the timeline has every version")
+        });
+        ends.sort_unstable();
+        let [newer, older] = ends;
+        let mut between = self.timeline[newer..older].iter();
+        let is_reused = holder.is_some() && between.any(|it| !it.fields.iter().any(has_number));
+        !is_reused && !self.renumberings[newer..older].contains(&true)
+    }
+
+    /// The position in `target` of a field of `record`.
+    fn follow(&self, field: &Field, record: &Record, target: &Record) -> Option<usize> {
+        let position = |name: &str| names(target).position(|it| it == name);
+        if self.is_numbered(field, record, target) {
+            return target
+                .fields
+                .iter()
+                .position(|it| it.number == field.number);
+        }
+        // As in Java, an alias takes a field away from a newer field that reuses its name.
+        let is_heir = |it: &Field| it.aliases.contains(&field.name) && position(&it.name).is_none();
+        let is_taken = field.presence != Presence::Required && record.fields.iter().any(is_heir);
+        let by_name = field.names().skip(usize::from(is_taken)).find_map(position);
+        let is_successor = |it: &Field| it.aliases.contains(&field.name);
+        by_name.or_else(|| target.fields.iter().position(is_successor))
+    }
 }
 
 fn names(record: &Record) -> impl Iterator<Item = &str> + Clone {
@@ -129,26 +203,4 @@ fn named<'a>(record: &'a Record, columns: &Columns, column: &str) -> Option<&'a 
     let by_name = find_column(names(record), columns, column).map(|it| &record.fields[it]);
     let has_alias = |it: &&Field| find_column(it.names(), columns, column).is_some();
     by_name.or_else(|| record.fields.iter().find(has_alias))
-}
-
-/// Whether its number identifies a field of `record` in `target`.
-fn is_numbered(field: &Field, record: &Record, target: &Record) -> bool {
-    field.number.is_some() && !record.is_generated() && !target.is_generated()
-}
-
-/// The position in `target` of a field of `record`.
-fn follow(field: &Field, record: &Record, target: &Record) -> Option<usize> {
-    let position = |name: &str| names(target).position(|it| it == name);
-    if is_numbered(field, record, target) {
-        return target
-            .fields
-            .iter()
-            .position(|it| it.number == field.number);
-    }
-    // As in Java, an alias takes a field away from a newer field that reuses its name.
-    let is_heir = |it: &Field| it.aliases.contains(&field.name) && position(&it.name).is_none();
-    let is_taken = field.presence != Presence::Required && record.fields.iter().any(is_heir);
-    let by_name = field.names().skip(usize::from(is_taken)).find_map(position);
-    let is_successor = |it: &Field| it.aliases.contains(&field.name);
-    by_name.or_else(|| target.fields.iter().position(is_successor))
 }

@@ -12,6 +12,7 @@ mod language;
 mod proto_file;
 mod protobuf;
 mod read;
+mod renumbering;
 mod resolve;
 mod shape;
 mod value;

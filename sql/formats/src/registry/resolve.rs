@@ -32,6 +32,8 @@ pub enum Plan {
         written: Symbols,
         wanted: Shape,
     },
+    /// An Avro time that was a plain number, or the reverse, with the nanoseconds in its unit.
+    Ticks(u32),
     /// A repeated Protobuf field that was a single one.
     Last(Box<Plan>),
     /// The reverse.
@@ -184,6 +186,10 @@ impl Resolver {
             | (SqlType::Map(_, column), Shape::Map(writer)) => {
                 Plan::Elements(self.value(column, writer, &known.elements()).into())
             }
+            // A map is encoded as its repeated entries, so neither is one element of the other.
+            (SqlType::Map(..), Shape::Array(_)) | (SqlType::Array(_), Shape::Map(_)) => {
+                Plan::Coerce
+            }
             (SqlType::Array(column), _) if self.is_protobuf => {
                 Plan::Single(self.value(column, writer, &known.elements()).into())
             }
@@ -199,13 +205,15 @@ impl Resolver {
     }
 
     fn scalar(&mut self, column: &SqlType, writer: &Shape, known: &Known<'_>) -> Plan {
-        use SqlType::{BigInt, Boolean, Bytes, Decimal, Int, String};
-        let is_varint = |it: &Shape| {
-            matches!(
-                it,
-                Shape::Enum(..) | Shape::Scalar(Boolean | Int | BigInt | Decimal(20, 0))
-            )
-        };
+        use SqlType::{BigInt, Bytes, Int, String};
+        // Avro resolves the underlying types, so the number keeps its unit.
+        if let Some(declared) = known.declared
+            && let (Shape::Ticks { unit_ns, .. }, Shape::Scalar(Int | BigInt))
+            | (Shape::Scalar(Int | BigInt), Shape::Ticks { unit_ns, .. }) = (writer, declared)
+            && declared.sql_type() == *column
+        {
+            return Plan::Ticks(*unit_ns);
+        }
         let wanted = match writer {
             Shape::Scalar(own) if own == column => return Plan::Coerce,
             // Only the declaration tells which name of an enum's value its queries use.
@@ -221,7 +229,7 @@ impl Resolver {
         };
         match (writer, wanted) {
             (Shape::Scalar(String | Bytes), Some(Shape::Scalar(String | Bytes))) => Plan::Utf8,
-            (_, Some(wanted)) if self.is_protobuf && is_varint(writer) && is_varint(wanted) => {
+            (_, Some(wanted)) if self.is_protobuf && writer.is_varint() && wanted.is_varint() => {
                 match (writer, wanted) {
                     _ if writer == wanted => Plan::Coerce,
                     (_, Shape::Scalar(_)) if *column == String => Plan::Coerce,
@@ -241,13 +249,10 @@ impl Resolver {
     fn record(&mut self, columns: &Columns, writer: &Record, known: &Known<'_>) -> Plan {
         // Protobuf's encoding has no names of messages.
         let is_protobuf = self.is_protobuf;
-        let versions = Versions {
-            writer,
-            declared: (known.declared).and_then(|it| same_record(it, writer, is_protobuf)),
-            others: (known.others.iter())
-                .filter_map(|it| same_record(it, writer, is_protobuf))
-                .collect(),
-        };
+        let same = |it| same_record(it, writer, is_protobuf);
+        let others = known.others.iter().copied().filter_map(same).collect();
+        let versions = Versions::new(writer, known.declared.and_then(same), others);
+        self.needs_history |= versions.has_conflict();
         let members = writer.fields.iter().map(|it| (it.name.clone(), Vec::new()));
         let mut plan = RecordPlan {
             members: members.collect(),
@@ -317,8 +322,13 @@ fn label(shape: &Shape) -> Field {
         Shape::Array(_) => "array",
         Shape::Map(_) => "map",
         Shape::Scalar(SqlType::Boolean) => "boolean",
-        Shape::Scalar(SqlType::Int | SqlType::Date | SqlType::Time) => "int",
-        Shape::Scalar(SqlType::BigInt | SqlType::Timestamp) | Shape::LocalTimestamp => "long",
+        Shape::Scalar(SqlType::Int | SqlType::Date) => "int",
+        Shape::Ticks {
+            sql_type: SqlType::Time,
+            unit_ns: 1_000_000,
+            ..
+        } => "int",
+        Shape::Scalar(SqlType::BigInt) | Shape::Ticks { .. } => "long",
         Shape::Scalar(SqlType::Double) => "double",
         Shape::Scalar(SqlType::String) => "string",
         _ => "bytes",

@@ -19,8 +19,12 @@ pub const UNSIZED_DECIMAL: SqlType = SqlType::Decimal(38, 9);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shape {
     Scalar(SqlType),
-    /// An Avro timestamp without a time zone.
-    LocalTimestamp,
+    /// An Avro time or timestamp, which is a count of some unit.
+    Ticks {
+        sql_type: SqlType,
+        unit_ns: u32,
+        is_local: bool,
+    },
     /// An enum's full name and, in Protobuf, the numbers and names of its values.
     Enum(String, Arc<[(i32, String)]>),
     Array(Box<Shape>),
@@ -121,8 +125,7 @@ impl Shape {
 
     pub fn sql_type(&self) -> SqlType {
         match self {
-            Shape::Scalar(sql_type) => sql_type.clone(),
-            Shape::LocalTimestamp => SqlType::Timestamp,
+            Shape::Scalar(sql_type) | Shape::Ticks { sql_type, .. } => sql_type.clone(),
             Shape::Array(element) => SqlType::Array(element.sql_type().into()),
             Shape::Map(value) => SqlType::Map(SqlType::String.into(), value.sql_type().into()),
             Shape::Record(_) | Shape::Union(_) if !self.fields().is_empty() => {
@@ -132,6 +135,15 @@ impl Shape {
             }
             Shape::Enum(..) | Shape::Record(_) | Shape::Union(_) | Shape::Any => SqlType::String,
         }
+    }
+
+    /// Whether it is one of Protobuf's types that are one integer.
+    pub fn is_varint(&self) -> bool {
+        use SqlType::{BigInt, Boolean, Decimal, Int};
+        matches!(
+            self,
+            Shape::Enum(..) | Shape::Scalar(Boolean | Int | BigInt | Decimal(20, 0))
+        )
     }
 
     /// The fields of a record, or the branches of a union.

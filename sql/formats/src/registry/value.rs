@@ -44,6 +44,10 @@ pub fn push(value: &Value, plan: &Plan, builder: &mut Builder) -> Converted {
             let converted = varint(inner, written, wanted);
             return push(converted.as_ref().unwrap_or(inner), &Plan::Coerce, builder);
         }
+        (values, _, Plan::Ticks(unit_ns)) => {
+            let converted = ticks(inner, (*unit_ns).into(), values);
+            return push(converted.as_ref().unwrap_or(inner), &Plan::Coerce, builder);
+        }
         (_, Value::Array(items), Plan::Last(plan)) => {
             return push(items.last().unwrap_or(&Value::Null), plan, builder);
         }
@@ -140,6 +144,19 @@ fn varint(value: &Value, written: &Symbols, wanted: &Shape) -> Option<Value> {
         }
         _ => Some(Value::Int(number)),
     }
+}
+
+/// The number in which Avro encodes a time, or the time for such a number.
+fn ticks(value: &Value, unit_ns: i128, column: &Values) -> Option<Value> {
+    Some(match (value, column) {
+        (Value::Int(count), Values::Time(_)) => {
+            Value::Time((count * unit_ns / 1000).try_into().ok()?)
+        }
+        (Value::Int(count), _) => Value::Timestamp(count * unit_ns),
+        (Value::Time(us), _) => Value::Int(i128::from(*us) * 1000 / unit_ns),
+        (Value::Timestamp(ns) | Value::LocalTimestamp(ns), _) => Value::Int(ns / unit_ns),
+        _ => return None,
+    })
 }
 
 /// Appends a value that is not null. `plan` is that of its elements.

@@ -66,7 +66,7 @@ impl Writer {
             (Cell::Time(us), Format::Protobuf) => time_message(us),
             (Cell::Time(us), _) => Value::Time(us),
             (Cell::Timestamp(us), _) => match shape {
-                Shape::LocalTimestamp => Value::LocalTimestamp(i128::from(us) * 1000),
+                Shape::Ticks { is_local: true, .. } => Value::LocalTimestamp(i128::from(us) * 1000),
                 _ => Value::Timestamp(i128::from(us) * 1000),
             },
             (Cell::Array(elements, rows), _) => {

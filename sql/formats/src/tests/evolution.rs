@@ -120,6 +120,111 @@ fn generated_messages_that_were_renumbered_match_by_name() {
     assert_eq!(read_value(&relation, &schemas, &old), "[1,null,5]");
 }
 
+/// A message with its fields numbered by position, and a value in which each has its own name.
+fn positional(message: &str, fields: &str) -> (String, String) {
+    let numbered = (1..).zip(fields.split(' '));
+    let numbered = numbered.map(|(number, it)| format!("string {it} = {number};"));
+    let members = fields.split(' ').map(|it| format!(r#""{it}":"{it}""#));
+    (
+        format!(
+            "message {message} {{ {} }}",
+            Vec::from_iter(numbered).concat()
+        ),
+        format!("{{{}}}", Vec::from_iter(members).join(",")),
+    )
+}
+
+#[test]
+fn connector_messages_with_dropped_and_added_columns_match_by_name() {
+    for (message, history) in [
+        ("Value", &["a b c", "a c", "a d c", "a d e", "e a d"][..]),
+        ("Key", &["a b", "a c b", "c b"]),
+        ("orders", &["a b", "a c b", "b a c"]),
+        ("Orders", &["a b c", "a c"]),
+        ("Orders", &["a b c", "a d b c"]),
+        ("Orders", &["a b c d", "a c d", "a e c d"]),
+        ("Orders", &["a b", "a", "a c"]),
+    ] {
+        let texts: Vec<_> = history.iter().map(|it| positional(message, it)).collect();
+        let file = |it: &str| format!(r#"syntax = "proto3"; package db.shop; {it}"#);
+        let subject = Subject {
+            format: "PROTOBUF",
+            versions: texts.iter().map(|it| (file(&it.0), &*it.1)).collect(),
+        };
+        let row = |fields: &&str| {
+            let cells = ["a", "b", "c", "d"].map(|it| fields.contains(it).then_some(it));
+            serde_json::to_string(&cells).unwrap()
+        };
+        let expected: Vec<_> = history.iter().map(row).collect();
+        for known in 0..=history.len() {
+            let rows = subject.rows(known, "a STRING, b STRING, c STRING, d STRING");
+            assert_eq!(rows, expected, "{message} {history:?} {known}");
+        }
+    }
+}
+
+#[test]
+fn undeclared_debezium_topic_keeps_a_dropped_column_apart() {
+    let schemas = Schemas::in_memory();
+    let values = [(1, "a b c"), (2, "a c")].map(|(id, fields)| {
+        let (row, value) = positional("Value", fields);
+        let text = format!(r#"syntax = "proto3"; message Envelope {{ Value after = 1; {row} }}"#);
+        schemas.add("t-value", "PROTOBUF", &text).unwrap();
+        framed(&schemas, id, &format!(r#"{{"after":{value}}}"#))
+    });
+    let records = values.each_ref().map(|it| record(None, Some(it)));
+    let relation = infer_relation(&schemas, "t", &records).unwrap();
+    let rows = shown(&decode(&relation, &schemas, &records).rows);
+    assert_eq!(rows, [r#"[{"a":"a","c":"c"}]"#; 2]);
+}
+
+#[test]
+fn new_name_at_a_number_is_a_rename_only_with_a_compatible_type() {
+    let first = ("int32 a = 1; int32 b = 2;", r#"{"a":1,"b":2}"#);
+    let read = |second| {
+        Subject::new("PROTOBUF", &[first, second])
+            .rows(1, "")
+            .remove(1)
+    };
+    let reused = "int32 a = 1; int64 c = 2; int32 b = 3;";
+    assert_eq!(read((reused, r#"{"a":1,"c":2,"b":3}"#)), "[1,2]");
+    // A declaration without a schema prefers the names.
+    let subject = Subject::new("PROTOBUF", &[first, (reused, r#"{"a":1,"c":2,"b":3}"#)]);
+    assert_eq!(subject.rows(0, "c INT, b INT"), ["[null,2]", "[2,3]"]);
+    let inserted = "int32 a = 1; string c = 2; int32 b = 3;";
+    assert_eq!(read((inserted, r#"{"a":1,"c":"2","b":3}"#)), "[1,3]");
+}
+
+#[test]
+fn protobuf_map_and_its_repeated_entries_are_not_one_element() {
+    let subject = Subject::new(
+        "PROTOBUF",
+        &[
+            ("map<string, string> m = 1;", r#"{"m":{"a":"x"}}"#),
+            (
+                "repeated E m = 1; message E { string key = 1; string value = 2; }",
+                r#"{"m":[{"key":"a","value":"x"}]}"#,
+            ),
+        ],
+    );
+    assert_eq!(subject.rows(1, ""), [r#"[{"a":"x"}]"#; 2]);
+    assert_contains(&subject.rows(2, "")[0], "expected ARRAY");
+}
+
+#[test]
+fn avro_number_keeps_its_unit_when_it_gains_a_logical_type() {
+    let logical = r#"{"name":"at","type":{"type":"long","logicalType":"timestamp-micros"}},
+        {"name":"t","type":{"type":"long","logicalType":"time-micros"}}"#;
+    let plain = r#"{"name":"at","type":"long"},{"name":"t","type":"long"}"#;
+    let value = r#"{"at":1000001,"t":2000001}"#;
+    let subject = Subject::new("AVRO", &[(plain, value), (logical, value)]);
+    assert_eq!(subject.rows(1, ""), ["[1000001,2000001]"; 2]);
+    assert_eq!(
+        subject.rows(2, ""),
+        [r#"["1970-01-01T00:00:01.000001","00:00:02.000001"]"#; 2]
+    );
+}
+
 #[test]
 fn protobuf_types_with_one_encoding_convert() {
     let subject = Subject::new(
