@@ -46,14 +46,9 @@ pub(crate) fn join(
         right.time,
     ) {
         (Some((source, table)), Some(JoinKind::StreamTable), Some(Time::Attribute(own)), _) => {
-            if !node.on.iter().all(|it| is_column(&it.1)) {
-                return Err(untranslatable(
-                    "a join of a stream with the fields of a table's key; compare the key itself",
-                ));
-            }
             let (table_name, alias) = (name(&source.relation.name), name(&source.alias));
             joined = format!("{table_name} FOR SYSTEM_TIME AS OF {own} AS {alias}");
-            on.extend(stored_key(table, &alias, &pairs)?);
+            on.extend(stored_key(table, node, &alias, &pairs)?);
             time = Some(Time::Attribute(own));
         }
         (_, Some(JoinKind::StreamStream(within)), Some(Time::Attribute(own)), Some(other)) => {
@@ -100,7 +95,17 @@ fn between(left: &str, right: &str, within: Within) -> Result<String> {
 }
 
 /// A temporal join must compare the table's primary key itself, and not a conversion of it.
-fn stored_key(table: &Table, alias: &str, pairs: &[(String, String)]) -> Result<Vec<String>> {
+fn stored_key(
+    table: &Table,
+    node: &Join,
+    alias: &str,
+    pairs: &[(String, String)],
+) -> Result<Vec<String>> {
+    if !node.on.iter().all(|it| is_column(&it.1)) {
+        return Err(untranslatable(
+            "a join of a stream with the fields of a table's key; compare the key itself",
+        ));
+    }
     let keys = table
         .key()?
         .into_iter()
