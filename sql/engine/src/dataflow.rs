@@ -391,7 +391,8 @@ impl Dataflow {
         self.measure()?;
         let entries = writer.finish();
         if let Some(cache) = &mut self.cache {
-            for entry in entries.iter().rev().take_while(|it| it.key[0] < FIRST_SLAB) {
+            // The order matters: a partition's tombstone may precede its new entry.
+            for entry in &entries[entries.partition_point(|it| FIRST_SLAB <= it.key[0])..] {
                 cache.on_record(&entry.key, entry.value.as_deref());
             }
         }

@@ -1,6 +1,6 @@
-//! Deletions whose tombstones a query has missed.
+//! Gaps in the input, and deletions whose tombstones a query has missed.
 
-use super::run::{Run, input};
+use super::run::{Run, input, plan};
 
 /// Tells the query that a table has only these records, and returns the resulting output.
 pub(super) fn audit(run: &mut Run, topic: &str, remaining: &[&str]) -> Vec<String> {
@@ -47,4 +47,19 @@ fn audit_has_the_effect_of_the_missed_tombstones() {
         assert!(!expected.is_empty(), "{sql}");
         assert_eq!(actual, expected, "{sql}");
     }
+}
+
+#[test]
+fn cache_keeps_the_offset_in_a_topic_that_was_created_again() {
+    let plan = plan("SELECT k, count(*) FROM s GROUP BY k EMIT CHANGES");
+    let mut run = Run::spilling(plan, 1 << 20);
+    run.send("s", &["1 a 1", "2 b 1"]);
+    run.restart().unwrap();
+    let id = run.id("s", 0);
+    run.flow.forget_offsets(id.source);
+    run.flow.seek(id, 0);
+    run.checkpoint().unwrap();
+    run.save().unwrap();
+    run.restart().unwrap();
+    assert_eq!(run.flow.offset(id), Some(0));
 }
