@@ -17,6 +17,14 @@ const PRIVATE: u32 = 0o700;
 const CACHES_PER_QUERY: usize = 8;
 /// The time for which a cache waits for its query to return.
 pub(super) const UNUSED_LIFETIME: Duration = Duration::from_hours(24);
+/// The errors of a full disk.
+pub(super) const FULL: [ErrorKind; 2] = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+/// The errors of a cache that was just deleted, or that this process cannot write.
+const UNAVAILABLE: [ErrorKind; 3] = [
+    ErrorKind::NotFound,
+    ErrorKind::PermissionDenied,
+    ErrorKind::ReadOnlyFilesystem,
+];
 
 #[derive(Clone)]
 pub(crate) struct StateDirectory(PathBuf);
@@ -36,13 +44,17 @@ impl StateDirectory {
         Ok(caches.join("ottla/sql-state"))
     }
 
-    /// Creates the directory, and checks that it is writable.
+    /// Creates the directory, and checks that it is writable. A full disk passes, because the worker
+    /// may have filled it, and can run queries until there is space again.
     pub fn open(path: &Path) -> Result<StateDirectory, String> {
         let check = || {
             let path = std::path::absolute(path)?;
             let probe = path.join(format!("probe-{}", std::process::id()));
-            create_private(&probe)?;
-            unless_missing(fs::remove_dir(probe)).map(|()| StateDirectory(path))
+            match create_private(&probe) {
+                Err(why) if FULL.contains(&why.kind()) => {}
+                created => created.and_then(|()| unless_missing(fs::remove_dir(probe)))?,
+            }
+            io::Result::Ok(StateDirectory(path))
         };
         check().map_err(|why| format!("cannot write to directory {}: {why}", path.display()))
     }
@@ -109,7 +121,7 @@ fn is_obsolete(path: &Path, dropped: &[String]) -> bool {
 }
 
 impl Claim {
-    /// Returns `None` if another run has the cache, has just deleted it, or is another user's.
+    /// Returns `None` if another run has the cache or has just deleted it, or if it is not writable.
     fn new(path: PathBuf) -> io::Result<Option<Claim>> {
         let lock = || {
             fs::set_permissions(&path, Permissions::from_mode(PRIVATE))?;
@@ -125,9 +137,7 @@ impl Claim {
             io::Result::Ok(is_current.then_some(lock))
         };
         match lock() {
-            Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
-                Ok(None)
-            }
+            Err(why) if UNAVAILABLE.contains(&why.kind()) => Ok(None),
             locked => Ok(locked?.map(|lock| Claim { path, lock })),
         }
     }

@@ -1,11 +1,10 @@
 //! The store of one run of a query. It has no files until its first write.
 
-use std::io::ErrorKind;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_sql_engine::{Error, Put, Result, Store, Visit};
 
-use super::directory::{Claim, StateDirectory};
+use super::directory::{Claim, FULL, StateDirectory};
 use super::tree::Tree;
 use crate::log;
 
@@ -76,9 +75,8 @@ impl DiskStore {
 
     /// A full disk leaves the files as they were. After any other error they cannot be trusted.
     fn failed(&self, files: &mut Files, why: lsm_tree::Error) -> Error {
-        let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
         match why {
-            lsm_tree::Error::Io(why) if full.contains(&why.kind()) => self.error(format_args!(
+            lsm_tree::Error::Io(why) if FULL.contains(&why.kind()) => self.error(format_args!(
                 "{why}; free some space, or choose another --state-dir"
             )),
             lsm_tree::Error::Io(why) => {

@@ -131,6 +131,21 @@ fn corrupt_file_gives_the_right_entries_or_an_error_that_deletes_the_cache() {
 }
 
 #[test]
+fn store_whose_files_are_deleted_does_not_continue_as_an_empty_one() {
+    for deleted in ["", "data"] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open(directory.path(), TOPIC).unwrap();
+        put(&store, b"a", b"b").unwrap();
+        // This waits for the compaction, which would notice the deletion itself.
+        store.set_memory(1 << 20).unwrap();
+        let cache = directory.path().join(format!("{TOPIC}.0"));
+        fs::remove_dir_all(cache.join(deleted)).unwrap();
+        assert!(matches!(store.set_memory(2 << 20), Err(Error::Store(_))));
+        assert!(store.is_invalid());
+    }
+}
+
+#[test]
 fn runs_that_share_a_directory_get_private_caches_of_their_own() {
     let directory = tempfile::tempdir().unwrap();
     let first = open(directory.path(), TOPIC).unwrap();

@@ -64,7 +64,12 @@ impl Tree {
     /// The size of the cache is fixed while a tree is open.
     pub fn reopen(&mut self, cache_bytes: usize) -> Result<()> {
         self.await_compaction()?;
-        *self = Tree::open(self.path.clone(), cache_bytes)?;
+        let reopened = Tree::open(self.path.clone(), cache_bytes)?;
+        // Without its files, the tree would continue as an empty one.
+        if reopened.tree.get_highest_seqno() != self.tree.get_highest_seqno() {
+            return Err(io::Error::other("its files were deleted or replaced").into());
+        }
+        *self = reopened;
         Ok(())
     }
 
