@@ -51,10 +51,14 @@ impl Budget {
         self.slice_bytes = self.slice_bytes.saturating_sub(bytes);
     }
 
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.limit_bytes < self.used_bytes
+    }
+
     /// Counts rows of some encoded size.
     pub(crate) fn spend(&mut self, rows: usize, row_bytes: usize) -> Result<()> {
         self.used_bytes += rows * (row_bytes + size_of::<Tag>());
-        if self.limit_bytes < self.used_bytes {
+        if self.is_exceeded() {
             return Err(Error::Limit(format!(
                 "a join or EXPLODE produced more than the query's memory limit of {} bytes in one \
                  step; raise --max-query-memory, select fewer columns, or join on a more \

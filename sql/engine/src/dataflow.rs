@@ -53,6 +53,8 @@ pub struct Dataflow {
     /// The rows that `LIMIT` still allows.
     remaining: Option<u64>,
     step_rows: usize,
+    max_step_rows: usize,
+    retry_step_rows: Option<usize>,
     is_started: bool,
     /// Whether an operator may have work left, which precedes further input.
     is_unfinished: bool,
@@ -102,6 +104,8 @@ impl Dataflow {
             key_places,
             remaining: plan.limit,
             step_rows: 64,
+            max_step_rows: STEP_ROWS,
+            retry_step_rows: None,
             is_started: false,
             is_unfinished: true,
             emitted_ms: i64::MIN,
@@ -169,6 +173,18 @@ impl Dataflow {
     /// Sets the memory that a state with a store should stay within, up to `Limits::state_bytes`.
     pub fn set_memory_limit(&mut self, bytes: usize) {
         self.memory_limit = bytes.min(self.options.limits.state_bytes);
+    }
+
+    /// Limits the input rows of each step.
+    pub fn limit_steps(&mut self, rows: usize) {
+        self.max_step_rows = rows.clamp(1, STEP_ROWS);
+        self.step_rows = self.step_rows.min(self.max_step_rows);
+    }
+
+    /// If a step has failed because several rows together produced too much: a limit for the steps
+    /// of a dataflow that starts again from the last commit.
+    pub fn retry_step_rows(&self) -> Option<usize> {
+        self.retry_step_rows
     }
 
     /// The memory for entries, if there is a store.
@@ -445,7 +461,9 @@ impl Dataflow {
         let taken: usize = merged.rows.iter().map(|it| it.len()).sum();
         let before = self.usage.memory_bytes;
         let mut budget = self.budget();
-        self.operators.apply(merged, &mut budget, output)?;
+        let applied = self.operators.apply(merged, &mut budget, output);
+        self.retry_step_rows = (budget.is_exceeded() && 1 < taken).then(|| taken.div_ceil(4));
+        applied?;
         self.is_unfinished = budget.is_unfinished;
         if !self.is_unfinished {
             self.emitted_ms = self.merge.watermark_ms();
@@ -461,7 +479,7 @@ impl Dataflow {
                 .used_bytes
                 .max(if self.cache.is_some() { grown } else { 0 });
             let fitting = taken * self.step_bytes() / used.max(1);
-            self.step_rows = fitting.min(2 * self.step_rows).clamp(1, STEP_ROWS);
+            self.step_rows = fitting.min(2 * self.step_rows).clamp(1, self.max_step_rows);
         }
         Ok(())
     }

@@ -92,3 +92,14 @@ def test_only_a_named_state_directory_must_be_writable(service: Service, tmp_pat
     (tmp_path / ".cache").write_text("a file")
     assert "--state-dir" in service.sql.error("serve", "--listen", "127.0.0.1:0", "--state-dir", tmp_path / ".cache", code=2)
     assert "state must fit in memory" in service.worker().log()
+
+
+def test_join_whose_rows_suddenly_grow_continues_with_smaller_steps(service: Service, broker: Broker, name: str) -> None:
+    worker = service.worker("--max-query-memory", "1MiB")
+    parents = fill(broker, f"{name}-parents", [record({"t": "x" * 50_000}, "wide", 1)])
+    children = fill(broker, f"{name}-children", [record({"fk": "none" if it < 200 else "wide"}, str(it), 2) for it in range(300)])
+    worker.http.run(f"""CREATE TABLE parents (k STRING PRIMARY KEY, t STRING) WITH (KAFKA_TOPIC='{parents}', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');
+        CREATE TABLE children (k STRING PRIMARY KEY, fk STRING) WITH (KAFKA_TOPIC='{children}', KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');
+        CREATE TABLE sizes WITH (KAFKA_TOPIC='{name}-out') AS SELECT c.k, LEN(t) AS n FROM children c JOIN parents p ON c.fk = p.k""")
+    assert service.await_values(f"{name}-out", lambda rows: 100 <= len(rows)) == [{"N": 50_000}] * 100
+    assert "continues with smaller steps" in worker.log()

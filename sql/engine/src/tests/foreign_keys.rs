@@ -303,3 +303,20 @@ fn chains_agree_with_a_batch_join_on_random_histories() {
     }
     assert!(row_count > 100, "{row_count}");
 }
+
+#[test]
+fn step_that_produces_too_much_succeeds_with_fewer_rows() {
+    let mut run = start("i.k, LEN(o.fk) AS size FROM items i JOIN orders o ON i.fk = o.k");
+    run.send("orders", &[&format!("1 wide {} 0", "x".repeat(10_000))]);
+    run.limits.state_bytes = 100_000;
+    let items: Vec<String> = (0..40).map(|it| format!("2 {it} wide 0")).collect();
+    for (rows, retry) in [(usize::MAX, Some(10)), (10, Some(3)), (3, None)] {
+        run.restart().unwrap();
+        run.catch_up();
+        run.flow.limit_steps(rows);
+        run.push(run.id("items", 0), 0, &items, 40);
+        assert_eq!(run.step().is_err(), retry.is_some());
+        assert_eq!(run.flow.retry_step_rows(), retry);
+    }
+    assert_eq!(run.commit().len(), 40);
+}

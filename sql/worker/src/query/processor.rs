@@ -2,6 +2,7 @@
 //! with each checkpoint.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::PartitionOffset;
@@ -73,6 +74,8 @@ impl<'a> Processor<'a> {
 
     /// Returns `Ok` after the last checkpoint of a query that is finishing.
     pub async fn run(mut self) -> Result {
+        let max_step_rows = self.task.max_step_rows.load(Relaxed);
+        self.query.state.dataflow.limit_steps(max_step_rows);
         self.report(0);
         for gap in std::mem::take(&mut self.query.gaps) {
             self.report_gap(gap);
@@ -89,7 +92,7 @@ impl<'a> Processor<'a> {
             let records = feed.pump(&mut state.dataflow, wait).await?;
             feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow);
             while !self.task.is_finishing()
-                && let Some(output) = self.query.state.dataflow.step(now_ms)?
+                && let Some(output) = self.step(now_ms)?
             {
                 self.emit(output).await?;
                 self.checkpoint_if_due().await?;
@@ -101,6 +104,20 @@ impl<'a> Processor<'a> {
             yield_now().await;
         }
         self.checkpoint().await
+    }
+
+    /// A step is sized by the one before it, so rows that suddenly join far more can exceed the
+    /// memory limit. The next run then takes fewer at a time.
+    fn step(&mut self, now_ms: i64) -> Result<Option<Output>> {
+        let dataflow = &mut self.query.state.dataflow;
+        let stepped = dataflow.step(now_ms);
+        if let (Err(why), Some(rows)) = (&stepped, dataflow.retry_step_rows()) {
+            self.task.max_step_rows.store(rows, Relaxed);
+            return Err(Failure::transient(format_args!(
+                "{why}; the query continues with smaller steps"
+            )));
+        }
+        Ok(stepped?)
     }
 
     /// Unlike a bad row, a gap does not stop a query with `ON_ERROR='fail'`.

@@ -1,6 +1,7 @@
 //! A query as its thread sees it, for all of its runs.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use ottla_sql_dialect::Query;
 use tokio::sync::watch;
@@ -24,6 +25,8 @@ pub(super) struct Task {
     pub query: Query,
     pub report: SharedReport,
     pub order: watch::Receiver<Order>,
+    /// The most input rows in a step. A run lowers it if a step has exceeded the memory limit.
+    pub max_step_rows: AtomicUsize,
 }
 
 impl Task {

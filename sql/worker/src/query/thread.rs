@@ -42,6 +42,7 @@ impl QueryThread {
             query: query.clone(),
             report: report.clone(),
             order: orders,
+            max_step_rows: usize::MAX.into(),
         };
         let thread = std::thread::Builder::new().name("ottla-sql-query".into());
         let started = thread.stack_size(STACK_BYTES).spawn(move || {
