@@ -1,5 +1,6 @@
 //! A query as its thread sees it, for all of its runs.
 
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -29,6 +30,8 @@ pub(super) struct Task {
     pub query: Query,
     pub report: SharedReport,
     pub order: watch::Receiver<Order>,
+    /// The most input rows in a step. A run lowers it if a step has exceeded the memory limit.
+    pub max_step_rows: AtomicUsize,
 }
 
 impl Task {
