@@ -84,8 +84,10 @@ impl Variables {
         while let Some(start) = rest.find('$') {
             *result += &rest[..start];
             rest = &rest[start..];
-            if let Some((name, after)) = reference(&rest[1..]) {
-                // `$${name}` stands for the text `${name}`.
+            if let Some((name, after)) = reference(&rest[1..])
+                && self.values.contains_key(&name.to_uppercase())
+            {
+                // Only a defined variable needs this escape. Other text must stay as it is.
                 *result += &format!("${{{name}}}");
                 rest = after;
             } else if let Some((name, after)) = reference(rest)

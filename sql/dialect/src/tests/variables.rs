@@ -22,8 +22,8 @@ fn variables_replace_names_literals_and_parts_of_them() {
         ("${v}", "'${v}'", "'${v}'"),
         (
             "x",
-            "'$${v} ${other} ${1} $${1} $'",
-            "'${v} ${other} ${1} $${1} $'",
+            "'$${v} ${other} $${other} ${1} $${1} $'",
+            "'${v} ${other} $${other} ${1} $${1} $'",
         ),
         (
             "x",
