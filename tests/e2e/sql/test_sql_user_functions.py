@@ -84,10 +84,12 @@ def test_example_of_the_guide_passes_only_with_the_flag(sql: Sql) -> None:
 
 def test_values_of_every_type_pass_through_and_wrong_ones_fail(sql: Sql) -> None:
     wrong = {"{'i': 1.5}": "float instead of int", "{'i': 2**31}": "raised", "{'ts': 5}": "int instead of datetime",
-             "{'d': Decimal('1.234')}": "raised", "{'a': [{'z': 1}]}": "the key ''z''", "{'s': 5}": "int instead of str"}
+             "{'d': Decimal('1.234')}": "raised", "{'a': [{'z': 1}]}": "the key ''z''", "{'s': 5}": "int instead of str",
+             "{'day': datetime(2026, 1, 31, 23)}": "datetime instead of date", "{'t': time.fromisoformat('12:00+02:00')}": "convert it to UTC"}
     run_tests(sql, f"""
         CREATE TYPE every AS {EVERY_TYPE};
         CREATE FUNCTION echo(v every, code STRING) RETURNS every LANGUAGE PYTHON WITH (PER_ROW=true) AS $$
+            from datetime import datetime, time
             from decimal import Decimal
             def echo(v, code): return eval(code)
         $$;

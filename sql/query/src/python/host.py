@@ -88,6 +88,20 @@ def checked(expected: str, classes: tuple[type, ...], convert: Converter = lambd
     return check
 
 
+def plain_date(value: datetime.date) -> datetime.date:
+    """A datetime is also a date, and pyarrow would drop its time."""
+    if isinstance(value, datetime.datetime):
+        raise ResultError("returned datetime instead of date")
+    return value
+
+
+def utc_time(value: datetime.time) -> datetime.time:
+    """pyarrow would ignore the zone."""
+    if value.tzinfo is not None and value.utcoffset() != datetime.timedelta():
+        raise ResultError(f"returned a time in the zone {value.tzinfo}; convert it to UTC")
+    return value
+
+
 def struct_converter(fields: Mapping[str, Converter]) -> Converter:
     """Matches keys in any case, as SQL does. pyarrow would ignore the others."""
     folded = {name.upper(): name for name in fields}
@@ -123,8 +137,8 @@ def converter(wanted: Any) -> Converter:
         (kinds.is_decimal, checked("Decimal", (decimal.Decimal, int), decimal.Decimal)),
         (kinds.is_string, checked("str", (str,))),
         (kinds.is_binary, checked("bytes", (bytes, bytearray))),
-        (kinds.is_date, checked("date", (datetime.date,))),
-        (kinds.is_time, checked("time", (datetime.time,))),
+        (kinds.is_date, checked("date", (datetime.date,), plain_date)),
+        (kinds.is_time, checked("time", (datetime.time,), utc_time)),
         (kinds.is_timestamp, checked("datetime", (datetime.datetime,))),
     ]
     return next(check for is_kind, check in scalars if is_kind(wanted))
