@@ -175,3 +175,21 @@ SELECT city_of(STRUCT(city := 'Oslo')), CAST(NULL AS person) AS p;
 --> Oslo | NULL
 SELECT CAST(NULL AS place);
 --> error: line 1, column 21: the type place is not supported; use BOOLEAN, INT, BIGINT, DOUBLE, DECIMAL, STRING, BYTES, DATE, TIME, TIMESTAMP, ARRAY, MAP, STRUCT, or one of SHOW TYPES
+
+-- Bodies and calls follow the rules of TRY, lambdas, comparisons and casts.
+CREATE FUNCTION sixth(n INT) RETURNS INT RETURN 6 / n;
+--> Created function SIXTH.
+CREATE FUNCTION sixths(a ARRAY<INT>) RETURNS BIGINT RETURN REDUCE(a, 0, (s, x) => s + IFNULL(TRY(sixth(x)), 100));
+--> Created function SIXTHS.
+CREATE FUNCTION is_small(d DOUBLE) RETURNS BOOLEAN RETURN d / d < 5;
+--> Created function IS_SMALL.
+CREATE FUNCTION to_day(s STRING) RETURNS DATE RETURN s;
+--> Created function TO_DAY.
+SELECT TRY(sixth(n)) AS a, TRY(sixth(0)) AS b, TRY(sixth(9000000000)) AS c, sixths(ARRAY[n, 3]) AS d, is_small(n) AS e
+  FROM (VALUES (0), (2)) t(n);
+--> a INT | b INT | c INT | d BIGINT | e BOOLEAN
+--> NULL | NULL | NULL | 102 | false
+--> 3 | NULL | NULL | 5 | true
+SELECT to_day('2026-01') AS d;
+--> d DATE
+--> 2026-01-01

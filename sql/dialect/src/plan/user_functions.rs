@@ -170,16 +170,19 @@ fn expression(
         produce_one_row: false,
         schema: Arc::clone(schema),
     }));
-    let projection = Projection::try_new(vec![body.expr.clone().alias("$result")], input)?;
-    let analyzed = context.analyze(LogicalPlan::Projection(projection))?;
+    let analyze = |expr: Expr| -> Result<Expr> {
+        let projection = Projection::try_new(vec![expr.alias("$result")], Arc::clone(&input))?;
+        let analyzed = context.analyze(LogicalPlan::Projection(projection))?;
+        Ok(analyzed.expressions().remove(0).unalias_nested().data)
+    };
     let wanted = function.returns.to_arrow();
-    let expr = analyzed.expressions().remove(0).unalias_nested().data;
-    let expr = spell_like(expr, &wanted, schema)?;
+    let expr = spell_like(analyze(body.expr.clone())?, &wanted, schema)?;
     let found = expr.get_type(schema)?;
     if found == wanted {
         return Ok(expr);
     } else if is_assignable(&found, &function.returns) {
-        return Ok(cast(expr, wanted));
+        // The analyzer replaces Arrow's cast with the dialect's.
+        return analyze(cast(expr, wanted));
     }
     Err(body.error(format!(
         "the function {} returns {}, but its body has the type {}; add a CAST",
