@@ -1,63 +1,12 @@
-//! The properties that refine the format of a key or a value. The catalog stores them.
-
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
+//! Applies the properties of formats to a relation, and checks that they fit.
 
 use crate::error::{Error, Result};
+use crate::part_schema::SchemaProperties;
 use crate::relation::{Format, Relation, Role};
 use crate::statement::TopicProperties;
 use crate::types::SqlType;
 
-/// The schema of a key or a value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PartSchema {
-    /// The properties of the statement.
-    pub stated: SchemaProperties,
-    /// The id of the schema whose fields the columns named when they were declared. Records of
-    /// other versions are resolved against it.
-    pub origin: Option<i32>,
-    /// The Protobuf message from which the columns were inferred.
-    pub message: Option<String>,
-    /// Whether the columns come from a sample of the records, which can miss fields and types.
-    pub is_sampled: bool,
-}
-
-/// The properties that select or shape a schema, without their prefix `KEY_` or `VALUE_`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SchemaProperties {
-    /// `SCHEMA_ID`: records are written with exactly this schema.
-    pub id: Option<i32>,
-    /// `SCHEMA_FULL_NAME`: the Avro record, the Protobuf message or the JSON schema's title.
-    pub full_name: Option<String>,
-    /// `PROTOBUF_NULLABLE_REPRESENTATION`.
-    pub nulls: Option<ProtobufNulls>,
-}
-
-/// The way in which a generated Protobuf schema tells a null from a zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ProtobufNulls {
-    /// `OPTIONAL`: scalars have the label `optional`.
-    Optional,
-    /// `WRAPPER`: scalars are messages such as `google.protobuf.Int32Value`.
-    Wrapper,
-}
-
-impl PartSchema {
-    pub(crate) fn is_default(&self) -> bool {
-        *self == PartSchema::default()
-    }
-}
-
 impl SchemaProperties {
-    /// Whether the statement has none of them.
-    pub fn is_empty(&self) -> bool {
-        *self == SchemaProperties::default()
-    }
-
     fn check(&self, prefix: &str, format: Format) -> Result<()> {
         let is_identifier = |it: &str| {
             it.starts_with(|it: char| !it.is_ascii_digit())
@@ -79,20 +28,6 @@ impl SchemaProperties {
             _ => return Ok(()),
         };
         Err(Error::new(format!("{prefix}_{problem}")))
-    }
-}
-
-/// Prints the properties as a statement spells them.
-impl fmt::Display for SchemaProperties {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id = self.id.map(|it| format!("SCHEMA_ID={it}"));
-        let name = (self.full_name.as_ref()).map(|it| format!("SCHEMA_FULL_NAME='{it}'"));
-        let nulls = self.nulls.map(|it| match it {
-            ProtobufNulls::Optional => "PROTOBUF_NULLABLE_REPRESENTATION='OPTIONAL'".to_owned(),
-            ProtobufNulls::Wrapper => "PROTOBUF_NULLABLE_REPRESENTATION='WRAPPER'".to_owned(),
-        });
-        let stated: Vec<_> = [id, name, nulls].into_iter().flatten().collect();
-        f.write_str(&stated.join(", "))
     }
 }
 

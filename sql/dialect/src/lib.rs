@@ -22,6 +22,7 @@ mod literal;
 mod name;
 mod operators;
 mod parse;
+mod part_schema;
 mod plan;
 mod relation;
 mod script;
@@ -40,11 +41,11 @@ mod widening;
 pub use catalog::{Catalog, Change, Definition, Query, StartOffsets};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
 pub use edits::Edited;
-pub use encoding::{PartSchema, ProtobufNulls, SchemaProperties};
 pub use error::{Error, Position, Result};
 pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};
 pub use parse::parse;
+pub use part_schema::{PartSchema, ProtobufNulls, SchemaProperties};
 pub use plan::{
     insert_rows, plan_ad_hoc, plan_again, plan_persistent, plan_push, plan_running, plan_stored,
 };

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::PartSchema;
 use crate::error::Result;
 use crate::name::Name;
+use crate::part_schema::PartSchema;
 use crate::types::SqlType;
 
 /// The start of the names of the catalog, state, status and error topics.

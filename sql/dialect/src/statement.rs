@@ -7,9 +7,9 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::clauses::{Emit, OnError, QueryOptions, Start, Window, Within};
-use crate::encoding::SchemaProperties;
 use crate::error::Position;
 use crate::name::{Name, quote};
+use crate::part_schema::SchemaProperties;
 use crate::relation::{Column, Format, Kind, WindowKey};
 use crate::types::SqlType;
 use crate::user_function::Functions;

@@ -2,13 +2,10 @@
 //! record that caused it, and the output looks the headers up by that position.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
+use crate::input::Headers;
 use crate::output::Position;
 use crate::rows::{Change, Tag};
-
-/// All headers of one record, in the caller's encoding. They are not empty.
-pub type Headers = Arc<[u8]>;
 
 /// The headers of the records whose rows are in flight.
 #[derive(Default)]

@@ -1,9 +1,12 @@
 //! The data that a caller passes to a dataflow.
 
+use std::sync::Arc;
+
 use datafusion::arrow::array::RecordBatch;
 use ottla_sql_dialect::Relation;
 
-use crate::headers::Headers;
+/// All headers of one record, in the caller's encoding. They are not empty.
+pub type Headers = Arc<[u8]>;
 
 /// A stream or table that a query reads. A relation that is joined with itself is one source. Two
 /// sources may have the same topic, and then each has its own offsets.

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 
-use crate::headers::Headers;
-use crate::input::PartitionId;
+use crate::input::{Headers, PartitionId};
 
 /// Results, which belong to the transaction of the next checkpoint.
 #[derive(Clone, Debug, Default)]

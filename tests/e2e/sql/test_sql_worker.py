@@ -350,13 +350,17 @@ def test_registry_outage_delays_records_without_losing_any(service: Service, bro
     node = own(kind=Ottla, arguments=["--schema-registry", f"127.0.0.1:{free_port()}"]).start()
     registry = Registry(node)
     field = {"name": "n", "type": "long"}
-    ids = [registry.register(f"{name}-value", avro(*fields))["id"] for fields in [[field], [field, {"name": "m", "type": "null", "default": None}]]]
-    first, second = (record(b"\0" + schema.to_bytes(4) + bytes([2 * n])) for n, schema in enumerate(ids, 1))
-    fill(broker, name, [first])
+
+    def with_new_schema(n: int, *fields: dict[str, Any]) -> Any:
+        return record(b"\0" + registry.register(f"{name}-value", avro(*fields))["id"].to_bytes(4) + bytes([2 * n]))
+
+    fill(broker, name, [with_new_schema(1, field)])
     worker = service.worker("--registry", registry.url, "--timeout", "2s")
     worker.http.run(f"""CREATE STREAM source WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='AVRO');
                         CREATE {copy(name, "n AS `N`", ", VALUE_FORMAT='JSON'")}""")
     await_output(service, name, 1)
+    # The worker has read the subject's earlier versions.
+    second = with_new_schema(2, field, {"name": "m", "type": "null", "default": None})
     assert node.stop() == node.CLEAN_EXIT
     append(broker, name, [second])
     wait_until(lambda: "registry" in (worker.http.queries()["COPY"]["last_error"] or "").lower(), "the outage in the status", pause=0.1)

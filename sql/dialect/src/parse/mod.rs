@@ -46,7 +46,15 @@ impl StatementText<'_> {
             );
             return Err(Error::new(message).at(Some(self.start)));
         }
-        let tokens = self.tokens()?;
+        self.parse_tokens(digit_names::join(self.tokens()?), max_bytes)
+    }
+
+    /// Parses a stored statement as release 0.2.0 did, in which `1one` is a number with an alias.
+    pub(crate) fn parse_without_digit_names(&self) -> Result<Statement> {
+        self.parse_tokens(self.tokens()?, usize::MAX)
+    }
+
+    fn parse_tokens(&self, tokens: Vec<TokenWithSpan>, max_bytes: usize) -> Result<Statement> {
         depth::check(&tokens)?;
         let is_variable =
             |it: &TokenWithSpan| matches!(&it.token, Token::Placeholder(it) if it == "$");
@@ -125,7 +133,7 @@ impl StatementText<'_> {
         for TokenWithSpan { span, .. } in &mut tokens {
             *span = Span::new(shift(span.start), shift(span.end));
         }
-        Ok(digit_names::join(tokens))
+        Ok(tokens)
     }
 }
 

@@ -5,9 +5,9 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::tokens::{Tokens, parse_duration};
 use crate::clauses::{OnError, QueryOptions};
-use crate::encoding::{ProtobufNulls, SchemaProperties};
 use crate::error::{Error, Result};
 use crate::name::{Name, is_topic_name};
+use crate::part_schema::{ProtobufNulls, SchemaProperties};
 use crate::relation::{Format, WindowKey};
 use crate::statement::{Sink, TopicProperties};
 

@@ -112,36 +112,49 @@ pub fn plan_running(
     query: &Query,
     functions: Functions,
 ) -> Result<StreamingPlan> {
-    let statement = stored_statement(query, functions)?;
-    let (select, sources) = (&statement.select, &query.sources);
-    let output = |_: &mut Body| Ok(query.output.clone());
-    plan_continuous(
-        state,
-        select,
-        sources,
-        Mode::Persistent,
-        has_position_key(&query.output),
-        query.options,
-        output,
-    )
+    with_stored_statement(query, &functions, |statement| {
+        let output = |_: &mut Body| Ok(query.output.clone());
+        plan_continuous(
+            state,
+            &statement.select,
+            &query.sources,
+            Mode::Persistent,
+            has_position_key(&query.output),
+            query.options,
+            output,
+        )
+    })
 }
 
 /// Plans a query's statement as if it were new, so that its output follows its sources' types.
 pub fn plan_again(state: &SessionState, query: &Query, catalog: &Catalog) -> Result<StreamingPlan> {
-    let statement = stored_statement(query, query.functions.clone().into())?;
-    plan_persistent(state, &statement, &query.sources, catalog)
+    with_stored_statement(query, &query.functions.clone().into(), |statement| {
+        plan_persistent(state, statement, &query.sources, catalog)
+    })
 }
 
-fn stored_statement(query: &Query, functions: Functions) -> Result<Box<Persist>> {
-    // The limit on the length applied when the query was created.
-    let parsed = split(&query.sql).first().map(|it| it.parse(usize::MAX));
-    let Some(Statement::Persist(mut statement)) = parsed.transpose()? else {
+/// A statement that fails may be from release 0.2.0, and have an alias directly after a number.
+fn with_stored_statement(
+    query: &Query,
+    functions: &Functions,
+    plan: impl Fn(&Persist) -> Result<StreamingPlan>,
+) -> Result<StreamingPlan> {
+    let corrupt = || {
         let name = &query.name;
         let message = format!("the statement of the query {name} is corrupt; create it again");
-        return Err(Error::new(message));
+        Error::new(message)
     };
-    statement.select.functions = functions;
-    Ok(statement)
+    let attempt = |parsed: Result<Statement>| {
+        let Statement::Persist(mut statement) = parsed? else {
+            return Err(corrupt());
+        };
+        statement.select.functions = functions.clone();
+        plan(&statement)
+    };
+    let text = *split(&query.sql).first().ok_or_else(corrupt)?;
+    // The limit on the length applied when the query was created.
+    let planned = attempt(text.parse(usize::MAX));
+    planned.or_else(|error| attempt(text.parse_without_digit_names()).map_err(|_| error))
 }
 
 fn plan_continuous(

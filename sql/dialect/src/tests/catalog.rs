@@ -154,6 +154,18 @@ fn records_of_version_1_stay_readable() {
 }
 
 #[test]
+fn stored_query_keeps_an_alias_directly_after_a_number() {
+    let sql = "CREATE STREAM big AS SELECT id, 1 one, id * 2 x FROM orders";
+    let mut service = shop();
+    service.run(sql).unwrap();
+    let mut query = big(&service);
+    query.sql = sql.replace("1 one", "1one").replace("2 x", "2x");
+    let state = crate::session_state(Default::default()).unwrap();
+    let plan = crate::plan_stored(&state, &query).unwrap();
+    assert_eq!(plan.output, query.output);
+}
+
+#[test]
 fn query_that_keeps_failed_rows_needs_a_reader_of_version_2() {
     let service = super::cases::shop();
     for (on_error, start) in [("log", r#"{"version":1,"#), ("null", r#"{"version":2,"#)] {

@@ -48,7 +48,7 @@ pub(super) struct Progress {
     /// has seen all its deletions, or -1 if an audit is overdue.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tables_read_ms: BTreeMap<usize, i64>,
-    /// The timestamp of the last restored state entry, or 0.
+    /// The timestamp of the last restored commit, or 0.
     #[serde(skip)]
     pub committed_ms: i64,
     /// For the plain projection of a table: the ends of the output topic before its first record.

@@ -165,7 +165,8 @@ async fn read(task: &Task, marker: i64, state: &mut State) -> Result<Values> {
                 }
                 values.records += 1;
                 let (key, value) = (chunk.bytes(entry.key), chunk.bytes(entry.value));
-                if key.is_some_and(StateEntry::is_key) {
+                // The tail after a cache may have no entries.
+                if key.is_some_and(|it| StateEntry::is_key(it) || it == PROGRESS_KEY) {
                     values.committed_ms = entry.timestamp;
                 }
                 match key.unwrap_or_default() {
