@@ -116,7 +116,7 @@ CREATE STREAM bigger AS SELECT * FROM big;
 --> stream (ID BIGINT Key, NOTE STRING)
 --> in BIGGER: Kafka, Json
 CREATE OR REPLACE STREAM big WITH (RESET=true) AS SELECT id, total FROM orders;
---> error: line 1, column 26: cannot change the column NOTE of big; drop or terminate the queries that use it: BIGGER
+--> error: line 1, column 26: cannot change the column NOTE of big; the statement omits NOTE: add it, or drop or terminate the queries that use it: BIGGER
 CREATE OR REPLACE STREAM big AS SELECT * FROM bigger;
 --> error: line 1, column 26: the query would read its own output through the topic BIGGER; write to another topic
 CREATE OR REPLACE STREAM big (a INT) WITH (KAFKA_TOPIC='BIG', FORMAT='JSON');

@@ -238,12 +238,16 @@ impl Catalog {
         let Some(difference) = difference(old, new) else {
             return Ok(());
         };
-        let users = self.users(old);
-        let remedy = if !users.is_empty() {
+        let users = self.users(old).join(", ");
+        let omitted = old.columns.iter().find(|it| !new.holds(it));
+        let omitted = omitted.filter(|old| new.columns.iter().all(|it| it.name != old.name));
+        let remedy = if let Some(column) = omitted.filter(|_| !users.is_empty()) {
             format!(
-                "drop or terminate the queries that use it: {}",
-                users.join(", ")
+                "the statement omits {}: add it, or drop or terminate the queries that use it: {users}",
+                column.name
             )
+        } else if !users.is_empty() {
+            format!("drop or terminate the queries that use it: {users}")
         } else if continues {
             "add WITH (RESET=true), which restarts the query from scratch".to_owned()
         } else {
@@ -344,7 +348,7 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
 }
 
 /// Names the first thing in which `new` is not an extension of `old`.
-fn difference(old: &Relation, new: &Relation) -> Option<String> {
+pub(crate) fn difference(old: &Relation, new: &Relation) -> Option<String> {
     let formats = |it: &Relation| (it.key_format, it.value_format, it.wraps_single_value);
     let differences = [
         (old.topic != new.topic, "the topic"),

@@ -24,6 +24,7 @@ mod operators;
 mod parse;
 mod part_schema;
 mod plan;
+mod redeclaration;
 mod relation;
 mod script;
 mod session;

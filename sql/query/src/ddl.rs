@@ -122,10 +122,19 @@ async fn edit(task: &Task, catalog: &Catalog, statement: &Edit) -> Result<Prepar
 }
 
 async fn declare(task: &Task, catalog: &Catalog, statement: &Declare) -> Result<Prepared> {
-    let relation = definitions::declared(task, statement).await?;
+    let latest = definitions::declared(task, statement).await?;
+    let relation = catalog.redeclared(statement, latest.clone());
     let Some(change) = catalog.declare(statement, relation.clone())? else {
         return Ok(exists(&statement.name));
     };
+    if relation.columns != latest.columns {
+        let warning = format!(
+            "{} keeps its columns, because the latest schema changes one that is in use; to take \
+             the new ones, drop the queries that use it, or declare the topic under another name",
+            relation.name
+        );
+        task.warn([warning]).await?;
+    }
     relation_topic::declared(task, &relation, &statement.properties).await?;
     if catalog.has_already(&change) {
         return Ok(unchanged(&relation.name));

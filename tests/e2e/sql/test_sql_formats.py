@@ -167,6 +167,24 @@ def test_schema_id_with_a_reference_is_written_and_follows_a_rename(sql: Sql, se
         assert AvroDeserializer(client)(connection.records(name)[2].value, context(name)) == {"cash": {"cents": 3}}
 
 
+def test_repeated_declaration_keeps_its_fields_after_a_rename(sql: Sql, server: Broker, client: SchemaRegistryClient, name: str) -> None:
+    def written(fields: str, payload: bytes) -> bytes:
+        schema = client.register_schema(f"{name}-value", Schema(f'syntax = "proto3"; message Payment {{ {fields} }}', "PROTOBUF"))
+        return b"\0" + schema.to_bytes(4) + b"\0" + payload
+
+    fill(server, name, [written("int32 amount = 1;", b"\x08\x05")])
+    script = f"""CREATE OR REPLACE STREAM listed (amount INT) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='PROTOBUF');
+                 CREATE OR REPLACE STREAM inferred WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='PROTOBUF');
+                 CREATE OR REPLACE STREAM amounts WITH (KAFKA_TOPIC='{name}-out', VALUE_FORMAT='JSON') AS SELECT amount FROM inferred"""
+    sql(script)
+    append(server, name, [written("int32 net = 1;", b"\x08\x06")])
+    assert "INFERRED keeps its columns" in sql.run(script).stderr
+    assert sql.rows("SELECT amount FROM inferred") == [(5,), (6,)]
+    append(server, name, [written("int32 net = 1; int32 amount = 2;", b"\x08\x07\x10\x63")])
+    sql(script.split(";")[0])
+    assert sql.rows("SELECT amount FROM listed") == [(5,), (6,), (7,)]
+
+
 def test_reads_confluents_json_schema_with_a_reference(sql: Sql, server: Broker, client: SchemaRegistryClient, name: str) -> None:
     client.register_schema("point", Schema(json.dumps({"$id": "point.json", "type": "object", "properties": {"x": {"type": "number"}}}), "JSON"))
     text = json.dumps({"title": "Place", "type": "object", "properties": {"name": {"type": "string"}, "at": {"$ref": "point.json"}, "extra": {}}})

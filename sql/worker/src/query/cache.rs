@@ -86,7 +86,12 @@ impl Cache {
     pub fn attach(&mut self, dataflow: &mut Dataflow, marker: i64) -> Result<Option<Stamp>> {
         self.store.open()?;
         let attached = dataflow.attach(self.store.clone());
-        let Some(stamp) = attached.map_err(|why| self.reject(why))? else {
+        let attached = attached.map_err(|why| match why {
+            // That error advises a reset, which a cache never needs.
+            ottla_sql_engine::Error::State(detail) => self.reject(detail),
+            why => self.reject(why),
+        });
+        let Some(stamp) = attached? else {
             return Ok(None);
         };
         let stamp = serde_json::from_slice::<Stamp>(&stamp);
