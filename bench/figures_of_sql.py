@@ -212,8 +212,8 @@ def measure_spilling(events: Events, keys: int = SPILLED_KEYS) -> None:
     file, at = events.directory / "keys.json", events.end - 2 * HOUR_MS
     shuffled = f"SELECT 'key-' || (1000000 + range * {{}} % {keys}) AS name, {at} AS at_ms FROM range({keys})"
     last = f"SELECT 'last', {events.end}"
-    for topic, rows in ("unique", [shuffled.format(982_451_653)]), ("repeated", [shuffled.format(it) for it in (982_451_653, 15_485_863)]):
-        events.db.execute(f"COPY ({' UNION ALL '.join([*rows, last])}) TO '{file}'")
+    for topic, selects in ("unique", [shuffled.format(982_451_653)]), ("repeated", [shuffled.format(it) for it in (982_451_653, 15_485_863)]):
+        events.db.execute(f"COPY ({' UNION ALL '.join([*selects, last])}) TO '{file}'")
         events.load(topic, file)
     small = ("--max-query-memory", str(keys * 10))
     window = "WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY name EMIT FINAL"
