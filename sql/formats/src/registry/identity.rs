@@ -23,7 +23,7 @@ pub struct Versions<'a> {
     others: Vec<&'a Record>,
     /// All versions, newest first. One that the subject lacks was deleted, and so counts as old.
     timeline: Vec<&'a Record>,
-    /// For each of them but the oldest, whether it has numbered its Protobuf fields anew.
+    /// For each of them but the oldest, whether it has renumbered its Protobuf fields.
     renumberings: Vec<bool>,
 }
 

@@ -107,7 +107,7 @@ impl Record {
     }
 
     /// Whether Kafka Connect, ksqlDB or this program has generated it from columns. The first two,
-    /// and release 0.2.0, number the fields anew in each version, so only names identify them.
+    /// and release 0.2.0, renumber the fields in each version, so only names identify them.
     pub fn is_generated(&self) -> bool {
         let name = simple_name(&self.name);
         name.starts_with("ConnectDefault") || name.starts_with("KsqlDataSourceSchema")
