@@ -7,6 +7,10 @@
 //! right one. Without the older entries, a producer that retries after a leader restart would get
 //! `OUT_OF_ORDER_SEQUENCE_NUMBER`, which is fatal in librdkafka.
 //!
+//! Java's producer limits its requests per connection. While it waits for a lost leader, it sends
+//! any number of batches to the new one, and only then retries the earlier ones. The state therefore
+//! also keeps a producer's last batches of the previous leader epoch. Snapshots omit those.
+//!
 //! A producer expires by the time of its last append, because a client may choose any timestamps
 //! for its records. A snapshot stores that time in a copy of the producer's latest entry. If the
 //! time is unknown, as after a replay or with Kafka's snapshots, the next expiration check sets it.
@@ -18,6 +22,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use arrayvec::ArrayVec;
 use ottla_machine::{CollectBTree, Doubt, Now, Offset, ProducerId, Switch, plant};
@@ -52,6 +57,10 @@ impl BatchMetadata {
 pub(crate) struct Producer {
     epoch: i16,
     batches: ArrayVec<BatchMetadata, REMEMBERED_BATCHES>,
+    /// The leader epoch of the last batch, or -1 if it is unknown.
+    leader_epoch: i32,
+    /// The recent batches before the first one of `leader_epoch`. Each append clones the producer.
+    before_election: Option<Arc<[BatchMetadata]>>,
     last_timestamp: i64,
     /// A time at or after the last append, in milliseconds, if one is known.
     appended_ms: Option<i64>,
@@ -60,6 +69,38 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
+    /// Adds a batch to the recent ones.
+    fn remember(&mut self, header: &Header) {
+        if self.leader_epoch != header.partition_leader_epoch && !self.batches.is_empty() {
+            self.before_election = Some(self.batches.as_slice().into());
+        }
+        self.leader_epoch = header.partition_leader_epoch;
+        if self.batches.is_full() {
+            self.batches.remove(0);
+        }
+        self.batches.push(BatchMetadata {
+            last_sequence: header.last_sequence(),
+            last_offset: header.last_offset(),
+            offset_delta: header.last_offset_delta,
+            timestamp: header.max_timestamp,
+        });
+        // Sequences wrap, so a new batch would eventually look like a retry of an old one.
+        self.before_election.take_if(|old| {
+            let newest = old.last().expect("an empty list is not kept");
+            let distance = header.base_sequence.wrapping_sub(newest.last_sequence) & i32::MAX;
+            !(1..i32::MAX / 2).contains(&distance)
+        });
+    }
+
+    /// The stored batch that this one repeats.
+    fn original_of(&self, header: &Header) -> Option<&BatchMetadata> {
+        let older = self.before_election.as_deref().unwrap_or_default();
+        self.batches.iter().chain(older).find(|batch| {
+            batch.first_sequence() == header.base_sequence
+                && batch.last_sequence == header.last_sequence()
+        })
+    }
+
     /// Whether the producer has been inactive for `expiration_ms`.
     fn check_expiration(&mut self, now: Now, expiration_ms: i64) -> bool {
         // No append is in the future, so a time from a wrong clock cannot keep a producer forever.
@@ -113,6 +154,8 @@ impl Producer {
         Producer {
             epoch,
             batches,
+            leader_epoch: -1,
+            before_election: None,
             last_timestamp,
             appended_ms: None,
             coordinator_epoch: i32::from_be_bytes(field(entry, 34)),
@@ -195,17 +238,14 @@ impl Producers {
             return Ok(ValidationResult::New);
         };
         let first = header.base_sequence;
-        if header.producer_epoch == known.epoch {
-            let duplicate = known.batches.iter().find(|batch| {
-                batch.first_sequence() == first && batch.last_sequence == header.last_sequence()
+        if header.producer_epoch == known.epoch
+            && let Some(duplicate) = known.original_of(header)
+        {
+            return Ok(ValidationResult::Duplicate {
+                base: Offset(duplicate.last_offset - i64::from(duplicate.offset_delta)),
+                next: Offset(duplicate.last_offset + 1),
+                timestamp: duplicate.timestamp,
             });
-            if let Some(duplicate) = duplicate {
-                return Ok(ValidationResult::Duplicate {
-                    base: Offset(duplicate.last_offset - i64::from(duplicate.offset_delta)),
-                    next: Offset(duplicate.last_offset + 1),
-                    timestamp: duplicate.timestamp,
-                });
-            }
         }
         if header.producer_epoch < known.epoch {
             return Err(AppendRejection::new(
@@ -265,15 +305,7 @@ impl Producers {
         known.last_timestamp = header.max_timestamp;
         if header.base_sequence != NO_SEQUENCE {
             plant!(switch, "only-newest-batch-remembered" => known.batches.clear());
-            if known.batches.is_full() {
-                known.batches.remove(0);
-            }
-            known.batches.push(BatchMetadata {
-                last_sequence: header.last_sequence(),
-                last_offset: header.last_offset(),
-                offset_delta: header.last_offset_delta,
-                timestamp: header.max_timestamp,
-            });
+            known.remember(header);
         }
         let opens = header.is_transactional() && known.transaction.is_none();
         if opens {
@@ -370,6 +402,8 @@ impl Producers {
         let known = self.by_id.entry(id).or_insert_with(|| Producer {
             epoch,
             batches: ArrayVec::new(),
+            leader_epoch: -1,
+            before_election: None,
             last_timestamp: -1,
             appended_ms: None,
             coordinator_epoch: -1,
@@ -378,6 +412,7 @@ impl Producers {
         if known.epoch != epoch {
             known.epoch = epoch;
             known.batches.clear();
+            known.before_election = None;
         }
         // Only `on_appended` knows the time, and a replay does not call it.
         known.appended_ms = None;
@@ -744,6 +779,49 @@ mod tests {
         assert_eq!(p.end(&header(7, 0, 0, 1, 60), marker).1, Some(50));
         assert_eq!((p.first_unstable(Offset(0)), p.len()), (None, 1));
         p.check();
+    }
+
+    /// Producer 2 has the sequences 0 to 3 in leader epoch 4, and 4 to 19 in leader epoch 5.
+    fn after_election() -> Producers {
+        let mut producers = Producers::default();
+        for sequence in 0..20 {
+            let mut header = header(2, 0, sequence, 1, 100 + i64::from(sequence));
+            header.partition_leader_epoch = if sequence < 4 { 4 } else { 5 };
+            producers.apply(&header, Switch::default());
+        }
+        producers
+    }
+
+    #[test]
+    fn retry_of_the_previous_leaders_batch_is_a_duplicate_after_many_newer_ones() {
+        let mut producers = after_election();
+        let original = ValidationResult::Duplicate {
+            base: Offset(101),
+            next: Offset(102),
+            timestamp: 1_101,
+        };
+        assert_eq!(kind(&producers, &header(2, 0, 1, 1, 0)), Ok(original));
+        let rejected = Err(RejectionKind::OutOfOrderSequence);
+        assert_eq!(kind(&producers, &header(2, 0, 1, 2, 0)), rejected);
+        assert_eq!(kind(&producers, &header(2, 0, 4, 1, 0)), rejected);
+
+        producers.apply(&header(2, 1, 0, 1, 120), Switch::default());
+        assert_eq!(
+            kind(&producers, &header(2, 1, 1, 1, 0)),
+            Ok(ValidationResult::New)
+        );
+    }
+
+    #[test]
+    fn wrapped_sequence_is_no_retry_of_the_previous_leaders_batch() {
+        let mut producers = after_election();
+        let mut last = header(2, 0, i32::MAX, 1, 1 << 32);
+        last.partition_leader_epoch = 5;
+        producers.apply(&last, Switch::default());
+        assert_eq!(
+            kind(&producers, &header(2, 0, 0, 1, 0)),
+            Ok(ValidationResult::New)
+        );
     }
 
     proptest! {
