@@ -108,6 +108,15 @@ impl Convergence {
         if files.iter().any(|name| name.ends_with(".swap")) {
             return Ok(());
         }
+        // A tiered topic may have the name of an earlier, compacted one.
+        let mut replicas = scene
+            .view(leader)
+            .broker
+            .into_iter()
+            .flat_map(|it| it.logs());
+        if replicas.any(|it| Partition::of(&it) == partition && it.log_start < it.local_start) {
+            return Ok(());
+        }
         for (key, &(offset, has_value)) in committed {
             if !has_value
                 && offset >= truth.expirable_below.max(truth.highest_start)

@@ -50,7 +50,6 @@ impl Oracle for Replication {
         match seen {
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
                 check_consecutive(scene, *partition, batches)?;
-                self.note_relaxed(scene);
                 self.check_members(scene, *partition, "the high watermark advanced")
             }
             Seen::Cluster(ClusterEvent::PartitionChanged {
@@ -127,6 +126,8 @@ impl Replication {
     }
 
     fn check_members(&mut self, scene: &Scene<'_>, partition: Partition, when: &str) -> Verdict {
+        // The node may have committed records without a sync in this very turn.
+        self.note_relaxed(scene);
         let mut nodes = scene.script.topology.ids();
         nodes.try_for_each(|node| self.check_member(scene, node, partition, when))
     }

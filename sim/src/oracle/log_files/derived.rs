@@ -2,6 +2,7 @@
 //! It shares only the batch parser with the broker. An offset or time index may be absent.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
 use ottla_record::{ABORT, Batch, Batches, Header, control_kind};
@@ -34,13 +35,8 @@ struct Producers {
     latest: BTreeMap<i64, i64>,
 }
 
-/// Checks the log in `dir`, whose log start offset is `start`.
-pub(super) fn check(
-    media: &Storage,
-    dir: &str,
-    start: i64,
-    recovery_point: Option<i64>,
-) -> Checked {
+/// Checks the log in `dir`, whose log start offset is `start`. Its recovery point allows `ends`.
+pub(super) fn check(media: &Storage, dir: &str, start: i64, ends: RangeInclusive<i64>) -> Checked {
     let read = |name: &str| on_disk::file(media, &format!("{dir}/{name}"));
     let beside = |offset: i64, suffix: &str| read(&format!("{offset:020}.{suffix}"));
     let segments = on_disk::segments(media, dir);
@@ -80,12 +76,13 @@ pub(super) fn check(
     {
         return Err(format!("snapshot {offset} is beyond the log's end, {end}"));
     }
-    match recovery_point {
-        Some(point) if point != end => Err(format!(
+    if !ends.contains(&end) {
+        let point = ends.start();
+        return Err(format!(
             "the recovery point is {point}, but the log ends at {end}"
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 fn batches_of(segment: &Bytes) -> Vec<Stored> {
@@ -285,7 +282,7 @@ mod tests {
         let (_, mut media) = node(script(vec![create(1), write(), write()]));
         on_disk::made::put(&mut media, "t0-0/leader-epoch-checkpoint", b"0\n1\n0 0\n");
         on_disk::made::put(&mut media, &format!("t0-0/{name}"), bytes);
-        check(&media, "t0-0", 0, Some(20))
+        check(&media, "t0-0", 0, 20..=20)
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! wrong ones, so clients do not notice them, but Kafka would trust them.
 //!
 //! - After a clean shutdown, the indexes, producer snapshots and leader epochs of each log that was
-//!   open agree with its batches ([`derived`]), and its recovery point is its end.
+//!   open agree with its batches ([`derived`]), and its recovery point is its end. That may be lower
+//!   if the log was waiting to be reopened for a truncation.
 //! - A temporary file, an index without a segment, or the directory of a deleted log does not
 //!   outlast the idle time, unless a disk has failed in that process.
 //! - A snapshot on the disk has the metadata below the start of the metadata log.
@@ -12,6 +13,7 @@
 mod derived;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use ottla_journal::format::DIRECTORY as JOURNAL_DIR;
 use ottla_media::{Node, Status};
@@ -27,6 +29,7 @@ use crate::script::{Nanos, SECOND};
 
 const NAME: &str = "log-files";
 const TEMPORARY: [&str; 5] = [".tmp", ".cleaned", ".swap", ".part", "-delete"];
+const ANY_END: RangeInclusive<i64> = 0..=i64::MAX;
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
 /// Even a slow disk finishes with a temporary file in this time.
 const LEAST_REST: Nanos = 3 * SECOND;
@@ -36,6 +39,8 @@ const LEAST_REST: Nanos = 3 * SECOND;
 pub struct LogFiles {
     /// The logs that each node's current process has opened.
     opened: [BTreeSet<Partition>; MAX_NODES],
+    /// The replicas that had no log after each node's last turn.
+    unloaded: [Vec<Partition>; MAX_NODES],
     /// The files that each node had yet to remove when the clients became idle, by raw path.
     leftovers: [BTreeMap<String, Node>; MAX_NODES],
 }
@@ -46,7 +51,7 @@ impl Oracle for LogFiles {
             Seen::Died { how, .. } => {
                 let opened = std::mem::take(&mut self.opened[index(scene.node)]);
                 if **how == (Death::Stopped { clean: true }) && !is_edited(scene) {
-                    return check_stopped(scene, &opened);
+                    return check_stopped(scene, &opened, &self.unloaded[index(scene.node)]);
                 }
             }
             Seen::Ready { .. } => return check_snapshot(scene),
@@ -63,6 +68,10 @@ impl Oracle for LogFiles {
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
         let partitions = replicas.iter().map(|it| it.partition);
         self.opened[index(scene.node)].extend(partitions);
+        if let Some(broker) = scene.broker {
+            let unloaded = broker.logs().filter(|it| it.phase.is_none());
+            self.unloaded[index(scene.node)] = unloaded.map(|it| Partition::of(&it)).collect();
+        }
         Ok(())
     }
 
@@ -126,7 +135,11 @@ fn check_snapshot(scene: &Scene<'_>) -> Verdict {
     )
 }
 
-fn check_stopped(scene: &Scene<'_>, opened: &BTreeSet<Partition>) -> Verdict {
+fn check_stopped(
+    scene: &Scene<'_>,
+    opened: &BTreeSet<Partition>,
+    unloaded: &[Partition],
+) -> Verdict {
     let media = scene.media;
     let starts = on_disk::checkpoint(media, "log-start-offset-checkpoint");
     let recovery_points = on_disk::checkpoint(media, "recovery-point-offset-checkpoint");
@@ -141,12 +154,17 @@ fn check_stopped(scene: &Scene<'_>, opened: &BTreeSet<Partition>) -> Verdict {
         }
         let start = starts.get(dir).copied().unwrap_or(0);
         let point = recovery_points.get(dir).copied();
-        if let Err(why) = derived::check(media, dir, start, point) {
+        let ends = match point {
+            Some(point) if unloaded.contains(partition) => point..=i64::MAX,
+            Some(point) => point..=point,
+            None => ANY_END,
+        };
+        if let Err(why) = derived::check(media, dir, start, ends) {
             fired!("{dir}, after a clean shutdown: {why}")?;
         }
     }
     if !opened.is_empty()
-        && let Err(why) = derived::check(media, METADATA_DIR, snapshot_end(media), None)
+        && let Err(why) = derived::check(media, METADATA_DIR, snapshot_end(media), ANY_END)
     {
         return fired!("{METADATA_DIR}, after a clean shutdown: {why}");
     }
