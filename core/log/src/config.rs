@@ -59,6 +59,8 @@ pub struct LogConfig {
     pub strict_validation: bool,
     /// Whether large batches are validated in jobs, because the node has CPUs to spare.
     pub validates_in_jobs: bool,
+    /// `log.verify.on.fetch`.
+    pub verify_on_fetch: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// Internal, set for the metadata log of a single-node quorum: each run of the process starts
@@ -112,6 +114,7 @@ impl Default for LogConfig {
             compression: None,
             strict_validation: false,
             validates_in_jobs: false,
+            verify_on_fetch: false,
             producer_id_expiration_ms: 86_400_000,
             one_epoch_per_run: false,
             owner_checks_end: false,

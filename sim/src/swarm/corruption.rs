@@ -31,6 +31,11 @@ pub(super) fn script(seed: u64) -> Script {
         )
     });
     add_to_replicas(&mut stream, 10, &mut script);
+    if stream.one_in(4) {
+        script
+            .settings
+            .insert("log.verify.on.fetch".into(), "true".into());
+    }
     rereader::add_steady(&mut script);
     script.faults.retain(|fault| fault.at < script.horizon);
     script.faults.sort_by_key(|fault| fault.at);

@@ -5,7 +5,7 @@
 //!   once.
 //! - No leaks: a file that is abandoned while it is being opened is closed when the open completes.
 
-use ottla_machine::{Dir, DiskOp, Emit, File, Offset, Owner, shrink};
+use ottla_machine::{Dir, DiskOp, Emit, File, Mode, Offset, Owner, shrink};
 use smallvec::SmallVec;
 
 /// The purpose of an outstanding operation.
@@ -73,6 +73,7 @@ struct Outstanding {
     /// The file that it opens, if any.
     opens: Option<File>,
     is_read: bool,
+    changes_directory: bool,
 }
 
 impl Ops {
@@ -95,11 +96,18 @@ impl Ops {
             DiskOp::Open { file, .. } => Some(*file),
             _ => None,
         };
+        let changes_directory = match &op {
+            DiskOp::Open { mode, .. } => matches!(mode, Mode::Create | Mode::Fresh),
+            DiskOp::Rename { .. } | DiskOp::Remove { .. } => true,
+            DiskOp::SyncDir(_) => purpose != PendingOp::ParentSynced,
+            _ => false,
+        };
         self.waiting.push(Outstanding {
             seq,
             purpose,
             opens,
             is_read: matches!(op, DiskOp::Read { .. }),
+            changes_directory,
         });
         fx.disk(self.owner.op(seq), op);
     }
@@ -133,6 +141,13 @@ impl Ops {
     /// Whether an outstanding operation is a read.
     pub(crate) fn is_read(&self, seq: u64) -> bool {
         self.waiting.iter().any(|it| it.seq == seq && it.is_read)
+    }
+
+    /// Whether the operation changes or syncs the entries of the log's directory.
+    pub(crate) fn changes_directory(&self, seq: u64) -> bool {
+        self.waiting
+            .iter()
+            .any(|it| it.seq == seq && it.changes_directory)
     }
 
     /// Whether the purpose of any outstanding operation matches `like`.
@@ -177,6 +192,7 @@ impl Ops {
                 purpose: PendingOp::Late(file),
                 opens: Some(file),
                 is_read: false,
+                changes_directory: false,
             });
         }
     }

@@ -124,7 +124,7 @@ impl Log {
     }
 
     /// Starts verifying the bytes that a read at the offset `from` has returned. Unless `always`
-    /// is set, returns `None` if this process has written or verified them before.
+    /// or `log.verify.on.fetch` is set, returns `None` if this process has written or verified them.
     pub fn verify_read(
         &self,
         file: File,
@@ -134,6 +134,7 @@ impl Log {
     ) -> Option<Verifier> {
         let segment = self.open_segment(file)?;
         let verifier = || Verifier::new(segment, self);
+        let always = always || self.config.verify_on_fetch;
         (always || bytes.start < segment.unverified).then(|| verifier().within(bytes, from))
     }
 
@@ -187,6 +188,12 @@ impl Log {
         let ranges = (self.segments.values())
             .flat_map(|segment| segment.corrupt.iter().map(|it| (self.file_of(segment), it)));
         ranges.filter(|(_, it)| self.start < it.offsets.end)
+    }
+
+    /// Whether [`Fault::Gone`] for this operation means that another program has removed the log's
+    /// directory, or a file that the log is writing. The disk itself is healthy then.
+    pub fn needs_directory(&self, seq: u64) -> bool {
+        self.rewrites.owns(seq) || self.ops.changes_directory(seq)
     }
 
     /// Takes an open log out of service, and leaves its files as they are. It emits

@@ -31,6 +31,15 @@ impl Shard {
         if self.dirs[partition.dir].offline {
             return;
         }
+        if running
+            && matches!(result, Err(Fault::Gone))
+            && partition
+                .open_log()
+                .is_some_and(|it| it.needs_directory(op.seq))
+        {
+            let why = "its directory or a new file in it was removed while the node was running";
+            return self.abandon_log(now, slot, why, fx);
+        }
         match &mut partition.stage {
             PartitionStage::Checking(check) => {
                 let checked = check.on_done(result, &mut partition.names, fx);

@@ -196,6 +196,29 @@ fn scrubber_finds_corruption_and_another_replica_repairs_it() {
 }
 
 #[test]
+fn clean_start_does_not_trust_the_part_of_the_active_segment_that_it_skips() {
+    let mut world = world(&[1], 1);
+    world.flip(21, 5_000);
+    assert_eq!(restart(world).consume(0), 21);
+}
+
+#[test]
+fn verify_on_fetch_finds_corruption_between_two_passes_of_the_scrubber() {
+    let mut world = world(&[1], 1);
+    assert!(world.stop());
+    let (media, cluster) = world.killed();
+    let mut setting = Setting::clean(1);
+    setting
+        .broker
+        .insert("log.verify.on.fetch".into(), "true".into());
+    let mut world = World::over(media, cluster, setting).up();
+    world.serve_repairs(15, &[]);
+    assert!(RECORDS * VALUE_BYTES as i64 <= world.metric("ottla_scrubbed_bytes_total"));
+    world.flip(14, 5_000);
+    assert_eq!(world.consume(0), 14);
+}
+
+#[test]
 fn single_node_serves_everything_but_the_corrupt_batch() {
     for (kind, corrupt) in IN_ONE_BATCH {
         for offset in [10, 14, 15, 19] {
@@ -350,17 +373,31 @@ fn failed_read_while_opening_affects_only_its_partition() {
 }
 
 #[test]
-fn removed_directory_makes_its_replica_lost() {
+fn scrubber_reports_a_removed_directory_as_a_lost_replica() {
+    let mut world = without_directory();
+    world.serve_repairs(15, &[]);
+    assert_replica_is_fetched_again(world);
+}
+
+#[test]
+fn roll_in_a_removed_directory_loses_only_that_replica() {
+    let mut world = without_directory();
+    world.produce(1, 0, -1, &"x".repeat(9 * VALUE_BYTES));
+    world.run();
+    assert_replica_is_fetched_again(world);
+}
+
+fn without_directory() -> World {
     let mut world = world(&[1, 2], 1);
     for name in world.disk.names("t-0") {
-        world
-            .disk
-            .media
-            .unlink(&format!("t-0/{name}"))
-            .expect("a file");
+        let path = format!("t-0/{name}");
+        world.disk.media.unlink(&path).expect("a file");
     }
     world.disk.media.remove_dir("t-0").expect("a directory");
-    world.serve_repairs(15, &[]);
+    world
+}
+
+fn assert_replica_is_fetched_again(mut world: World) {
     assert_eq!(world.placed[0].1, ottla_metadata::Partition::LOST);
     world.cluster.lose(1, 0);
     world.cluster.isr(1, 0, &[2]);
