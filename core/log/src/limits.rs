@@ -113,6 +113,10 @@ pub const TRUSTED_TIMESTAMP_MS: u64 = 10_000;
 /// clients' limit on in-flight requests.
 pub const REMEMBERED_BATCHES: usize = 5;
 
+/// A producer's batches of earlier leader epochs that are also remembered: those of three epochs,
+/// because a reassignment or another election may follow a failover before the producer retries.
+pub const BATCHES_BEFORE_ELECTION: usize = 3 * REMEMBERED_BATCHES;
+
 /// The maximum number of record errors in one rejection.
 pub const RECORD_ERRORS: usize = 64;
 

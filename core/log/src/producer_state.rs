@@ -9,7 +9,7 @@
 //!
 //! Java's producer limits its requests per connection. While it waits for a lost leader, it sends
 //! any number of batches to the new one, and only then retries the earlier ones. The state therefore
-//! also keeps a producer's last batches of the previous leader epoch. Snapshots omit those.
+//! also keeps a producer's last batches of earlier leader epochs. Snapshots omit those.
 //!
 //! A producer expires by the time of its last append, because a client may choose any timestamps
 //! for its records. A snapshot stores that time in a copy of the producer's latest entry. If the
@@ -28,7 +28,7 @@ use arrayvec::ArrayVec;
 use ottla_machine::{CollectBTree, Doubt, Now, Offset, ProducerId, Switch, plant};
 use ottla_record::{Header, NO_SEQUENCE, crc32c, sequence_after};
 
-use crate::limits::REMEMBERED_BATCHES;
+use crate::limits::{BATCHES_BEFORE_ELECTION, REMEMBERED_BATCHES};
 use crate::{AppendRejection, EndTransaction, ProducerView, RejectionKind};
 
 const VERSION: i16 = 1;
@@ -50,6 +50,12 @@ impl BatchMetadata {
     fn first_sequence(&self) -> i32 {
         sequence_after(self.last_sequence, -self.offset_delta)
     }
+
+    /// Whether `header` is ahead of this batch by less than half of all sequences.
+    fn precedes(&self, header: &Header) -> bool {
+        let distance = header.base_sequence.wrapping_sub(self.last_sequence) & i32::MAX;
+        (1..i32::MAX / 2).contains(&distance)
+    }
 }
 
 /// The state of one producer.
@@ -59,7 +65,7 @@ pub(crate) struct Producer {
     batches: ArrayVec<BatchMetadata, REMEMBERED_BATCHES>,
     /// The leader epoch of the last batch, or -1 if it is unknown.
     leader_epoch: i32,
-    /// The recent batches before the first one of `leader_epoch`. Each append clones the producer.
+    /// The last batches of earlier leader epochs, oldest first. Each append clones the producer.
     before_election: Option<Arc<[BatchMetadata]>>,
     last_timestamp: i64,
     /// A time at or after the last append, in milliseconds, if one is known.
@@ -71,8 +77,8 @@ pub(crate) struct Producer {
 impl Producer {
     /// Adds a batch to the recent ones.
     fn remember(&mut self, header: &Header) {
-        if self.leader_epoch != header.partition_leader_epoch && !self.batches.is_empty() {
-            self.before_election = Some(self.batches.as_slice().into());
+        if self.leader_epoch != header.partition_leader_epoch {
+            self.end_leader_epoch();
         }
         self.leader_epoch = header.partition_leader_epoch;
         if self.batches.is_full() {
@@ -86,10 +92,21 @@ impl Producer {
         });
         // Sequences wrap, so a new batch would eventually look like a retry of an old one.
         self.before_election.take_if(|old| {
-            let newest = old.last().expect("an empty list is not kept");
-            let distance = header.base_sequence.wrapping_sub(newest.last_sequence) & i32::MAX;
-            !(1..i32::MAX / 2).contains(&distance)
+            let ends = [old.first(), old.last()];
+            !ends.into_iter().flatten().all(|it| it.precedes(header))
         });
+    }
+
+    /// Copies the recent batches to `before_election`.
+    fn end_leader_epoch(&mut self) {
+        let Some(oldest) = self.batches.first() else {
+            return;
+        };
+        let mut kept = self.before_election.as_deref().unwrap_or_default().to_vec();
+        kept.retain(|it| it.last_offset < oldest.last_offset);
+        kept.extend(&self.batches);
+        let excess = kept.len().saturating_sub(BATCHES_BEFORE_ELECTION);
+        self.before_election = Some(kept[excess..].into());
     }
 
     /// The stored batch that this one repeats.
@@ -781,12 +798,12 @@ mod tests {
         p.check();
     }
 
-    /// Producer 2 has the sequences 0 to 3 in leader epoch 4, and 4 to 19 in leader epoch 5.
+    /// Producer 2 has the sequences 0 to 3 in leader epoch 4, 4 to 11 in epoch 5, and 12 to 19 in 6.
     fn after_election() -> Producers {
         let mut producers = Producers::default();
         for sequence in 0..20 {
             let mut header = header(2, 0, sequence, 1, 100 + i64::from(sequence));
-            header.partition_leader_epoch = if sequence < 4 { 4 } else { 5 };
+            header.partition_leader_epoch = 4 + (sequence + 4) / 8;
             producers.apply(&header, Switch::default());
         }
         producers
@@ -816,7 +833,7 @@ mod tests {
     fn wrapped_sequence_is_no_retry_of_the_previous_leaders_batch() {
         let mut producers = after_election();
         let mut last = header(2, 0, i32::MAX, 1, 1 << 32);
-        last.partition_leader_epoch = 5;
+        last.partition_leader_epoch = 6;
         producers.apply(&last, Switch::default());
         assert_eq!(
             kind(&producers, &header(2, 0, 0, 1, 0)),

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use ottla_machine::NodeId;
 use ottla_record::Batch;
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, tiered};
 use crate::environment::storage::Storage;
 use crate::history::{Partition, Seen};
 use crate::readers::observer::{ClusterEvent, LogCursor, PartitionTruth, StoredBatch};
@@ -109,12 +109,7 @@ impl Convergence {
             return Ok(());
         }
         // A tiered topic may have the name of an earlier, compacted one.
-        let mut replicas = scene
-            .view(leader)
-            .broker
-            .into_iter()
-            .flat_map(|it| it.logs());
-        if replicas.any(|it| Partition::of(&it) == partition && it.log_start < it.local_start) {
+        if tiered::is_tiered(scene, partition) {
             return Ok(());
         }
         for (key, &(offset, has_value)) in committed {

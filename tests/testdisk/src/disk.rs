@@ -276,6 +276,7 @@ impl Disk {
             }
             DiskOp::List { dir, after, most } => {
                 let path = self.dir(dir).to_owned();
+                self.media.status(&path).map_err(fault)?;
                 let after = after.map(|name| name.to_string());
                 Ok(DiskOutput::Listed(self.list(
                     &path,

@@ -382,7 +382,10 @@ impl Log {
             active.add(&pending.header, interval);
             self.queue.written = pending.after;
             self.written = pending.after.offset;
-            if let (Some(held), Some(file)) = (pending.held, active.file()) {
+            // A read of the cache can return file ranges, which nothing verifies.
+            if !self.config.verify_on_fetch
+                && let (Some(held), Some(file)) = (pending.held, active.file())
+            {
                 let batch = Cached {
                     base: Offset(pending.header.base_offset),
                     next: self.written,

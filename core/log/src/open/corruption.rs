@@ -38,6 +38,7 @@ impl Opening {
         }
         if let Some(segment) = self.log.segments.get_mut(&scanning.base) {
             segment.add(header, self.log.config.index_interval_bytes);
+            segment.unverified = segment.size;
         }
         scanning.expected = Offset(header.next_offset());
     }

@@ -193,16 +193,22 @@ impl Log {
     /// Whether [`Fault::Gone`] for this operation means that another program has removed the log's
     /// directory, or a file that the log is writing. The disk itself is healthy then.
     pub fn needs_directory(&self, seq: u64) -> bool {
-        self.rewrites.owns(seq) || self.ops.changes_directory(seq)
+        self.can_be_abandoned() && (self.rewrites.owns(seq) || self.ops.changes_directory(seq))
+    }
+
+    fn can_be_abandoned(&self) -> bool {
+        let is_truncating = self.phase == LogPhase::Closing && self.will_truncate && !self.deleted;
+        self.phase == LogPhase::Open || is_truncating
     }
 
     /// Takes an open log out of service, and leaves its files as they are. It emits
     /// [`LogEvent::Corrupt`] with this reason.
     pub fn abandon(&mut self, why: &str, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         assert!(
-            self.phase == LogPhase::Open,
-            "only an open log is abandoned"
+            self.can_be_abandoned(),
+            "the log is open, or closes for a truncation"
         );
+        self.shutdown = None;
         self.cancel_work(fx);
         out.extend(self.files_to_close.drain(..).map(LogEvent::FileToClose));
         self.mark_corrupt(why, out);

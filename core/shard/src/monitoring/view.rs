@@ -25,6 +25,8 @@ pub struct ReplicaView<'a> {
     pub leaving: bool,
     /// Whether the replica is unavailable until an operator inspects its files.
     pub damaged: bool,
+    /// Whether a truncation has closed its log, or is about to.
+    pub truncating: bool,
     /// The `flush.on.ack` of the configuration that this node has applied to the replica.
     pub flush_on_ack: bool,
     /// The log's phase; `None` if it has no log yet.
@@ -57,6 +59,7 @@ impl<'a> ReplicaView<'a> {
             topic: &partition.topic,
             leaving: partition.leaving,
             damaged: partition.is_damaged(),
+            truncating: partition.truncation.is_some(),
             flush_on_ack: partition.settings.durability.records == Promise::Flushed,
             phase: partition.phase(),
             leader_epoch: replica

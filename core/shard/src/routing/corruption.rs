@@ -239,8 +239,9 @@ impl Shard {
         self.fetchers.unfollow(slot);
         self.fail_waiters(slot, ErrorCode::NotLeaderOrFollower, fx);
         let mut events = Vec::new();
-        let log = self.partitions[slot].open_log_mut();
-        log.expect("the log is open").abandon(why, fx, &mut events);
+        let replica = self.partitions[slot].replica_mut();
+        let log = replica.expect("the replica has a log").log_mut();
+        log.abandon(why, fx, &mut events);
         self.tail_budget.count(slot, &mut self.partitions);
         self.on_log_events(now, slot, events, fx);
     }

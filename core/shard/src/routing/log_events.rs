@@ -34,8 +34,8 @@ impl Shard {
         if running
             && matches!(result, Err(Fault::Gone))
             && partition
-                .open_log()
-                .is_some_and(|it| it.needs_directory(op.seq))
+                .replica()
+                .is_some_and(|it| it.log().needs_directory(op.seq))
         {
             let why = "its directory or a new file in it was removed while the node was running";
             return self.abandon_log(now, slot, why, fx);
@@ -298,7 +298,9 @@ impl Shard {
         let is_unreadable = partition
             .replica()
             .is_some_and(|it| it.log().is_unreadable());
-        if is_unreadable && !partition.count_failed_opening() {
+        let is_removed =
+            partition.opening && partition.phase() == Some(LogPhase::Offline(Fault::Gone));
+        if is_removed || is_unreadable && !partition.count_failed_opening() {
             return self.on_log_corrupt(now, slot, &why, fx);
         }
         let fault = match partition.phase() {

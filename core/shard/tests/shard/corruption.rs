@@ -89,6 +89,14 @@ impl World {
         }
     }
 
+    pub fn remove_directory(&mut self, dir: &str) {
+        for name in self.disk.names(dir) {
+            let path = format!("{dir}/{name}");
+            self.disk.media.unlink(&path).expect("a file");
+        }
+        self.disk.media.remove_dir(dir).expect("a directory");
+    }
+
     fn position_of(&self, offset: i64, byte: u64) -> (ottla_media::Node, u64) {
         let file = self.disk.media.status(&path(offset)).expect("a segment");
         let first = self
@@ -374,27 +382,19 @@ fn failed_read_while_opening_affects_only_its_partition() {
 
 #[test]
 fn scrubber_reports_a_removed_directory_as_a_lost_replica() {
-    let mut world = without_directory();
+    let mut world = world(&[1, 2], 1);
+    world.remove_directory("t-0");
     world.serve_repairs(15, &[]);
     assert_replica_is_fetched_again(world);
 }
 
 #[test]
 fn roll_in_a_removed_directory_loses_only_that_replica() {
-    let mut world = without_directory();
+    let mut world = world(&[1, 2], 1);
+    world.remove_directory("t-0");
     world.produce(1, 0, -1, &"x".repeat(9 * VALUE_BYTES));
     world.run();
     assert_replica_is_fetched_again(world);
-}
-
-fn without_directory() -> World {
-    let mut world = world(&[1, 2], 1);
-    for name in world.disk.names("t-0") {
-        let path = format!("t-0/{name}");
-        world.disk.media.unlink(&path).expect("a file");
-    }
-    world.disk.media.remove_dir("t-0").expect("a directory");
-    world
 }
 
 fn assert_replica_is_fetched_again(mut world: World) {

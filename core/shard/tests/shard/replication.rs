@@ -386,6 +386,36 @@ fn shutdown_during_truncation_is_clean_and_keeps_the_replica() {
 }
 
 #[test]
+fn directory_removed_during_truncation_loses_only_that_replica() {
+    for turns in 0..60 {
+        let mut world = following_in_small_segments(20 + turns);
+        for from in 0..5 {
+            give(&mut world, from, |it| it.records = led(from, 1, &["old"]));
+        }
+        // Saves the inventory, by which a reopened log detects its losses.
+        world.pass(1_000);
+        answer(&mut world, 5, |it| {
+            it.diverging = Some((LeaderEpoch(1), Offset(2)))
+        });
+        for _ in 0..turns {
+            world.turn();
+        }
+        world.remove_directory("t-0");
+        world.run();
+        // If the truncation is already over, the scrubber finds the loss.
+        world.serve_repairs(15, &[]);
+        assert_eq!(world.offline, [""; 0], "{turns} turns");
+        let placed = world.placed.last().map(|it| it.1);
+        assert_eq!(
+            placed,
+            Some(ottla_metadata::Partition::LOST),
+            "{turns} turns: {:?}",
+            world.notes
+        );
+    }
+}
+
+#[test]
 fn topic_deleted_during_truncation_leaves_no_directory() {
     for turns in 0..60 {
         let mut world = following_in_small_segments(20 + turns);

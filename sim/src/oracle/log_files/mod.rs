@@ -39,8 +39,8 @@ const LEAST_REST: Nanos = 3 * SECOND;
 pub struct LogFiles {
     /// The logs that each node's current process has opened.
     opened: [BTreeSet<Partition>; MAX_NODES],
-    /// The replicas that had no log after each node's last turn.
-    unloaded: [Vec<Partition>; MAX_NODES],
+    /// The replicas that waited to be reopened for a truncation after each node's last turn.
+    truncating: [Vec<Partition>; MAX_NODES],
     /// The files that each node had yet to remove when the clients became idle, by raw path.
     leftovers: [BTreeMap<String, Node>; MAX_NODES],
 }
@@ -51,7 +51,7 @@ impl Oracle for LogFiles {
             Seen::Died { how, .. } => {
                 let opened = std::mem::take(&mut self.opened[index(scene.node)]);
                 if **how == (Death::Stopped { clean: true }) && !is_edited(scene) {
-                    return check_stopped(scene, &opened, &self.unloaded[index(scene.node)]);
+                    return check_stopped(scene, &opened, &self.truncating[index(scene.node)]);
                 }
             }
             Seen::Ready { .. } => return check_snapshot(scene),
@@ -69,8 +69,10 @@ impl Oracle for LogFiles {
         let partitions = replicas.iter().map(|it| it.partition);
         self.opened[index(scene.node)].extend(partitions);
         if let Some(broker) = scene.broker {
-            let unloaded = broker.logs().filter(|it| it.phase.is_none());
-            self.unloaded[index(scene.node)] = unloaded.map(|it| Partition::of(&it)).collect();
+            let truncating = broker
+                .logs()
+                .filter(|it| it.truncating && it.phase.is_none());
+            self.truncating[index(scene.node)] = truncating.map(|it| Partition::of(&it)).collect();
         }
         Ok(())
     }
@@ -138,7 +140,7 @@ fn check_snapshot(scene: &Scene<'_>) -> Verdict {
 fn check_stopped(
     scene: &Scene<'_>,
     opened: &BTreeSet<Partition>,
-    unloaded: &[Partition],
+    truncating: &[Partition],
 ) -> Verdict {
     let media = scene.media;
     let starts = on_disk::checkpoint(media, "log-start-offset-checkpoint");
@@ -155,7 +157,7 @@ fn check_stopped(
         let start = starts.get(dir).copied().unwrap_or(0);
         let point = recovery_points.get(dir).copied();
         let ends = match point {
-            Some(point) if unloaded.contains(partition) => point..=i64::MAX,
+            Some(point) if truncating.contains(partition) => point..=i64::MAX,
             Some(point) => point..=point,
             None => ANY_END,
         };
