@@ -13,6 +13,7 @@ connects to the broker by setting its ``bootstrap.servers`` to ``kafka.bootstrap
 """
 
 import importlib
+import sys
 from typing import TYPE_CHECKING
 
 from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError, SchemaError
@@ -80,6 +81,10 @@ __all__ = [
     "chaos",
     "read_topic",
 ]
+
+# Free-threaded Python has enabled the GIL for the native module, unless the user has forbidden that.
+if hasattr(sys, "_is_gil_enabled") and not sys._is_gil_enabled():
+    raise ImportError("ottla needs the GIL, which PYTHON_GIL=0 or -X gil=0 has disabled; start Python without that option")
 
 KafkaError.partition = None
 

@@ -15,8 +15,8 @@ mod wait;
 
 use pyo3::prelude::*;
 
-/// `ottla._ottla`.
-#[pymodule]
+/// `ottla._ottla`. The GIL orders sends and flushes, and keeps a fork from copying a locked mutex.
+#[pymodule(gil_used = true)]
 mod _ottla {
     #[pymodule_export]
     use super::broker::Broker;

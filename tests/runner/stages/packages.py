@@ -8,11 +8,14 @@ from typing import Any
 from .. import builds, options
 from ..commands import run
 from ..paths import CACHE, PYTHON, ROOT
-from ..prerequisites import conda_packages, node_modules, programs
+from ..prerequisites import conda_packages, node_modules, pip_install, programs
 from ..stage import stage
 from .end_to_end import pytest
 
 SCENARIOS = "bindings/*scenarios.json"
+# These need no third-party client. Those get their wheels for a new Python late.
+STANDALONE_TESTS = ("arguments", "client", "client_admin", "client_asyncio", "client_calls", "client_processing", "client_scenarios",
+                    "client_security", "client_share", "command", "fork", "free_threading", "readme", "scenarios", "schemas")
 
 
 @stage("ottla-c", "include/*", "bindings/c/*", SCENARIOS, "examples/embed-a-broker/start.c", "Makefile")
@@ -27,6 +30,22 @@ def python() -> None:
     """the Python package: builds and installs the wheel, and tests it with third-party clients"""
     builds.python_package()
     run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, ROOT / "python" / "tests")
+
+
+@stage(kind="nightly")
+def newest_python() -> None:
+    """the wheel on conda-forge's newest Python, and a build from source on its newest free-threaded one"""
+    builds.python_package()
+    (wheel,) = (CACHE / "wheels").glob("*.whl")
+    tests = [ROOT / "python" / "tests" / f"test_{name}.py" for name in STANDALONE_TESTS]
+    for name, package in {"python": wheel, "python-freethreading": ROOT}.items():
+        prefix = CACHE / f"newest-{name}"
+        shutil.rmtree(prefix, ignore_errors=True)
+        conda_packages(prefix, name, "pip")
+        interpreter = prefix / "bin" / "python"
+        run(interpreter, "-VV")
+        pip_install(package, "pytest", python=interpreter)
+        run(interpreter, "-B", "-m", "pytest", "--quiet", *options.pytest_arguments, *tests)
 
 
 @stage(*builds.NODE_PACKAGE, "tests/node/*", SCENARIOS)
