@@ -280,7 +280,8 @@ def test_lost_controller_and_unclean_election(tmp_path: Path) -> None:
         cluster.start()
         assign(cluster, "lossy", [4, 5])
         cluster.nodes[3].kill()
-        assert "2 of 3 voters" in str(find(cli, "lagging-voter", "Controller 3")["evidence"])
+        # If it was the active controller, the other voter also lags until its first fetch from the new one.
+        assert "Controller 3" in str(find(cli, "lagging-voter", "2 of 3 voters"))
         cluster.nodes[5].kill()
         find(cli, "under-replicated", "lossy-0")
         cluster.nodes[4].kill()
