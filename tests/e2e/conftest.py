@@ -127,6 +127,13 @@ def previous() -> Path:
     return Path(os.environ["OTTLA_PREVIOUS_BIN"]).absolute()
 
 
+@pytest.fixture(scope="session")
+def previous_sql() -> Path:
+    """The previous release's `ottla-sql`."""
+    assert "OTTLA_PREVIOUS_SQL_BIN" in os.environ, "set OTTLA_PREVIOUS_SQL_BIN to the previous release's ottla-sql, or run `./test upgrade`"
+    return Path(os.environ["OTTLA_PREVIOUS_SQL_BIN"]).absolute()
+
+
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory):
     """A certificate authority."""

@@ -3,12 +3,11 @@
 import functools
 import os
 import shutil
-import tempfile
 from pathlib import Path
 from typing import Any
 
 from . import options
-from .commands import Failed, run
+from .commands import run
 from .paths import CACHE, PYTHON, SQL, TARGET
 from .prerequisites import pip_install, python_environment
 
@@ -22,29 +21,6 @@ def server(profile: str) -> str:
     """Returns the path of the `ottla` binary."""
     run("cargo", "build", "--locked", "--package", "ottla-server", "--profile", profile)
     return str(TARGET / ("debug" if profile == "dev" else profile) / "ottla")
-
-
-# Release 0.1.0. After a release, set this to its commit.
-PREVIOUS_RELEASE = "c9680a233378334dcbbd2d7e1ea51be18ebccfc6"
-
-
-def previous_server() -> str:
-    """Returns the path of the previous release's `ottla`: OTTLA_PREVIOUS_BIN, or a dev build from the Git history."""
-    if given := os.environ.get("OTTLA_PREVIOUS_BIN"):
-        return str(Path(given).absolute())
-    binary = CACHE / f"ottla-{PREVIOUS_RELEASE[:8]}"
-    if binary.exists():
-        return str(binary)
-    with tempfile.TemporaryDirectory(dir=CACHE) as directory:
-        source = Path(directory)
-        try:
-            run("git", "archive", "--output", source / "source.tar", PREVIOUS_RELEASE)
-        except Failed:
-            raise Failed(f"cannot read commit {PREVIOUS_RELEASE[:8]}; run `git fetch --unshallow`, or set OTTLA_PREVIOUS_BIN") from None
-        run("tar", "--extract", "--file", "source.tar", cwd=source)
-        run("cargo", "build", "--locked", "--package", "ottla-server", "--target-dir", "target", cwd=source, CARGO_INCREMENTAL="0")
-        (source / "target" / "debug" / "ottla").rename(binary)
-    return str(binary)
 
 
 # Makes a build run clippy on the workspace's own crates. A separate `cargo clippy` would process all dependencies again.

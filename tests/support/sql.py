@@ -28,14 +28,14 @@ class Sql(Cli):
 
     def __init__(self, home: Path, address: str, env: Mapping[str, str] | None = None, flags: Iterable[object] = ()) -> None:
         assert address, "without an address, the program would contact the default one"
-        super().__init__(home, address, env)
+        super().__init__(home, address, env, SQL_BINARY)
         self.flags = list(flags)
 
     def start(self, *arguments: object, **streams: Any) -> subprocess.Popen[bytes]:
         """Starts the program. The caller ends it."""
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **streams}
         words = map(str, [*arguments, *self.flags])
-        return subprocess.Popen([SQL_BINARY.absolute(), *words], env=self.env, cwd=self.home, **streams)
+        return subprocess.Popen([self.binary.absolute(), *words], env=self.env, cwd=self.home, **streams)
 
     def rows(self, statements: str, *flags: object) -> list[tuple[Any, ...]]:
         """The rows that the statements return, as tuples."""

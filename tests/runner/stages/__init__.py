@@ -1,3 +1,3 @@
 """The stages. They run in the order of these imports, and of their definitions."""
 
-from . import static, rust, simulation, end_to_end, faults, packages, examples, sql  # noqa: F401
+from . import static, rust, simulation, end_to_end, faults, packages, examples, sql, upgrades  # noqa: F401

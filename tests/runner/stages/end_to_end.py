@@ -194,14 +194,6 @@ def containers() -> None:
     pytest("deploy/containers", marked="nightly", workers=0)
 
 
-@stage("tests/e2e/upgrade/*", "docs/upgrading.md", kind="nightly")
-def upgrade() -> None:
-    """a rolling upgrade from the previous release under load, and back; the commands continue from that release's files"""
-    programs("openssl")
-    kafka_jars()
-    pytest("upgrade", marked="nightly", workers=2, OTTLA_PREVIOUS_BIN=builds.previous_server())
-
-
 @stage(kind="nightly")
 def slow_migration() -> None:
     """the tests of `migration` that are marked `nightly`, including the whole procedure from Kafka 3.9"""
