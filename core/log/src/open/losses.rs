@@ -27,7 +27,8 @@ impl Opening {
         sometimes!(fx, "a durable segment was missing or too short");
         Some(format!(
             "{loss}. No files were changed. Restore the directory from a backup. To serve the \
-             remaining records instead, {ACCEPT_LOSS}"
+             remaining records instead, {ACCEPT_LOSS}. If Kafka or Ottla 0.2.0 was the last to use \
+             this log directory and has crashed, delete only .ottla_inventory"
         ))
     }
 

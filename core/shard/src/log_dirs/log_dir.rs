@@ -7,6 +7,7 @@
 //! | Listing | the last page | Replaying if there is a journal, or else Loading the first checkpoint |
 //! | Replaying | the segments are restored | Loading the first checkpoint |
 //! | Loading | read, or absent | Loading the next, or done |
+//! | done | all are done, and its inventory only looks current | RemovingInventory, SyncingRemoval, done |
 //! | any | a fault | (the directory goes offline) |
 //!
 //! As in Kafka, `-delete` directories are removed (the topic's deletion is committed). `-stray`
@@ -54,6 +55,8 @@ enum ReadStage {
         load: Load,
     },
     Done,
+    RemovingInventory,
+    SyncingRemoval,
 }
 
 /// One log directory.
@@ -366,16 +369,40 @@ impl LogDirs {
         self.due_save.take()
     }
 
-    /// Applies the inventories, once all log directories are read. The first checkpoint of another
-    /// broker changes the recovery points of the first one, which has the metadata log.
-    pub fn apply_inventories(&mut self) {
-        let is_current = self
+    /// Removes the other inventories if the first one is outdated, once all log directories are
+    /// read. They would look current again as soon as this process has replaced the first.
+    ///
+    /// The first log directory has the metadata log, so any checkpoint of another broker changes
+    /// its recovery points.
+    pub fn remove_outdated_inventories(
+        &mut self,
+        operations: &mut Operations,
+        fx: &mut ShardEffects,
+    ) {
+        if self
             .first()
-            .is_some_and(|it| it.checkpoints.has_current_inventory());
-        for dir in &mut self.dirs {
-            if !is_current && dir.checkpoints.has_current_inventory() {
-                dir.checkpoints.distrust_inventory();
+            .is_some_and(|it| it.checkpoints.has_current_inventory())
+        {
+            return;
+        }
+        for (at, dir) in self.dirs.iter_mut().enumerate() {
+            if !dir.checkpoints.has_current_inventory() {
+                continue;
             }
+            dir.checkpoints.distrust_inventory();
+            if !dir.offline {
+                dir.reading = ReadStage::RemovingInventory;
+                let remove = DiskOp::Remove {
+                    dir: dir.dir,
+                    name: file_name(INVENTORY),
+                };
+                operations.disk(OpKind::DirectoryRead(at), remove, fx);
+            }
+        }
+    }
+
+    pub fn apply_inventories(&mut self) {
+        for dir in &mut self.dirs {
             dir.checkpoints.apply_inventory();
         }
     }
@@ -429,6 +456,16 @@ impl LogDirs {
                     loading => self[at].on_checkpoint_read(file, loading, fx)?,
                 }
                 self.load_checkpoint(at, file + 1, operations, fx);
+            }
+            ReadStage::RemovingInventory if result.is_ok() => {
+                self[at].reading = ReadStage::SyncingRemoval;
+                operations.disk(OpKind::DirectoryRead(at), DiskOp::SyncDir(self[at].dir), fx);
+            }
+            ReadStage::RemovingInventory | ReadStage::SyncingRemoval => {
+                // After a lack of resources, the next save replaces the file.
+                if let Err(fault @ (Fault::Broken | Fault::Gone)) = result {
+                    return Err(format!("cannot remove {}: {fault}", file_name(INVENTORY)));
+                }
             }
             ReadStage::Done => {}
         }

@@ -63,7 +63,12 @@ impl Shard {
 
     /// Replies `Started` once all log directories are read or offline.
     fn run_if_read(&mut self, fx: &mut ShardEffects) {
-        if self.stage == ShardStage::Reading && self.dirs.are_read() {
+        if self.stage != ShardStage::Reading || !self.dirs.are_read() {
+            return;
+        }
+        self.dirs
+            .remove_outdated_inventories(&mut self.operations, fx);
+        if self.dirs.are_read() {
             self.stage = ShardStage::Running;
             self.dirs.apply_inventories();
             fx.reply(ShardReply::Started);

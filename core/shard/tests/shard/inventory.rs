@@ -12,8 +12,9 @@ use ottla_shard::{Answer, Query, limits};
 use crate::cluster::Cluster;
 use crate::compaction::record;
 use crate::disk::Disk;
+use crate::relocations::move_to_the_other_directory;
 use crate::replication::{following_in_small_segments, give, led};
-use crate::world::{Setting, World};
+use crate::world::{SECOND_PATH, Setting, World};
 
 pub fn segment(base: i64) -> String {
     format!("{base:020}.log")
@@ -149,6 +150,29 @@ fn operator_accepts_a_loss_by_editing_the_recovery_points() {
     assert_eq!(world.all(1, 0).len(), 4);
     let (disk, cluster) = end(world, false);
     assert!(!is_rejected(&start(disk, cluster, false)));
+}
+
+#[test]
+fn outdated_second_inventory_is_removed_before_the_first_is_replaced() {
+    let setting = || Setting {
+        second: true,
+        ..Setting::clean(1)
+    };
+    let mut world = World::new(setting());
+    world.cluster.topic("t", 1, 2);
+    let mut world = world.up();
+    world.produce(1, 0, -1, "a");
+    world.run();
+    move_to_the_other_directory(&mut world);
+    let (mut disk, cluster) = end(world, true);
+    let second = format!("{SECOND_PATH}/{FILE}");
+    assert!(disk.bytes(&second).is_some());
+    let first = disk.bytes(FILE);
+    disk.put("", RECOVERY_POINTS, b"0\n1\n__cluster_metadata 0 1\n");
+    let mut world = World::over(disk.media, cluster, setting());
+    world.run();
+    assert_eq!(world.disk.bytes(FILE), first);
+    assert_eq!(world.disk.bytes(&second), None);
 }
 
 #[test]
