@@ -61,6 +61,7 @@ impl ClassicGroups {
         for MigratingMember { stored, protocols } in members {
             let member = Member {
                 protocols,
+                has_all_protocols: true,
                 ..Member::stored(&stored, None)
             };
             live.members.insert(Arc::clone(&stored.id), member);

@@ -118,7 +118,7 @@ impl ClassicGroup {
         id: Arc<str>,
     ) {
         if !self.supports(&join.protocol_type, &join.protocols) {
-            let error = ErrorCode::InconsistentGroupProtocol;
+            let error = self.on_unsupported(turn, join);
             return turn.joined(ticket, JoinGroupResult::error_result(error, ""));
         }
         let stored = turn.stored(&self.group);
@@ -153,6 +153,17 @@ impl ClassicGroup {
         } else {
             turn.respond(ticket, response);
         }
+    }
+
+    /// Returns the error for a new member that shares no known protocol with the others. Members
+    /// that were loaded from the log may support more, so it retries until they have rejoined.
+    fn on_unsupported<E: Emit>(&mut self, turn: &mut Turn<'_, E>, join: &JoinGroup) -> ErrorCode {
+        let are_known = self.members.values().all(|it| it.has_all_protocols);
+        if are_known || self.protocol_type != join.protocol_type || join.protocols.is_empty() {
+            return ErrorCode::InconsistentGroupProtocol;
+        }
+        self.rebalance(turn);
+        ErrorCode::CoordinatorLoadInProgress
     }
 
     fn rejoin<E: Emit>(&mut self, turn: &mut Turn<'_, E>, ticket: Ticket, join: &JoinGroup) {
@@ -270,6 +281,7 @@ impl ClassicGroup {
             return;
         };
         member.protocols = join.protocols.clone();
+        member.has_all_protocols = true;
         member.rebalance_timeout_ms = join.rebalance_timeout_ms;
         member.session_timeout_ms = join.session_timeout_ms;
         if let Some(before) = member.joining.replace(ticket) {

@@ -67,6 +67,8 @@ pub(in crate::group) struct Member {
     pub(super) session_timeout_ms: i32,
     /// The supported protocols with their metadata, in order of preference.
     pub(super) protocols: Vec<(Arc<str>, Bytes)>,
+    /// Whether `protocols` is complete. The log stores only the group's selected one.
+    pub(super) has_all_protocols: bool,
     /// The parked JoinGroup request.
     pub(super) joining: Option<Ticket>,
     /// The parked SyncGroup request.
@@ -86,6 +88,7 @@ impl Member {
             rebalance_timeout_ms: join.rebalance_timeout_ms,
             session_timeout_ms: join.session_timeout_ms,
             protocols: join.protocols.clone(),
+            has_all_protocols: true,
             joining: None,
             syncing: None,
             owes_sync: false,
@@ -102,6 +105,7 @@ impl Member {
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             session_timeout_ms: member.session_timeout_ms,
             protocols: vec![(protocol, member.subscription.clone())],
+            has_all_protocols: false,
             joining: None,
             syncing: None,
             owes_sync: false,
