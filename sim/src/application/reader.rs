@@ -9,25 +9,14 @@ use ottla_client_core::{
 
 use super::handle::{Env, FOREVER, Handle};
 use super::oracle::logs::{id_of, is_volatile};
-use crate::script::applications::{Action, Application, Naming, Program, SeekTarget, Topic};
+use crate::script::applications::{Action, Naming, Program, SeekTarget, Topic};
 use crate::script::{Nanos, SECOND};
-
-/// Whether the faults or the other members explain an error that ends a consumer.
-fn is_explained(env: &Env, error: &Error) -> bool {
-    let strategies = |it: &Application| it.settings.get("partition.assignment.strategy").cloned();
-    let members = env.run.applications.iter();
-    let mut members = members.filter(|it| it.setting("group.id") == env.script.setting("group.id"));
-    // A new coordinator knows only one assignor of each member: the one that the group uses.
-    error.is(ErrorCode::InconsistentGroupProtocol)
-        && members.any(|it| strategies(it) != strategies(&env.script))
-        // A delayed JoinGroup without a member id replaces a static member.
-        || error.is(ErrorCode::FencedInstanceId)
-}
 
 /// The timeout for closing a consumer that has failed, which the application then restarts.
 pub fn on_failed(env: &Env, error: &Error) -> Option<Nanos> {
     env.trace(|| format!("fails: {error:?}"));
-    if !is_explained(env, error) {
+    // A delayed JoinGroup without a member id replaces a static member.
+    if !error.is(ErrorCode::FencedInstanceId) {
         env.oracles().on_unexpected("a consumer", error);
     }
     Some(SECOND)

@@ -155,7 +155,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Returns the error for a new member that shares no known protocol with the others. Members
+    /// Returns the error for a member that shares no known protocol with the others. Members
     /// that were loaded from the log may support more, so it retries until they have rejoined.
     fn on_unsupported<E: Emit>(&mut self, turn: &mut Turn<'_, E>, join: &JoinGroup) -> ErrorCode {
         let are_known = self.members.values().all(|it| it.has_all_protocols);
@@ -172,7 +172,8 @@ impl ClassicGroup {
             turn.joined(ticket, JoinGroupResult::error_result(error, id));
         };
         if !self.supports(&join.protocol_type, &join.protocols) {
-            return reject(turn, ErrorCode::InconsistentGroupProtocol);
+            let error = self.on_unsupported(turn, join);
+            return reject(turn, error);
         }
         if self.pending.contains(id) && join.instance.is_none() {
             return self.add(turn, ticket, join, Arc::clone(id));
