@@ -368,6 +368,11 @@ impl Producers {
         self.by_id.contains_key(&id)
     }
 
+    /// Whether any producer has a transaction open.
+    pub(crate) fn has_open_transaction(&self) -> bool {
+        !self.open.is_empty()
+    }
+
     /// Whether a producer has a transaction open.
     pub(crate) fn is_in_transaction(&self, id: ProducerId, epoch: i16) -> bool {
         let known = self.by_id.get(&id).filter(|known| known.epoch == epoch);

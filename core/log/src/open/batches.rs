@@ -72,6 +72,7 @@ impl Opening {
             }
             scanning.expected = Offset(header.next_offset());
         }
+        self.adopt_later_snapshot(Offset(header.base_offset));
         if header.has_producer_id() && header.base_offset >= scanning.applied.0 {
             scanning.applied = Offset(header.next_offset());
             match marker(header, &bytes) {

@@ -28,6 +28,7 @@ impl Opening {
         if self.corruption.is_some() || self.begin_set_aside(scanning, fx) {
             return;
         }
+        self.adopt_later_snapshot(end);
         let restarts = self.must_restart_empty(end);
         plant!(fx, "producers-kept-over-a-gap" => let restarts = false);
         if restarts {

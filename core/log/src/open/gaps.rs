@@ -64,6 +64,6 @@ pub(super) fn confirm(
     })
 }
 
-fn is_intact(bytes: &Bytes) -> bool {
+pub(super) fn is_intact(bytes: &Bytes) -> bool {
     Batch::parse(bytes).is_ok_and(|batch| batch.crc_is_right())
 }

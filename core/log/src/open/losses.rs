@@ -2,12 +2,15 @@
 //!
 //! Without an inventory, nothing is listed and every check passes.
 
+use bytes::Bytes;
 use ottla_machine::{Emit, LeaderEpoch, Level, Offset, plant, sometimes};
 use ottla_record::Header;
 
+use crate::Start;
 use crate::disk::file_names::FileName;
 use crate::indexes::ABORTED_ENTRY;
 use crate::open::Opening;
+use crate::open::gaps::is_intact;
 use crate::open::segment_scan::SegmentScan;
 
 /// How an operator makes a node forget that records were durable.
@@ -92,6 +95,25 @@ impl Opening {
         match self.inventory.epochs.is_empty() {
             true => Offset(0),
             false => self.inventory.end,
+        }
+    }
+
+    /// A truncation within an intact batch removes all of that batch. Its first offsets are not
+    /// missing then, although the owner still counts them as durable.
+    pub(super) fn give_up_split_batch(
+        &mut self,
+        scanning: &SegmentScan,
+        header: &Header,
+        bytes: &Bytes,
+    ) {
+        let base = Offset(header.base_offset);
+        let is_split = (scanning.expected..self.end).contains(&base);
+        if let Start::Recover { from, .. } = &mut self.start
+            && is_split
+            && is_intact(bytes)
+        {
+            *from = scanning.expected.min(*from);
+            self.inventory.end = scanning.expected.min(self.inventory.end);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Directory -> Listing (losses) -> Clearing (orphans)
-//!   -> Epochs, Aborted, Times, Snapshot (small_files)
+//!   -> Epochs, Aborted, Times, Snapshot (small_files, later_snapshot)
 //!   -> Tail (clean_start) -> Scanning (recovery, batches, repair) -> SettingAside (set_aside)
 //!   -> Truncating -> Swapping (completion) -> open log
 //! ```
@@ -20,6 +20,7 @@ mod completion;
 mod corruption;
 mod gaps;
 mod later_epochs;
+mod later_snapshot;
 mod losses;
 mod orphans;
 mod recovery;
@@ -43,6 +44,7 @@ use crate::disk::ops::PendingOp;
 use crate::indexes::{OffsetIndex, TimeIndex};
 use crate::inventory::Inventory;
 use crate::limits::LIST_ENTRIES;
+use crate::open::later_snapshot::LaterSnapshot;
 use crate::open::remote_state::{RemoteState, RemoteStep};
 use crate::open::segment_scan::SegmentScan;
 use crate::open::set_aside::SetAside;
@@ -98,6 +100,7 @@ pub(crate) struct Opening {
     aborted: VecDeque<i64>,
     times: VecDeque<i64>,
     snapshots: Vec<i64>,
+    later_snapshot: LaterSnapshot,
     /// The base offset of the first segment to validate.
     pub(crate) first: i64,
     /// The offset up to which the producer state is known.
@@ -137,6 +140,7 @@ impl Opening {
             aborted: VecDeque::new(),
             times: VecDeque::new(),
             snapshots: Vec::new(),
+            later_snapshot: LaterSnapshot::None,
             first: 0,
             state_from: Offset(0),
             tail_index: OffsetIndex::default(),

@@ -70,11 +70,9 @@ impl Opening {
         };
         if self.recovers() {
             // The files may describe records that were lost, so rebuild the validated part from its
-            // batches. A compacted log keeps its epochs, because compaction may have removed an
+            // batches. A compacted log keeps its epochs, because Kafka's cleaner may have removed an
             // epoch's first batch.
-            let compacted = self.log.config.compact;
-            plant!(fx, "compacted-epochs-forgotten" => let compacted = false);
-            if !compacted {
+            if !self.log.config.compact {
                 let first = Offset(self.first).max(self.epochs_known_to());
                 self.log.epochs.truncate_end(first);
             }
@@ -255,6 +253,7 @@ impl Opening {
                 } => {
                     fx.spend(Spend::Bytes, bytes.len());
                     if header.next_offset() > self.end.0 {
+                        self.give_up_split_batch(scanning, &header, &bytes);
                         scanning.over = Some(ScanEnd::Truncate);
                         break;
                     }

@@ -14,6 +14,7 @@ use crate::disk::load::{Load, Loading};
 use crate::disk::ops::PendingOp;
 use crate::indexes::{TIME_ENTRY, TimeIndex};
 use crate::limits::{FILE_BYTES_PER_OFFSET, PLAUSIBLE_FILE_BYTES};
+use crate::open::later_snapshot::LaterSnapshot;
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
 use crate::segments::{Certainty, Newest, Segment};
@@ -277,19 +278,28 @@ impl Opening {
     pub(super) fn adopt_producers(
         &mut self,
         mut producers: Producers,
-        mut offset: Offset,
+        offset: Offset,
         fx: &mut impl Emit,
     ) {
+        if matches!(self.later_snapshot, LaterSnapshot::Loading) {
+            self.later_snapshot = LaterSnapshot::Loaded(offset, producers);
+            return self.read_tail(fx);
+        }
+        self.state_from = offset;
         if self.recovers() && offset.0 > self.first {
             sometimes!(
                 fx,
                 "a later snapshot restored the producers of deleted segments"
             );
-            offset = Offset(self.bases().next().unwrap_or(0));
-            producers.retain_below(offset);
+            let first = self.bases().next();
+            self.state_from = Offset(first.unwrap_or(0));
+            producers.retain_below(self.state_from);
         }
         self.log.producers = producers;
-        self.state_from = offset;
+        if self.may_miss_marker() {
+            self.queue_snapshots_after(offset);
+            return self.next_snapshot(fx);
+        }
         self.read_tail(fx);
     }
 
@@ -301,6 +311,7 @@ impl Opening {
                 let load = self.load(name(offset, "snapshot"), self.largest_file(), fx);
                 self.stage = OpeningStage::Snapshot(load, offset);
             }
+            None if matches!(self.later_snapshot, LaterSnapshot::Loading) => self.read_tail(fx),
             None => {
                 let first = self.bases().next();
                 self.state_from = Offset(first.unwrap_or(0));

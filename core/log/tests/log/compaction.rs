@@ -899,3 +899,56 @@ fn lost_leader_epochs_are_not_mistaken_for_a_gap() {
     let is_gap = world.ask(|log, blocks| log.may_end_in_first_gap(blocks, LeaderEpoch(0)));
     assert!(!is_gap.expect("an answer"));
 }
+
+#[test]
+fn replay_does_not_reopen_a_transaction_whose_marker_was_removed() {
+    let mut disk = empty();
+    let metadata = b"version: 0\ntopic_id: CQkJCQkJCQkJCQkJCQkJCQ";
+    put(&mut disk, "t-0/partition.metadata", metadata);
+    let path = |base: i64| format!("t-0/{base:020}.log");
+    let batches = [
+        transactional(1, 0, 0, &["a"]),
+        marker(1, 1, ABORT),
+        transactional(2, 0, 2, &["b"]),
+    ];
+    // Each shutdown leaves a snapshot at the next segment's base offset.
+    for (base, batch) in (0..).zip(&batches) {
+        put(&mut disk, &path(base), batch);
+        let mut world = recovered(disk, base, 1);
+        world.stop();
+        disk = world.disk.killed();
+    }
+    // Compaction removes the aborted batch, and later its marker.
+    put(&mut disk, &path(0), &[]);
+    put(&mut disk, &path(1), &[]);
+
+    let mut world = recovered(disk, 1, 1);
+    world.log.set_high_watermark(Offset(3));
+    assert_eq!(world.log.first_unstable_offset(), Some(Offset(2)));
+}
+
+#[test]
+fn recovery_keeps_an_epoch_whose_first_batch_kafka_has_removed() {
+    let batch = |base_offset, leader_epoch| {
+        let mut builder = Builder::new(BuilderSettings {
+            base_offset,
+            leader_epoch,
+            ..BuilderSettings::default()
+        });
+        builder.append(1_000, Some(b"key"), Some(b"value"), &[]);
+        builder.finish()
+    };
+    let mut disk = empty();
+    let metadata = b"version: 0\ntopic_id: CQkJCQkJCQkJCQkJCQkJCQ";
+    put(&mut disk, "t-0/partition.metadata", metadata);
+    put(
+        &mut disk,
+        "t-0/leader-epoch-checkpoint",
+        b"0\n2\n0 0\n1 3\n",
+    );
+    let segment = [batch(0, 0), batch(5, 1)].concat();
+    put(&mut disk, "t-0/00000000000000000000.log", &segment);
+
+    let world = recovered(disk, 0, 1);
+    assert_eq!(world.log.epoch_end(LeaderEpoch(0)).1, Offset(3));
+}

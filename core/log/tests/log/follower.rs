@@ -126,3 +126,9 @@ fn truncation_survives_a_power_failure_at_any_step() {
         }
     }
 }
+
+#[test]
+fn truncation_within_a_durable_batch_is_no_loss() {
+    let world = World::cut(written(), small(), 10, 10, 1);
+    assert_eq!(world.log.assigned(), Offset(9));
+}
