@@ -17,6 +17,7 @@ use bytes::Bytes;
 use ottla_machine::{DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Time, sometimes};
 use ottla_record::Batches;
 
+use crate::raft::role::FetchParams;
 use crate::startup::{DIR, QuorumStage};
 use crate::verifier::{Report, Scope, Verifier};
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
@@ -232,16 +233,17 @@ impl Quorum {
         fx.note(Level::Warn, text);
     }
 
-    /// The leading batches of `records` that are intact and continue the log at `from`. The size
-    /// limit of the read may have cut the last one, but not the first.
-    pub(crate) fn intact_prefix(&self, records: &Bytes, from: Offset) -> Bytes {
-        let mut next = from.0;
+    /// The leading batches of `records` that are intact and continue the log at the fetch offset.
+    /// The size limit of the read may have cut the last one, but not the first.
+    pub(crate) fn intact_prefix(&self, records: &Bytes, fetch: &FetchParams) -> Bytes {
+        let mut next = fetch.offset.0;
         let mut len = 0;
         for batch in Batches::new(records).map_while(Result::ok) {
             let header = batch.header();
-            // Only a comparison reads from the middle of a batch, and it verifies the offset.
-            let follows = header.base_offset == next
-                || len == 0 && header.base_offset < next && header.last_offset() == next;
+            // The offset of a comparison may come from a diverged log, so it can be within a batch.
+            let is_within = (header.base_offset..header.next_offset()).contains(&next);
+            let follows =
+                header.base_offset == next || len == 0 && is_within && fetch.is_comparison();
             let epoch = LeaderEpoch(header.partition_leader_epoch);
             if !batch.crc_is_right() || !follows || epoch != self.log().epoch_at(Offset(next)) {
                 break;

@@ -91,7 +91,7 @@ impl Quorum {
                 self.respond_with_records(fetch, fx, out);
             }
             (Ok(DiskOutput::Read(bytes)), None) => {
-                let records = self.intact_prefix(&bytes, fetch.params.offset);
+                let records = self.intact_prefix(&bytes, &fetch.params);
                 if records.is_empty() {
                     return self.on_bad_read(&fetch, "the batch is invalid", fx, out);
                 }

@@ -159,6 +159,19 @@ impl Quorum {
             // A snapshot has replaced the log.
             return self.close_for(ReopenReason::StartAtSnapshot, now, fx);
         }
+        let end = log.assigned();
+        let kept = self
+            .pending
+            .back()
+            .map_or(self.high_watermark, |it| it.next_offset);
+        if self.raft.has_joined && end < kept {
+            // The next start compares the log with the promise, and votes accordingly.
+            let why = format!(
+                "{DIR} is corrupt at offset {end}, so its truncation to offset {kept} has removed \
+                 further records. Check the disk, and start this node again to fetch them"
+            );
+            return self.offline(why, out);
+        }
         log.set_high_watermark(self.high_watermark);
         if let Err(why) = self.validate_log().and_then(|_| self.validate_membership()) {
             return self.offline(why, out);

@@ -1,7 +1,8 @@
 //! Corrupt and missing files of the metadata log, in a quorum of three.
 
 use bytes::Bytes;
-use ottla_quorum::{PROMISE_FILE, QuorumState};
+use ottla_protocol::ErrorCode;
+use ottla_quorum::{PROMISE_FILE, PeerRequest, QuorumState, ReplicaKey};
 use ottla_record::Batches;
 use ottla_testdisk::Disk;
 
@@ -403,4 +404,30 @@ fn running_voters_find_and_repair_corruption_even_if_all_have_it() {
         trio.run_until(Trio::has_converged);
         assert!(trio.up.values().all(|it| it.quorum.repairs() == 0));
     }
+}
+
+/// A deposed leader searches for the new one with the end offset of its own diverged log.
+#[test]
+fn anonymous_fetch_within_a_batch_is_no_corruption() {
+    let mut trio = Trio::new();
+    let values = ["a", "b", "c"].map(Bytes::from);
+    let leader = trio.node(trio.leader().unwrap());
+    let base = leader.quorum.member_log().unwrap().assigned();
+    leader.quorum.append(leader.now, &values, true).unwrap();
+    trio.committed.extend(values);
+    trio.run_until(Trio::has_converged);
+
+    let leader = with_empty_follower(&mut trio);
+    let leader = trio.node(leader);
+    let epoch = leader.quorum.epoch();
+    let response = leader.call(PeerRequest::Fetch {
+        replica: ReplicaKey::ANONYMOUS,
+        epoch,
+        offset: base.plus(1),
+        last_fetched_epoch: epoch,
+        high_watermark: None,
+        max_wait_ms: 0,
+        max_bytes: 1,
+    });
+    assert_eq!(response.error, ErrorCode::None);
 }
