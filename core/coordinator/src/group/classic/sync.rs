@@ -51,6 +51,12 @@ impl ClassicGroup {
         if sync.identity.generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
+        // Before a downgrade, JoinGroup has named each member's own first protocol.
+        let is_restored = self.members.get(id).is_some_and(|it| !it.has_all_protocols);
+        if is_restored && sync.protocol.is_some() && sync.protocol != self.protocol {
+            self.rebalance(turn);
+            return Err(ErrorCode::RebalanceInProgress);
+        }
         self.validate_protocol(sync)?;
         match state {
             ClassicGroupState::Empty | ClassicGroupState::PreparingRebalance => {

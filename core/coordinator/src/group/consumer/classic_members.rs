@@ -175,15 +175,12 @@ fn on_sync<E: Emit>(
     let (sender, member) = find_sender(group, &sync.identity)?;
     let classic = member.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
     let protocol = classic.protocols.first().map(|(name, _)| name);
-    if sync
+    let is_supported = |name| classic.protocols.iter().any(|it| &it.0 == name);
+    let has_other_type = sync
         .protocol_type
         .as_deref()
-        .is_some_and(|it| it != CONSUMER)
-        || sync
-            .protocol
-            .as_ref()
-            .is_some_and(|it| Some(it) != protocol)
-    {
+        .is_some_and(|it| it != CONSUMER);
+    if has_other_type || !sync.protocol.as_ref().is_none_or(is_supported) {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
     let (timers, current) = (
@@ -191,7 +188,14 @@ fn on_sync<E: Emit>(
         &sender.current,
     );
     // A member that must revoke partitions learns which from this response, and joins afterwards.
-    if current.epoch != group.assignment_epoch() && current.state != MemberState::Unrevoked {
+    let is_behind =
+        current.epoch != group.assignment_epoch() && current.state != MemberState::Unrevoked;
+    // Before an upgrade, JoinGroup has named the protocol that the classic group selected.
+    let has_old_protocol = sync
+        .protocol
+        .as_ref()
+        .is_some_and(|it| Some(it) != protocol);
+    if is_behind || has_old_protocol {
         timers.expect_join(soft, turn, &member);
         return Err(ErrorCode::RebalanceInProgress);
     }

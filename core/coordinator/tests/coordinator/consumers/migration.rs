@@ -297,3 +297,35 @@ fn rejected_conversion_of_an_empty_consumer_group_leaves_no_classic_group() {
     assert!(world.runtime.waiting().is_empty());
     world.expect(joining("a"), 4, Some(ALL));
 }
+
+#[test]
+fn conversion_between_join_and_sync_is_no_fatal_error() {
+    let subscription = crate::world::subscription(&["t"]);
+    let both = |id: &str| JoinGroup {
+        protocols: ["range", "sticky"]
+            .map(|it| (it.into(), subscription.clone()))
+            .to_vec(),
+        ..classic(id, &[])
+    };
+    let (mut world, id) = classic_group(&[], both(""), b"");
+    let sync = |world: &mut World, protocol: &str| {
+        let ticket = world.send(Request::Sync(Box::new(SyncGroup {
+            identity: identity_of(&id, 2),
+            protocol_type: None,
+            protocol: Some(protocol.into()),
+            assignments: Vec::new(),
+        })));
+        world.commit();
+        world.synced(ticket).map(drop)
+    };
+    world.expect(joining("a"), 2, Some(&[]));
+    assert_eq!(rejoin(&mut world, both(&id)).unwrap().1, 2);
+    assert_eq!(sync(&mut world, "sticky"), REBALANCE);
+    assert_eq!(
+        sync(&mut world, "other"),
+        Err(ErrorCode::InconsistentGroupProtocol)
+    );
+
+    world.expect(beat("a", -1), -1, None);
+    assert_eq!(sync(&mut world, "sticky"), REBALANCE);
+}
