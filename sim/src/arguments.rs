@@ -66,7 +66,7 @@ pub enum Command {
         #[command(flatten)]
         generator: Generator,
     },
-    /// Search for the planted bugs; exit with 1 if any search misses its bug
+    /// Search for the planted bugs; exit with 1 if any search misses its bug, or a run fails without one
     Mutants(MutantsArgs),
     /// Search without mutants, and store which scripts reach each mutant; needs sim/mutated
     Reach(ReachArgs),

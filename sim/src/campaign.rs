@@ -90,8 +90,13 @@ pub fn run(
 ) -> Result<(), String> {
     let known = summary.failures.len();
     let mut shown = Instant::now();
+    let mut reported = Ok(());
     search::run(search, |run| {
         summary.add(&run);
+        // An interrupted search must not lose its failures.
+        if run.report.failure.is_some() && reported.is_ok() {
+            reported = show_failure(search, &run, save);
+        }
         if shown.elapsed() > Duration::from_secs(5) {
             shown = Instant::now();
             show_progress(summary);
@@ -101,10 +106,8 @@ pub fn run(
             false => ControlFlow::Continue(()),
         }
     });
+    reported?;
     let failures = &summary.failures[known..];
-    for run in failures {
-        show_failure(search, run, save)?;
-    }
     if let (Some(folder), Some(run)) = (save, failures.first())
         && let Some(text) = shrink::as_text(&run.script, &name(run), Duration::from_mins(1))
     {
@@ -150,7 +153,7 @@ fn write_hashes(summary: &Summary, outputs: &Outputs) -> Result<(), String> {
     write(file, &(lines.join("\n") + "\n"))
 }
 
-fn write(file: &Path, text: &str) -> Result<(), String> {
+pub fn write(file: &Path, text: &str) -> Result<(), String> {
     fs::write(file, text).map_err(|why| format!("cannot write {}: {why}", file.display()))
 }
 

@@ -179,9 +179,7 @@ fn search_planted(args: MutantsArgs) -> Outcome {
             );
         }
     }
-    for one in found.iter().filter(|one| !one.real.is_empty()) {
-        println!("seeds that fail without {} as well: {:?}", one.id, one.real);
-    }
+    let has_real_failures = save_real_failures(&found)?;
     let (median, tail) = mutants::costs(&found);
     let all = bugs.iter().filter(|id| !missed(id)).count();
     println!(
@@ -190,7 +188,23 @@ fn search_planted(args: MutantsArgs) -> Outcome {
         median.as_secs_f64(),
         tail.as_secs_f64()
     );
-    Ok(all == bugs.len() && !bugs.is_empty())
+    Ok(all == bugs.len() && !bugs.is_empty() && !has_real_failures)
+}
+
+/// Saves the scripts that fail without their planted bug, and returns whether there are any.
+fn save_real_failures(found: &[mutants::Found]) -> Outcome {
+    let scripts = found.iter().flat_map(|one| &one.real);
+    let print = |it: &Arc<Script>| (it.seed, text::print(it, &format!("seed {}", it.seed)));
+    let distinct: BTreeSet<(u64, String)> = scripts.map(print).collect();
+    for (number, (seed, text)) in distinct.iter().enumerate() {
+        let file = std::env::temp_dir().join(format!("ottla-sim-{seed}-{number}.ron"));
+        campaign::write(&file, text)?;
+        println!(
+            "a run fails without any planted bug: ottla-sim replay {}",
+            file.display()
+        );
+    }
+    Ok(!distinct.is_empty())
 }
 
 fn history(seed: u64, planted: Option<&str>) -> Outcome {

@@ -42,8 +42,8 @@ pub struct Found {
     pub by: Option<(u64, &'static str)>,
     /// The CPU time of the search.
     pub cost: Duration,
-    /// Seeds that also fail without the bug.
-    pub real: Vec<u64>,
+    /// The scripts that also fail without the bug.
+    pub real: Vec<Arc<Script>>,
 }
 
 /// Runs all searches, and calls `progress` after each.
@@ -99,11 +99,16 @@ fn look(search: &Search, bug: &'static Planted, start: u64) -> Found {
         found.cost += run.cost;
         let oracle = run.report.failure.as_ref().map(|it| it.violation.oracle);
         if let Some(oracle) = oracle {
-            if passes_without_bug(&run) {
+            let script = without_bug(&run);
+            if World::new(Arc::clone(&script), false)
+                .run()
+                .failure
+                .is_none()
+            {
                 found.by = Some((run.origin.seed, oracle));
                 return ControlFlow::Break(());
             }
-            found.real.push(run.origin.seed);
+            found.real.push(script);
         }
         match found.cost > search.budget {
             true => ControlFlow::Break(()),
@@ -113,12 +118,11 @@ fn look(search: &Search, bug: &'static Planted, start: u64) -> Found {
     found
 }
 
-fn passes_without_bug(run: &Run) -> bool {
-    let script = Script {
+fn without_bug(run: &Run) -> Arc<Script> {
+    Arc::new(Script {
         planted: None,
         ..Script::clone(&run.script)
-    };
-    World::new(Arc::new(script), false).run().failure.is_none()
+    })
 }
 
 /// The median and the 95th percentile of the cost of these searches, including failed ones.
