@@ -384,6 +384,9 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> DiskResult {
         let open = self.at(slot);
+        if open.sync_ends() {
+            return Err(Fault::Broken);
+        }
         let how = if place.fails(Chance::SyncFailsKeeps, &open.path, outside) {
             Failed::Keeps
         } else if place.fails(Chance::SyncFailsReverts, &open.path, outside) {
@@ -392,6 +395,7 @@ impl Files {
             let ended = outside.media.sync_ends(open.node, covered);
             return ended.map(|()| DiskOutput::Done).map_err(fault);
         };
+        open.fail_outstanding_syncs();
         let failed = outside.media.sync_fails(open.node, how);
         failed.map_err(fault)?;
         Err(Fault::Broken)

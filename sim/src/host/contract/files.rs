@@ -35,6 +35,9 @@ pub(super) struct OpenFile {
     changes: (Nanos, u32),
     /// The same, including allocations.
     covered: (Nanos, u32),
+    /// The number of outstanding syncs, and how many of them overlap a failed one.
+    syncs: u32,
+    failing_syncs: u32,
     /// The changes that are not reported yet, oldest first, with their results.
     unreported: VecDeque<Option<(Op, u64, DiskResult)>>,
     /// The number of the first of them.
@@ -56,6 +59,8 @@ impl OpenFile {
             uses: 1,
             changes: (0, 0),
             covered: (0, 0),
+            syncs: 0,
+            failing_syncs: 0,
             unreported: VecDeque::new(),
             first: 0,
             line: Line::default(),
@@ -88,8 +93,21 @@ impl OpenFile {
     }
 
     /// The start time of a sync, `wanted` or later.
-    pub(super) fn sync_begins(&self, wanted: Nanos) -> Nanos {
+    pub(super) fn sync_begins(&mut self, wanted: Nanos) -> Nanos {
+        self.syncs += 1;
         after(self.covered, wanted)
+    }
+
+    /// Ends a sync, and returns whether it shares the failure of another one.
+    pub(super) fn sync_ends(&mut self) -> bool {
+        self.syncs -= 1;
+        let fails = 0 < self.failing_syncs;
+        self.failing_syncs -= u32::from(fails);
+        fails
+    }
+
+    pub(super) fn fail_outstanding_syncs(&mut self) {
+        self.failing_syncs = self.syncs;
     }
 
     pub(super) fn change_took_effect(&mut self) {
