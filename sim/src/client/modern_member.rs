@@ -160,7 +160,10 @@ impl ModernMember {
         self.live.statuses.clone_from(&response.statuses);
         if let Some(assignment) = response.assignment.clone() {
             let until = self.revoking.take().map(|(until, _)| until);
-            if !self.live.held.is_subset(&assignment) {
+            // The promotion of a standby task revokes nothing.
+            let mut held = self.live.held.clone();
+            held.standby.retain(|it| !assignment.active.contains(it));
+            if !held.is_subset(&assignment) {
                 self.revoking = Some((until.unwrap_or(now + self.revocation), assignment));
             } else if self.live.held != assignment {
                 (self.live.held, self.beat_at) = (assignment, now);

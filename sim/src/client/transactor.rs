@@ -168,7 +168,10 @@ impl Transaction {
         if self.offsets == State::InFlight || self.writes.iter().any(is(State::InFlight)) {
             return Next::Nothing;
         }
-        match self.spec.end.filter(|_| self.begun.is_some()) {
+        let is_empty = self.writes.is_empty() && self.spec.offsets.is_none();
+        let may_end =
+            |commit: &bool| self.begun.is_some() || is_empty && !commit && !self.spec.older;
+        match self.spec.end.filter(may_end) {
             None => Next::Abandon,
             Some(_) if self.must_abort => Next::Send(Step::End(false)),
             Some(_) if ends_late && pause > now => Next::Wait(pause),

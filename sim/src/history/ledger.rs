@@ -24,7 +24,7 @@ use crate::readers::observer::ClusterEvent;
 use crate::readers::on_disk;
 use crate::readers::share_log;
 use crate::script::accounts::NAMESPACE;
-use crate::script::{NEVER, Nanos, Place, Script, is_compacted};
+use crate::script::{MS, NEVER, Nanos, Place, Script, is_compacted};
 
 /// A batch that a consumer has fetched.
 #[derive(Clone, Debug)]
@@ -110,6 +110,10 @@ pub struct Sent {
     pub index: i32,
     /// How many times it was sent.
     pub times: u32,
+    /// When it was first sent.
+    first_at: Nanos,
+    /// Whether it was retried without idempotence, or after its producer may have expired.
+    may_be_duplicated: bool,
 }
 
 /// The results that clients have seen.
@@ -133,6 +137,8 @@ pub struct Ledger {
     pub edited: BTreeSet<NodeId>,
     /// Whether the nodes acknowledge records that are not synced.
     is_lossy: bool,
+    /// `producer.id.expiration.ms`, if the script sets it.
+    producer_expiration: Option<Nanos>,
     /// Whether any topic sets `flush.on.ack`.
     pub has_topic_durability: bool,
     /// The topics that have `flush.on.ack=false` at some time.
@@ -199,6 +205,8 @@ impl Ledger {
             }
         }
         let setting = |name: &str| script.settings.get(name).map(String::as_str);
+        let expiration = setting("producer.id.expiration.ms").and_then(|it| it.parse().ok());
+        ledger.producer_expiration = expiration.map(|ms: Nanos| ms * MS);
         if setting("log.cleaner.enable") == Some("false") {
             return ledger;
         }
@@ -251,12 +259,9 @@ impl Ledger {
     }
 
     /// The highest offset of a DeleteRecords request for this partition.
-    pub fn given_up(&self, partition: Partition) -> i64 {
-        let topic = self.topics.get(&partition.topic);
-        let of = topic.map(|topic| (Arc::clone(&topic.name), partition.index));
-        of.and_then(|of| self.given_up.get(&of))
-            .copied()
-            .unwrap_or(0)
+    pub fn given_up(&self, topic: &Arc<str>, index: i32) -> i64 {
+        let offset = self.given_up.get(&(Arc::clone(topic), index));
+        offset.copied().unwrap_or(0)
     }
 
     /// The offset of a key's newest record, if that is certain.
@@ -310,8 +315,7 @@ impl Ledger {
         let Some((key, sent)) = self.key_of(record) else {
             return;
         };
-        // A batch that was retried without idempotence may be stored twice.
-        let once = sent.times == 1 || sent.batch.producer.is_some();
+        let once = !sent.may_be_duplicated;
         let of = key
             .hash
             .map(|hash| (Arc::clone(&sent.topic), sent.index, hash));
@@ -371,7 +375,7 @@ impl Ledger {
         match &asked.ask {
             Ask::Produce { parts, .. } => {
                 for (named, batch) in parts {
-                    self.sending(named, batch);
+                    self.sending(at, named, batch);
                     if batch.transactional {
                         let written = (Arc::clone(&named.topic), named.index);
                         self.written_in_transactions.insert(written);
@@ -408,7 +412,7 @@ impl Ledger {
         }
     }
 
-    fn sending(&mut self, named: &Named, batch: &Arc<Batch>) {
+    fn sending(&mut self, at: Nanos, named: &Named, batch: &Arc<Batch>) {
         let Some((first, _)) = batch.records.first() else {
             return;
         };
@@ -419,8 +423,13 @@ impl Ledger {
             by_name: false,
             index: named.index,
             times: 0,
+            first_at: at,
+            may_be_duplicated: false,
         });
         sent.times += 1;
+        let age = at - sent.first_at;
+        let has_expired = self.producer_expiration.is_some_and(|it| it <= age);
+        sent.may_be_duplicated = sent.times > 1 && (batch.producer.is_none() || has_expired);
         if batch.transactional {
             self.void.insert(batch_of(*first));
         }
@@ -429,8 +438,7 @@ impl Ledger {
                 let Some(hash) = key.hash else { continue };
                 let of = (Arc::clone(&named.topic), named.index, hash);
                 let keyed = self.keyed.entry(of).or_default();
-                // A retry of an idempotent batch cannot store it at a second offset.
-                if sent.times == 1 || sent.batch.producer.is_none() {
+                if sent.times == 1 || sent.may_be_duplicated {
                     keyed.anywhere.insert(*record);
                 }
             }
@@ -582,6 +590,8 @@ impl Ledger {
                     by_name: true,
                     index: partition.index,
                     times: 1,
+                    first_at: at,
+                    may_be_duplicated: false,
                 };
                 self.sent.insert(id, sent);
                 self.void.insert(id);

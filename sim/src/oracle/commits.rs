@@ -2,6 +2,7 @@
 //! OffsetFetch has returned once counts as acknowledged.
 //!
 //! - A returned offset was committed with that value, and the commit was not rejected.
+//! - Its record is not above the high watermark.
 //! - It does not certainly precede a commit that was acknowledged before the fetch was sent.
 //! - It does not precede an acknowledged deletion.
 //! - An acknowledged commit is missing only if it may have expired, or a deletion of the offset,
@@ -12,11 +13,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_protocol::messages::GroupRecord;
+
 use super::forgotten::Forgotten;
 use super::{Oracle, Rehearsal, Scene, Verdict, Violation, excuses, fired};
 use crate::history::groups::{Commit, GroupRequest, GroupResponse, Who};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
 use crate::readers::group_log;
+use crate::readers::observer::{Guarantee, LogCursor};
 use crate::script::Nanos;
 
 /// A group, a topic and a partition.
@@ -142,6 +146,27 @@ impl Oracle for Commits {
 
 fn key(group: &Arc<str>, named: &Named) -> Key {
     (Arc::clone(group), Arc::clone(&named.topic), named.index)
+}
+
+/// Whether a replica has the record of this commit beyond the committed end of its log.
+fn is_pending(scene: &Scene<'_>, commit: &Commit) -> bool {
+    if scene.observer.guarantee != Guarantee::Full {
+        return false;
+    }
+    let is_it = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
+        let record = GroupRecord::decode(key, value.as_deref());
+        matches!(record, Ok(GroupRecord::OffsetCommit(_, Some(it))) if *it.metadata == *commit.metadata)
+    };
+    let partitions = scene.observer.partitions.values();
+    let mut partitions = partitions.filter(|it| *it.topic == *group_log::TOPIC && !it.unclean);
+    partitions.any(|truth| {
+        scene.nodes.iter().any(|node| {
+            let mut cursor = LogCursor::at(truth.highest_watermark.max(truth.log.end()));
+            let tail = cursor.read(node.media, &truth.log.dir, i64::MAX);
+            let mut intact = tail.iter().filter(|it| it.is_intact(node.media));
+            intact.any(|batch| batch.records(node.media).iter().any(is_it))
+        })
+    })
 }
 
 impl Commits {
@@ -323,6 +348,13 @@ impl Commits {
             let made = self.made.get_mut(&key);
             let made = made.and_then(|of| of.get_mut(&commit.metadata));
             if let Some(made) = made.filter(|made| made.outcome == Outcome::Open && !lossy) {
+                if !excuses::group_corrupted_since(scene, group, 0) && is_pending(scene, commit) {
+                    return fired!(
+                        "#{}: commit #{} is above the high watermark",
+                        asked.number,
+                        made.number
+                    );
+                }
                 made.outcome = Outcome::Known(scene.at);
             }
         }

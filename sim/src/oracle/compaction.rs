@@ -89,10 +89,7 @@ impl Compaction {
             return Ok(());
         };
         // The `retention` oracle checks deletions at the start of the log.
-        let start = book
-            .log_start
-            .max(scene.ledger.given_up(partition))
-            .max(first);
+        let start = book.log_start.max(scene.given_up(partition)).max(first);
         for (base, acked) in book
             .acked
             .range(start..)

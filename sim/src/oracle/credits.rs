@@ -4,15 +4,18 @@
 //! A credit is compared with the follower's own state while both are in the same leader epoch. A
 //! replica that has been reopened in that epoch is exempt, because the credit may be for its
 //! earlier log. So is a node that has lost its disk or metadata files.
+//!
+//! If a voter's first corruption takes committed records that it was credited with, the voter knows
+//! of the loss when it opens its log. It could otherwise elect a leader that lacks them.
 
 use std::collections::BTreeMap;
 
 use ottla_broker::Broker;
 use ottla_machine::{LeaderEpoch, NodeId, Owner};
 
-use super::{Oracle, Scene, Verdict, fired};
+use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::{Partition, Seen};
-use crate::readers::observer::ReplicaState;
+use crate::readers::observer::{ReplicaState, snapshot_end};
 use crate::script::topology::{MAX_NODES, index};
 
 const NAME: &str = "credits";
@@ -26,12 +29,18 @@ pub struct Credits {
     /// The last epoch that each replica has followed, and its first incarnation that did.
     followers: BTreeMap<(NodeId, Partition), (LeaderEpoch, Incarnation)>,
     has_lost_metadata: [bool; MAX_NODES],
+    /// The committed offset that each voter was credited with, until it is checked after a loss.
+    committed: [i64; MAX_NODES],
 }
 
 impl Oracle for Credits {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if matches!(seen, Seen::DiskLost | Seen::MetadataCorrupted) {
-            self.has_lost_metadata[index(scene.node)] = true;
+            let node = index(scene.node);
+            if self.has_lost_metadata[node] || matches!(seen, Seen::DiskLost) {
+                self.committed[node] = 0;
+            }
+            self.has_lost_metadata[node] = true;
         }
         Ok(())
     }
@@ -43,6 +52,7 @@ impl Oracle for Credits {
         for replica in replicas {
             self.check_replica(scene, broker, replica.partition)?;
         }
+        self.check_loss_is_known(scene, broker)?;
         self.check_quorum(scene, broker)
     }
 }
@@ -90,11 +100,33 @@ impl Credits {
         Ok(())
     }
 
-    fn check_quorum(&self, scene: &Scene<'_>, broker: &Broker) -> Verdict {
+    fn check_loss_is_known(&mut self, scene: &Scene<'_>, broker: &Broker) -> Verdict {
+        let node = index(scene.node);
+        let is_due = self.has_lost_metadata[node] && 0 < self.committed[node];
+        let Some(voter) = broker.raft().filter(|_| is_due) else {
+            return Ok(());
+        };
+        let Some(end) = voter.member_log().map(|it| it.assigned().0) else {
+            return Ok(());
+        };
+        let credited = std::mem::take(&mut self.committed[node]);
+        require!(
+            credited <= end.max(snapshot_end(scene.media)) || voter.has_lost_metadata(),
+            "node {} had the committed metadata up to offset {credited}, but trusts a log that ends at {end}",
+            scene.node
+        )
+    }
+
+    fn check_quorum(&mut self, scene: &Scene<'_>, broker: &Broker) -> Verdict {
         let Some(leader) = broker.raft() else {
             return Ok(());
         };
         for (node, credited) in leader.promises() {
+            let metadata = &scene.observer.metadata;
+            if metadata.voters.iter().any(|it| it.0 == node) && !self.has_lost_metadata[index(node)]
+            {
+                self.committed[index(node)] = credited.0.min(metadata.log.end());
+            }
             let view = scene.nodes.iter().find(|it| it.id == node);
             let Some(follower) = view.and_then(|it| it.broker?.raft()) else {
                 continue;

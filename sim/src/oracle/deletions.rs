@@ -151,7 +151,12 @@ fn check_replicas(scene: &Scene<'_>, partition: Partition, epoch: i32, start: i6
         let durable = scene.view(*node).media.durable_image();
         let checkpoint = on_disk::checkpoint(&durable, "log-start-offset-checkpoint");
         let first_segment = on_disk::segments(&durable, dir).into_keys().next();
-        let stored = checkpoint.get(dir).copied().max(first_segment).unwrap_or(0);
+        // The inventory is saved first, and takes precedence.
+        let listed = on_disk::inventory_entry(&durable, dir).map(|it| it.log_start.0);
+        let stored = listed
+            .or(checkpoint.get(dir).copied())
+            .max(first_segment)
+            .unwrap_or(0);
         require!(
             start <= stored,
             "{dir}: {start} was acknowledged, but node {node} has {stored}"

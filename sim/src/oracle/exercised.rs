@@ -271,7 +271,7 @@ impl Exercised {
         }
         if replica.leader_epoch.is_some()
             && last.offsets.log_start < replica.log_start
-            && scene.ledger.given_up(partition) < replica.log_start
+            && scene.given_up(partition) < replica.log_start
         {
             self.note(partition, Feature::Retention);
         }

@@ -106,8 +106,9 @@ impl HighWatermarks {
             return Ok(());
         }
         // A transaction whose records were all deleted had released the offset to any later one.
+        // Its next batch or its marker holds the offset at the log start again.
         let deleted_below = scene.truth(partition).map_or(0, |it| it.highest_start);
-        if kind == End::LastStable && end < deleted_below {
+        if kind == End::LastStable && 0 < deleted_below && end <= deleted_below {
             return Ok(());
         }
         let known = told.grew.partition_point(|(at, _)| *at < asked.at);

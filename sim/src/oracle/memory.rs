@@ -9,12 +9,14 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::{Inspect, Machine};
+use ottla_protocol::ApiKey;
 
 use super::hang_ups::payload_bytes;
 use super::{Oracle, Rest, Scene, Verdict, excuses, require};
-use crate::history::Seen;
+use crate::environment::net::RpcEvent;
+use crate::history::{Ask, Seen};
 use crate::readers::observer::ReplicaState;
-use crate::script::{Aim, Fault, Hog};
+use crate::script::{Aim, Fault, Hog, Nanos, SECOND};
 
 const NAME: &str = "memory";
 
@@ -34,13 +36,26 @@ const CONFIGURED: [(&str, &str); 2] = [
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     largest_request: u64,
+    chatter_at: Nanos,
     turns: u64,
 }
 
 impl Oracle for Memory {
-    fn see(&mut self, _: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if let Seen::SentRequest(asked) = seen {
             self.largest_request = self.largest_request.max(payload_bytes(asked));
+        }
+        // Even an idle cluster reconnects, and a client may wait for a partition that never exists.
+        let is_chatter = match seen {
+            Seen::SentRequest(asked) => matches!(asked.ask, Ask::Metadata { .. }),
+            Seen::Rpc(rpc) => matches!(
+                rpc.event,
+                RpcEvent::Request(ApiKey::ApiVersions | ApiKey::SaslHandshake)
+            ),
+            _ => false,
+        };
+        if is_chatter {
+            self.chatter_at = scene.at;
         }
         Ok(())
     }
@@ -85,7 +100,9 @@ impl Oracle for Memory {
         let mut used = used.filter(|(pool, _)| {
             ["produce_requests", "client_requests", "responses"].contains(&&**pool)
         });
-        let leak = used.find(|(_, bytes)| *bytes > 0);
+        let is_responding = scene.at < self.chatter_at + SECOND / 10;
+        let leak =
+            used.find(|(pool, bytes)| *bytes > 0 && !(is_responding && &**pool == "responses"));
         require!(
             leak.is_none() || rest.is_receiving || hogs(scene).next().is_some(),
             "an idle node holds {leak:?}"

@@ -376,6 +376,14 @@ impl<'a> Scene<'a> {
         let topic = topic.map_or("(unknown)", |topic| &topic.name);
         format!("{topic}-{}", partition.index)
     }
+
+    /// The highest offset of a DeleteRecords request for this partition.
+    pub fn given_up(&self, partition: Partition) -> i64 {
+        let seen = self.ledger.topics.get(&partition.topic).map(|it| &it.name);
+        // Clients with old API versions never see the topic's id.
+        let topic = seen.or_else(|| self.truth(partition).map(|it| &it.topic));
+        topic.map_or(0, |it| self.ledger.given_up(it, partition.index))
+    }
 }
 
 /// The fetch offset of a partition in a request.

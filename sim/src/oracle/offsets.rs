@@ -127,7 +127,7 @@ fn check(scene: &Scene<'_>, answer: &Lookup, crashed: bool) -> Verdict {
     }
     // A crash may have restored records that were being deleted.
     let given_up = if crashed {
-        scene.ledger.given_up(answer.partition)
+        scene.given_up(answer.partition)
     } else {
         0
     };
@@ -146,7 +146,7 @@ fn check(scene: &Scene<'_>, answer: &Lookup, crashed: bool) -> Verdict {
             wrong(format!("the log starts at {} at the end", book.log_start))
         }
         // The segments of each replica differ.
-        MAX_TIMESTAMP if truth.is_some() && scene.ledger.given_up(answer.partition) > 0 => Ok(()),
+        MAX_TIMESTAMP if truth.is_some() && scene.given_up(answer.partition) > 0 => Ok(()),
         MAX_TIMESTAMP => {
             let unknown = partly_deleted_segment(scene, answer.partition);
             newest(book, from, answer, unknown, wrong)

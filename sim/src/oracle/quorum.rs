@@ -80,6 +80,8 @@ impl Oracle for Quorum {
                     is_empty.then(|| (scene.at, scene.observer.metadata.log.end()));
             }
             Seen::MetadataCorrupted => {
+                // It has caught up since its disk was emptied, and now votes as it has promised.
+                self.emptied[node] = None;
                 self.durable[node] = LogCursor::default();
                 self.has_lost_disk[node] = true;
             }

@@ -112,7 +112,7 @@ impl Retention {
                 .copied()
                 .unwrap_or(0);
             let hurt = scene.atlas.damaged_from(partition).is_some();
-            let given_up = scene.ledger.given_up(partition);
+            let given_up = scene.given_up(partition);
             if log.first <= began.max(given_up)
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
                 || hurt

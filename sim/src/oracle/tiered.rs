@@ -3,6 +3,7 @@
 //! - Every object that a manifest lists exists, and has exactly the committed batches.
 //! - A manifest's generation and owner never decrease, and it loses only records below the log
 //!   start offset. After an unclean election, it also loses those that its owner's log replaces.
+//! - A leader drops no remote records that are more up to date than its own log.
 //! - A replica lacks only records that the manifest has, or that the log start offset has passed.
 //! - The log start offset passes only records that retention or DeleteRecords may delete.
 //! - Once the store is idle, all stable records are uploaded unless uploads are disabled, and no
@@ -66,6 +67,14 @@ impl Oracle for Tiered {
         {
             let known = self.partitions.entry(*partition).or_default();
             known.batches.extend(batches.iter().map(|it| it.header));
+        }
+        if let Seen::Warned(text) = seen
+            && let Some((name, _)) = text.split_once(": the remote records at offsets")
+        {
+            let named = |it: &Partition| scene.truth(*it).is_some_and(|it| it.log.dir == name);
+            let mut found = self.partitions.iter().filter(|it| named(it.0));
+            return found
+                .try_for_each(|(partition, known)| known.check_dropping(scene, *partition));
         }
         Ok(())
     }
@@ -169,6 +178,22 @@ fn check_orphans(scene: &Scene<'_>, dir: &str, manifest: &Manifest) -> Verdict {
 }
 
 impl Known {
+    /// Checks a leader that decides to drop remote records. It may append before the store shows that.
+    fn check_dropping(&self, scene: &Scene<'_>, partition: Partition) -> Verdict {
+        let replica = scene
+            .broker
+            .and_then(|it| it.replica(partition.id())?.replica());
+        let (Some(log), Some((dir, manifest))) = (replica.map(|it| it.log()), &self.stored) else {
+            return Ok(());
+        };
+        let own = (log.epoch_at(log.assigned().plus(-1)), log.assigned());
+        let remote = (manifest.epoch_at(manifest.end().plus(-1)), manifest.end());
+        require!(
+            remote <= own || remote.1 <= own.1,
+            "{dir}: a leader that ends at {own:?} drops remote records up to {remote:?}"
+        )
+    }
+
     fn check_store(&mut self, scene: &Scene<'_>, partition: Partition, dir: &str) -> Verdict {
         let Some(manifest) = scene.observer.store.manifest(dir) else {
             return require!(self.stored.is_none(), "{dir}/manifest was deleted");
@@ -262,8 +287,7 @@ impl Known {
         if replica.leader_epoch.is_none() || start <= self.start {
             return Ok(());
         }
-        let from =
-            std::mem::replace(&mut self.start, start).max(scene.ledger.given_up(replica.partition));
+        let from = std::mem::replace(&mut self.start, start).max(scene.given_up(replica.partition));
         if start <= from || !is_tiered(scene, replica.partition) {
             return Ok(());
         }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_log::checkpoint::RECOVERY_POINTS;
+use ottla_log::inventory::{self, InventoryEntry, InventoryFile};
 use ottla_protocol::Uuid;
 use ottla_record::{Batch, Batches, Record};
 
@@ -286,6 +288,16 @@ pub fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// Disk content for tests.
+/// The inventory's entry for a partition directory, unless the inventory is outdated.
+pub fn inventory_entry(media: &Storage, dir: &str) -> Option<InventoryEntry> {
+    let read = |name| file_in(media, media.dir_of(dir), name);
+    let file = InventoryFile::parse(&read(inventory::FILE)?).ok()?;
+    let recovery_points = read(RECOVERY_POINTS).unwrap_or_default();
+    let (topic, index) = dir.rsplit_once('-')?;
+    let entry = file.entries.get(&(topic.to_owned(), index.parse().ok()?))?;
+    file.is_current(&recovery_points).then(|| entry.clone())
+}
+
 #[cfg(test)]
 pub(crate) mod made {
     use ottla_media::Opening;

@@ -97,6 +97,8 @@ impl TimedFault {
 pub enum Trigger {
     /// The source sends the target a request with this API key.
     Request(i16),
+    /// The active controller commits a batch of metadata.
+    MetadataCommit,
     /// The source replaces the target as the leader of a partition.
     LeaderChange,
     /// The target enters or leaves the ISR of a partition that the source leads.

@@ -136,9 +136,6 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
         false => generator.failures(profile, loses_quorum, script),
     }
     script.faults.append(&mut generator.faults);
-    if script.setting("broker.session.timeout.ms").is_none() && stream.one_in(3) {
-        silence_first(stream, script);
-    }
     if profile != Profile::Network && !is_only_slow {
         corruption::add(stream, focus, script);
     }
@@ -146,26 +143,6 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, focus: Focus, script: &
     if script.is_lossy() {
         keep_guarded(script);
     }
-}
-
-/// Lets a healthy cluster meet one silent machine or stalled disk before any other fault, because
-/// only then can the `failover` oracle tell what has to happen.
-fn silence_first(stream: &mut Stream, script: &mut Script) {
-    let at = STARTUP + stream.within(SECOND, 2 * SECOND);
-    let lasts = 3 * SECOND;
-    let faults = [
-        Fault::Pause { lasts },
-        cut_off(u8::MAX, lasts),
-        Fault::DiskStall { lasts },
-    ];
-    let what = stream.pick(&faults).clone();
-    let aim = *stream.pick(&[Aim::Controller, Aim::Standby(0), Aim::Leader(0)]);
-    script.faults.retain(|fault| at + lasts <= fault.at);
-    script.faults.push(TimedFault {
-        aim,
-        ..TimedFault::new(at, what)
-    });
-    script.horizon = script.horizon.max(at + lasts);
 }
 
 /// Thins out the faults that were generated for one node, and aims them at all.
@@ -231,7 +208,7 @@ fn keep_guarded(script: &mut Script) {
 }
 
 /// Partitions a node from these peers. Clients still reach it.
-fn cut_off(peers: u8, lasts: Nanos) -> Fault {
+pub(super) fn cut_off(peers: u8, lasts: Nanos) -> Fault {
     Fault::Isolate {
         peers,
         direction: Direction::Both,

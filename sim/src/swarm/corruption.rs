@@ -3,7 +3,7 @@
 use super::cluster::{Focus, STARTUP};
 use super::{Profile, rereader};
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{Aim, Fault, MS, SECOND, Script, TimedFault};
+use crate::script::{Aim, Fault, MS, SECOND, Script, TimedFault, Trigger};
 
 /// A script of another profile in which corruption replaces the other losses.
 pub(super) fn script(seed: u64) -> Script {
@@ -54,12 +54,24 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
         for _ in 0..stream.size(1, 6) {
             let (place, running) = (stream.bits(), stream.one_in(4));
             let corruption = Fault::CorruptMetadata { place, running };
-            episode(stream, script, corruption, Aim::Controller, Aim::Standby);
+            match focus == Focus::Metadata && stream.one_in(3) {
+                true => after_commit(stream, script, corruption),
+                false => episode(stream, script, corruption, Aim::Controller, Aim::Standby),
+            }
         }
     }
     if focus != Focus::Metadata && stream.one_in(3) {
         add_to_replicas(stream, 4, script);
     }
+}
+
+/// Corrupts a voter before `quorum-state` has its high watermark, so only its promise shows a loss.
+fn after_commit(stream: &mut Stream, script: &mut Script, corruption: Fault) {
+    script.faults.push(TimedFault {
+        after: Some((Trigger::MetadataCommit, 0)),
+        aim: Aim::Standby(stream.below(1_000) as u32),
+        ..TimedFault::new(stream.within(STARTUP, script.horizon), corruption)
+    });
 }
 
 fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {

@@ -23,6 +23,7 @@ mod security;
 mod security_changes;
 mod settings;
 mod share;
+mod silence;
 mod sizes;
 pub mod strikes;
 mod tiered;
@@ -139,13 +140,17 @@ pub fn script(seed: u64, profile: Profile) -> Script {
     let profile = profile.of_seed(seed);
     let mut script = without_strikes(seed, profile);
     let mut stream = Draw::new(seed).stream(Domain::Script, 201);
-    if !script.faults.is_empty() && !stream.one_in(3) {
-        let (_, kind, _) = shape(Draw::new(seed), profile);
-        if kind != Profile::Calm {
-            strikes::add(&mut stream, kind, &mut script);
-            script.faults.sort_by_key(|fault| fault.at);
-        }
+    let (_, kind, _) = shape(Draw::new(seed), profile);
+    if script.faults.is_empty() || kind == Profile::Calm {
+        return script;
     }
+    if !stream.one_in(3) {
+        strikes::add(&mut stream, kind, &mut script);
+    }
+    if profile != Profile::Corruption && stream.one_in(3) {
+        silence::add(&mut stream, &mut script);
+    }
+    script.faults.sort_by_key(|fault| fault.at);
     script
 }
 

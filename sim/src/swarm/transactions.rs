@@ -130,6 +130,10 @@ pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
                     at,
                     transact(stream, &features, id, older, timeout_ms, &places),
                 ));
+                // This arrives while the markers of the previous transaction are pending.
+                if features.aborts && !older && stream.one_in(16) {
+                    ops.push((at, empty_abort(id, timeout_ms)));
+                }
             }
             add(stream, ops);
         }
@@ -266,6 +270,22 @@ fn transact(
             1..=3 if features.aborts => Some(false),
             _ => Some(true),
         },
+    }
+}
+
+/// An abort without any write, which transaction version 2 allows.
+fn empty_abort(id: u32, timeout_ms: u64) -> Operation {
+    Operation::Transact {
+        id,
+        older: false,
+        timeout_ms: timeout_ms as i32,
+        writes: Vec::new(),
+        records: 1,
+        bytes: 100,
+        offsets: None,
+        pause: 0,
+        linger: 0,
+        end: Some(false),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_machine::NodeId;
+use ottla_protocol::ApiKey;
 
 use super::{Phase, World};
 use crate::draw::Domain;
@@ -60,7 +61,10 @@ impl World {
                 self.say(Lane::Node(rpc.from), || {
                     format!("sends {key} to node {}", rpc.to)
                 });
-                continue;
+                // The oracles need only the requests that start a connection or a login.
+                if !matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake) {
+                    continue;
+                }
             }
             if rpc.event == RpcEvent::OldFormatFetched {
                 let (what, until) = (Slow::Node, self.now + OLD_FORMAT_BACKOFF);
@@ -84,6 +88,9 @@ impl World {
                 self.around.net.on_founded();
                 self.count_uncommitted_epochs();
                 self.trigger(Trigger::Election, between(node, previous.unwrap_or(node)));
+            }
+            ClusterEvent::MetadataCommitted(_) => {
+                self.trigger(Trigger::MetadataCommit, between(node, node))
             }
             ClusterEvent::PartitionChanged {
                 before: Some(before),

@@ -31,7 +31,10 @@ pub fn corrupt_stopped(media: &mut Storage, stream: &mut Stream) -> Option<Strin
     let path = (!paths.is_empty()).then(|| stream.pick(&paths))?;
     let content = on_disk::file(media, path).filter(|it| !it.is_empty())?;
     let at = position(&content, content.len() as u64, stream)?;
-    let harm = Harm::any(&content, at, stream);
+    let mut harm = Harm::any(&content, at, stream);
+    if path.ends_with(".log") && stream.one_in(4) {
+        harm = Harm::cut_last_batch(&content);
+    }
     harm.apply(media, path);
     Some(format!("{path} {harm}"))
 }

@@ -30,16 +30,18 @@ impl Harm {
         let bytes = match stream.below(8) {
             0 => return Harm::Remove,
             1 => return Harm::Truncate(at),
-            // Nothing in a segment shows that its last batch is missing.
-            2 => {
-                let ends = batch_ends(content, i64::MAX);
-                return Harm::Truncate(ends.into_iter().nth_back(1).unwrap_or(0));
-            }
+            2 => return Harm::cut_last_batch(content),
             3 => vec![0; len as usize],
             4 => (0..len).map(|_| stream.bits() as u8).collect(),
             _ => return Harm::flip(content, at, stream),
         };
         Harm::Overwrite { at, bytes }
+    }
+
+    /// Nothing in a segment shows that its last batch is missing.
+    fn cut_last_batch(content: &[u8]) -> Harm {
+        let ends = batch_ends(content, i64::MAX);
+        Harm::Truncate(ends.into_iter().nth_back(1).unwrap_or(0))
     }
 
     fn flip(content: &[u8], at: u64, stream: &mut Stream) -> Harm {

@@ -1,8 +1,7 @@
 //! Corrupts or removes any file of one replica, or a file that describes all of a node's replicas.
 
 use ottla_broker::clean_shutdown;
-use ottla_log::checkpoint::RECOVERY_POINTS;
-use ottla_log::inventory::{self, Inventory, InventoryFile};
+use ottla_log::inventory;
 use ottla_record::Batches;
 
 use super::{Harm, LONGEST_RANGE, batch_ends, paths};
@@ -148,17 +147,10 @@ fn add_flaws(
 
 /// The number of a segment's bytes that the durable inventory lists.
 fn listed_bytes(media: &Storage, dir: &str, path: &str) -> u64 {
-    let listed = stored_inventory(&media.durable_image(), dir).unwrap_or_default();
+    let listed = on_disk::inventory_entry(&media.durable_image(), dir)
+        .unwrap_or_default()
+        .log;
     let mut segments = listed.segments.iter();
     let segment = segments.find(|it| *path == format!("{dir}/{:020}.log", it.base.0));
     segment.map_or(0, |it| it.bytes)
-}
-
-fn stored_inventory(media: &Storage, dir: &str) -> Option<Inventory> {
-    let read = |name| on_disk::file_in(media, media.dir_of(dir), name);
-    let file = InventoryFile::parse(&read(inventory::FILE)?).ok()?;
-    let recovery_points = read(RECOVERY_POINTS).unwrap_or_default();
-    let (topic, index) = dir.rsplit_once('-')?;
-    let entry = file.entries.get(&(topic.to_owned(), index.parse().ok()?))?;
-    file.is_current(&recovery_points).then(|| entry.log.clone())
 }

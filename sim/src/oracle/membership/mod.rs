@@ -90,6 +90,8 @@ pub struct Membership {
     owners: BTreeMap<MemberKey, (Arc<str>, Nanos)>,
     /// The JoinGroup requests for each static id that are in flight, or lost and may arrive late.
     pending_joins: BTreeMap<MemberKey, BTreeSet<u64>>,
+    /// When such a request last failed. It may have replaced the member before its append failed.
+    failed_joins: BTreeMap<MemberKey, Nanos>,
     /// The newest generation of each group whose members its leader has received.
     shown: BTreeMap<Arc<str>, Shown>,
     loaded: excuses::Loaded,
@@ -119,7 +121,13 @@ impl Oracle for Membership {
             Seen::Answered(asked, Reply::Group(reply)) => {
                 return self.answered(scene, asked, reply);
             }
-            Seen::Died { how, .. } => self.on_failover(excuses::loses(scene, how)),
+            Seen::Died { how, .. } => {
+                // In a cluster, a delayed request may be on its way to another node.
+                if !scene.script.is_cluster() {
+                    self.pending_joins.clear();
+                }
+                self.on_failover(excuses::loses(scene, how));
+            }
             seen if excuses::is_failover(scene, seen) => self.on_failover(false),
             _ => {}
         }
@@ -223,6 +231,9 @@ impl Membership {
         {
             if let Some(instance) = &who.instance {
                 let static_id = (Arc::clone(&who.group), Arc::clone(instance));
+                if *error != 0 {
+                    self.failed_joins.insert(static_id.clone(), scene.at);
+                }
                 self.pending_joins
                     .entry(static_id)
                     .or_default()
@@ -287,6 +298,10 @@ impl Membership {
         let pending_joins = self.pending_joins.get(&static_id);
         member.may_be_removed |=
             pending_joins.is_some_and(|pending_joins| !pending_joins.is_empty());
+        member.may_be_removed |= self
+            .failed_joins
+            .get(&static_id)
+            .is_some_and(|at| asked < *at);
         let owner = (Arc::clone(id), scene.at);
         let Some((before, since)) = self.owners.insert(static_id, owner) else {
             return;
@@ -465,7 +480,6 @@ impl Membership {
 
     fn on_failover(&mut self, loses: bool) {
         self.silent.clear();
-        self.pending_joins.clear();
         for member in self.members.values_mut() {
             if loses {
                 member.last_success = None;

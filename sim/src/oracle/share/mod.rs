@@ -18,7 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Oracle, Rest, Scene, Verdict, Violation, fired};
 use crate::history::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
@@ -251,7 +251,11 @@ impl ShareGroups {
             let is_origin = |(key, partition): (&Key, &SharePartition)| {
                 let source = &self.sources[&key.1];
                 let record = source.records.get(&origin.offset);
-                (&key.0, &source.topic, key.1.index) == (&origin.group, &origin.topic, origin.index)
+                // The header names a deleted topic by its id.
+                let is_deleted = scene.truth(key.1).is_none();
+                let has_id = *origin.topic == *Uuid(key.1.topic).to_string();
+                (&key.0, key.1.index) == (&origin.group, origin.index)
+                    && (source.topic == origin.topic || is_deleted && has_id)
                     && partition.archiving.contains(&origin.offset)
                     && (record.is_some_and(|it| id.is_none() || it.id == id)
                         || record.is_none() && !sources::is_observed(scene, &source.topic)

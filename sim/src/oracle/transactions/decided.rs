@@ -337,9 +337,9 @@ impl Decided {
                 let what = format!("the marker at {at} ends transactions {one:?} and {other:?}");
                 return fired!("{}: {what}", scene.name(*partition));
             }
-            self.check_reads(scene, *partition, &log)?;
             let truth = scene.truth(*partition);
             let start = truth.map_or(0, |it| it.highest_start).max(book.log_start);
+            self.check_reads(scene, *partition, &log, start)?;
             if !scene.ledger.is_compacted(*partition) {
                 self.check_last_stable(scene, *partition, &log, start)?;
             }
@@ -360,13 +360,20 @@ impl Decided {
     }
 
     /// Checks that `read_committed` consumers read exactly the committed batches.
-    fn check_reads(&self, scene: &Scene<'_>, partition: Partition, log: &Log) -> Verdict {
+    fn check_reads(
+        &self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        log: &Log,
+        start: i64,
+    ) -> Verdict {
         for written in &log.written {
             let shown = self.read.get(&(partition, written.base));
             let held = written.end.map(|(_, held)| held);
             let what = match (shown, held) {
                 (Some(true), Some(false)) => "was read, but was aborted",
-                (Some(true), None) => "was read, but is open",
+                // Retention may have deleted the marker before any client has read it.
+                (Some(true), None) if start <= written.base => "was read, but is open",
                 (Some(false), Some(true)) => "was discarded, but was committed",
                 _ => continue,
             };

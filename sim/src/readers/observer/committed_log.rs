@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_record::{Batch, COMMIT, HEADER_LEN, Header, control_kind};
+use ottla_record::{Batch, Batches, COMMIT, HEADER_LEN, Header, control_kind};
 
 use crate::environment::storage::Storage;
 use crate::readers::journal::JournalCursor;
@@ -28,6 +28,11 @@ impl StoredBatch {
     pub fn bytes(&self, media: &Storage) -> Bytes {
         let bytes = media.read(self.file, self.position, self.header.size());
         bytes.expect("the batch was found on this disk")
+    }
+
+    /// Whether its CRC is right.
+    pub fn is_intact(&self, media: &Storage) -> bool {
+        Batch::parse(&self.bytes(media)).is_ok_and(|it| it.crc_is_right())
     }
 
     /// The keys and values of its records.
@@ -112,6 +117,24 @@ impl LogCursor {
             self.scan(media, to, false, &mut batches);
         }
         batches
+    }
+
+    /// Finds the intact batch at the next offset by its bytes, so that a corrupt header before it
+    /// does not hide it.
+    fn locate(&mut self, media: &Storage, dir: &str) -> Option<()> {
+        let segments = on_disk::segments(media, dir);
+        let (_, name) = segments.range(..=self.offset).next_back()?;
+        let path = format!("{dir}/{name}");
+        let file = media.status(&path).ok()?;
+        let bytes = media.read(file.node, 0, file.len as usize).ok()?;
+        let base = self.offset.to_be_bytes();
+        let is_next = |rest: &[u8]| {
+            let batch = || Batches::new(rest).next()?.ok();
+            rest.starts_with(&base) && batch().is_some_and(|it| it.crc_is_right())
+        };
+        self.position = (0..bytes.len()).find(|at| is_next(&bytes[*at..]))? as u64;
+        self.path = path;
+        Some(())
     }
 
     /// Reads on in the current file. When `resuming`, the file may have been rewritten since, so
@@ -222,7 +245,13 @@ impl CommittedLog {
 
     /// Adds and returns the batches that this disk has up to a new high watermark.
     pub fn extend(&mut self, media: &Storage, high_watermark: i64) -> Vec<StoredBatch> {
-        let batches = self.cursor.read(media, &self.dir, high_watermark);
+        let mut batches = Vec::new();
+        self.cursor.scan(media, high_watermark, true, &mut batches);
+        // Bits flip in the metadata log while its node runs.
+        if self.end() < high_watermark && self.dir == on_disk::METADATA_DIR {
+            self.cursor.locate(media, &self.dir);
+        }
+        batches.extend(self.cursor.read(media, &self.dir, high_watermark));
         let stamps = batches
             .iter()
             .map(|it| (it.header.base_offset, Stamp::of(&it.header)));

@@ -337,8 +337,15 @@ impl Observer {
                     .for_each(|change| self.on_topic(change, events));
             }
         }
-        for replica in replicas.iter().filter(|it| it.leader_epoch.is_some()) {
-            self.on_leader(now, node, replica, events);
+        for replica in replicas {
+            if replica.leader_epoch.is_some() {
+                self.on_leader(now, node, replica, events);
+            }
+            // A leader can also advance its log start offset and resign within one turn.
+            let truth = self.partitions.get_mut(&replica.partition);
+            if let Some(truth) = truth.filter(|it| it.acting[index(node.id)]) {
+                truth.highest_start = truth.highest_start.max(replica.log_start);
+            }
         }
         Ok(())
     }
@@ -418,7 +425,6 @@ impl Observer {
         let Some(truth) = self.partitions.get_mut(&partition) else {
             return;
         };
-        truth.highest_start = truth.highest_start.max(replica.log_start);
         if truth.established.is_none() && replica.leader_epoch == current {
             (truth.established, truth.current_since) = (Some((node.id, now)), None);
             events.push(ClusterEvent::LeaderEstablished(partition));
