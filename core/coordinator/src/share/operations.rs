@@ -57,8 +57,11 @@ fn initialize(
     turn.soft.live_topics.insert(key.topic_id);
     // Kafka's group coordinator alters offsets without a new epoch, so the epoch alone does not
     // identify a repetition.
-    let is_repeated = current.is_some_and(|it| it.state_epoch == state_epoch)
-        && turn.soft.initialized.get(&key) == Some(&(state_epoch, start_offset));
+    let is_repeated = turn.hard.stored(&key).is_some_and(|stored| {
+        let is_of_this_term = turn.soft.initialized.get(&key) == Some(&(state_epoch, start_offset));
+        let is_in_log = stored.blank_start == Some(start_offset);
+        stored.state.state_epoch == state_epoch && (is_of_this_term || is_in_log)
+    });
     if is_repeated {
         return Ok(Response::Done);
     }

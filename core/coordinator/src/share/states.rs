@@ -20,6 +20,8 @@ pub(super) struct Stored {
     pub snapshot_at: Offset,
     /// The number of updates since then.
     pub updates: usize,
+    /// The start offset of that snapshot if it has no batches, like the one of an initialization.
+    pub blank_start: Option<Offset>,
 }
 
 /// The share partitions of one `__share_group_state` partition.
@@ -113,6 +115,7 @@ impl ShareStates {
 
     fn insert(&mut self, snapshot_at: Offset, key: &SharePartitionKey, state: ShareState) {
         let stored = Stored {
+            blank_start: state.batches.is_empty().then_some(state.start_offset),
             state,
             snapshot_at,
             updates: 0,

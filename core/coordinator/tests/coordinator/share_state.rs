@@ -468,3 +468,12 @@ fn state_of_a_deleted_topic_is_deleted_and_pruned() {
         assert_eq!(it.log.records.len() - it.log.start, 1);
     }
 }
+
+#[test]
+fn initialization_that_is_retried_after_a_failover_keeps_the_progress() {
+    let mut it = Coordinator::new();
+    it.succeed([initialize(7, 0), read(0), write((7, 0), 6, 0, &[])]);
+    it.restart();
+    it.succeed([initialize(7, 0)]);
+    assert_eq!(it.state().start_offset, Offset(6));
+}

@@ -17,9 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::sources::{self, Source};
 use crate::history::share::Acknowledge;
 use crate::oracle::Scene;
-use crate::readers::share_log::{
-    ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Change, Key, State, TOPIC,
-};
+use crate::readers::share_log::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Change, Key, State};
 use crate::script::Nanos;
 
 /// A record that needs a dead letter if its group has a dead-letter topic.
@@ -51,8 +49,6 @@ pub(super) struct SharePartition {
     pub archiving: BTreeSet<i64>,
     /// When the state was last replaced or deleted.
     pub reset_at: Option<Nanos>,
-    /// A time before the last initialization, and its epoch and start offset.
-    last_reset: Option<(Nanos, i32, i64)>,
     /// When a leader first changed the state after that.
     pub used_at: Option<Nanos>,
     /// When a leader may last have read the state.
@@ -65,12 +61,6 @@ pub(super) struct SharePartition {
     pub is_initializing: bool,
     /// The highest leader epoch that it has stored.
     pub leader_epoch: i32,
-}
-
-fn has_new_coordinator_since(scene: &Scene<'_>, at: Nanos) -> bool {
-    let partitions = scene.observer.partitions.values();
-    let mut of_state = partitions.filter(|it| *it.topic == *TOPIC);
-    of_state.any(|it| it.established.is_some_and(|(_, since)| at < since))
 }
 
 impl SharePartition {
@@ -150,11 +140,6 @@ impl SharePartition {
         after: Option<&State>,
     ) -> Result<(), String> {
         let start = |state: Option<&State>| state.map_or(-1, |it| it.start);
-        // As in Kafka, a new share coordinator cannot tell a retry from another reset.
-        let may_be_retry = self.last_reset.is_some_and(|(at, epoch, start)| {
-            after.is_some_and(|it| (it.epoch, it.start) == (epoch, start))
-                && has_new_coordinator_since(scene, at)
-        });
         let mut is_requested = || {
             let mut requested = self.requested.iter().filter(|it| it.1 == start(after));
             requested.any(|it| self.applied.insert(it.0))
@@ -165,7 +150,7 @@ impl SharePartition {
             (_, Some(after)) if !after.marks.is_empty() => false,
             (None, Some(after)) if after.start < 0 => !self.is_added || !self.requested.is_empty(),
             (Some(_), Some(after)) if self.is_initializing && after.start <= 0 => true,
-            (Some(before), Some(after)) if after.epoch <= before.epoch => may_be_retry,
+            (Some(before), Some(after)) if after.epoch <= before.epoch => false,
             (_, Some(after)) => {
                 let is_same =
                     before.is_some_and(|it| it.start == after.start && it.marks.is_empty());
@@ -179,9 +164,6 @@ impl SharePartition {
                 "{after:?} replaces {before:?} without a request and a new epoch"
             ));
         }
-        // The next coordinator may be the one that commits this record.
-        let previous_at = self.history.last().map_or(0, |it| it.0);
-        self.last_reset = after.map(|it| (previous_at, it.epoch, it.start));
         if before.is_some() {
             (self.reset_at, self.used_at) = (Some(scene.at), None);
             self.marked_at.clear();
