@@ -22,7 +22,10 @@ pub fn hashes(
         if shipped {
             (script.limits, script.aged) = (None, false);
             script.faults.retain(|fault| {
-                let needs_sites = matches!(fault.after, Some((Trigger::SomeSite(_), _)));
+                let needs_sites = matches!(
+                    fault.after,
+                    Some((Trigger::Site(_) | Trigger::SomeSite(_), _))
+                );
                 fault.what != Fault::Age && !needs_sites
             });
         }
