@@ -43,6 +43,7 @@ pub(crate) mod verification;
 mod watches;
 pub(crate) mod write_backlogs;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_log::{Log, LogPhase, RemoteState, UncommittedMarkers};
@@ -170,6 +171,8 @@ pub(crate) struct Partition {
     pub failed_openings: u8,
     /// Whether its log has corruption that no replica with all committed records can repair.
     pub is_unrepairable: bool,
+    /// Whether its corruption has outlasted [`limits::REPAIR_ATTEMPTS`], for any reason.
+    pub has_failed_repair: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
     pub relocating: bool,
     /// Whether it counts toward [`crate::limits::OPENING`].
@@ -236,6 +239,7 @@ impl Partition {
             is_replacement: false,
             failed_openings: 0,
             is_unrepairable: false,
+            has_failed_repair: false,
             relocating: false,
             opening: false,
             cached: 0,
@@ -296,6 +300,16 @@ impl Partition {
     pub fn count_failed_opening(&mut self) -> bool {
         self.failed_openings = self.failed_openings.saturating_add(1);
         self.failed_openings < limits::OPEN_ATTEMPTS
+    }
+
+    /// The uncommitted offsets that are known to be corrupt. A leader's followers cannot fetch
+    /// them, so one of the followers has to replace it.
+    pub fn corrupt_uncommitted(&self) -> impl Iterator<Item = Range<Offset>> {
+        let ranges = self.replica().into_iter().flat_map(|replica| {
+            let corrupt = replica.log().corrupt_ranges();
+            corrupt.map(|(_, it)| it.offsets.start.max(replica.high_watermark())..it.offsets.end)
+        });
+        ranges.filter(|it| !it.is_empty())
     }
 
     /// Whether the replica is unavailable until it is replaced or an operator repairs its files.

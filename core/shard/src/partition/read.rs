@@ -101,7 +101,14 @@ impl QueryEvaluator<'_> {
             return self.read_remote(replica, read, pending, answer);
         }
         let end = visible(replica, read.isolation);
+        // An error would hide the high watermark from a follower, which then could not serve all
+        // committed records to the repair's audit.
+        let awaits_repair = || {
+            matches!(read.isolation, Isolation::Replica(_))
+                && (partition.corrupt_uncommitted()).any(|it| it.contains(&read.from))
+        };
         if read.counts_only {
+            let end = if awaits_repair() { read.from } else { end };
             answer.available = log.available_bytes(self.blocks, read.from, end, read.max_bytes)?;
             return Ok(Answer::Read(answer));
         }
@@ -121,7 +128,10 @@ impl QueryEvaluator<'_> {
         }
         let blocks = self.blocks;
         let max_bytes = pending.limit(read.max_bytes);
-        let slice = log.read(blocks, read.from, end, max_bytes, read.at_least_one)?;
+        let slice = match log.read(blocks, read.from, end, max_bytes, read.at_least_one) {
+            Err(Absent::Corrupt(..)) if awaits_repair() => return Ok(Answer::Read(answer)),
+            result => result?,
+        };
         let always = slice.follows_gap || self.spreads_corruption(read, pending);
         require_verified(replica, &slice.parts, (read.from, always), pending)?;
         if slice.next >= end {

@@ -155,7 +155,12 @@ impl IsrTracker {
         let Some(partition) = partitions.credit_followers(slot) else {
             return;
         };
-        let since = self.lags_before(now);
+        // Without its followers, the leader would commit records that it cannot read.
+        let blocks_followers = partition.corrupt_uncommitted().next().is_some();
+        let since = match blocks_followers && !partition.has_failed_repair {
+            true => Time::ZERO,
+            false => self.lags_before(now),
+        };
         // A log that closes for a move gets a new leader state, which would not know the proposal.
         let log = partition.replica().map(Replica::log);
         let open = log.filter(|it| it.phase() == LogPhase::Open);

@@ -12,6 +12,7 @@ use ottla_shard::ShardCommand;
 use crate::cluster::Cluster;
 use crate::comparisons::show_open_log;
 use crate::health::Shown;
+use crate::replication::replicating;
 use crate::world::{Setting, World, read_at};
 
 /// Three segments start at the offsets 0, 10 and 20. Each batch has one record.
@@ -377,6 +378,53 @@ fn failed_read_while_opening_affects_only_its_partition() {
             "{path}"
         );
         world.assert_other_topic_works();
+    }
+}
+
+/// A leader whose last batch is corrupt and uncommitted, and the batches of its in-sync follower.
+fn with_corrupt_uncommitted_batch() -> (World, Replica) {
+    let mut world = world(&[1, 2], 1);
+    let mut follower = world.batches("t-0");
+    follower.insert(RECORDS, Bytes::new());
+    let (file, end) = world.position_of(RECORDS, 0);
+    world.cluster.isr(1, 0, &[1, 2]);
+    world.follow();
+    world.run();
+    world.answer_read(replicating(2, RECORDS)).expect("the end");
+    world.produce(1, 0, -1, "uncommitted");
+    world.run();
+    let media = &mut world.disk.media;
+    media.rot(file, end + 70, end + 71, |_| 1).expect("a file");
+    (world, follower)
+}
+
+#[test]
+fn leader_keeps_the_follower_that_cannot_fetch_its_corrupt_uncommitted_batch() {
+    let (mut world, follower) = with_corrupt_uncommitted_batch();
+    // The repair takes longer than the follower may lag.
+    for _ in 0..500 {
+        world.pass(100);
+    }
+    assert_eq!(world.wishes, []);
+    let answer = world.answer_read(replicating(2, RECORDS));
+    let answer = answer.expect("the follower learns the high watermark");
+    assert_eq!(answer.high_watermark.0, RECORDS);
+    assert!(answer.records.is_empty());
+    let mut count = replicating(2, RECORDS);
+    count.counts_only = true;
+    assert_eq!(world.answer_read(count).expect("a count").available, 0);
+    world.serve_repairs(10, &[(2, &follower)]);
+    assert_eq!(world.placed[0].1, ottla_metadata::Partition::LOST);
+}
+
+#[test]
+fn follower_that_cannot_replace_a_corrupt_leader_leaves_the_isr() {
+    for is_reachable in [true, false] {
+        let (mut world, mut follower) = with_corrupt_uncommitted_batch();
+        follower.remove(&3);
+        world.serve_repairs(50, is_reachable.then_some((2, &follower)).as_slice());
+        assert_eq!(world.placed, []);
+        assert_eq!(world.wishes[0].isr.len(), 1);
     }
 }
 

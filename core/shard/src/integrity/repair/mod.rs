@@ -143,6 +143,7 @@ impl Repairer<'_> {
         if !is_running && (!incident.is_lost || partition.metadata.isr.contains(&partition.node)) {
             incidents.on_intact(id, fx);
             self.partitions[slot].is_unrepairable = false;
+            self.partitions[slot].has_failed_repair = false;
         }
         None
     }
@@ -275,6 +276,7 @@ impl Repairer<'_> {
             if limits::REPAIR_ATTEMPTS <= incident.failures {
                 let may_return = other_candidates(partition).any(|it| attempt.silent.contains(it));
                 partition.is_unrepairable = !may_return;
+                partition.has_failed_repair = true;
                 if !std::mem::replace(&mut incident.needs_operator, true) {
                     report_unrepairable(partition, fx);
                 }

@@ -68,6 +68,7 @@ impl Opener {
         partition.last_report.clear();
         partition.failed_openings = 0;
         partition.is_unrepairable = false;
+        partition.has_failed_repair = false;
         let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
         dir.checkpoints.forget(&partition.key());
         if has_files {
