@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -46,6 +46,11 @@ class S3(BaseHTTPRequestHandler):
     def log_message(self, *_: object) -> None:
         pass
 
+    def handle(self) -> None:
+        # The benchmark ends its loads and nodes in the middle of requests.
+        with suppress(ConnectionError):
+            super().handle()
+
     def respond(self, status: int, body: bytes = b"", etag: str = "") -> None:
         time.sleep(DELAY_SECONDS)
         self.send_response(status)
@@ -63,9 +68,9 @@ class S3(BaseHTTPRequestHandler):
                 self.objects[self.path] = body, etag
         self.respond(200 if holds else 412, etag=etag)
 
-    def do_POST(self) -> None:
-        keys = [it.split(b"</Key>")[0] for it in self.rfile.read(int(self.headers["Content-Length"])).split(b"<Key>")[1:]]
-        self.respond(200, b"<DeleteResult>%s</DeleteResult>" % b"".join(b"<Deleted><Key>%s</Key></Deleted>" % it for it in keys))
+    def do_DELETE(self) -> None:
+        self.objects.pop(self.path, None)
+        self.respond(204)
 
     def do_GET(self) -> None:
         if self.path == "/chunks":
@@ -174,10 +179,14 @@ def p99(raw: Connection, seconds: float = 3) -> float:
 
 
 def restart(node: Ottla) -> float:
+    """Returns the milliseconds until the node listens. It leads `t` only after it has read the manifest."""
     node.stop()
     start = time.perf_counter()
     node.start(pause=0.0005)
-    return (time.perf_counter() - start) * 1e3
+    elapsed = time.perf_counter() - start
+    with node.connect() as raw:
+        raw.await_topic("t")
+    return elapsed * 1e3
 
 
 def measure_reads(node: Ottla, port: int, end: int) -> None:
@@ -249,8 +258,6 @@ def measure_growth(directory: Path, settings: dict[str, str], configs: dict[str,
             size = f"{total * len(BATCH) / 1e6:.0f} MB remote"
             show(f"adding a replica, {size}", [add_replica(cluster) for _ in range(3)], "ms", "no growth")
             show(f"startup, {size}", [restart(node) for _ in range(3)], "ms", "no growth")
-            with node.connect() as raw:
-                raw.await_topic("t")
     finally:
         cluster.kill()
 
