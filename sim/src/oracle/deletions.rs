@@ -1,6 +1,6 @@
 //! An acknowledged DeleteRecords request deletes at least the requested records, and they never
 //! reappear, even after a crash. In a cluster, every member of the ISR and the ELR has the new log
-//! start offset on its disk when the leader responds.
+//! start offset on its disk when the leader responds, in the inventory or else the checkpoint.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,8 @@
 //! In a cluster, or for a topic that is always synced, this also applies across crashes.
 //!
 //! The last stable offset, which ListOffsets returns with `read_committed`, never decreases either,
-//! unless only the log start offset had raised it. As in Kafka, the next leader may lack that start.
+//! unless the log start offset had raised it, or now holds it again. As in Kafka, the next leader
+//! may lack that start.
 
 use std::collections::BTreeMap;
 

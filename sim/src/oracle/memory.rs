@@ -4,7 +4,7 @@
 //!   the response pool one response per connection.
 //! - The pools of requests and responses have the configured limits.
 //! - They are empty on an idle node, unless one of its clients never cooperates, or a slow network
-//!   is still delivering a request.
+//!   is still delivering a request. The response to a handshake or to Metadata may take 100 ms.
 
 use std::collections::BTreeMap;
 

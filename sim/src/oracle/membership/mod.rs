@@ -6,7 +6,7 @@
 //! - A member that has synced stays for one session timeout from its last successful request,
 //!   despite any failover.
 //! - A member that has joined a new generation stays as long from its JoinGroup request, unless the
-//!   coordinator changes.
+//!   coordinator changes, or a later JoinGroup with its static id has failed.
 //! - A member that never sends SyncGroup is removed after the group's longest rebalance timeout.
 //! - A generation ends when the session of one of its members expires.
 //! - While a generation has `group.max.size` members, no new member id is assigned.

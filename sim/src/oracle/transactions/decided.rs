@@ -5,7 +5,8 @@
 //!   may commit only if a commit was requested and not rejected.
 //!   That includes topics with `flush.on.ack=false`, and power losses.
 //! - Every transaction has ended by the end of the run, and a marker ends only one.
-//! - A `read_committed` consumer reads exactly the committed records.
+//! - A `read_committed` consumer reads exactly the committed records. The marker of a deleted
+//!   record may be unknown.
 //! - The last stable offset is the first offset of the earliest transaction whose marker is not
 //!   below the high watermark.
 //!   Local or total retention and DeleteRecords may raise it.
