@@ -1,7 +1,7 @@
 //! The faults of single log directories, and the operator who repairs them. A node keeps running
 //! without a failed directory, and uses it again only after a restart.
 
-use ottla_machine::{Level, NodeId, Note};
+use ottla_machine::{Fault, Level, NodeId, Note};
 
 use super::World;
 use crate::draw::Domain;
@@ -50,11 +50,14 @@ impl World {
         }
     }
 
-    /// Plans a restart if the node reports that a log directory is offline. Only a fault of a disk
-    /// justifies that.
+    /// Plans a restart if the node reports that a log directory is offline, or that a single node
+    /// has given up reading a partition's directory. Only a fault of a disk justifies either.
     pub(super) fn watch_for_offline_dir(&mut self, id: NodeId, note: &Note) {
         let is_offline = note.text.starts_with("log directory") && note.text.contains("is offline");
-        if note.level != Level::Error || !is_offline {
+        let is_unreadable = !self.script.is_cluster()
+            && note.text.starts_with("a partition is offline")
+            && note.text.contains(&Fault::Broken.to_string());
+        if note.level != Level::Error || !(is_offline || is_unreadable) {
             return;
         }
         let life = self.nodes[index(id)].life;

@@ -10,12 +10,15 @@ use super::process::{Crash, Process, TurnOutcome};
 use super::turns::{REQUEST_RATE, RESTLESS};
 use super::{Phase, World};
 use crate::environment::agenda::Agenda;
+use crate::environment::chance::Dice;
 use crate::environment::net::NODE;
 use crate::environment::node_config;
 use crate::environment::storage::Storage;
 use crate::history::Death;
 use crate::oracle::rig::{create, script, write};
-use crate::script::{Arm, Damage, DamageKind, Fault, Nanos, SECOND, Target, TimedFault};
+use crate::script::{
+    Arm, Chance, Chances, Damage, DamageKind, Fault, Nanos, SECOND, Target, TimedFault,
+};
 
 impl World {
     #[track_caller]
@@ -117,6 +120,22 @@ fn corrupt_log_affects_only_its_partition() {
     world.reach(|world| world.now >= 50 * SECOND);
     let logs = world.process().broker.logs();
     assert_eq!(logs.filter(|log| log.damaged).count(), 1);
+    assert_passes(world);
+}
+
+#[test]
+fn restart_restores_a_log_that_failed_reads_took_offline() {
+    let mut world = calm(Arm::Contract);
+    // After a clean shutdown, the logs open a second after the node is ready.
+    world.ask_to_stop(NODE, SECOND);
+    world.reach(|world| !world.view(NODE).ready);
+    world.reach(|world| world.view(NODE).ready);
+    let mut chances = Chances::default();
+    chances.rates.insert(Chance::ReadFails, 1);
+    let dice = Dice::new(world.around.draw, 0, chances);
+    world.around.node(NODE).dice = dice;
+    world.reach(|world| world.brokers().any(|it| it.logs().any(|log| log.damaged)));
+    world.around.node(NODE).dice.stop();
     assert_passes(world);
 }
 
