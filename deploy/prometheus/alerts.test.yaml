@@ -147,6 +147,8 @@ tests:
   - name: a refused truncation and records that were set aside are reported
     interval: 1m
     input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a"}', values: '1x30'}
       - {series: 'ottla_replicas_refusing_truncation{job="ottla", instance="a"}', values: '1x30'}
       - {series: 'ottla_truncated_bytes_set_aside_total{job="ottla", instance="a"}', values: '0x30'}
       - {series: 'ottla_replicas_refusing_truncation{job="ottla", instance="b"}', values: '0x30'}
