@@ -101,12 +101,7 @@ impl QueryEvaluator<'_> {
             return self.read_remote(replica, read, pending, answer);
         }
         let end = visible(replica, read.isolation);
-        // An error would hide the high watermark from a follower, which then could not serve all
-        // committed records to the repair's audit.
-        let awaits_repair = || {
-            matches!(read.isolation, Isolation::Replica(_))
-                && (partition.corrupt_uncommitted()).any(|it| it.contains(&read.from))
-        };
+        let awaits_repair = || self.awaits_repair(read);
         if read.counts_only {
             let end = if awaits_repair() { read.from } else { end };
             answer.available = log.available_bytes(self.blocks, read.from, end, read.max_bytes)?;
@@ -144,6 +139,13 @@ impl QueryEvaluator<'_> {
         answer.has_more = slice.next < end;
         (answer.records, answer.ranges) = (slice.parts, slice.ranges);
         Ok(Answer::Read(answer))
+    }
+
+    /// Whether a follower reads at a corrupt uncommitted batch. An error would hide the high
+    /// watermark from it, and it could not serve all committed records to the repair's audit.
+    fn awaits_repair(&self, read: &Read) -> bool {
+        let mut corrupt = self.partition.corrupt_uncommitted();
+        matches!(read.isolation, Isolation::Replica(_)) && corrupt.any(|it| it.contains(&read.from))
     }
 
     fn empty_response(&self, replica: &Replica, read: &Read) -> ReadAnswer {
