@@ -25,6 +25,7 @@ use ottla_machine::{
 use ottla_protocol::ErrorCode;
 
 use super::CoordinatorHost;
+use crate::partition::FailedRepair;
 use crate::partition::coordinator::{CoordinatorStage, LoadState};
 use crate::partition::query::{PendingQuery, QueryKind, Requester};
 use crate::state::operations::OpKind;
@@ -182,7 +183,8 @@ impl CoordinatorHost<'_> {
     /// Reads at `from` again later, unless it is known to be corrupt and no repair can be expected.
     fn pass_corruption(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
         let partition = &mut self.partitions[slot];
-        let is_final = partition.is_unrepairable || !partition.is_replicated();
+        let is_unrepairable = partition.failed_repair == Some(FailedRepair::Unrepairable);
+        let is_final = is_unrepairable || !partition.is_replicated();
         let mut ranges = partition
             .open_log()
             .into_iter()

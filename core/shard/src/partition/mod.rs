@@ -102,6 +102,15 @@ pub(crate) enum Wait {
     Remote,
 }
 
+/// The reason why the attempts to repair a log have failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailedRepair {
+    /// A replica with all committed records did not respond, and may return.
+    ReplicaUnreachable,
+    /// No replica with all committed records can repair it.
+    Unrepairable,
+}
+
 /// The in-memory commit state of a replica whose log was closed for truncation or relocation.
 /// Without it, the high watermark would fall back to its checkpoint, and the last stable offset
 /// could pass a transaction whose marker is not committed.
@@ -169,10 +178,8 @@ pub(crate) struct Partition {
     pub is_replacement: bool,
     /// The consecutive attempts to open it in which a read has failed.
     pub failed_openings: u8,
-    /// Whether its log has corruption that no replica with all committed records can repair.
-    pub is_unrepairable: bool,
-    /// Whether its corruption has outlasted [`limits::REPAIR_ATTEMPTS`], for any reason.
-    pub has_failed_repair: bool,
+    /// Set once its corruption has outlasted [`limits::REPAIR_ATTEMPTS`].
+    pub failed_repair: Option<FailedRepair>,
     /// Whether it is about to open in another log directory. Appends wait until then.
     pub relocating: bool,
     /// Whether it counts toward [`crate::limits::OPENING`].
@@ -238,8 +245,7 @@ impl Partition {
             refused_truncation_in: None,
             is_replacement: false,
             failed_openings: 0,
-            is_unrepairable: false,
-            has_failed_repair: false,
+            failed_repair: None,
             relocating: false,
             opening: false,
             cached: 0,

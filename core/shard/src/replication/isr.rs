@@ -157,7 +157,7 @@ impl IsrTracker {
         };
         // Without its followers, the leader would commit records that it cannot read.
         let blocks_followers = partition.corrupt_uncommitted().next().is_some();
-        let since = match blocks_followers && !partition.has_failed_repair {
+        let since = match blocks_followers && partition.failed_repair.is_none() {
             true => Time::ZERO,
             false => self.lags_before(now),
         };

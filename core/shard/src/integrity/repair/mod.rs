@@ -23,7 +23,7 @@ use ottla_protocol::ErrorCode;
 pub(crate) use strays::Strays;
 
 use crate::log_dirs::log_dir::LogDirs;
-use crate::partition::{Partition, Partitions};
+use crate::partition::{FailedRepair, Partition, Partitions};
 use crate::state::operations::Operations;
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{PartitionId, ShardEffects, limits};
@@ -142,8 +142,7 @@ impl Repairer<'_> {
         let is_running = self.state.running.as_ref().is_some_and(|it| it.id == id);
         if !is_running && (!incident.is_lost || partition.metadata.isr.contains(&partition.node)) {
             incidents.on_intact(id, fx);
-            self.partitions[slot].is_unrepairable = false;
-            self.partitions[slot].has_failed_repair = false;
+            self.partitions[slot].failed_repair = None;
         }
         None
     }
@@ -275,8 +274,10 @@ impl Repairer<'_> {
             incident.failures += 1;
             if limits::REPAIR_ATTEMPTS <= incident.failures {
                 let may_return = other_candidates(partition).any(|it| attempt.silent.contains(it));
-                partition.is_unrepairable = !may_return;
-                partition.has_failed_repair = true;
+                partition.failed_repair = Some(match may_return {
+                    true => FailedRepair::ReplicaUnreachable,
+                    false => FailedRepair::Unrepairable,
+                });
                 if !std::mem::replace(&mut incident.needs_operator, true) {
                     report_unrepairable(partition, fx);
                 }

@@ -67,8 +67,7 @@ impl Opener {
         partition.unflushed = Unflushed::default();
         partition.last_report.clear();
         partition.failed_openings = 0;
-        partition.is_unrepairable = false;
-        partition.has_failed_repair = false;
+        partition.failed_repair = None;
         let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
         dir.checkpoints.forget(&partition.key());
         if has_files {
