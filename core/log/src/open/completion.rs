@@ -49,8 +49,9 @@ impl Opening {
             ops.extend(SEGMENT_FILES.map(|suffix| self.removal(*base, suffix)));
         }
         ops.extend(self.wrong_aborted());
-        for offset in self.log.snapshots.split_off(&(end.0 + 1)) {
-            ops.push(self.removal(offset, "snapshot"));
+        let beyond_end = self.log.snapshots.split_off(&(end.0 + 1));
+        for offset in beyond_end.iter().chain(&self.corrupt_snapshots) {
+            ops.push(self.removal(*offset, "snapshot"));
         }
         if self.state_from > end && end > Offset(0) {
             self.log.note(

@@ -100,6 +100,8 @@ pub(crate) struct Opening {
     aborted: VecDeque<i64>,
     times: VecDeque<i64>,
     snapshots: Vec<i64>,
+    /// These are removed only after the scan. If that fails too, the disk may still recover.
+    corrupt_snapshots: Vec<i64>,
     later_snapshot: LaterSnapshot,
     /// The base offset of the first segment to validate.
     pub(crate) first: i64,
@@ -140,6 +142,7 @@ impl Opening {
             aborted: VecDeque::new(),
             times: VecDeque::new(),
             snapshots: Vec::new(),
+            corrupt_snapshots: Vec::new(),
             later_snapshot: LaterSnapshot::None,
             first: 0,
             state_from: Offset(0),

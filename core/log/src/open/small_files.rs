@@ -343,15 +343,7 @@ impl Opening {
                         );
                         self.log.note(Level::Warn, &text, fx);
                         self.log.snapshots.remove(&offset);
-                        let op = DiskOp::Remove {
-                            dir: self.log.directory.dir,
-                            name: name(offset, "snapshot"),
-                        };
-                        self.log.ops.issue(
-                            PendingOp::Background("removing a corrupt producer snapshot"),
-                            op,
-                            fx,
-                        );
+                        self.corrupt_snapshots.push(offset);
                         self.next_snapshot(fx);
                     }
                 }

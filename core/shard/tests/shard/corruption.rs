@@ -381,6 +381,25 @@ fn failed_read_while_opening_affects_only_its_partition() {
     }
 }
 
+#[test]
+fn failed_opening_keeps_the_snapshots_that_it_could_not_read() {
+    let mut world = world(&[1], 1);
+    assert!(world.stop());
+    let names = world.disk.names("t-0");
+    assert!(names.iter().any(|it| it.ends_with(".snapshot")));
+    let (media, cluster) = world.killed();
+    let mut world = World::over(media.clone(), cluster, Setting::clean(1));
+    for (path, file) in media.paths() {
+        if path.starts_with("t-0/0") {
+            world.disk.unreadable.push((file.node, 0));
+        }
+    }
+    let mut world = world.up();
+    world.pass(1_000);
+    assert_eq!(world.metric("ottla_replicas_unrepairable"), 1);
+    assert_eq!(world.disk.names("t-0"), names);
+}
+
 /// A leader whose last batch is corrupt and uncommitted, and the batches of its in-sync follower.
 fn with_corrupt_uncommitted_batch() -> (World, Replica) {
     let mut world = world(&[1, 2], 1);
