@@ -13,6 +13,7 @@
 //!   offset that it has promised itself.
 //! - acks=all succeeds only after the high watermark has passed the batch. acks=1 (and acks=0,
 //!   without a response) succeeds once the batch is written, and during a handover replicated.
+//! - acks=all fails if the batch is known to be corrupt, and no other replica is in sync.
 //! - A replica without a role has no waiters.
 
 use bytes::Bytes;
@@ -341,10 +342,12 @@ impl Replica {
         plant!(fx, "ack-before-flush" => let high_watermark = written);
         let one = out.len();
         for (ticket, appended) in self.all.take_below(high_watermark) {
-            let result = if enough {
-                Ok(appended)
-            } else {
+            let result = if !enough {
                 Err(ErrorCode::NotEnoughReplicasAfterAppend)
+            } else if leader.isr().count() == 1 && self.log.is_corrupt_at(appended.base) {
+                Err(ErrorCode::KafkaStorageError)
+            } else {
+                Ok(appended)
             };
             out.push(Released { ticket, result });
         }

@@ -190,6 +190,13 @@ impl Log {
         ranges.filter(|(_, it)| self.start < it.offsets.end)
     }
 
+    /// Whether the batch at `offset` is known to be corrupt.
+    pub fn is_corrupt_at(&self, offset: Offset) -> bool {
+        let segment = self.segments.range(..=offset.0).next_back();
+        let mut ranges = segment.into_iter().flat_map(|(_, it)| &it.corrupt);
+        ranges.any(|it| it.offsets.contains(&offset))
+    }
+
     /// Whether [`Fault::Gone`] for this operation means that another program has removed the log's
     /// directory, or a file that the log is writing. The disk itself is healthy then.
     pub fn needs_directory(&self, seq: u64) -> bool {

@@ -448,6 +448,21 @@ fn follower_that_cannot_replace_a_corrupt_leader_leaves_the_isr() {
 }
 
 #[test]
+fn leader_does_not_acknowledge_a_batch_whose_only_replica_is_corrupt() {
+    let (mut world, _) = with_corrupt_uncommitted_batch();
+    let corrupt = *world.sent.keys().max().expect("a request");
+    let intact = world.produce(1, 0, -1, "intact");
+    world.serve_repairs(50, &[]);
+    assert_eq!(world.produce_result(corrupt), None);
+    world.cluster.isr(1, 0, &[1]);
+    world.follow();
+    world.run();
+    let error = ErrorCode::KafkaStorageError;
+    assert_eq!(world.produce_result(corrupt), Some(Err(error)));
+    assert_eq!(world.produce_result(intact), Some(Ok(RECORDS + 1)));
+}
+
+#[test]
 fn scrubber_reports_a_removed_directory_as_a_lost_replica() {
     let mut world = world(&[1, 2], 1);
     world.remove_directory("t-0");
