@@ -11,7 +11,8 @@
 //!   Another member then becomes the leader. A broker does this when its disk stalls or fills.
 //! - Unlike in Kafka, a follower may send a proposal too; see [`crate::follower_proposals`].
 //! - Unlike in Kafka, the last known leader of a leaderless partition may nominate a successor if its
-//!   own replica is lost. It has checked that the successor has all of its committed records.
+//!   own replica is lost and the ELR is empty. It has checked that the successor has all of its
+//!   committed records.
 
 use std::sync::Arc;
 
@@ -146,6 +147,7 @@ fn validate(partition: &Partition, broker: NodeId, requested: &IsrChange) -> Res
 fn is_nomination(partition: &Partition, broker: NodeId, requested: &IsrChange) -> bool {
     let mut placements = partition.replicas.iter().zip(&partition.directories);
     !partition.has_leader()
+        && partition.elr.is_empty()
         && partition.last_known_elr == [broker]
         && placements.any(|it| it == (&broker, &Partition::LOST))
         && requested.isr.len() == 1

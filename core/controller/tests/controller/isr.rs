@@ -66,17 +66,21 @@ fn leader_resigns_only_to_the_rest_of_its_isr() {
     assert_eq!(world.partition(id, 0).isr, [TWO]);
 }
 
+fn lose_first_replica(world: &mut World, id: Uuid) {
+    world.send(Request::AssignReplicasToDirs {
+        broker: ONE,
+        epoch: world.image().broker(ONE).unwrap().epoch,
+        partitions: vec![(id, 0, ottla_metadata::Partition::LOST)],
+    });
+}
+
 #[test]
 fn last_leader_nominates_a_successor_once_its_replica_is_lost() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
     assert_eq!(alter(&mut world, id, &[(ONE, -1)], &|_| {}).error, None);
-    world.send(Request::AssignReplicasToDirs {
-        broker: ONE,
-        epoch: world.image().broker(ONE).unwrap().epoch,
-        partitions: vec![(id, 0, ottla_metadata::Partition::LOST)],
-    });
+    lose_first_replica(&mut world, id);
     assert!(!world.partition(id, 0).has_leader());
     let mut nominate = |epoch| alter(&mut world, id, &[(TWO, epoch)], &|_| {}).error;
     assert_eq!(nominate(two - 1), Some(ErrorCode::IneligibleReplica));
@@ -84,6 +88,24 @@ fn last_leader_nominates_a_successor_once_its_replica_is_lost() {
     let partition = world.partition(id, 0);
     assert_eq!((partition.leader, &partition.isr), (TWO, &vec![TWO]));
     assert_eq!(partition.unclean_epoch, ottla_machine::LeaderEpoch::NONE);
+}
+
+#[test]
+fn nomination_is_rejected_while_another_replica_is_eligible() {
+    let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
+    let stale = NodeId(3);
+    let two = world.join(TWO, 1, -1);
+    world.join(stale, 1, -1);
+    let id = world.topic("t", &[&[1, 2, 3]]);
+    let shrunk = alter(&mut world, id, &[(ONE, -1), (TWO, two)], &|_| {});
+    assert_eq!(shrunk.error, None);
+    world.wait(9_000);
+    let epoch = world.join(stale, 2, -1);
+    lose_first_replica(&mut world, id);
+    assert_eq!(world.partition(id, 0).elr, [TWO]);
+    let nominated = alter(&mut world, id, &[(stale, epoch)], &|_| {});
+    assert_eq!(nominated.error, Some(ErrorCode::InvalidRequest));
+    assert!(!world.partition(id, 0).has_leader());
 }
 
 #[test]

@@ -238,6 +238,15 @@ impl Cluster {
             ..PartitionChangeRecord::default()
         }));
     }
+
+    pub fn elr(&mut self, id: u8, index: i32, elr: &[i32]) {
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            eligible_leader_replicas: Some(elr.to_vec()),
+            ..PartitionChangeRecord::default()
+        }));
+    }
 }
 
 pub fn topic_id(id: u8) -> Uuid {

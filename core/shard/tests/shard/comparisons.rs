@@ -174,6 +174,18 @@ fn lost_replica_nominates_only_a_replica_with_all_committed_records() {
 }
 
 #[test]
+fn lost_replica_nominates_only_once_the_elr_is_empty() {
+    let mut world = lost_last_leader(&[1, 2], false);
+    for (elr, nominations) in [(&[2][..], 0), (&[], 1)] {
+        world.cluster.elr(1, 0, elr);
+        world.follow();
+        world.run();
+        give(&mut world, 0, ends_at(2));
+        assert_eq!(world.wishes.len(), nominations);
+    }
+}
+
+#[test]
 fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
     // The second response is that of a leader which does not support probes, such as Kafka.
     let responses: [fn(&mut Fetched); 2] = [

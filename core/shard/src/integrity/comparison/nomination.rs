@@ -12,12 +12,14 @@ use super::peer::{LogEnd, PeerLog};
 use super::{Comparison, ComparisonView};
 use crate::{Follower, IsrProposal, ShardEffects, ShardReply, limits};
 
-/// Whether the partition has no leader, and only this lost replica can name one.
+/// Whether the partition has no leader, and only this lost replica can name one. A member of the
+/// ELR is worth waiting for, because the inventory may lack the last commits before a crash.
 pub(super) fn is_needed(view: &ComparisonView<'_>) -> bool {
     let partition = &*view.partition;
     partition.is_lost(view.dirs)
         && partition.is_marked_lost()
         && partition.is_last_known_leader()
+        && partition.metadata.elr.is_empty()
         && partition.inventory_entry(view.dirs).is_some()
 }
 

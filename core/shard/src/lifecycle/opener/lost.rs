@@ -21,8 +21,11 @@ use crate::partition::sync::Unflushed;
 use crate::partition::{Partition, PartitionStage, Partitions};
 
 impl Partition {
-    /// Tells the operator that the replica is lost, and that no other one can lead.
+    /// Tells the operator that the replica is lost, unless another one will lead when it returns.
     pub fn report_irreplaceable(&mut self, fx: &mut ShardEffects) {
+        if self.metadata.elr.iter().any(|it| *it != self.node) {
+            return;
+        }
         let text = format!(
             "{}: this replica is lost and no other replica is eligible to lead, so its files \
              are left unchanged. Restore its directory from a backup and restart the node, or \
