@@ -220,11 +220,6 @@ impl SavedEpochs {
         self.note(moved, Offset(i64::MAX));
     }
 
-    /// Whether the file lacks a new epoch that starts below `offset`.
-    pub(crate) fn lacks_epoch_below(&self, offset: Offset) -> bool {
-        self.added.first().is_some_and(|start| start < offset)
-    }
-
     /// The offset below which the file is up to date, apart from new epochs that start at or after
     /// `deferred_from`.
     pub(crate) fn saved_to(&self, deferred_from: Offset) -> Offset {

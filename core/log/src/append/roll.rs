@@ -88,7 +88,7 @@ impl Log {
     /// Whether the writer waits for `leader-epoch-checkpoint` before it rolls. The recovery point
     /// may be at the end of the active segment, which recovery skips once the next one exists.
     pub(crate) fn roll_waits_for_epochs(&self) -> bool {
-        let lacks_epoch = |base| self.epochs.lacks_epoch_below(Offset(base));
+        let lacks_epoch = |base| self.epochs.saved_to(Offset(base)) < Offset(base);
         self.next_base().is_some_and(lacks_epoch)
             && self.writer.step == WriteStep::Idle
             && self.directory.state == DirectoryState::There

@@ -67,3 +67,25 @@ fn append_that_rolls_is_undone_if_the_epochs_cannot_be_written() {
     world.run();
     assert_eq!(world.log.flushed(), Offset(3));
 }
+
+#[test]
+fn roll_waits_for_the_epochs_that_only_the_inventory_has() {
+    let mut world = two_epochs();
+    let inventory = world.log.inventory();
+    let start = Start::Recover {
+        from: world.log.recovery_point(),
+        log_start: Offset(0),
+        show: false,
+    };
+    let config = LogConfig::clone(&world.config);
+    let mut world = World::over(world.disk.cut(&mut world.rng), config, start, 1);
+    world.log.check_against(inventory);
+    world.disk.write_fails = Some((0, Fault::Full));
+    world.run();
+    assert_eq!(world.disk.bytes(FILE), None);
+    world.append(plain(1, 100, 999_000), 5).expect("appended");
+    world.run();
+    assert_eq!(world.log.flushed(), Offset(3));
+    let saved = world.disk.bytes(FILE).expect("written before the roll");
+    assert_eq!(&saved[..], b"0\n2\n3 0\n5 1\n");
+}
