@@ -79,11 +79,13 @@ def copying(cluster: Cluster, tools: Tools, records: int, numbers: "itertools.co
 def single_records(cluster: Cluster, topic: str, count: int = 1000) -> float:
     """Processor milliseconds of all nodes for a record that is acknowledged before the next one is sent."""
     with Connection(cluster.nodes[cluster.leader(topic)].address, 60) as raw:
-        # Metadata names the leader of a new partition before that broker has opened it.
-        wait_until(lambda: raw.list_offset(topic, -1).error_code == 0, f"the leader of {topic}", seconds=60)
+        # Metadata lists new replicas as in sync before their brokers have opened them, which can take Kafka over a minute.
+        wait_until(lambda: raw.produce(topic, [b"x"]).error_code == 0 and cluster.is_whole(topic), f"the replicas of {topic}",
+                   seconds=300, pause=1)
         before = cluster.processor_seconds()
         for _ in range(count):
-            assert raw.produce(topic, [b"x"]).error_code == 0
+            response = raw.produce(topic, [b"x"])
+            assert response.error_code == 0, response
         return (cluster.processor_seconds() - before) / count * 1000
 
 
