@@ -204,6 +204,19 @@ def test_a_leader_that_cannot_read_the_store_reports_unknown_sizes(single: Ottla
         assert re.search(r"^Remote +unknown", cli("topic", "describe", "t"), re.M)
 
 
+def test_a_reader_that_seeks_back_is_served_from_a_full_cache(own: Own, store: Path, tmp_path: Path) -> None:
+    node = own(settings={**QUICK, "remote.log.storage.url": store.as_uri(), "remote.log.reader.cache.bytes": "5000000"}).start()
+    with node.connect() as raw:
+        # The segment gets two chunks, of which the cache holds one.
+        raw.create("t")
+        for _ in range(7):
+            assert raw.produce("t", [b"x" * 900_000]).error_code == 0
+        Cli(tmp_path, node.address)("topic", "alter", "t", "--yes", "-cremote.storage.enable=true", "-clocal.retention.bytes=0")
+        await_remote(node, 7)
+        wait_until(lambda: raw.fetch("t", 5, wait=100, partition_most=1).records, "a batch of the second chunk", 20)
+        wait_until(lambda: raw.fetch("t", 0, wait=100).records, "the first chunk", 20)
+
+
 def test_aborted_remote_records_are_skipped(single: Ottla) -> None:
     producer = Producer({"bootstrap.servers": single.address, "transactional.id": "x", "batch.size": 50_000})
     producer.init_transactions(30)

@@ -237,6 +237,8 @@ impl<'a> RemoteLog<'a> {
         let key = Key::Chunk(first.id, number);
         let is_done = index.chunks[number].end.min(first.end) <= next;
         plan.used = vec![(Key::Index(first.id), first.end <= next), (key, is_done)];
+        // A reader that waits for memory must not keep the later chunks that occupy it.
+        let is_waiting = self.chunk(first, index, number).is_err();
         let mut left = self.cache.depth(key);
         plan.depth = (2 * left).min(limits::READ_AHEAD_CHUNKS);
         let mut want = |miss| {
@@ -260,6 +262,7 @@ impl<'a> RemoteLog<'a> {
                     for number in (skipped..index.chunks.len()).take(left) {
                         left -= 1;
                         match self.chunk(segment, index, number) {
+                            Ok(_) if is_waiting => {}
                             Ok(_) => plan.used.push((Key::Chunk(segment.id, number), false)),
                             Err(miss) => want(miss),
                         }
