@@ -36,6 +36,11 @@ pub(super) fn script(seed: u64) -> Script {
             .settings
             .insert("log.verify.on.fetch".into(), "true".into());
     }
+    if !stream.one_in(4) {
+        // Most cluster seeds never roll, and recovery itself checks the active segment.
+        let roll_ms = stream.size(500, 2_000).to_string();
+        script.settings.insert("log.roll.ms".into(), roll_ms);
+    }
     rereader::add_steady(&mut script);
     script.faults.retain(|fault| fault.at < script.horizon);
     script.faults.sort_by_key(|fault| fault.at);
