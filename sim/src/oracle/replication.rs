@@ -62,12 +62,12 @@ impl Oracle for Replication {
                 }
                 self.check_members(scene, *partition, "the controller changed the partition")
             }
-            Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) => self.check_member(
-                scene,
-                scene.node,
-                *partition,
-                "the node has started to lead",
-            ),
+            Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) => {
+                // It may have completed its log from another replica in this very turn.
+                self.note_relaxed(scene);
+                let when = "the node has started to lead";
+                self.check_member(scene, scene.node, *partition, when)
+            }
             Seen::Started { .. } | Seen::DiskLost => {
                 self.matching.retain(|(node, _), _| *node != scene.node);
                 self.gapless.remove(&scene.node);

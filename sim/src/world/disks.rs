@@ -40,6 +40,9 @@ pub(super) enum Extent {
     SinceBackup,
 }
 
+/// The files in which a broker stores its epoch.
+const MARKERS: [&str; 2] = [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE];
+
 impl World {
     pub(super) fn inject_into_disk(&mut self, id: NodeId, fault: &Fault) {
         let empty = Storage::with_dirs(
@@ -213,9 +216,16 @@ impl World {
         let broker = self.observer.image().broker(id);
         let served = broker.map(|it| it.served_epoch);
         let epoch_in = |name| clean_shutdown::parse(&on_disk::file(self.view(id).media, name)?);
-        let markers = [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE];
-        let mut epochs = markers.into_iter().filter_map(epoch_in);
+        let mut epochs = MARKERS.into_iter().filter_map(epoch_in);
         epochs.any(|epoch| Some(epoch) >= served)
+    }
+
+    /// Whether an operation on one of the node's marker files was made to fail.
+    fn has_failed_marker(&self, id: NodeId) -> bool {
+        let is_marker = |what: &str| MARKERS.iter().any(|it| what.ends_with(it));
+        let atlas = self.atlas.of(id);
+        let mut entries = atlas.entries();
+        entries.any(|(_, it)| matches!(it, Entry::Failed { what } if is_marker(what)))
     }
 
     /// Stops checking committed data if a replica with undetectable data loss becomes leader.
@@ -251,8 +261,8 @@ impl World {
 
     /// Stops checking committed data if, for a valid reason, only replicas that have lost data
     /// remain eligible. A change of `min.insync.replicas` clears the ELR (KIP-966), a broker that
-    /// crashes before it has stored its epoch counts as unclean, and cancelling a reassignment
-    /// drops the adding replicas even if they are in sync.
+    /// cannot store or read its epoch counts as unclean, and cancelling a reassignment drops the
+    /// adding replicas even if they are in sync.
     pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
         let lacks_records = |loss: Loss| loss.of_data || self.script.is_lossy();
         let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some_and(lacks_records);
@@ -260,7 +270,8 @@ impl World {
             return;
         }
         let delta = Delta::between(&commit.before, &commit.after);
-        let is_unclean = |id: &NodeId| !has_lost(id) && !self.claims_everything(*id);
+        let lacks_epoch = |id| !self.claims_everything(id) || self.has_failed_marker(id);
+        let is_unclean = |id: &NodeId| !has_lost(id) && lacks_epoch(*id);
         let has_reason = !delta.configs.is_empty() || delta.brokers.iter().any(is_unclean);
         let is_exposed = |it: &Assignment| it.isr.iter().chain(&it.elr).all(has_lost);
         let became_exposed = |(partition, _, it): (Partition, _, &Assignment)| {
