@@ -1,5 +1,4 @@
-//! Decodes and re-encodes the KafkaJS project's captures, if they are present beside the
-//! repository.
+//! Decodes and re-encodes the KafkaJS project's captures.
 
 use crate::recode::{Recoded, recode};
 use crate::schemas::json_files;
@@ -33,11 +32,7 @@ fn capture(path: &Path) -> Option<(String, i16, Vec<u8>)> {
 
 #[test]
 fn every_capture_round_trips() {
-    let folder = workspace().join("../shared/vectors/kafkajs/requests");
-    if !folder.is_dir() {
-        println!("NOT COMPARED: the captures of KafkaJS are not beside the repository");
-        return;
-    }
+    let folder = workspace().join("tests/vectors/kafkajs/requests");
     let specs = specs();
     let (mut same, mut retired, mut wrong) = (0, 0, Vec::new());
     for path in json_files(&folder) {

@@ -1,4 +1,4 @@
-//! Compares the specs with Kafka's own schemas, if those are present beside the repository.
+//! Compares the specs with Kafka's own schemas.
 //!
 //! The schemas are those of Kafka 4.4.
 
@@ -170,6 +170,11 @@ fn schema(path: &Path) -> Option<Message> {
 
 /// The JSON files in a directory and its subdirectories.
 pub fn json_files(folder: &Path) -> Vec<PathBuf> {
+    assert!(
+        folder.is_dir(),
+        "{} is missing; run `git restore tests/vectors`",
+        folder.display()
+    );
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
@@ -187,11 +192,7 @@ pub fn json_files(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn specs_match_kafka_schemas() {
-    let folder = workspace().join("../shared/kafka-schemas");
-    if !folder.is_dir() {
-        println!("NOT COMPARED: Kafka's schemas are not beside the repository");
-        return;
-    }
+    let folder = workspace().join("tests/vectors/kafka-schemas");
     let schemas: BTreeMap<String, Message> = json_files(&folder)
         .iter()
         .filter_map(|path| schema(path))
