@@ -149,10 +149,12 @@ os._exit(0)
 
 @pytest.mark.parametrize("file_system", ["ext4", "xfs"])
 def test_file_system_loses_unsynced_data_and_leaves_no_mount(tmp_path, file_system):
-    if reason := missing_for_block_disks():
+    reason = missing_for_block_disks()
+    if reason.startswith("cannot open /dev/"):
         pytest.skip(reason)
     if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
         pytest.skip("cannot create namespaces")
+    assert not reason, reason
     environment = {**os.environ, "PYTHONPATH": f"{ROOT}:{ROOT / 'tests' / 'support'}"}
     subprocess.run([*UNSHARE, sys.executable, "-B", "-c", ON_A_DISK, tmp_path, file_system], env=environment, check=True, timeout=60)
     assert str(tmp_path) not in Path("/proc/self/mounts").read_text()

@@ -44,9 +44,9 @@ def run(command, stdin=None, seconds=60, ok=True, cwd=None):
 
 
 def kcat(broker, *arguments, stdin=None, seconds=60, ok=True):
-    """kcat's standard output. `./test protocol` installs it; where only a few tests are wanted it may be missing."""
+    """kcat's standard output."""
     if not shutil.which("kcat"):
-        pytest.skip("kcat is not installed")
+        pytest.fail("kcat is not installed: run `apt-get install kcat`")
     return run(["kcat", "-b", broker.address, *map(str, arguments)], stdin, seconds, ok).stdout
 
 

@@ -49,7 +49,7 @@ class SeaweedFs:
 
     def __init__(self, directory: Path) -> None:
         if not WEED.exists():
-            pytest.skip("SeaweedFS is not installed: ./test cluster installs it")
+            pytest.fail("SeaweedFS is not installed: ./test cluster installs it")
         directory.mkdir()
         identity = {"name": "test", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
         (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))

@@ -19,10 +19,15 @@ from wire import batch
 YAMA = Path("/proc/sys/kernel/yama/ptrace_scope")
 MAY_ATTACH = os.geteuid() == 0 or not YAMA.exists() or YAMA.read_text().strip() == "0"
 pytestmark = [pytest.mark.ottla_only,
-              pytest.mark.skipif(not (shutil.which("strace") and MAY_ATTACH), reason="strace cannot attach")]
+              pytest.mark.skipif(not MAY_ATTACH, reason="strace cannot attach")]
 
 METRICS = ["--metrics", "127.0.0.1:0"]
 SYNCS, WRITES = "fsync,fdatasync", "pwrite64,pwritev"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def strace_installed() -> None:
+    assert shutil.which("strace"), "strace is not installed: run `apt-get install strace`"
 
 
 @contextmanager

@@ -466,7 +466,12 @@ def answered_too_early(calls, markers):
     return early
 
 
-needs_strace = pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed")
+@pytest.fixture
+def strace_installed():
+    assert shutil.which("strace"), "strace is not installed: run `apt-get install strace`"
+
+
+needs_strace = pytest.mark.usefixtures("strace_installed")
 # Apache Kafka syncs before it answers only when it is told to sync every message.
 SYNCING = {"log.flush.interval.messages": "1"} if brokers.APACHE else {}
 NOT_SYNCING = {} if brokers.APACHE else {"log.flush.on.ack": "false"}

@@ -85,7 +85,7 @@ def test_duckdb_reads_all_types_with_positions_and_days(service: Service, broker
 @pytest.mark.nightly
 def test_spark_reads_all_types(service: Service, broker: Broker, name: str, tmp_path: Path) -> None:
     if not SPARK.exists():
-        pytest.skip("Spark is not installed: ./test sql-slow installs it")
+        pytest.fail("Spark is not installed: ./test sql-slow installs it")
     table = write_all_types(service, broker, name, tmp_path / "lake")
     script = """if True:
         import sys, pyspark.sql
