@@ -286,10 +286,9 @@ def main() -> None:
             "mistakes": lambda: mistakes(library),
             "many": lambda: many(library),
         }
-        for program in ("cmake", "mcs"):
+        for program, package in (("cmake", "cmake"), ("mcs", "mono-mcs")):
             if not shutil.which(program):
-                print(f"skipped: {program} is not installed")
-                del tests[program]
+                sys.exit(f"{program} is not installed: run `apt-get install {package}`")
         for told in json.loads((ROOT / "bindings" / "scenarios.json").read_text())["scenarios"]:
             tests[told["name"]] = lambda told=told: scenario(library, told)
         tests["client.c"] = lambda: run(builds["client.c"].result())
