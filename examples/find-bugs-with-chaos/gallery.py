@@ -114,12 +114,12 @@ class Result(NamedTuple):
 class Run:
     """One `ottla chaos` process, whose files are in a directory of its own."""
 
-    def __init__(self, service: Service, out: Path) -> None:
+    def __init__(self, service: Service, seed: int, out: Path) -> None:
         self.service = service
         self.directory = Path(tempfile.mkdtemp(prefix=f"{service.case.folder}-{service.version}-", dir=out))
         self.started = time.monotonic()
         self.stopped: float | None = None
-        command = service.chaos_command("--json", "--report-dir", str(self.directory))
+        command = service.chaos_command("--json", "--seed", str(seed), "--report-dir", str(self.directory))
         with open(self.directory / "report.json", "w") as stdout, open(self.directory / "stderr.txt", "w") as stderr:
             # In its own process group, the process does not get the terminal's Ctrl-C in addition to `stop`.
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, process_group=0)
@@ -210,7 +210,7 @@ def record(run: Run, out: Path, progress: str) -> Result:
     return result
 
 
-def run_all(queue: deque[Service], jobs: int, out: Path) -> list[Result]:
+def run_all(queue: deque[tuple[Service, int]], jobs: int, out: Path) -> list[Result]:
     """Returns the results of the runs that finish before SIGINT or SIGTERM."""
     total = len(queue)
     results: list[Result] = []
@@ -221,7 +221,8 @@ def run_all(queue: deque[Service], jobs: int, out: Path) -> list[Result]:
     try:
         while (queue or running) and not signals:
             while queue and len(running) < jobs:
-                running.append(Run(queue.popleft(), out))
+                service, seed = queue.popleft()
+                running.append(Run(service, seed, out))
             time.sleep(0.2)
             for run in list(running):
                 if run.process.poll() is not None:
@@ -277,13 +278,15 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", metavar="NAME", help="the folder of a case (default: all)")
     parser.add_argument("--wrong", type=int, default=1, metavar="N", help="runs of each wrong version (default: 1)")
     parser.add_argument("--right", type=int, default=1, metavar="N", help="runs of each correct version (default: 1)")
+    parser.add_argument("--seed", type=int, default=1, metavar="N",
+                        help="the seed of each service's first run; each further run adds 1 (default: 1)")
     parser.add_argument("--jobs", type=int, default=2, metavar="J", help="runs at a time (default: 2)")
     parser.add_argument("--out", type=Path, default=TARGET / "runs", metavar="DIR",
                         help="where to put reports.jsonl and each run's files (default: target/runs in the gallery)")
     parser.add_argument("--commands", action="store_true", help="build, and print the `ottla chaos` commands instead of running them")
     arguments = parser.parse_args()
-    if arguments.wrong < 0 or arguments.right < 0 or arguments.jobs < 1:
-        parser.error("--wrong and --right must be at least 0, and --jobs at least 1")
+    if arguments.wrong < 0 or arguments.right < 0 or arguments.seed < 0 or arguments.jobs < 1:
+        parser.error("--wrong, --right and --seed must be at least 0, and --jobs at least 1")
     folders = [case.folder for case in CASES]
     arguments.names = [Path(name).name for name in arguments.names] or folders
     for name in arguments.names:
@@ -302,14 +305,15 @@ def main() -> int:
     prepare([service.case for service in services])
     if arguments.commands:
         for service in services:
-            print(shlex.join(service.chaos_command()))
+            print(shlex.join(service.chaos_command("--seed", str(arguments.seed))))
         return 0
 
     need("ottla")
     out = arguments.out.resolve()
     out.mkdir(parents=True, exist_ok=True)
     # With one round after another, an interrupted measurement covers all cases evenly.
-    queue = deque(service for index in range(max(rounds.values())) for service in services if index < rounds[service.version])
+    queue = deque((service, arguments.seed + index)
+                  for index in range(max(rounds.values())) for service in services if index < rounds[service.version])
     total = len(queue)
     results = run_all(queue, arguments.jobs, out)
     all_met = print_table(cases, results)
