@@ -97,6 +97,7 @@ def test_sticky_batches_are_full_and_do_not_compress(cli: Cli, broker: Broker) -
     assert len(stored) > 1024 * sum(len(it.records) for it in batches(stored))
 
 
+@pytest.mark.nightly
 @pytest.mark.ottla_only
 def test_stall_counts_for_every_record_that_it_delays(cli: Cli, broker: Broker) -> None:
     # The buffer holds three records, so a generator that timed only its sends would see three slow ones.
