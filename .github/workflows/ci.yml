@@ -1,4 +1,4 @@
-# Runs the default stages of ./test. nightly.yml calls this workflow for each of its stages.
+# Runs all default stages of ./test. nightly.yml and release.yml call this workflow with other commands.
 name: CI
 
 on:
@@ -8,10 +8,10 @@ on:
   workflow_dispatch:
   workflow_call:
     inputs:
-      stage:
-        description: The stage to run instead of the default stages
+      command:
+        description: The arguments of .ci/run
         type: string
-        default: ""
+        required: true
 
 permissions:
   contents: read
@@ -19,12 +19,14 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ inputs.command && 360 || 120 }}
     # ./test installs Debian's packages as root. Some tests trace processes and create namespaces,
     # and those that kill processes need an init process to reap them.
     container:
       image: python:3.11-bookworm
       options: --init --privileged
+    env:
+      XDG_CACHE_HOME: /cache
     steps:
       - uses: actions/checkout@v5
         with:
@@ -47,23 +49,24 @@ jobs:
         with:
           node-version: 20
       - uses: actions/setup-go@v6
-        if: inputs.stage == 'containers'
+        if: inputs.command == 'release'
         with:
           go-version-file: tests/e2e/deploy/containers/go/go.mod
       # Some stages get their tools from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run ${STAGE:+"$STAGE"}
+      - run: echo "$COMMAND" | xargs .ci/run
         env:
-          STAGE: ${{ inputs.stage }}
+          COMMAND: ${{ inputs.command || 'all' }}
       - name: Keep failed seeds and fault injection reports
         if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: failure-${{ inputs.stage || 'ci' }}-${{ github.run_attempt }}
+          name: failure-${{ github.run_attempt }}
           path: |
-            .cache/failed-seeds
-            .cache/jepsen
+            /cache/ottla-ci/checkout/.cache/failed-seeds
+            /cache/ottla-ci/checkout/.cache/jepsen
+            /cache/ottla-ci/checkout/.cache/search
           include-hidden-files: true
           if-no-files-found: ignore

@@ -11,11 +11,10 @@ permissions:
   contents: read
 
 jobs:
-  ci:
+  test:
     uses: ./.github/workflows/ci.yml
-
-  nightly:
-    uses: ./.github/workflows/nightly.yml
+    with:
+      command: release
 
   build:
     name: ${{ matrix.platform }}
@@ -53,7 +52,7 @@ jobs:
           if-no-files-found: error
 
   collect:
-    needs: [ci, nightly, build]
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:

@@ -3,17 +3,22 @@
 import functools
 import os
 import shutil
+import sys
+import tarfile
 from pathlib import Path
 from typing import Any
 
 from . import options
 from .commands import run
-from .paths import CACHE, PYTHON, SQL, TARGET
+from .paths import CACHE, PYTHON, SIM, SIM_TARGET, SQL, TARGET, TESTS
 from .prerequisites import pip_install, python_environment
 
 # The crates and files that each package is built from, as inputs of a stage.
-PYTHON_PACKAGE = ("ottla-python", "python/ottla/*", "pyproject.toml")
+PYTHON_PACKAGE = ("ottla-python", "python/ottla/*", "python/README.md", "pyproject.toml", "tests/requirements.txt")
 NODE_PACKAGE = ("ottla-node", "node/*", "package.json")
+C_LIBRARY = ("ottla-c", "include/*", "Makefile")
+# Selecting the server too reuses the crates that the other stages have built.
+ALSO = "--package ottla-server"
 
 
 @functools.cache
@@ -21,6 +26,27 @@ def server(profile: str) -> str:
     """Returns the path of the `ottla` binary."""
     run("cargo", "build", "--locked", "--package", "ottla-server", "--profile", profile)
     return str(TARGET / ("debug" if profile == "dev" else profile) / "ottla")
+
+
+ARTIFACT_SCRIPTS = ("scripts/release*", "LICENSE")
+RELEASED_SERVER = ("ottla-server", "deploy/static-nss.c", *ARTIFACT_SCRIPTS)
+
+
+@functools.cache
+def released_server() -> str:
+    """Returns the path of the distributed binary, which is built and tested once for all long stages."""
+    run(sys.executable, "scripts/release", "binary")
+    archive = max((TARGET / "dist").glob("ottla-*.tar.gz"), key=lambda it: it.stat().st_mtime)
+    folder = CACHE / "released"
+    shutil.rmtree(folder, ignore_errors=True)
+    with tarfile.open(archive) as tar:
+        tar.extractall(folder, filter="data")
+    return str(folder / "ottla")
+
+
+def optimized_server() -> str:
+    """Returns the binary for the long stages."""
+    return released_server() if options.uses_artifacts else server(options.profile)
 
 
 # Makes a build run clippy on the workspace's own crates. A separate `cargo clippy` would process all dependencies again.
@@ -35,6 +61,26 @@ def sql() -> str:
     """Returns the path of `ottla-sql`. It always has the dev profile, because optimizing DataFusion takes too long."""
     run("cargo", "build", *SQL_TARGETS, "--bins", cwd=SQL, **LINTING)
     return str(Path(os.environ.get("CARGO_TARGET_DIR", SQL / "target")) / "debug" / "ottla-sql")
+
+
+# Without its tests, the simulator's dependencies could get other features, and be built twice.
+SIM_TARGETS = ("--locked", "--release", "--test=*")
+
+
+@functools.cache
+def simulator() -> Path:
+    run("cargo", "test", *SIM_TARGETS, "--no-run", cwd=SIM, **LINTING)
+    return SIM_TARGET / "release" / "ottla-sim"
+
+
+@functools.cache
+def network_simulators() -> list[Path]:
+    """Returns the programs that run the socket driver on turmoil and on madsim."""
+    folder = TESTS / "network"
+    names = ("ottla-io-turmoil", "ottla-io-madsim")
+    for name in names:
+        run("cargo", "build", "--locked", "--quiet", "--bin", name, cwd=folder, **LINTING)
+    return [Path(os.environ.get("CARGO_TARGET_DIR", folder / "target")) / "debug" / name for name in names]
 
 
 @functools.cache

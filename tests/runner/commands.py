@@ -15,7 +15,7 @@ passed_tests = 0
 
 
 class Failed(Exception):
-    """A stage has failed. `output` has the last lines of the failed command."""
+    """A stage has failed. `output` has the failed command's output."""
 
     def __init__(self, reason: str, output: str = "") -> None:
         super().__init__(reason)
@@ -28,8 +28,8 @@ def cpu_seconds() -> float:
     return used.ru_utime + used.ru_stime
 
 
-def run(*command: object, cwd: Path = ROOT, attempts: int = 1, **environment: str) -> None:
-    """Runs a command and shows its output. Only downloads may have several attempts."""
+def run(*command: object, cwd: Path = ROOT, attempts: int = 1, **environment: str) -> str:
+    """Runs a command, and shows and returns its output. Only downloads may have several attempts."""
     words = [str(word) for word in command]
     print("$", *words, flush=True)
     for attempt in range(attempts):
@@ -38,14 +38,17 @@ def run(*command: object, cwd: Path = ROOT, attempts: int = 1, **environment: st
         if (seconds := time.monotonic() - start) >= 30:
             print(f"took {seconds:.0f} s, and {cpu_seconds() - cpu_start:.0f} s of CPU time", flush=True)
         if code == 0:
-            return
+            return output.decode(errors="replace")
         if attempt + 1 < attempts:
             time.sleep(5)
-    raise Failed(f"`{' '.join(words[:4])} ...` failed", output[-4000:].decode(errors="replace"))
+    raise Failed(f"`{' '.join(words[:4])} ...` failed", output.decode(errors="replace"))
 
 
 def output_of(*command: str) -> str:
-    return subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        raise Failed(f"`{' '.join(command[:4])} ...` failed", done.stdout)
+    return done.stdout
 
 
 def _stream(command: list[str], cwd: Path, environment: dict[str, str]) -> tuple[int, bytes]:

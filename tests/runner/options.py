@@ -2,6 +2,8 @@
 
 # The Cargo profile of the server and the packages under test.
 profile = "release"
+# Whether the long stages test the distributed binary instead of a build with that profile.
+uses_artifacts = True
 # The crates whose Rust tests run. Empty means all.
 crates: list[str] = []
 pytest_arguments: list[str] = []

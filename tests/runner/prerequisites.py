@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from .commands import Failed, output_of, run
-from .paths import CACHE, PYTHON, TESTS
+from .paths import CACHE, PYTHON, ROOT, TESTS
 
 
 @contextlib.contextmanager
@@ -22,8 +22,8 @@ def _outdated(name: str, source: Path) -> Iterator[bool]:
     stamp.write_text(digest)
 
 
-def pip_install(*arguments: object, python: Path = PYTHON) -> None:
-    run(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *arguments, attempts=3)
+def pip_install(*arguments: object, python: Path = PYTHON, **environment: str) -> None:
+    run(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *arguments, cwd=ROOT, attempts=3, **environment)
 
 
 def python_environment() -> None:
@@ -97,6 +97,11 @@ def block_disks() -> None:
     missing = [package for package, found in packages.items() if not found]
     if missing and os.geteuid() == 0:
         _debian_packages(*missing)
+
+
+def mono() -> None:
+    if not shutil.which("mcs"):
+        _debian_packages("mono-mcs")
 
 
 def nftables() -> None:

@@ -33,7 +33,7 @@ ABOVE = """# Client compatibility
 
 ## Applications
 
-These applications work unmodified. Each has an example that checks its result in a nightly test.
+These applications work unmodified. Each has an example that checks its result in `./test release`.
 
 - [Debezium](../examples/capture-changes-with-debezium) 3.7.1 on Kafka Connect 4.3.1 with PostgreSQL 15, exactly once
 - [Flink](../examples/aggregate-with-flink) 2.2.0 with its Kafka connector 5.0.0 and the exactly-once sink

@@ -27,7 +27,7 @@ from brokers import wait_until
 from clients import KAFKA_PYTHON, KCAT, NODE_TESTS
 from wire import Connection, batch
 
-# `./test nightly` sets OTTLA_TEST_ALL.
+# `./test release` sets OTTLA_TEST_ALL.
 THOROUGH = "OTTLA_TEST_ALL" in os.environ
 KILLS = 12 if THOROUGH else 3
 ACKED_PER_LIFE = 150

@@ -1,48 +1,18 @@
 """Real nodes with third-party clients and tools. Each stage runs a folder of tests/e2e/."""
 
 import sys
-from collections.abc import Callable
-from typing import Any
 
 from .. import builds, options
 from ..commands import run
-from ..paths import CACHE, PYTHON, ROOT, SKIPPED, TESTS
+from ..e2e import COMMAND_REFERENCE, E2E, HARNESS, NODE, check_command_reference, count_api_versions, folder_stage, pytest, slow_pytest
+from ..paths import TESTS
 from ..prerequisites import chart_tools, deployment_tools, kafka_jars, node_modules, podman, programs, python_environment, seaweedfs, testcontainers
-from ..stage import Function, stage
+from ..stage import stage
 
-E2E = TESTS / "e2e"
-SHARED_INPUTS = ("ottla-server", "tests/support/*", "tests/e2e/conftest.py", "tests/pytest.ini", "tests/requirements.txt",
-                 "tests/java/*", "tests/node/*")
-COMMAND_REFERENCE = ("docs/reference/cli.md", "scripts/reference*")
-
-
-def folder_stage(*inputs: str) -> Callable[[Function], Function]:
-    """Registers the stage for the folder of the same name."""
-    return lambda function: stage(*SHARED_INPUTS, f"tests/e2e/{function.__name__}/*", *inputs)(function)
-
-
-def pytest(folder: str, *arguments: str, marked: str = "not nightly", workers: int = 3, **environment: Any) -> None:
-    """The tests mostly wait for other processes, so there are more workers than cores."""
-    python_environment()
-    if "OTTLA_BIN" not in environment:
-        environment["OTTLA_BIN"] = builds.server(options.profile)
-    run(PYTHON, "-m", "pytest", "--quiet", f"--numprocesses={workers}", "--dist=worksteal", "--durations=3", "-m", marked,
-        *arguments, *options.pytest_arguments, E2E / folder, OTTLA_SKIPPED=str(SKIPPED), **environment)
-
-
-def count_api_versions(name: str) -> dict[str, Any]:
-    """The environment in which the brokers record API versions for `compatibility`. A partial run records none."""
-    if options.pytest_arguments:
-        return {}
-    file = CACHE / "cells" / name
-    file.parent.mkdir(exist_ok=True)
-    file.write_text("")
-    return {"OTTLA_CELLS": str(file)}
-
-
-def check_command_reference(**environment: Any) -> None:
-    """docs/reference/cli.md matches the help texts. Its part about `ottla sql` is checked only with OTTLA_SQL_BIN."""
-    run(PYTHON, "-B", ROOT / "scripts" / "reference", "--check", "cli", OTTLA_BIN=builds.server(options.profile), **environment)
+COORDINATORS = ("core/coordinator/src/*", "core/replicated/src/*", "core/share/src/*")
+DEPLOYMENT = ("deploy/*", "docs/kubernetes.md", "examples/replace-kafka-in-compose/*")
+# The stages that record API versions for `compatibility`.
+COUNTING = ("protocol", "java", "groups", "transactions")
 
 
 def third_party_clients() -> None:
@@ -51,13 +21,17 @@ def third_party_clients() -> None:
     kafka_jars()
 
 
-@stage(kind="quick")
+def folders(*names: str) -> tuple[str, ...]:
+    return tuple(f"tests/e2e/{name}/*" for name in names)
+
+
+@stage(*NODE, uses=(*HARNESS, *folders("protocol")), kind="quick")
 def smoke() -> None:
     """confluent-kafka and kafka-python against the debug build of the server"""
     pytest("protocol", marked="smoke", workers=0, OTTLA_BIN=builds.server("dev"))
 
 
-@folder_stage("ottla-kafka-replay")
+@folder_stage(*NODE, "tests/kafka-replay/*", uses=("ottla-kafka-replay",))
 def protocol() -> None:
     """raw requests, Kafka's recorded group responses, the command line, kcat, confluent-kafka, kafka-python and KafkaJS"""
     third_party_clients()
@@ -73,7 +47,7 @@ def java() -> None:
     pytest("java", **count_api_versions("java"))
 
 
-@folder_stage()
+@folder_stage(*COORDINATORS, "core/broker/src/api/groups/*")
 def groups() -> None:
     """consumer groups: kcat, confluent-kafka, kafka-python, aiokafka, KafkaJS and Kafka's tools"""
     programs("openssl")
@@ -81,34 +55,33 @@ def groups() -> None:
     pytest("groups", workers=4, **count_api_versions("groups"))
 
 
-@folder_stage()
+@folder_stage(*COORDINATORS, "core/broker/src/api/transactions/*")
 def transactions() -> None:
     """transactions: confluent-kafka, kafka-python, aiokafka, KafkaJS and Kafka's tools; exactly-once copying through crashes"""
     third_party_clients()
     pytest("transactions", workers=4, **count_api_versions("transactions"))
 
 
-# Its inputs also select the stages that record the API versions.
-@stage(*SHARED_INPUTS)
+@stage("docs/compatibility.md", "tests/support/compatibility.py", uses=(*HARNESS, *folders(*COUNTING)), needs=COUNTING, minutes=0)
 def compatibility() -> None:
-    """`protocol`, `java` and `groups` exercised every API version in docs/compatibility.md"""
+    """`protocol`, `java`, `groups` and `transactions` exercised every API version in docs/compatibility.md"""
     run(sys.executable, TESTS / "support" / "compatibility.py")
 
 
-@folder_stage("tests/e2e/cluster/*")
+@folder_stage("tests/vectors/ottla-*")
 def migration() -> None:
     """Ottla and Kafka take over each other's data directories, Ottla joins a Kafka cluster, and old directories open"""
     kafka_jars()
     pytest("migration", workers=4)
 
 
-@folder_stage()
+@folder_stage("core/broker/src/network/*")
 def malformed() -> None:
     """malformed input, partial frames, floods and thousands of connections"""
     pytest("malformed")
 
 
-@folder_stage()
+@folder_stage(*NODE)
 def crash() -> None:
     """SIGKILL under load; no write is acknowledged before it is synced"""
     programs("strace")
@@ -116,16 +89,20 @@ def crash() -> None:
     pytest("crash", workers=4)
 
 
-@folder_stage("tests/e2e/migration/*", "docs/data-directory.md")
+@folder_stage(*NODE, "docs/data-directory.md")
 def cluster() -> None:
     """real clusters: crashes under load, rolling restarts, reassignment, coordinator failover, dedicated controllers and tiered storage"""
+    run_cluster_tests(builds.server(options.profile))
+
+
+def run_cluster_tests(server: str) -> None:
     programs("openssl", "strace")
     kafka_jars()
     seaweedfs()
-    pytest("cluster", workers=4)
+    pytest("cluster", workers=4, OTTLA_BIN=server)
 
 
-@folder_stage("tests/e2e/cluster/*")
+@folder_stage("core/sasl/src/*", "core/broker/src/security/*", "crates/oauth/src/*", "crates/pki/src/*")
 def security() -> None:
     """TLS, SASL, ACLs and quotas: third-party clients, Kafka's tools and error codes, secured clusters, and no leaked secret"""
     programs("openssl")
@@ -134,7 +111,8 @@ def security() -> None:
     pytest("security", "--dist=loadfile")
 
 
-@folder_stage("tests/e2e/cluster/*", "tests/e2e/protocol/*", "docs/cli.md", *COMMAND_REFERENCE)
+@folder_stage(*(f"crates/{name}/src/*" for name in ("chaos", "cli", "console", "load", "operations")), "server/src/*", "docs/cli.md",
+              *COMMAND_REFERENCE)
 def cli() -> None:
     """the commands of `ottla` and the console's pages, against real nodes"""
     programs("openssl")
@@ -142,7 +120,7 @@ def cli() -> None:
     check_command_reference()
 
 
-@stage(*SHARED_INPUTS, "tests/browser/*")
+@stage("crates/console/*", "crates/web/src/*", "tests/browser/*", uses=HARNESS)
 def browser() -> None:
     """the web console in headless Chromium: logins, live updates, escaping, the content security policy and accessibility"""
     programs("chromium")
@@ -151,7 +129,8 @@ def browser() -> None:
     run("node", "--test", TESTS / "browser" / "console.test.mjs", OTTLA_BIN=builds.server(options.profile))
 
 
-@folder_stage("tests/e2e/cli/*", *builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE)
+@folder_stage(*(f"crates/{name}/src/*" for name in ("proxy", "registry", "schema-client", "schemas", "web")),
+              uses=(*builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE))
 def schemas() -> None:
     """the Schema Registry and the HTTP API: Confluent's serializers, our commands, and writers while nodes are killed"""
     programs("openssl")
@@ -161,7 +140,8 @@ def schemas() -> None:
     pytest("schemas", "--dist=loadfile", workers=4)
 
 
-@folder_stage(*builds.PYTHON_PACKAGE, "python/tests/*", "bindings/client-scenarios.json")
+@folder_stage("core/client/src/*", "crates/client/src/*", "python/ottla/compat/*", "bindings/client-scenarios.json",
+              uses=(*builds.PYTHON_PACKAGE, "python/tests/*"))
 def client() -> None:
     """our client against Apache Kafka, and in groups with Java and librdkafka consumers"""
     programs("openssl")
@@ -171,53 +151,60 @@ def client() -> None:
     pytest("client", "--dist=loadgroup")
 
 
-@folder_stage("deploy/*", "docs/metrics.md", "package.json", "pyproject.toml")
+@folder_stage(*DEPLOYMENT, "docs/metrics.md", "package.json", "pyproject.toml")
 def deploy() -> None:
     """the alerts, the dashboard and the versions in deploy/ agree with the server"""
     pytest("deploy", workers=0)
 
 
-@stage("deploy/*", "docs/kubernetes.md", "examples/replace-kafka-in-compose/*", kind="nightly")
+@stage(*DEPLOYMENT, *folders("deploy"), uses=(*HARNESS, *builds.RELEASED_SERVER), kind="long")
 def deploy_tools() -> None:
     """the image, compose files, systemd unit, Helm chart and alerts: their own tools, and nodes with the rendered settings"""
     deployment_tools()
-    run(sys.executable, "scripts/release", "binary")
-    pytest("deploy", f"--ignore={E2E / 'deploy' / 'containers'}", marked="nightly", workers=2)
+    # One test puts its archive into the image, also with --debug.
+    builds.released_server()
+    slow_pytest("deploy", f"--ignore={E2E / 'deploy' / 'containers'}", workers=2)
 
 
-@stage("deploy/*", "server/src/image/*", "tests/e2e/deploy/containers/*", "examples/replace-kafka-in-compose/*", kind="nightly")
+@stage(*DEPLOYMENT, "server/src/image/*", *folders("deploy/containers"), uses=(*HARNESS, *builds.RELEASED_SERVER), kind="long")
 def containers() -> None:
     """builds the image with Podman, and runs it alone, in the compose files, as the chart's pods and with Testcontainers"""
     podman()
     chart_tools()
     testcontainers()
-    pytest("deploy/containers", marked="nightly", workers=0)
+    slow_pytest("deploy/containers", workers=0)
 
 
-@stage(kind="nightly")
+@stage(*folders("migration"), uses=(*HARNESS, *builds.RELEASED_SERVER), kind="long")
 def slow_migration() -> None:
     """the tests of `migration` that are marked `nightly`, including the whole procedure from Kafka 3.9"""
     node_modules()
     kafka_jars("2.4.1")
-    pytest("migration", marked="nightly", workers=1)
+    slow_pytest("migration", workers=1)
 
 
-@stage(kind="nightly")
+@stage(*folders("groups", "transactions", "security", "crash"), uses=(*HARNESS, *builds.RELEASED_SERVER), kind="long")
 def slow_clients() -> None:
     """the tests of `groups`, `transactions` and `security` that are marked `nightly`; `crash` with more kills"""
     programs("openssl", "strace")
     third_party_clients()
-    pytest("groups", marked="nightly", workers=1)
-    pytest("transactions", marked="nightly")
-    pytest("security", "--dist=loadfile", marked="nightly")
-    pytest("crash", workers=4, OTTLA_TEST_ALL="1")
+    slow_pytest("groups", workers=1)
+    slow_pytest("transactions")
+    slow_pytest("security", "--dist=loadfile")
+    pytest("crash", workers=4, OTTLA_TEST_ALL="1", OTTLA_BIN=builds.optimized_server())
 
 
-@stage(kind="nightly")
+@stage(*folders("cli", "schemas"), uses=(*HARNESS, *builds.RELEASED_SERVER, *builds.PYTHON_PACKAGE), kind="long")
 def slow_tools() -> None:
     """the tests of `cli` and `schemas` that are marked `nightly`, including the commands against Apache Kafka"""
     programs("openssl")
     third_party_clients()
     builds.python_package()
-    pytest("cli", "--dist=loadfile", marked="nightly")
-    pytest("schemas", "--dist=loadfile", marked="nightly")
+    slow_pytest("cli", "--dist=loadfile")
+    slow_pytest("schemas", "--dist=loadfile")
+
+
+@stage(uses=(*HARNESS, *builds.RELEASED_SERVER, *folders("cluster"), "docs/data-directory.md"), kind="long")
+def optimized() -> None:
+    """`cluster` on the distributed binary; `slow-clients` runs `crash` on it"""
+    run_cluster_tests(builds.optimized_server())

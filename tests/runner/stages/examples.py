@@ -5,18 +5,17 @@ import shutil
 from pathlib import Path
 
 from .. import builds, options
+from ..builds import ALSO
 from ..commands import run
+from ..e2e import HARNESS, folder_stage, pytest, slow_pytest
 from ..paths import CACHE, PYTHON, ROOT, TESTS
 from ..prerequisites import node_modules, postgresql, programs, spark
 from ..stage import stage
-from .end_to_end import folder_stage, pytest
 
-# Selecting the server too reuses the crates that the other stages have built.
-ALSO = "--package ottla-server"
 GUIDES = ("docs/client/*", "docs/testing.md", "docs/serializers.md")
 
 
-@folder_stage("examples/*", "ottla", "ottla-c", "include/*", "Makefile", *builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE, *GUIDES)
+@folder_stage("examples/*", *GUIDES, uses=("ottla", *builds.C_LIBRARY, *builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE))
 def examples() -> None:
     """the examples for Python, Node, C, C++ and Rust; the guides' snippets are excerpts of examples"""
     programs("curl", "make", "pkg-config")
@@ -27,22 +26,22 @@ def examples() -> None:
     pytest("examples", workers=4, PKG_CONFIG_PATH=str(CACHE / "c" / "lib" / "pkgconfig"), CARGOFLAGS=ALSO)
 
 
-@stage("examples/*", kind="nightly")
+@stage("examples/*", "tests/e2e/examples/*", uses=(*HARNESS, *builds.RELEASED_SERVER), kind="long")
 def jvm_examples() -> None:
     """the examples with Debezium, Flink, Spark, Spring and JUnit"""
     programs("curl")
     postgresql()
     spark()
-    pytest("examples", "-k", "jvm and not iceberg", marked="nightly", workers=0)
+    slow_pytest("examples", "-k", "jvm and not iceberg", workers=0)
 
 
-@stage("examples/find-bugs-with-chaos/*", "ottla-chaos", kind="nightly")
+@stage("examples/find-bugs-with-chaos/*", "crates/chaos/src/*", uses=(*HARNESS, *builds.RELEASED_SERVER, *builds.PYTHON_PACKAGE), kind="long")
 def chaos_gallery() -> None:
     """`ottla chaos` finds each mistake of the gallery once, and accuses none of the correct services"""
     programs("sqlite3")
     node_modules()
     builds.python_package()
-    server = Path(builds.server(options.profile))
+    server = Path(builds.optimized_server())
     reports = CACHE / "chaos-gallery"
     shutil.rmtree(reports, ignore_errors=True)
     # Four at a time, the 28 runs of up to three minutes take at most 21 minutes.

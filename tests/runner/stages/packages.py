@@ -6,33 +6,37 @@ import sys
 from typing import Any
 
 from .. import builds, options
-from ..commands import run
+from ..commands import Failed, output_of, run
+from ..e2e import HARNESS, pytest
 from ..paths import CACHE, PYTHON, ROOT
-from ..prerequisites import conda_packages, node_modules, pip_install, programs
+from ..prerequisites import conda_packages, mono, node_modules, pip_install, programs
 from ..stage import stage
-from .end_to_end import pytest
 
 SCENARIOS = "bindings/*scenarios.json"
+PACKAGES = (*builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE, *builds.C_LIBRARY)
+# For the stages that test packaging. The artifacts cover the optimized code.
+UNOPTIMIZED: dict[str, Any] = {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0"}
 # These need no third-party client. Those get their wheels for a new Python late.
 STANDALONE_TESTS = ("arguments", "client", "client_admin", "client_asyncio", "client_calls", "client_processing", "client_scenarios",
                     "client_security", "client_share", "command", "fork", "free_threading", "readme", "scenarios", "schemas")
 
 
-@stage("ottla-c", "include/*", "bindings/c/*", SCENARIOS, "examples/embed-a-broker/start.c", "Makefile")
+@stage("bindings/c/*", "include/*", "Makefile", SCENARIOS, "examples/embed-a-broker/start.c", uses=(*builds.C_LIBRARY, "ottla-server"))
 def c() -> None:
     """the C library and its C++ wrapper: headers, installation, and the scenarios that all languages share"""
-    programs("make", "pkg-config")
+    programs("cmake", "make", "pkg-config")
+    mono()
     run(sys.executable, ROOT / "bindings" / "c" / "tests" / "run.py", PROFILE=options.profile)
 
 
-@stage(*builds.PYTHON_PACKAGE, "python/*", "tests/requirements.txt", SCENARIOS)
+@stage("bindings/python/*", "python/*", "pyproject.toml", SCENARIOS, uses=builds.PYTHON_PACKAGE)
 def python() -> None:
     """the Python package: builds and installs the wheel, and tests it with third-party clients"""
     builds.python_package()
     run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, ROOT / "python" / "tests")
 
 
-@stage(kind="nightly")
+@stage(uses=(*builds.PYTHON_PACKAGE, "python/*", SCENARIOS), kind="long")
 def newest_python() -> None:
     """the wheel on conda-forge's newest Python, and a build from source on its newest free-threaded one"""
     builds.python_package()
@@ -44,11 +48,11 @@ def newest_python() -> None:
         conda_packages(prefix, name, "pip")
         interpreter = prefix / "bin" / "python"
         run(interpreter, "-VV")
-        pip_install(package, "pytest", python=interpreter)
+        pip_install(package, "pytest", python=interpreter, **UNOPTIMIZED)
         run(interpreter, "-B", "-m", "pytest", "--quiet", *options.pytest_arguments, *tests)
 
 
-@stage(*builds.NODE_PACKAGE, "tests/node/*", SCENARIOS)
+@stage("bindings/node/*", "node/*", "package.json", SCENARIOS, uses=(*builds.NODE_PACKAGE, "tests/node/*"))
 def node() -> None:
     """the npm package: tests its client and its broker, then installs it and tests it with Jest, Vitest, node:test and TypeScript"""
     node_modules()
@@ -57,7 +61,7 @@ def node() -> None:
     run("node", "node/test/installed.mjs", builds.node_project())
 
 
-@stage(kind="nightly")
+@stage("bindings/dotnet/*", uses=(*HARNESS, *builds.C_LIBRARY, SCENARIOS, "examples/*", "tests/e2e/examples/*"), kind="long")
 def dotnet() -> None:
     """the .NET package: packs and installs it, and runs the client scenarios and the examples"""
     programs("make")
@@ -75,20 +79,30 @@ def dotnet() -> None:
     pytest("examples", "-k", "dotnet", marked="nightly", workers=2, OTTLA_BIN=builds.server("dev"), **environment)
 
 
-@stage(kind="nightly")
+@stage("bindings/sources.py", uses=(*PACKAGES, "ottla-server", "ottla-sql", "examples/*", "LICENSE"), kind="long")
 def install() -> None:
     """installation from the Git URL with pip, npm, cargo and make, including ottla-sql; a test with each; a macOS build check"""
     programs("make", "pkg-config")
-    run(sys.executable, ROOT / "bindings" / "sources.py")
+    if output_of("git", "status", "--porcelain"):
+        raise Failed("this stage installs the last commit; commit your changes first")
+    # An earlier build would hide a missing prerequisite.
+    shutil.rmtree(CACHE / "sources", ignore_errors=True)
+    run(sys.executable, ROOT / "bindings" / "sources.py", **UNOPTIMIZED)
 
 
-@stage(kind="nightly")
+@stage(*builds.ARTIFACT_SCRIPTS, uses=builds.RELEASED_SERVER, kind="long")
+def release_binary() -> None:
+    """builds the distributed binary, and tests it as a user installs it"""
+    builds.released_server()
+
+
+@stage(*builds.ARTIFACT_SCRIPTS, uses=(*builds.PYTHON_PACKAGE, "examples/*"), kind="long")
 def release_wheel() -> None:
     """builds the distributed wheel, and installs it without Rust"""
     run(sys.executable, ROOT / "scripts" / "release", "wheel")
 
 
-@stage(kind="nightly")
+@stage(*builds.ARTIFACT_SCRIPTS, uses=(*builds.NODE_PACKAGE, "examples/*"), kind="long")
 def release_npm() -> None:
     """builds the distributed npm package, and installs it without Rust"""
     run(sys.executable, ROOT / "scripts" / "release", "npm")

@@ -1,54 +1,55 @@
 """The tests that are written in Rust. They use the dev profile, which compiles fastest."""
 
-import time
 from collections.abc import Iterable
 from typing import Any
 
-from .. import changed, options
+from .. import options
 from ..commands import run
+from ..inputs import RUST_TESTS, crates, tested_crates
 from ..paths import TESTS
 from ..prerequisites import kafka_jars
 from ..stage import stage
 
+CORE = tuple(f"ottla-{name}" for name in ("record", "driver", "log", "journal", "replica", "replicated", "quorum"))
 
-def cargo_test(packages: Iterable[str], **environment: Any) -> None:
+
+def cargo_test(packages: Iterable[str], *arguments: str, **environment: Any) -> None:
     """Runs the unit and integration tests of these crates."""
-    crates, names = changed.crates(), sorted(packages)
+    names = sorted(packages)
     # Selecting the server too keeps the features, and therefore the builds, the same for any set of crates.
     selection = [f"--package={name}" for name in sorted({*names, "ottla-server"})]
-    targets = sorted({f"--test={target}" for name in names for target in crates[name].integration_tests})
-    run("cargo", "test", "--locked", "--quiet", "--no-fail-fast", *selection, "--lib", "--bins", *targets, **environment)
+    targets = sorted({f"--test={target}" for name in names for target in crates()[name].integration_tests})
+    run("cargo", "test", "--locked", "--quiet", "--no-fail-fast", *selection, "--lib", "--bins", *targets, *arguments, **environment)
 
 
-@stage(kind="quick")
+@stage(*(f"tests of {name}" for name in CORE), kind="quick")
 def core() -> None:
     """the part of `rust` that tests storage, replication and KRaft"""
-    cargo_test(f"ottla-{name}" for name in ("record", "driver", "log", "journal", "replica", "replicated", "quorum"))
+    cargo_test(CORE)
 
 
-# `./test changed` runs it if any crate is affected.
-@stage("*")
+# `./test changed` and `./test ci` limit it to the affected crates.
+@stage(RUST_TESTS, minutes=12)
 def rust() -> None:
     """all Rust tests; those that enumerate crash points run a sample"""
-    cargo_test(options.crates or changed.tested_crates(changed.crates()))
+    cargo_test(options.crates or tested_crates(crates()))
     # Only the embedding crate has doctests that run.
     run("cargo", "test", "--locked", "--quiet", "--doc", "--package", "ottla", "--package", "ottla-server")
 
 
-@stage("ottla-io", kind="nightly")
+@stage("tests of ottla-io", kind="long")
 def portable() -> None:
     """the tests of `ottla-io` with the system calls for other platforms"""
     run("cargo", "test", "--locked", "--quiet", "--package", "ottla-io", "--features", "portable")
 
 
-@stage(kind="nightly")
+@stage(uses=(RUST_TESTS,), kind="long")
 def rust_all_cases() -> None:
-    """the Rust tests with every crash point and a new seed"""
-    cargo_test(changed.tested_crates(changed.crates()), OTTLA_TEST_ALL="1", OTTLA_TEST_SEED=str(int(time.time())),
-               CARGO_PROFILE_DEV_OPT_LEVEL="1")
+    """the Rust tests with every crash point"""
+    cargo_test(tested_crates(crates()), OTTLA_TEST_ALL="1", CARGO_PROFILE_DEV_OPT_LEVEL="1")
 
 
-@stage("ottla-protocol", "tests/codec-comparison/*", kind="nightly")
+@stage("ottla-protocol", "tests/codec-comparison/*", uses=("tests of ottla-codec-comparison", "core/protocol/tests/*", "tests/java/*"), kind="long")
 def codec() -> None:
     """every message round-trips through kafka-protocol, kafka-wire and Kafka's Java classes"""
     kafka_jars()

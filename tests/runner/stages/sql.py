@@ -1,20 +1,20 @@
 """The workspace sql/, and the program that it builds."""
 
 import os
-import time
 from pathlib import Path
 
 from .. import builds, options
 from ..commands import run
+from ..e2e import COMMAND_REFERENCE, HARNESS, check_command_reference, folder_stage, pytest, slow_pytest
 from ..paths import CACHE, SQL, TESTS
 from ..prerequisites import flink_jars, iceberg_jars, iceberg_readers, kafka_jars, node_modules, postgresql, programs, seaweedfs, spark
 from ..stage import stage
-from .end_to_end import COMMAND_REFERENCE, check_command_reference, folder_stage, pytest
 
-INPUTS = ("ottla-sql", "docs/sql/*")
+INPUTS = ("ottla-sql", "sql/*", "docs/sql/*")
+READERS = "tests/iceberg-requirements.txt"
 
 
-@stage(*INPUTS)
+@stage(*INPUTS, minutes=20)
 def sql_rust() -> None:
     """the unit tests, clippy and rustfmt in sql/"""
     builds.sql()
@@ -22,8 +22,8 @@ def sql_rust() -> None:
     run("cargo", "fmt", "--all", "--check", cwd=SQL)
 
 
-@folder_stage(*INPUTS, "tests/e2e/cli/test_console.py", "tests/browser/*", "docs/tutorial.md", "tests/iceberg-requirements.txt",
-              *builds.PYTHON_PACKAGE, *COMMAND_REFERENCE)
+@folder_stage("sql/*", "docs/sql/*", "docs/tutorial.md", "tests/browser/sql.test.mjs", READERS,
+              uses=(*INPUTS, "tests/browser/*", "examples/*", *builds.PYTHON_PACKAGE, *COMMAND_REFERENCE), needs=("sql-rust",), minutes=10)
 def sql() -> None:
     """ottla-sql against real nodes: queries, workers that are killed and frozen, Parquet and Iceberg sinks, the console's SQL page, and the tutorial"""
     programs("chromium", "openssl")
@@ -38,7 +38,7 @@ def sql() -> None:
         run("node", "--test", TESTS / "browser" / "sql.test.mjs", OTTLA_BIN=builds.server(options.profile), OTTLA_SQL_BIN=builds.sql())
 
 
-@stage(kind="nightly")
+@stage("sql/*", "tests/e2e/sql/*", uses=(*INPUTS, *HARNESS, *builds.RELEASED_SERVER, READERS, "examples/*", "tests/e2e/examples/*"), kind="long")
 def sql_slow() -> None:
     """the tests of `sql` that are marked `nightly`, including those with Apache Kafka, Flink, Spark and Iceberg's REST catalog; the Iceberg example"""
     programs("openssl")
@@ -48,10 +48,10 @@ def sql_slow() -> None:
     iceberg_readers()
     iceberg_jars()
     spark()
-    pytest("sql", "--dist=loadfile", marked="nightly", workers=2, OTTLA_SQL_BIN=builds.sql())
+    slow_pytest("sql", "--dist=loadfile", workers=2, OTTLA_SQL_BIN=builds.sql())
     if not options.pytest_arguments:
-        run("cargo", "test", *builds.SQL_TARGETS, "at_every_step", cwd=SQL, OTTLA_ICEBERG_SEED=str(int(time.time())), **builds.LINTING)
+        run("cargo", "test", *builds.SQL_TARGETS, "at_every_step", cwd=SQL, OTTLA_ICEBERG_SEED="1", **builds.LINTING)
         programs("curl")
         postgresql()
-        pytest("examples", "-k", "iceberg", marked="nightly", workers=0, PYTHON=str(CACHE / "iceberg" / "bin" / "python"),
-               PATH=f"{Path(builds.sql()).absolute().parent}:{os.environ['PATH']}")
+        slow_pytest("examples", "-k", "iceberg", workers=0, PYTHON=str(CACHE / "iceberg" / "bin" / "python"),
+                    PATH=f"{Path(builds.sql()).absolute().parent}:{os.environ['PATH']}")

@@ -1,9 +1,9 @@
 """Checks of the source code."""
 
 from .. import options
-from ..changed import UNTESTED_CRATES
 from ..commands import Failed, output_of, run
 from ..import_cycles import find_cycle
+from ..inputs import UNTESTED_CRATES
 from ..paths import CACHE, PYTHON, ROOT, TARGET, TESTS
 from ..prerequisites import conda_packages, node_modules, python_environment
 from ..stage import stage
@@ -19,14 +19,14 @@ OPTIONAL_FEATURES = {
 }
 
 
-@stage("*.rs")
+@stage("*.rs", kind="static")
 def fmt() -> None:
     """rustfmt"""
     run("cargo", "fmt", "--all", "--check")
 
 
 @stage("*.py", "*.js", "*.ts", "*.mjs", "test", "bench/run", "jepsen/run", "jepsen/check", "jepsen/compare", "scripts/*", "tests/*",
-       "*.pyi", "include/*", "docs/reference/*")
+       "*.pyi", "include/*", "docs/reference/*", "README.md", ".ci/run", kind="static")
 def lint() -> None:
     """ruff, mypy and biome on Python and JavaScript; no import cycle; the API references are current; the tests of ./test itself"""
     check_import_cycles()
@@ -57,7 +57,7 @@ def check_import_cycles() -> None:
         raise Failed(f"python/ottla has an import cycle: {' -> '.join(cycle)}; move the shared names to a module of their own")
 
 
-@stage("*.rs", "*.toml", "*.lock", "*.spec")
+@stage("*.rs", "*.toml", "*.lock", "*.spec", kind="static")
 def clippy() -> None:
     """clippy, including tests; the features of the crate `ottla` are independent; the fuzzer's lock file is current"""
     if options.lints_in_builds:
@@ -79,14 +79,14 @@ def only_feature(feature: str) -> tuple[str, ...]:
     return ("--locked", "--package=ottla", "--no-default-features", f"--features={feature}")
 
 
-@stage("bindings/rust/*", kind="nightly")
+@stage("bindings/rust/*", uses=("ottla",), kind="long")
 def features() -> None:
     """the crate `ottla` compiles with each of its features alone"""
     for feature in OPTIONAL_FEATURES:
         run("cargo", "clippy", "--quiet", *only_feature(feature), "--", "--deny", "warnings")
 
 
-@stage("*.rs", "*.toml")
+@stage("*.rs", "*.toml", kind="static")
 def rustdoc() -> None:
     """the API documentation of the libraries builds without warnings"""
     # `cargo doc` would check every dependency again, whereas `cargo test --doc` passes the built ones to rustdoc.
@@ -94,7 +94,7 @@ def rustdoc() -> None:
         RUSTDOC=str(TESTS / "runner" / "rustdoc"), RUSTDOCFLAGS="--deny warnings", OTTLA_DOCS=str(TARGET / "checked-docs"))
 
 
-@stage("*")
+@stage("*", kind="static")
 def tidy() -> None:
     """the workspace rules (layers, purity, lengths, headers, links); generated files are current; no stage rebuilds the server"""
     run("cargo", "test", "--locked", "--quiet", "--package", "ottla-tidy", "--package", "ottla-generator")
@@ -123,7 +123,7 @@ def check_shared_features() -> None:
                          "Enable the same features in server/Cargo.toml")
 
 
-@stage(".github/*", kind="nightly")
+@stage(".github/*", kind="long")
 def workflows() -> None:
     """actionlint on the GitHub workflows"""
     tools = CACHE / "actionlint"

@@ -8,27 +8,27 @@ import sys
 from pathlib import Path
 
 from .. import builds, options, previous_release, public_api
+from ..builds import ALSO
 from ..commands import Failed, output_of, run
+from ..e2e import HARNESS, slow_pytest
 from ..paths import CACHE, PYTHON, ROOT, TARGET, TESTS
 from ..prerequisites import kafka_jars, node_modules, programs, semver_checks
 from ..stage import stage
-from .end_to_end import pytest
-from .examples import ALSO
 
 # The previous release asserts that it lacks this event of KafkaJS, which the package now has.
 OBSOLETE_ASSERTION = "assert.throws(() => consumer.on(consumer.events.FETCH, () => {}), /does not/)"
 
 
-@stage("tests/e2e/upgrade/*", "docs/upgrading.md", kind="nightly")
+@stage("tests/e2e/upgrade/*", "docs/upgrading.md", uses=(*HARNESS, *builds.RELEASED_SERVER, "ottla-sql"), kind="long")
 def upgrade() -> None:
     """rolling upgrades from the previous release and back, with tiered topics and SQL; the commands continue from its files"""
     programs("openssl")
     kafka_jars()
-    pytest("upgrade", marked="nightly", workers=2, OTTLA_SQL_BIN=builds.sql(),
-           OTTLA_PREVIOUS_BIN=previous_release.server(), OTTLA_PREVIOUS_SQL_BIN=previous_release.sql())
+    slow_pytest("upgrade", workers=2, OTTLA_SQL_BIN=builds.sql(),
+                OTTLA_PREVIOUS_BIN=previous_release.server(), OTTLA_PREVIOUS_SQL_BIN=previous_release.sql())
 
 
-@stage(kind="nightly")
+@stage(uses=builds.PYTHON_PACKAGE, kind="long")
 def old_python() -> None:
     """the previous release's Python tests, with the current wheel"""
     builds.python_package()
@@ -37,7 +37,7 @@ def old_python() -> None:
         run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, "python/tests", cwd=old)
 
 
-@stage(kind="nightly")
+@stage(uses=(*builds.NODE_PACKAGE, "tests/node/*"), kind="long")
 def old_node() -> None:
     """the previous release's Node tests, with the current package"""
     node_modules()
@@ -56,7 +56,7 @@ def old_node() -> None:
         run("node", "node/test/installed.mjs", old / "installed", cwd=old)
 
 
-@stage(kind="nightly")
+@stage(uses=(*builds.C_LIBRARY, "ottla-server"), kind="long")
 def old_c() -> None:
     """the previous release's C and C++ examples with the current headers, and its tests with its own headers and the current library"""
     programs("make", "pkg-config")
@@ -69,7 +69,7 @@ def old_c() -> None:
         run(sys.executable, "bindings/c/tests/run.py", cwd=old, CARGO="true", CARGO_TARGET_DIR=str(TARGET.absolute()), PROFILE=options.profile)
 
 
-@stage(kind="nightly")
+@stage(uses=("ottla", "ottla-server"), kind="long")
 def old_rust() -> None:
     """the previous release's Rust examples build with the current crate"""
     # A project of their own would compile the broker again.
@@ -83,7 +83,7 @@ def old_rust() -> None:
             run(*rustc, *(["--test"] if "#[test]" in source.read_text() else []), source)
 
 
-@stage("ottla", kind="nightly")
+@stage("ottla", kind="long")
 def semver() -> None:
     """cargo-semver-checks finds no breaking change in the crate `ottla`, including what it exports from our other crates"""
     checker = semver_checks()

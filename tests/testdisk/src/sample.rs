@@ -1,8 +1,8 @@
-//! Chooses how many cases a test runs: a fixed sample by default, and all of them nightly.
+//! Chooses how many cases a test runs: a fixed sample by default, and all of them for a release.
 
 use ottla_machine::Rng;
 
-/// If set, tests run every case. `./test nightly` sets it.
+/// If set, tests run every case. `./test release` sets it.
 const ALL: &str = "OTTLA_TEST_ALL";
 
 /// Overrides the seed of randomized tests.
