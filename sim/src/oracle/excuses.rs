@@ -105,14 +105,17 @@ pub(super) fn may_have_expired_producer(scene: &Scene<'_>, timestamp: i64) -> bo
 
 /// Whether the partition may have expired a producer. The timestamps of its batches do not matter.
 /// As in Kafka, a retry is then appended twice.
-pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, now: Nanos) -> bool {
+///
+/// `rehearsed` is the time that a copy of the node has run since now. Its clock is never frozen.
+pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, rehearsed: Nanos) -> bool {
     let kept = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
     // A replica that starts again at its leader's log start offset has no earlier producer state.
     let mut partitions = scene.observer.partitions.iter();
     let restarted = scene.script.is_cluster()
         && partitions
             .any(|(id, it)| *it.topic == *topic && id.index == index && it.highest_start > 0);
-    scene.clock.aged(0, now, now) >= kept || restarted
+    let aged = scene.clock.aged(0, scene.at, scene.at) + (rehearsed / MS) as i64;
+    aged >= kept || restarted
 }
 
 /// Tracks which requests may have to wait for an earlier one on their connection.

@@ -149,7 +149,7 @@ fn check_offset(scene: &Scene<'_>, named: &Named, batch: &Batch, base: i64) -> V
 /// As [`excuses::forgets`], at the current time.
 fn forgets(scene: &Scene<'_>, partition: Partition) -> bool {
     let topic = scene.ledger.topics.get(&partition.topic);
-    topic.is_some_and(|topic| excuses::forgets(scene, &topic.name, partition.index, scene.at))
+    topic.is_some_and(|topic| excuses::forgets(scene, &topic.name, partition.index, 0))
 }
 
 fn first_unclean_election(scene: &Scene<'_>, partition: Partition) -> Option<Nanos> {

@@ -57,8 +57,7 @@ impl Oracle for Recovery {
                 (producer.id.0, last)
             });
             let known = known.collect();
-            let now = scene.at + rehearsal.lasted;
-            let forgets = excuses::forgets(scene, held.topic, held.id.index, now);
+            let forgets = excuses::forgets(scene, held.topic, held.id.index, rehearsal.lasted);
             let all = found.filter(|_| goes_on).unwrap_or(left);
             // A marker that the coordinator has just appended is not in the files yet.
             if !goes_on || held.written == held.assigned {

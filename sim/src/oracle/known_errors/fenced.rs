@@ -225,7 +225,7 @@ impl Producers {
             || later.count() >= REMEMBERED_BATCHES
             || session.has_lost
             || !scene.has_led_since(asked, named, session.begun.unwrap_or(0))
-            || excuses::forgets(scene, &named.topic, named.index, scene.at)
+            || excuses::forgets(scene, &named.topic, named.index, 0)
     }
 }
 
