@@ -3,10 +3,10 @@
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
-use ottla_sim::mutation::list::Half;
 use ottla_sim::planted::PLANTED;
 use ottla_sim::script::Script;
 use ottla_sim::search::{self, Search, VARIANTS};
@@ -66,6 +66,8 @@ pub enum Command {
         #[command(flatten)]
         generator: Generator,
     },
+    /// Replay the saved script of each planted bug; exit with 1 if a bug no longer fires its oracle
+    Planted(PlantedArgs),
     /// Search for the planted bugs; exit with 1 if any search misses its bug, or a run fails without one
     Mutants(MutantsArgs),
     /// Search without mutants, and store which scripts reach each mutant; needs sim/mutated
@@ -140,13 +142,32 @@ pub struct HuntArgs {
     #[arg(long)]
     pub first: bool,
     /// Stop after this many minutes
-    #[arg(long)]
-    pub minutes: Option<u64>,
+    #[arg(long, value_parser = minutes)]
+    pub minutes: Option<Duration>,
     /// Print the summary as a line of JSON
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
     pub outputs: Outputs,
+}
+
+#[derive(Args)]
+pub struct PlantedArgs {
+    /// Check only this bug; may be repeated
+    #[arg(long, value_name = "ID", value_parser = planted)]
+    pub only: Vec<String>,
+    /// If a script is missing or no longer fires, search up to this many seeds for another
+    #[arg(long, default_value_t = 500)]
+    pub within: u64,
+    /// Shrink the scripts that were found, and write them to sim/planted
+    #[arg(long)]
+    pub save: bool,
+    /// Shrink each script for this many seconds
+    #[arg(long, default_value_t = 60, requires = "save")]
+    pub seconds: u64,
+    /// The number of threads of a search
+    #[arg(long, default_value_t = 2)]
+    pub jobs: usize,
 }
 
 #[derive(Args)]
@@ -166,7 +187,7 @@ pub struct MutantsArgs {
     /// Give up a search after this many CPU-seconds
     #[arg(long, default_value_t = 120)]
     pub seconds: u64,
-    /// The kind of scripts to generate; by default, the one that the bug's list gives
+    /// The kind of scripts to generate; by default, the one in sim/planted/bugs.ron
     #[arg(long, value_parser = profile())]
     pub profile: Option<Profile>,
     /// The number of threads
@@ -217,9 +238,9 @@ pub struct ReachArgs {
 pub struct ScoreArgs {
     /// The directory that `reach` has written
     pub directory: PathBuf,
-    /// The half of the mutants
-    #[arg(long, value_enum, default_value_t = Half::Diagnosed)]
-    pub half: Half,
+    /// Accepted for old command lines, and ignored
+    #[arg(long, hide = true)]
+    pub half: Option<String>,
     /// Try only this many mutants, in the order of their hashes
     #[arg(long)]
     pub sample: Option<usize>,
@@ -276,8 +297,8 @@ impl Generator {
 
 #[derive(Args)]
 pub struct Outputs {
-    /// Shrink the first failure and save it in this directory. Failing variants are saved there too,
-    /// or else in the directory for temporary files
+    /// Shrink the first failure of each oracle, and save it in this directory. Failing variants are
+    /// saved there too, or else in the directory for temporary files
     #[arg(long, value_name = "DIR")]
     pub save: Option<PathBuf>,
     /// Write the trace hash of each seed to this file, for comparison with another process
@@ -309,11 +330,17 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     (first <= last).then_some(first..=last).ok_or_else(reversed)
 }
 
+fn minutes(text: &str) -> Result<Duration, String> {
+    let minutes = text.parse::<f64>().ok();
+    let duration = minutes.and_then(|it| Duration::try_from_secs_f64(it * 60.0).ok());
+    duration.ok_or_else(|| "expected a number of minutes, such as 10 or 0.5".to_owned())
+}
+
 pub fn planted(id: &str) -> Result<String, String> {
     match PLANTED.iter().any(|bug| bug.id == id) {
         true => Ok(id.to_owned()),
         false => Err(format!(
-            "unknown planted bug {id}; see the lists in sim/planted/"
+            "unknown planted bug {id}; see sim/planted/bugs.ron"
         )),
     }
 }

@@ -1,5 +1,6 @@
 //! The commands that search for failures: `hunt` and `coverage`.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -18,10 +19,9 @@ pub fn hunt(args: HuntArgs) -> Result<bool, String> {
         ..args.effort.search(args.seeds, args.generator.profile)
     };
     let start = Instant::now();
-    let time = args.minutes.map(Duration::from_mins);
     let mut summary = Summary::default();
     run(&search, &mut summary, args.outputs.save.as_deref(), |run| {
-        let is_late = time.is_some_and(|time| start.elapsed() > time);
+        let is_late = args.minutes.is_some_and(|time| start.elapsed() > time);
         is_late || args.first && run.report.failure.is_some()
     })?;
     write_hashes(&summary, &args.outputs)?;
@@ -107,11 +107,26 @@ pub fn run(
         }
     });
     reported?;
-    let failures = &summary.failures[known..];
-    if let (Some(folder), Some(run)) = (save, failures.first())
-        && let Some(text) = shrink::as_text(&run.script, &name(run), Duration::from_mins(1))
-    {
-        let file = folder.join(format!("{}.ron", run.origin.seed));
+    match save {
+        Some(folder) => save_shrunk(&summary.failures[known..], folder),
+        None => Ok(()),
+    }
+}
+
+/// Shrinks only the first failure of each oracle, because one bug can fail hundreds of runs.
+fn save_shrunk(failures: &[Run], folder: &Path) -> Result<(), String> {
+    let mut oracles = BTreeSet::new();
+    for run in failures {
+        let failure = run.report.failure.as_ref().expect("the run has failed");
+        if !oracles.insert(failure.violation.oracle) {
+            continue;
+        }
+        let text = shrink::as_text(&run.script, &name(run), Duration::from_mins(1));
+        let text = text.ok_or_else(|| format!("{} fails only once: runs differ", name(run)))?;
+        let file = folder.join(format!(
+            "{}-{}.ron",
+            failure.violation.oracle, run.origin.seed
+        ));
         write(&file, &text)?;
         println!("saved as {}", file.display());
     }

@@ -38,7 +38,8 @@ pub mod world;
 // The paths for the binary and the integration tests. The library imports through the subsystems.
 pub use client::security;
 pub use commands::{
-    determinism, failing, mutants, mutation, resident_mib, search, shrink, sites, summary,
+    demonstration, determinism, failing, mutants, mutation, resident_mib, search, shrink, sites,
+    summary,
 };
 pub use environment::{agenda, chance, clock, flaws, net, node_config, storage};
 pub use faults::{corruption, damage, planted};

@@ -2,6 +2,7 @@
 
 mod arguments;
 mod campaign;
+mod planted_scripts;
 mod scoring;
 
 use std::collections::BTreeSet;
@@ -68,6 +69,7 @@ fn execute(command: Command) -> Outcome {
             print!("{}", text::print(&script, &format!("seed {seed}")));
             Ok(true)
         }
+        Command::Planted(args) => planted_scripts::check(&args),
         Command::Mutants(args) => search_planted(args),
         Command::Coverage(args) => campaign::coverage(args),
         Command::Reach(args) => scoring::reach(&args),

@@ -1,8 +1,8 @@
-//! The commands that measure the mutation score: `reach` and `score`.
+//! The commands that find the surviving mutants: `reach` and `score`.
 
 use std::time::Duration;
 
-use ottla_sim::mutation::list::{self, Half, Mutant};
+use ottla_sim::mutation::list::{self, Mutant};
 use ottla_sim::mutation::ranking::Ranking;
 use ottla_sim::mutation::reach::Reach;
 use ottla_sim::mutation::score::{self, Score};
@@ -30,29 +30,20 @@ pub fn reach(args: &ReachArgs) -> Result<bool, String> {
 }
 
 pub fn score(args: &ScoreArgs) -> Result<bool, String> {
-    if args.half == Half::Reported && !args.only.is_empty() {
-        return Err("--only would show the fates of reported mutants; remove it".to_owned());
-    }
     let all = list::load()?;
     let mut mutants = all.clone();
-    mutants.retain(|it| it.half() == args.half && is_selected(it, &args.only));
+    mutants.retain(|it| is_selected(it, &args.only));
     mutants.truncate(args.sample.unwrap_or(usize::MAX));
     if mutants.is_empty() {
-        return Err("no mutant of this half is selected; check --only and --sample".to_owned());
+        return Err("no mutant is selected; check --only and --sample".to_owned());
     }
     let reach = Reach::load(&args.directory)?;
     let ranking = Ranking::new(&reach, &all);
     let budget = Duration::from_secs(args.seconds);
     let mut score = Score::default();
-    let mut done = 0_usize;
     score::try_all(&mutants, &ranking, budget, args.jobs, |it, fate| {
         score.add(it, &fate);
-        done += 1;
-        if args.half == Half::Diagnosed {
-            println!("{:012x}\t{fate}\t{}\t{}", it.id, it.place, it.change);
-        } else if done.is_multiple_of(50) {
-            eprintln!("{done} of {} mutants", mutants.len());
-        }
+        println!("{:012x}\t{fate}\t{}\t{}", it.id, it.place, it.change);
     })?;
     print!("{score}");
     Ok(true)

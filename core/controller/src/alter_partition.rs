@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{LeaderEpoch, NodeId, Switch, plant};
+use ottla_machine::{LeaderEpoch, NodeId};
 use ottla_metadata::{Image, Partition, RecoveryState};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{MetadataRecord, PartitionChangeRecord};
@@ -66,7 +66,7 @@ fn alter(
     }
     validate(partition, broker, requested)?;
     let members = requested.isr.iter();
-    let each = members.map(|member| eligibility(image, partition, *member, ctx.view.switch));
+    let each = members.map(|member| eligibility(image, partition, *member));
     match each.max() {
         None | Some(Eligibility::Eligible) => {}
         Some(Eligibility::NotNow) => {
@@ -163,17 +163,11 @@ enum Eligibility {
     Never,
 }
 
-fn eligibility(
-    image: &Image,
-    partition: &Partition,
-    (node, epoch): (NodeId, i64),
-    switch: Switch,
-) -> Eligibility {
+fn eligibility(image: &Image, partition: &Partition, (node, epoch): (NodeId, i64)) -> Eligibility {
     let Some(broker) = image.broker(node) else {
         return Eligibility::NotNow;
     };
     let epoch = if epoch < 0 { broker.epoch } else { epoch };
-    plant!(switch, "stale-broker-epoch-joins-isr" => let epoch = broker.epoch);
     let is_unfenced_leader = node == partition.leader && !broker.fenced;
     let mut placements = partition.replicas.iter().zip(&partition.directories);
     if epoch == broker.epoch && (is_unfenced_leader || is_online(image, partition, node)) {

@@ -6,7 +6,6 @@
 //! last known leader. An incarnation that was never unfenced has promised nothing, so the shutdown
 //! of the one before it counts. (Kafka treats a broker that is killed during restart as unclean.)
 
-use ottla_machine::plant;
 use ottla_metadata::{Broker, Topic};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataRecord;
@@ -126,7 +125,6 @@ fn retire(
     let is_newer = new.previous_epoch == old.epoch
         || ctx.is_own(old.id)
         || soft.sessions.claim(old.id, new.incarnation, ctx.now.mono);
-    plant!(ctx.view.switch, "late-registration-replaces-live-broker" => let is_newer = true);
     if !is_newer || old.is_active() && soft.sessions.has(old.id) && !outlives {
         let why = format!(
             "Another process is already registered as broker {}. Give each node a unique node.id, or wait for the old session to expire.",
@@ -139,7 +137,6 @@ fn retire(
         fence(draft, old.id, old.epoch);
     }
     let clean = (old.served_epoch..=old.epoch).contains(&new.previous_epoch);
-    plant!(ctx.view.switch, "unclean-broker-stays-eligible" => let clean = true);
     let image = draft.image().clone();
     let has_lost = |topic: &Topic| !clean || durability::may_have_lost(&image, topic, new);
     leave_topics(draft, ctx, old.id, true, has_lost);

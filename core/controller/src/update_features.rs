@@ -3,7 +3,6 @@
 //! `metadata.version` is downgraded only if no metadata would be lost. Enabling ELR writes the same
 //! records as in a new cluster, because `min.insync.replicas` must then be the same on all brokers.
 
-use ottla_machine::plant;
 use ottla_metadata::levels::METADATA_VERSION;
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -146,7 +145,6 @@ fn check_controllers(
     if name == KRAFT_VERSION || level == image.feature(name) {
         return Ok(());
     }
-    plant!(ctx.view.switch, "feature-raised-beyond-a-controller" => return Ok(()));
     let must_register = image.feature(METADATA_VERSION) >= CONTROLLER_REGISTRATION;
     for id in quorum.voters.iter().chain(&quorum.observers) {
         let why = match image.controllers().find(|it| it.id == *id) {

@@ -384,7 +384,6 @@ impl Store {
     fn on_lost(&mut self, now: Time, fx: &mut impl Emit) {
         sometimes!(fx, "a journal block could not be written");
         self.commit_mut().outstanding -= 1;
-        plant!(fx, "lost-journal-block-acknowledged" => return);
         self.commit_mut().is_lost = true;
         self.back_off(now);
     }

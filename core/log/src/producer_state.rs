@@ -315,13 +315,12 @@ impl Producers {
     }
 
     /// Applies a data batch with assigned offsets. Returns the producer's previous state.
-    pub(crate) fn apply(&mut self, header: &Header, switch: Switch) -> Option<Producer> {
+    pub(crate) fn apply(&mut self, header: &Header) -> Option<Producer> {
         let id = ProducerId(header.producer_id);
         let before = self.by_id.get(&id).cloned();
         let known = self.known(id, header.producer_epoch);
         known.last_timestamp = header.max_timestamp;
         if header.base_sequence != NO_SEQUENCE {
-            plant!(switch, "only-newest-batch-remembered" => known.batches.clear());
             known.remember(header);
         }
         let opens = header.is_transactional() && known.transaction.is_none();
@@ -385,14 +384,12 @@ impl Producers {
         &self,
         end: &EndTransaction,
         epoch_per_transaction: bool,
-        switch: Switch,
     ) -> Result<(), AppendRejection> {
         let Some(known) = self.by_id.get(&end.producer_id) else {
             return Ok(());
         };
         // Epoch 32767 cannot be bumped, so a transaction that started there ends at the same epoch.
         let can_bump = known.epoch < i16::MAX;
-        plant!(switch, "epoch-overflows-after-timeout" => let can_bump = true);
         let is_late = epoch_per_transaction
             && can_bump
             && known.transaction.is_some()
@@ -699,7 +696,7 @@ mod tests {
         let mut p = Producers::default();
         // A new producer may start anywhere.
         assert_eq!(kind(&p, &header(1, 0, 7, 2, 0)), Ok(ValidationResult::New));
-        p.apply(&header(1, 0, 7, 2, 0), Switch::default());
+        p.apply(&header(1, 0, 7, 2, 0));
         assert_eq!(
             kind(&p, &header(1, 0, 7, 2, 0)),
             Ok(ValidationResult::Duplicate {
@@ -720,7 +717,7 @@ mod tests {
             Err(RejectionKind::OutOfOrderSequence)
         );
         assert_eq!(kind(&p, &header(1, 1, 0, 1, 0)), Ok(ValidationResult::New));
-        p.apply(&header(1, 1, 0, 1, 2), Switch::default());
+        p.apply(&header(1, 1, 0, 1, 2));
         assert_eq!(
             kind(&p, &header(1, 0, 9, 1, 0)),
             Err(RejectionKind::InvalidProducerEpoch)
@@ -735,7 +732,7 @@ mod tests {
         for i in 0..6 {
             let batch = header(1, 0, sequence, 2, i * 2);
             assert_eq!(kind(&p, &batch), Ok(ValidationResult::New), "{sequence}");
-            p.apply(&batch, Switch::default());
+            p.apply(&batch);
             p.check();
             sent.push(batch);
             sequence = sequence_after(sequence, 2);
@@ -756,7 +753,7 @@ mod tests {
             .map(|i| header(1, 0, i * 2, 2, i64::from(i) * 2))
             .collect();
         for batch in &sent {
-            p.apply(batch, Switch::default());
+            p.apply(batch);
         }
         let back = Producers::parse(&p.to_bytes()).expect("a snapshot");
         back.check();
@@ -782,7 +779,7 @@ mod tests {
     fn inactive_producers_expire_in_slices() {
         let mut p = Producers::default();
         for id in 0..10 {
-            p.apply(&header(id * 2, 0, 0, 1, id), Switch::default());
+            p.apply(&header(id * 2, 0, 0, 1, id));
             p.on_appended(ProducerId(id * 2), at(1_000 + id));
         }
         let after = p.expire(at(1_105), 100, None, 4);
@@ -790,7 +787,7 @@ mod tests {
         assert_eq!(p.expire(at(1_105), 100, after, 10), None);
         assert_eq!(p.len(), 4);
         // A producer with an open transaction does not expire.
-        p.apply(&header(7, 0, 0, 1, 50), Switch::default());
+        p.apply(&header(7, 0, 0, 1, 50));
         assert_eq!(p.first_unstable(Offset(0)), Some(Offset(50)));
         p.expire(at(9_999), 100, None, 99);
         assert_eq!(p.len(), 1);
@@ -809,7 +806,7 @@ mod tests {
         for sequence in 0..20 {
             let mut header = header(2, 0, sequence, 1, 100 + i64::from(sequence));
             header.partition_leader_epoch = 4 + (sequence + 4) / 8;
-            producers.apply(&header, Switch::default());
+            producers.apply(&header);
         }
         producers
     }
@@ -827,7 +824,7 @@ mod tests {
         assert_eq!(kind(&producers, &header(2, 0, 1, 2, 0)), rejected);
         assert_eq!(kind(&producers, &header(2, 0, 4, 1, 0)), rejected);
 
-        producers.apply(&header(2, 1, 0, 1, 120), Switch::default());
+        producers.apply(&header(2, 1, 0, 1, 120));
         assert_eq!(
             kind(&producers, &header(2, 1, 1, 1, 0)),
             Ok(ValidationResult::New)
@@ -839,7 +836,7 @@ mod tests {
         let mut producers = after_election();
         let mut last = header(2, 0, i32::MAX, 1, 1 << 32);
         last.partition_leader_epoch = 6;
-        producers.apply(&last, Switch::default());
+        producers.apply(&last);
         assert_eq!(
             kind(&producers, &header(2, 0, 0, 1, 0)),
             Ok(ValidationResult::New)
@@ -857,7 +854,7 @@ mod tests {
             let mut kept = p.clone();
             for (i, (id, epoch, sequence, count)) in batches.iter().enumerate() {
                 let header = header(*id, *epoch, *sequence, *count, i as i64 * 10);
-                let before = p.apply(&header, Switch::default());
+                let before = p.apply(&header);
                 if *count > 1 { p.on_appended(ProducerId(*id), at(i as i64)) }
                 if i < keep { kept = p.clone() } else { undo.push((ProducerId(*id), before)) }
             }

@@ -169,7 +169,6 @@ impl Log {
             let passed = segment.end <= self.start || empty;
             let too_big = surplus.is_some_and(|surplus| surplus >= segment.size);
             let above = segment.end > self.high_watermark;
-            plant!(self.switch, "retention-above-high-watermark" => let above = false);
             let kept = segment.size == 0 && !empty
                 || above
                 || !(passed || too_big || self.is_too_old(segment, now));
@@ -198,7 +197,6 @@ impl Log {
                 break;
             }
             let waits = self.waits_for_index(segment, fx) || self.waits_for_snapshot(segment, fx);
-            plant!(self.switch, "retention-above-high-watermark" => let waits = waits && segment.end <= self.high_watermark);
             if waits {
                 expired.waits = true;
                 break;
@@ -211,7 +209,6 @@ impl Log {
 
     /// Whether a sealed segment of a tiered log has offsets that the store lacks.
     fn lacks_upload(&self, segment: &Segment) -> bool {
-        plant!(self.switch, "tiered-segment-deleted-before-upload" => return false);
         let end = self.next_segment_base(Offset(segment.base));
         self.offloads() && end.is_none_or(|end| self.tiered.uploaded < end)
     }

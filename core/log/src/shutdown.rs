@@ -13,9 +13,7 @@
 //!   other files are consistent with the segments. If that cannot be achieved, the log goes offline
 //!   instead, and the owner must not write the clean-shutdown marker.
 
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, plant, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, sometimes};
 
 use crate::append::writer::WriteStep;
 use crate::disk::DirectoryState;
@@ -270,7 +268,6 @@ impl Log {
             .map(|u| u.file)
             .collect();
         sometimes!(fx, "a shutdown synced unflushed records", if !unsynced.is_empty());
-        plant!(fx, "clean-stop-without-sync" => let unsynced = Vec::new());
         ops.extend(unsynced.into_iter().map(DiskOp::Sync));
         if self.modified {
             ops.push(DiskOp::SyncDir(self.directory.dir));

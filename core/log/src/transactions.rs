@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, plant, shrink};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, shrink};
 use ottla_record::{
     ABORT, Batch, BuilderSettings, COMMIT, Header, control_batch, control_kind,
     end_transaction_epoch, end_transaction_value,
@@ -103,7 +103,7 @@ impl Log {
         epoch: LeaderEpoch,
     ) -> Result<Appended, AppendRejection> {
         self.producers
-            .validate_end(&end, end.version >= EPOCH_PER_TRANSACTION, self.switch)?;
+            .validate_end(&end, end.version >= EPOCH_PER_TRANSACTION)?;
         let settings = BuilderSettings {
             producer_id: end.producer_id.0,
             producer_epoch: end.producer_epoch,
@@ -164,7 +164,7 @@ impl Log {
             None if header.is_control() => {
                 self.producers.get(ProducerId(header.producer_id)).cloned()
             }
-            None => self.producers.apply(header, self.switch),
+            None => self.producers.apply(header),
         }
     }
 
@@ -191,7 +191,6 @@ impl Log {
     /// Stops tracking transactions whose markers are below the high watermark.
     pub(crate) fn settle_transactions(&mut self) {
         let stable = self.high_watermark.0;
-        plant!(self.switch, "marker-counts-before-it-is-committed" => let stable = i64::MAX);
         while self
             .ended_transactions
             .pop_front_if(|it| it.marker < stable)

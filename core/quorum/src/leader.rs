@@ -206,7 +206,7 @@ impl Quorum {
     pub(crate) fn advance(&mut self, _now: Now, fx: &mut impl Emit, out: &mut Vec<QuorumEvent>) {
         let reached = match &self.raft.role {
             _ if !self.raft.multi_node => self.log().flushed(),
-            RaftRole::Leader(_) => self.reached_by_majority(fx),
+            RaftRole::Leader(_) => self.reached_by_majority(),
             RaftRole::Follower(_) => {
                 let durable = self.log().flushed();
                 durable.min(self.raft.leader_high_watermark)

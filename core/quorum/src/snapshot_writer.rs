@@ -18,9 +18,7 @@
 //!   the previous snapshot, in case the newest is corrupt.
 
 use bytes::Bytes;
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Mode, Now, Offset, Spend, plant, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Mode, Now, Offset, Spend, sometimes};
 
 use crate::snapshot::{RECEIVED, SnapshotEncoder, SnapshotReader};
 use crate::startup::{DIR, QuorumStage, name};
@@ -145,7 +143,6 @@ impl Quorum {
         };
         let reading = writer.received.as_mut();
         let fits = reading.is_some_and(|it| it.feed(&bytes).is_ok() && (!over || it.is_complete()));
-        plant!(fx, "leaders-snapshot-not-checked" => let fits = true);
         if fits {
             let reading = writer.received.as_mut();
             out.push(QuorumEvent::Offered {

@@ -315,16 +315,13 @@ impl Leader {
         }
         if let Some(proposed) = &self.proposed {
             self.in_flight = true;
-            plant!(self.switch, "alter-partition-retried-with-newer-broker-epoch" => return Some(proposed.iter().map(|it| self.followers.with_epoch(it.node)).collect()));
             return Some(proposed.clone());
         }
-        let epoch_start = self.start;
-        plant!(self.switch, "joined-below-the-epochs-start" => let epoch_start = Offset(0));
         let has_all = |node: NodeId| {
             let promised = self.followers.promised(node);
             self.followers.has_fetched_since(node, since)
                 && self.followers.log_start(node) >= start
-                && promised.is_some_and(|to| to >= self.high_watermark && to >= epoch_start)
+                && promised.is_some_and(|to| to >= self.high_watermark && to >= self.start)
         };
         let in_sync = |node: &NodeId| {
             *node == self.term.node
@@ -385,7 +382,6 @@ impl Leader {
             return false;
         }
         let slowest = self.promised.values().min();
-        plant!(self.switch, "members-behind-not-waited-for" => let slowest = self.promised.values().filter(|to| **to >= self.high_watermark).min());
         if slowest.is_some_and(|to| *to <= self.high_watermark) {
             return false;
         }

@@ -204,7 +204,6 @@ impl Replica {
     pub fn on_undone(&mut self, from: Offset, fx: &mut impl Emit, out: &mut Vec<Released>) {
         self.accepted_end = self.accepted_end.min(from);
         self.promises.on_undone(from);
-        plant!(fx, "undone-epoch-kept" => if self.leader.is_none() { return });
         match &mut self.leader {
             Some(leader) => leader.on_undone(from),
             // A follower learns epochs only from batches, and may fetch batches that are older than
@@ -261,7 +260,6 @@ impl Replica {
         assert!(epoch != LeaderEpoch::NONE, "only a leader appends");
         let is_transactional = ready.is_transactional();
         let appended = self.log.append_ready(now, ready, epoch)?;
-        plant!(fx, "only-marker-synced-in-relaxed-topic" => let is_transactional = false);
         if is_transactional {
             self.promises
                 .on_transactional(appended.next, self.progress());
@@ -378,7 +376,6 @@ impl Replica {
         {
             self.log.end_epoch();
         }
-        plant!(self.log.switch(), "batch-of-later-epoch-replicated" => let epoch = LeaderEpoch(i32::MAX));
         self.final_gap_end.take_if(|end| *end < high_watermark);
         while let Some(header) = next_batch(&batches, epoch)? {
             let follows_gap = self.log.assigned().0 < header.base_offset;

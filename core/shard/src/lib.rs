@@ -237,7 +237,7 @@ impl Shard {
     fn on_command(&mut self, now: Now, command: ShardCommand, fx: &mut ShardEffects) {
         match command {
             ShardCommand::Start(start) => self.start(now, &start, fx),
-            ShardCommand::Image(image) => self.on_image(now, image, fx),
+            ShardCommand::Image(image) => self.on_image(now, image),
             ShardCommand::Append(ticket, append) => self.on_append(now, ticket, append, fx),
             ShardCommand::Reject(ticket, batch, error) => {
                 self.tickets.reject_batch(ticket, batch, error, fx);

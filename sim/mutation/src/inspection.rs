@@ -88,7 +88,7 @@ impl Writers {
     }
 
     /// Whether evaluating an expression is cheap, changes nothing and cannot panic. Methods are
-    /// judged by their names, so a nightly stage compares the runs of both builds.
+    /// judged by their names, so README.md shows how to compare the runs of both builds.
     pub(crate) fn is_harmless(&self, expression: &Expr) -> bool {
         let is_harmless = |part: &Expr| self.is_harmless(part);
         match expression {

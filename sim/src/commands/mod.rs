@@ -1,5 +1,6 @@
 //! The work behind the commands of `ottla-sim`: searching seeds, shrinking scripts and reporting.
 
+pub mod demonstration;
 pub mod determinism;
 pub mod failing;
 pub mod mutants;

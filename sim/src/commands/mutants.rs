@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use crate::commands::search::{self, Run, VARIANTS};
+use crate::commands::search::{self, VARIANTS};
 use crate::faults::planted::{PLANTED, Planted};
 use crate::script::Script;
 use crate::swarm::Profile;
@@ -19,7 +19,7 @@ use crate::world::World;
 pub struct Search {
     /// The first seeds. Each bug is searched for from each of them.
     pub starts: Vec<u64>,
-    /// The bugs to search for, or all that the profile can reach if this is empty.
+    /// The bugs to search for, or all of the profile if this is empty.
     pub only: Vec<String>,
     /// The most seeds per search.
     pub within: u64,
@@ -48,11 +48,8 @@ pub struct Found {
 
 /// Runs all searches, and calls `progress` after each.
 pub fn search(search: &Search, progress: impl Fn(&Found) + Sync) -> Vec<Found> {
-    let feature = PLANTED
-        .iter()
-        .find_map(|bug| bug.feature().filter(|it| Some(*it) == search.profile));
     let is_wanted = |bug: &&Planted| match search.only.is_empty() {
-        true => search.profile.is_none() || bug.feature() == feature,
+        true => search.profile.is_none_or(|it| it == bug.profile),
         false => search.only.contains(&bug.id),
     };
     let bugs = PLANTED.iter().filter(is_wanted);
@@ -90,7 +87,7 @@ fn look(search: &Search, bug: &'static Planted, start: u64) -> Found {
     };
     let parameters = search::Search {
         seeds: start..=start.saturating_add(search.within.saturating_sub(1)),
-        profile: search.profile.unwrap_or(bug.profile()),
+        profile: search.profile.unwrap_or(bug.profile),
         variants: VARIANTS,
         jobs: 1,
         planted: Some(bug.id.clone()),
@@ -99,7 +96,7 @@ fn look(search: &Search, bug: &'static Planted, start: u64) -> Found {
         found.cost += run.cost;
         let oracle = run.report.failure.as_ref().map(|it| it.violation.oracle);
         if let Some(oracle) = oracle {
-            let script = without_bug(&run);
+            let script = without_bug(&run.script);
             if World::new(Arc::clone(&script), false)
                 .run()
                 .failure
@@ -118,10 +115,10 @@ fn look(search: &Search, bug: &'static Planted, start: u64) -> Found {
     found
 }
 
-fn without_bug(run: &Run) -> Arc<Script> {
+pub(super) fn without_bug(script: &Script) -> Arc<Script> {
     Arc::new(Script {
         planted: None,
-        ..Script::clone(&run.script)
+        ..script.clone()
     })
 }
 

@@ -1,11 +1,10 @@
 //! The planted bugs: deliberate faults in the core that the simulator must find.
 //!
-//! Each is one `plant!` line in the core, and one entry in a file under `sim/planted/`.
+//! Each is one `plant!` line in the core, and one entry in `sim/planted/bugs.ron`.
 
 use std::sync::LazyLock;
 
 use ottla_machine::{Effects, Machine};
-use ron::extensions::Extensions;
 use serde::Deserialize;
 
 use crate::script::Script;
@@ -20,48 +19,13 @@ pub struct Planted {
     pub bug: String,
     /// The KIP, ticket, paper or release that it is taken from, if any.
     pub source: String,
-    /// The profile that reaches it most often, unless that is the profile of its list.
-    profile: Option<Profile>,
-    /// The name of its list.
-    #[serde(skip)]
-    pub list: &'static str,
-}
-
-impl Planted {
-    /// The profile in which to search for it.
-    pub fn profile(&self) -> Profile {
-        self.profile.unwrap_or(match self.list {
-            "storage" | "coordinator" => Profile::Single,
-            _ => self.feature().unwrap_or(Profile::Mixed),
-        })
-    }
-
-    /// The profile that is named like its list. No other profile is meant to reach the bug.
-    pub fn feature(&self) -> Option<Profile> {
-        let mut profiles = Profile::ALL.into_iter();
-        profiles.find_map(|(name, profile)| (name == self.list).then_some(profile))
-    }
+    /// The profile that reaches it most often.
+    pub profile: Profile,
 }
 
 /// All planted bugs.
 pub static PLANTED: LazyLock<Vec<Planted>> = LazyLock::new(|| {
-    let lists = [
-        ("storage", include_str!("../../planted/storage.ron")),
-        ("shard", include_str!("../../planted/shard.ron")),
-        ("coordinator", include_str!("../../planted/coordinator.ron")),
-        ("broker", include_str!("../../planted/broker.ron")),
-        ("client", include_str!("../../planted/client.ron")),
-        ("groups", include_str!("../../planted/groups.ron")),
-        ("share", include_str!("../../planted/share.ron")),
-        ("security", include_str!("../../planted/security.ron")),
-        ("tiered", include_str!("../../planted/tiered.ron")),
-    ];
-    let parse = |(list, text)| {
-        let options = ron::Options::default().with_default_extension(Extensions::IMPLICIT_SOME);
-        let bugs: Vec<Planted> = options.from_str(text).expect("a list of planted bugs");
-        bugs.into_iter().map(move |bug| Planted { list, ..bug })
-    };
-    lists.into_iter().flat_map(parse).collect()
+    ron::from_str(include_str!("../../planted/bugs.ron")).expect("a list of planted bugs")
 });
 
 /// Enables the script's planted bug, and its random limits.

@@ -1,13 +1,12 @@
 //! The access rule of an API, and the gate that enforces it before the API starts. Not an API.
 
-use ottla_machine::plant;
 use ottla_protocol::messages::{DescribeLogDirsResponse, FetchRequest, refusal};
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
 use super::rejections;
 use super::security_requests::{refuse_quotas, refuse_users};
 use crate::network::connection::Reply;
-use crate::request::pending_request::{ApiCall, ReplyTarget};
+use crate::request::pending_request::ApiCall;
 use crate::security::authorization::{Operation, Resource};
 use crate::state::request_context::RequestContext;
 
@@ -40,10 +39,7 @@ impl Access {
             Access::Open | Access::PerResource => Ok(()),
             // This broker's ACLs may lag behind the controller's.
             Access::Cluster(_) if forwards => Ok(()),
-            Access::Cluster(operation) => {
-                plant!(context.switch, "enveloped-request-skips-gate" => if matches!(call.reply_to, ReplyTarget::Enveloped(..)) { return Ok(()) });
-                context.authorize(call, operation, Resource::Cluster)
-            }
+            Access::Cluster(operation) => context.authorize(call, operation, Resource::Cluster),
             Access::Request(check) => check(context, call),
         }
     }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::{NodeId, plant};
+use ottla_machine::NodeId;
 use ottla_metadata::Image;
 use ottla_protocol::messages::{MetadataRecord, RegisterBrokerRecord};
 use ottla_quorum::OTHER_HISTORY;
@@ -90,7 +90,6 @@ impl MetadataNode {
         first: bool,
         last: bool,
     ) -> Result<(), String> {
-        plant!(self.view.switch, "foreign-snapshot-accepted" => return Ok(()));
         if first {
             self.offered = SnapshotCheck::default();
         }

@@ -25,7 +25,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use ottla_machine::{NodeId, Parts, Switch, Time, Want, plant};
+use ottla_machine::{NodeId, Parts, Switch, Time, Want};
 use ottla_protocol::ApiKey;
 
 use super::admission::Admission;
@@ -379,9 +379,7 @@ impl Connection {
 
     /// The size of the next frame with its length prefix, once its start has arrived.
     pub fn next_size(&self, most: i32) -> Result<usize, NextFrame> {
-        let is_muted = self.muted_until.is_some();
-        plant!(self.switch, "muted-produces-run" => let is_muted = is_muted && self.input.get(4..6) != Some(&[0, 0]));
-        if self.ended || is_muted || self.is_full() {
+        if self.ended || self.muted_until.is_some() || self.is_full() {
             return Err(NextFrame::Nothing);
         }
         let length = self.frame_length().ok_or(NextFrame::Nothing)?;

@@ -1,7 +1,7 @@
 //! Connects the [wall clock](crate::health::wall_clock) to the node: it corrects the time of every
 //! step, chooses the nodes to compare with, and sends the queries.
 
-use ottla_machine::{Emit, NodeId, Now, plant};
+use ottla_machine::{Emit, NodeId, Now};
 
 use super::{Broker, NodeState};
 use crate::health::wall_clock::Witness;
@@ -16,7 +16,6 @@ impl Broker {
         if let Some(front) = &mut self.front {
             front.context.system_clock = system.wall;
         }
-        plant!(fx, "system-clock-trusted" => return system);
         let serves = matches!(self.state, NodeState::Serving);
         self.clock.read(system, serves, fx)
     }

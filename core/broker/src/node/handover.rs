@@ -9,7 +9,7 @@
 //! A node that cannot apply metadata hands over no single partition, because it would keep naming
 //! itself as the leader. None of this needs the disk, and all of it ends with the trouble.
 
-use ottla_machine::{Effects, Now, Time, plant};
+use ottla_machine::{Effects, Now, Time};
 
 use super::NodeState;
 use crate::metadata_node::Handover;
@@ -47,7 +47,6 @@ impl Broker {
         let wants_fencing =
             is_stuck && (self.shard.hand_over_all(now, &mut self.shard_fx) || self.wants_fencing);
         self.wants_fencing = wants_fencing;
-        plant!(fx, "stalled-node-keeps-leading" => return);
         self.metadata_node_mut().set_stuck(is_stuck, wants_fencing);
         // On a full disk, the quorum's leader resigns when an append fails.
         if self.is_metadata_dir_stalled() {

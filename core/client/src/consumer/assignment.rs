@@ -320,7 +320,6 @@ impl Assignment {
         self.clock += 1;
         for it in self.partitions.select(matches) {
             (it.stamps.fetch, it.has_error) = (self.clock, false);
-            plant!(self.switch, "client-pause-loses-prefetched-records" => continue);
             it.fetch = it.position.unwrap_or(it.fetch);
         }
     }

@@ -123,9 +123,7 @@ impl Consumer {
         })?;
         let mut offsets = BTreeMap::new();
         for Slice { chunk, range } in &batch.slices {
-            let is_current = self.is_current(chunk);
-            plant!(self.assignment.switch, "client-transaction-commits-stale-batch" => let is_current = true);
-            if !is_current {
+            if !self.is_current(chunk) {
                 return Err(lost_partition().with_recovery(Recovery::Abort));
             }
             offsets.insert(chunk.partition.clone(), chunk.position_at(range.end));
@@ -170,7 +168,6 @@ impl Consumer {
     /// the consumer waits for its outcome and continues from the group's offsets.
     pub fn rewind(&mut self, batch: &Batch, outcome: Outcome) {
         plant!(self.assignment.switch, "client-abort-does-not-rewind" => return);
-        plant!(self.assignment.switch, "client-rewinds-past-possible-commit" => let outcome = Outcome::NotWritten);
         let slices = batch
             .slices
             .iter()

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use ottla_machine::{Time, plant, sometimes};
+use ottla_machine::{Time, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -134,7 +134,6 @@ impl Committer {
             let is_owned =
                 |id: &TopicPartition, lease| assignment.get(id).is_some_and(|it| it.lease == lease);
             let checks_leases = group.is_subscribed();
-            plant!(cx.fx, "client-commits-lost-partitions" => let checks_leases = false);
             commit
                 .offsets
                 .retain(|(id, lease, _)| !checks_leases || is_owned(id, *lease));

@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Time, plant, sometimes};
+use ottla_machine::{Time, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -278,7 +278,6 @@ impl Fetcher {
             // After a leader change, two brokers may return the same records.
             let slot = assignment.current(&wanted.id, wanted.stamps);
             sometimes!(cx.fx, "a consumer dropped records from before a seek or a pause", if slot.is_none() && partition.chunk.is_some());
-            plant!(cx.fx, "client-applies-fetch-from-before-seek" => let slot = assignment.slots.get(&wanted.id).copied());
             let is_current =
                 |slot: &usize| assignment.partitions[*slot].fetch.offset == wanted.from.offset;
             if let Some(slot) = slot.filter(is_current) {

@@ -108,7 +108,6 @@ impl<'a> Indexer<'a> {
             && control_kind(marker.map_err(|_| Malformed::Control)?.key)? == ABORT
         {
             self.aborting.remove(&header.producer_id);
-            plant!(self.switch, "client-abort-marker-ends-all-aborts" => self.aborting.clear());
         }
         Ok(true)
     }

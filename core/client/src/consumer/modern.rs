@@ -20,7 +20,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_machine::{CollectBTree, Rng, plant, quoted, sometimes};
+use ottla_machine::{CollectBTree, Rng, quoted, sometimes};
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -206,9 +206,8 @@ impl Modern {
             true => config.heartbeat_interval_ms.min(FOLLOW_UP_HEARTBEAT_MS),
             false => config.heartbeat_interval_ms,
         };
-        let (group, count) = (&self.group, self.topic_ids.len());
-        plant!(cx.fx, "client-acknowledges-revocation-early" => let count = 0);
-        let held = self.topic_ids.iter().take(count);
+        let group = &self.group;
+        let held = self.topic_ids.iter();
         let held = held.map(|(id, topic_id)| (*topic_id, id.partition));
         let request = |member: &Heartbeats, is_full: bool| {
             let claimed = || member.target.iter().copied().chain(held).collect_btree();
@@ -426,7 +425,6 @@ impl Modern {
                 self.send_lookup(cx, node, Lookup::Predecessor, self.describe_request());
             }
         } else if error.is_any(&FENCED) {
-            plant!(cx.fx, "client-keeps-partitions-when-fenced" => return self.heartbeats.epoch = 0);
             self.reset(cx, assignment, Some(error.message()));
         } else if !error.is_retriable() {
             self.group.report(cx, &mut assignment.error, error);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{CollectBTree, plant};
+use ottla_machine::CollectBTree;
 
 use super::Consumer;
 use super::assignment::Rebalance;
@@ -118,7 +118,6 @@ impl Consumer {
         self.assignment.metrics.records_processed += 1;
         if let Some(slot) = self.assignment.slots.get(record.topic_partition()) {
             let undone = &mut self.assignment.partitions[*slot].undone;
-            plant!(self.assignment.switch, "client-commits-past-running-handler" => *undone = undone.split_off(&record.offset()));
             // After a reset of the position, the offset may belong to another record.
             if undone.get(&record.offset()) == Some(&record.chunk.stamps.seek) {
                 undone.remove(&record.offset());

@@ -1,6 +1,6 @@
 //! What the consumer does in a turn of the client, and how it reports its state.
 
-use ottla_machine::{plant, sometimes};
+use ottla_machine::sometimes;
 use ottla_protocol::ApiKey;
 
 use super::assignment::Partition;
@@ -162,7 +162,6 @@ impl Consumer {
                 .in_hand
                 .iter()
                 .any(|(slot, _)| is_held(&assignment.partitions[*slot]));
-            plant!(cx.fx, "client-releases-partition-in-hand" => let has_records = false);
             if self.closed.is_none() && (has_records || is_draining || self.is_rebalancing()) {
                 self.awaits_poll = true;
             } else {
@@ -195,7 +194,6 @@ impl Consumer {
         };
         let mut partitions = self.assignment.partitions.marked();
         let busy = partitions.find(|it| it.is_revoked && it.release_after.is_none() && is_busy(it));
-        plant!(cx.fx, "client-releases-partition-of-running-handler" => let busy = None::<&Partition>);
         let Some(busy) = busy else {
             self.draining_since = None;
             return false;

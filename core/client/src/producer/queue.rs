@@ -127,7 +127,6 @@ impl Queue {
         // New batches wait for the retries, or the broker could forget a retried batch that it has.
         let has_retries = self.batches[0].attempts > 1 || self.batches[index].sequence.is_some();
         let pipelines = cx.now < self.pipelines_until && !has_retries && !self.has_gap;
-        plant!(cx.fx, "client-pipelines-first-batches" => let pipelines = cx.config.producer.idempotent);
         (self.in_flight == 0 || pipelines && self.node == node).then_some(index)
     }
 
@@ -205,7 +204,6 @@ impl Queue {
                 sometimes!(cx.fx, "a producer's batch failed with later ones in flight", if 0 < self.in_flight);
                 (self.is_draining, self.pipelines_until) = (true, Time::ZERO);
                 let batch = &mut self.batches[index?];
-                plant!(cx.fx, "client-forgets-ambiguous-attempt" => batch.may_be_written = false);
                 batch.may_be_written |= error.outcome() == Outcome::Unknown;
                 (batch.is_in_flight, batch.rejection) = (false, Some(error));
                 None
@@ -249,7 +247,6 @@ impl Queue {
             error.is(ErrorCode::UnknownTopicOrPartition) && topic.is_some_and(|it| it.is_missing);
         let is_sequence_error = error.is_any(&SEQUENCE_ERRORS) && !settings.transactional;
         let has_attempts = first.attempts <= cx.config.producer.retries;
-        plant!(cx.fx, "client-resequences-ambiguous-batch" => let is_absent = true);
         if error.is_retriable() && has_attempts && !is_deleted {
             plant!(cx.fx, "client-retries-with-new-sequence" => self.unsequence());
             sometimes!(cx.fx, "a producer retried a batch that may be written", if !is_absent);

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use bytes::Bytes;
-use ottla_machine::{CollectBTree, plant, sometimes};
+use ottla_machine::{CollectBTree, sometimes};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::PartitionProduceResponse;
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
@@ -365,6 +365,5 @@ fn result_of(
     if may_be_written {
         cx.cluster.refresh();
     }
-    plant!(cx.fx, "client-trusts-not-leader" => let may_be_written = !error.is(ErrorCode::NotLeaderOrFollower) && may_be_written);
     Err(error.unknown_if(may_be_written))
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{Rng, plant, quoted};
+use ottla_machine::{Rng, quoted};
 use ottla_metadata::Image;
 use ottla_metadata::acl::{
     Acl, AclFilter, CLUSTER_NAME, Host, Operation, PatternType, Permission, ResourceType,
@@ -15,7 +15,6 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{check_lengths, invalid};
 use crate::draft::Draft;
-use crate::view::DecisionContext;
 use crate::{ApiError, DeletedAcls, limits};
 
 /// Returns the result for each ACL, in request order.
@@ -102,7 +101,6 @@ fn validate_host(image: &Image, host: &str) -> Result<(), ApiError> {
 /// Returns the ACLs that each filter selected. An ACL is listed for every filter that selects it.
 pub(super) fn delete(
     draft: &mut Draft,
-    ctx: &DecisionContext<'_>,
     filters: &[AclFilter],
 ) -> Result<Vec<DeletedAcls>, ApiError> {
     let acls = draft.image().acls().clone();
@@ -116,7 +114,6 @@ pub(super) fn delete(
         let mut deleted = Vec::new();
         for (id, acl) in all.iter().filter(|(_, acl)| filter.matches(acl)) {
             ids.insert(*id);
-            plant!(ctx.view.switch, "acl-deletion-loses-others" => ids.extend(all.iter().filter(|it| it.1.resource_name == acl.resource_name).map(|it| it.0)));
             deleted.push(Acl::clone(acl));
         }
         listed += deleted.len();

@@ -23,10 +23,10 @@ pub(crate) fn decide(
             check_size(acls.len()).map(|()| Response::CreateAcls(acls::create(draft, rng, &acls)))
         }
         SecurityRequest::DeleteAcls(filters) => check_size(filters.len())
-            .and_then(|()| acls::delete(draft, ctx, &filters))
+            .and_then(|()| acls::delete(draft, &filters))
             .map(Response::DeleteAcls),
         SecurityRequest::AlterScramCredentials(changes) => check_size(changes.len())
-            .map(|()| Response::AlterScramCredentials(scram::alter(draft, ctx, &changes))),
+            .map(|()| Response::AlterScramCredentials(scram::alter(draft, &changes))),
         SecurityRequest::AlterClientQuotas { entities, .. } => {
             let size = entities.iter().map(|it| it.changes.len().max(1)).sum();
             check_size(size).map(|()| Response::AlterClientQuotas(quotas::alter(draft, &entities)))

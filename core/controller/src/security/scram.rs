@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::plant;
 use ottla_metadata::Image;
 use ottla_metadata::levels::{METADATA_VERSION, SCRAM};
 use ottla_protocol::ErrorCode;
@@ -16,13 +15,11 @@ use ottla_sasl::{ScramCredential, ScramMechanism};
 
 use super::check_lengths;
 use crate::draft::Draft;
-use crate::view::DecisionContext;
 use crate::{ApiError, ScramAlteration};
 
 /// Returns one result for each user, by name.
 pub(super) fn alter(
     draft: &mut Draft,
-    ctx: &DecisionContext<'_>,
     alterations: &[ScramAlteration],
 ) -> Vec<(String, Result<(), ApiError>)> {
     let mut records = BTreeMap::<&str, Result<MetadataRecord<'_>, ApiError>>::new();
@@ -37,10 +34,7 @@ pub(super) fn alter(
         };
         records.insert(&alteration.user, record);
     }
-    let mut write = |record| {
-        plant!(ctx.view.switch, "scram-deletion-not-written" => if matches!(record, MetadataRecord::RemoveUserScramCredential(_)) { return });
-        draft.push(record);
-    };
+    let mut write = |record| draft.push(record);
     let results = records.into_iter();
     results
         .map(|(user, record)| (user.to_owned(), record.map(&mut write)))

@@ -89,7 +89,6 @@ fn read(turn: &mut Turn<'_>, key: SharePartitionKey, leader_epoch: LeaderEpoch) 
         return Err(Response::Refused(ErrorCode::FencedLeaderEpoch, None));
     }
     check_partition_exists(turn, &key)?;
-    plant!(turn.view.switch, "share-state-read-fences-no-leader" => let leader_epoch = state.leader_epoch);
     let update = StateUpdate {
         snapshot_epoch: state.snapshot_epoch,
         leader_epoch,
@@ -112,7 +111,7 @@ fn write(turn: &mut Turn<'_>, key: SharePartitionKey, change: &StateWrite) -> Ou
     let deleted = || Response::Refused(ErrorCode::FencedStateEpoch, None);
     let stored = initialized(turn, &key, deleted)?;
     let state = &stored.state;
-    check_epochs(turn, state, change)?;
+    check_epochs(state, change)?;
     check_partition_exists(turn, &key)?;
     check_batches(state, change)?;
     let (old_count, new_count) = (
@@ -136,11 +135,10 @@ fn write(turn: &mut Turn<'_>, key: SharePartitionKey, change: &StateWrite) -> Ou
     Ok(Response::Done)
 }
 
-fn check_epochs(turn: &Turn<'_>, state: &ShareState, change: &StateWrite) -> Outcome<()> {
+fn check_epochs(state: &ShareState, change: &StateWrite) -> Outcome<()> {
     if change.leader_epoch < state.leader_epoch {
         return Err(Response::Refused(ErrorCode::FencedLeaderEpoch, None));
     }
-    plant!(turn.view.switch, "share-state-epoch-unchecked" => return Ok(()));
     // Unlike Kafka, this also rejects a higher epoch, and a state that no leader has read. Such a
     // writer has read a state that was since deleted and created again.
     if change.state_epoch != state.state_epoch || state.leader_epoch == LeaderEpoch::NONE {

@@ -9,8 +9,7 @@
 use std::sync::Arc;
 
 use ottla_machine::{
-    Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, Replicated, Ticket, plant,
-    sometimes,
+    Cause, Deadlines, Decision, Emit, Entry, NoJob, Now, Offset, Replicated, Ticket, sometimes,
 };
 use ottla_protocol::ErrorCode;
 
@@ -52,12 +51,7 @@ impl Replicated for Transactions {
         }
         let expiry = now.mono.after_ms(view.settings.expiry_interval_ms);
         deadlines.push((Timer::Expiry, Some(expiry)));
-        let markers_from = Offset(0);
-        plant!(view.switch, "decision-not-carried-out-after-a-restart" => let markers_from = self.prepared(..).last().map_or(Offset(0), |(_, it)| it.at.plus(1)));
-        (
-            TransactionSoftState::new(view.epoch, markers_from),
-            deadlines,
-        )
+        (TransactionSoftState::new(view.epoch), deadlines)
     }
 
     fn decide(

@@ -81,7 +81,6 @@ pub(super) fn end_txn<E: Emit>(
     }
     let (producer_id, epoch) = request.producer;
     let is_next_id = transaction.is_rotating_to(producer_id);
-    plant!(turn.fx, "next-producer-id-rejected-during-rotation" => let is_next_id = false);
     if is_next_id {
         return Ok(await_markers(turn));
     }
@@ -93,7 +92,6 @@ pub(super) fn end_txn<E: Emit>(
         return Err(ErrorCode::ProducerFenced);
     }
     let has_pending_markers = transaction.status.is_prepared();
-    plant!(turn.fx, "markers-forgotten-for-an-abort" => let has_pending_markers = false);
     if has_pending_markers {
         return Ok(await_markers(turn));
     }
@@ -119,7 +117,6 @@ fn prepare<E: Emit>(
     };
     let now = turn.wall();
     let mut ended = transaction.prepared(request.commit, bumps, next_id, now);
-    plant!(turn.fx, "epoch-overflows-after-timeout" => ended.epoch = transaction.epoch.wrapping_add(bumps.into()));
     ended.version = request.version;
     let response = Response::Producer(ended.next_producer());
     if !is_ongoing {
@@ -150,7 +147,6 @@ fn confirm_outcome<E: Emit>(
         transaction.status,
         TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
     );
-    plant!(turn.fx, "end-of-a-timed-out-transaction-confirmed" => let committed = request.commit);
     if committed != request.commit {
         return Err(ErrorCode::InvalidTxnState);
     }
@@ -169,7 +165,6 @@ fn confirm_outcome<E: Emit>(
         ));
     }
     let needs_new_id = next.1 > LAST_EPOCH;
-    plant!(turn.fx, "epoch-overflows-after-timeout" => let needs_new_id = false);
     if !needs_new_id {
         let release = Release::After(transaction.at);
         return Ok(Disposition::Respond(Response::Producer(next), release));
@@ -190,7 +185,6 @@ pub(super) fn fence<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>, transaction:
     // The markers have a new epoch whatever the client's version is, so partitions can reject a
     // late duplicate.
     aborted.version = aborted.version.max(turn.view.transaction_version());
-    plant!(turn.fx, "timed-out-producer-goes-on" => let aborted = transaction.prepared(false, false, NO_PRODUCER, turn.wall()));
     turn.store(id, aborted);
 }
 
@@ -212,14 +206,12 @@ pub(super) fn on_timeout<E: Emit>(
         return;
     };
     let is_ongoing = transaction.status == TransactionStatus::Ongoing;
-    plant!(turn.fx, "decided-transaction-timed-out" => let is_ongoing = is_ongoing || transaction.status.is_prepared());
     if !is_ongoing {
         return;
     }
     sometimes!(turn.fx, "a transaction timed out");
     // As in Kafka, the producer may resume with InitProducerId only from `transaction.version` 2.
     let may_resume = turn.view.transaction_version() >= EPOCH_PER_TRANSACTION;
-    plant!(turn.fx, "init-after-timeout-fenced" => let may_resume = false);
     let producer = (transaction.producer_id, transaction.epoch);
     soft.set_last_producer(id, may_resume.then_some(producer));
     fence(turn, id, transaction);
@@ -245,7 +237,6 @@ pub(super) fn complete<E: Emit>(
 ) {
     let prepared = turn.hard.get(id).filter(|it| it.status.is_prepared());
     let written = soft.markers_written.get(id).copied();
-    plant!(turn.fx, "markers-of-the-one-before-counted" => let written = written.and(prepared.map(|it| it.at)));
     let Some(transaction) = prepared.filter(|it| Some(it.at) == written) else {
         soft.markers_written.remove(id);
         return;

@@ -3,7 +3,7 @@
 
 use std::ops::Bound;
 
-use ottla_machine::{Emit, plant, sometimes};
+use ottla_machine::{Emit, sometimes};
 
 use super::end;
 use super::limits;
@@ -36,7 +36,6 @@ pub(super) fn expire<E: Emit>(soft: &mut TransactionSoftState, turn: &mut Turn<'
             continue;
         }
         let is_ongoing = transaction.status == TransactionStatus::Ongoing;
-        plant!(turn.fx, "open-transaction-forgotten" => let is_ongoing = false);
         let is_used = is_ongoing || transaction.status.is_prepared();
         if !is_used && turn.now.age_ms(transaction.updated_ms) >= expiration_ms {
             sometimes!(turn.fx, "a transactional id expired");

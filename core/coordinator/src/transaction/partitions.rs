@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Release, plant, sometimes};
+use ottla_machine::{Emit, Release, sometimes};
 use ottla_protocol::ErrorCode;
 
 use super::end::{EPOCH_PER_TRANSACTION, time_left};
@@ -32,7 +32,6 @@ pub(super) fn add<E: Emit>(
         return Ok(Disposition::Respond(Response::Added, release));
     }
     let may_start = transaction.has_usable_epoch();
-    plant!(turn.fx, "epoch-overflows-after-timeout" => let may_start = true);
     if !is_ongoing && !may_start {
         return Err(ErrorCode::ProducerFenced);
     }
@@ -78,7 +77,6 @@ fn owned_transaction<'a, E: Emit>(
     let transaction = turn.hard.get(id);
     let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
     let is_next_id = transaction.is_rotating_to(producer_id);
-    plant!(turn.fx, "next-producer-id-rejected-during-rotation" => let is_next_id = false);
     if is_next_id {
         return Ok(transaction);
     }

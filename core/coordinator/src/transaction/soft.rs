@@ -30,10 +30,10 @@ pub struct TransactionSoftState {
 }
 
 impl TransactionSoftState {
-    pub(super) fn new(epoch: LeaderEpoch, markers_from: Offset) -> TransactionSoftState {
+    pub(super) fn new(epoch: LeaderEpoch) -> TransactionSoftState {
         TransactionSoftState {
             epoch,
-            markers_from,
+            markers_from: Offset(0),
             markers_written: BTreeMap::new(),
             waiting: BTreeMap::new(),
             last_producers: BTreeMap::new(),

@@ -11,7 +11,7 @@ pub(crate) mod writer;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, WallMs, plant, shrink};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, WallMs, shrink};
 use ottla_record::{Batch, Header, NO_TIMESTAMP, crc32c, stamp};
 
 use crate::append::validation::{needs_job, validate};
@@ -355,7 +355,6 @@ impl Log {
         let any = !self.queue.batches.is_empty();
         while let Some(pending) = self.queue.batches.pop_back() {
             if let Some((id, before)) = pending.before {
-                plant!(self.switch, "undone-batch-stays-in-producer-state" => continue);
                 self.producers.restore(id, before);
             }
         }

@@ -146,7 +146,6 @@ impl Rewrite {
             RewriteStage::SyncingDir | RewriteStage::Ended => RewriteStage::Ended,
         };
         plant!(fx, "vote-not-synced" => if self.stage == RewriteStage::Syncing && self.name.as_str() == "quorum-state" { self.stage = RewriteStage::Closing });
-        plant!(fx, "leader-epoch-checkpoint-not-synced" => if self.stage == RewriteStage::Syncing && self.name.as_str() == "leader-epoch-checkpoint" { self.stage = RewriteStage::Closing });
         if self.stage == RewriteStage::Ended {
             return Progress::Done;
         }

@@ -6,7 +6,7 @@
 //! disk. A later sync would skip those pages, and the loss would show only after a power failure.
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Offset, plant};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Offset};
 use ottla_record::{Header, crc32c};
 
 use crate::disk::ops::PendingOp;
@@ -41,7 +41,6 @@ impl Opening {
             ));
         }
         let crc = crc32c(&bytes[21..]);
-        plant!(self.log.switch, "crc-not-checked" => let crc = header.crc);
         if crc != header.crc {
             return Err(BatchError::Batch("CRC mismatch"));
         }
@@ -78,7 +77,7 @@ impl Opening {
             match marker(header, &bytes) {
                 Some(marker) => _ = self.log.end_of(header, marker),
                 None if !header.is_control() => {
-                    self.log.producers.apply(header, self.log.switch);
+                    self.log.producers.apply(header);
                 }
                 None => {}
             }
@@ -97,7 +96,6 @@ impl Opening {
     /// Rewrites the batches collected in this slice.
     pub(super) fn write_again(&mut self, scanning: &mut SegmentScan, fx: &mut impl Emit) {
         let bytes = std::mem::take(&mut scanning.again);
-        plant!(fx, "recovered-tail-not-rewritten" => return);
         if bytes.is_empty() {
             return;
         }

@@ -30,7 +30,6 @@ impl Opening {
         }
         self.adopt_later_snapshot(end);
         let restarts = self.must_restart_empty(end);
-        plant!(fx, "producers-kept-over-a-gap" => let restarts = false);
         if restarts {
             self.discard_all(&mut ops);
         }
@@ -267,7 +266,6 @@ impl Opening {
         let first = self.log.segments.keys().next().copied().unwrap_or(0);
         self.log.start = log_start.max(Offset(first));
         let has_remote = self.log.config.tiered && log_start < self.log.start;
-        plant!(fx, "tiered-restart-forgets-log-start" => let has_remote = false);
         self.log.tiered.start = has_remote.then_some(log_start);
         let tail = self.log.active().map(Tail::of);
         let end = tail.map_or(Offset(0), |tail| tail.offset);

@@ -3,7 +3,7 @@
 //! Without an inventory, nothing is listed and every check passes.
 
 use bytes::Bytes;
-use ottla_machine::{Emit, LeaderEpoch, Level, Offset, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, Offset, sometimes};
 use ottla_record::Header;
 
 use crate::Start;
@@ -25,7 +25,6 @@ impl Opening {
             let swapped = self.found.get(&FileName::SwappedSegment(base.0));
             segment.or(swapped).copied()
         };
-        plant!(fx, "lost-segment-is-trusted" => return None);
         let loss = self.inventory.first_loss(len_of)?;
         sometimes!(fx, "a durable segment was missing or too short");
         Some(format!(

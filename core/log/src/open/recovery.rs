@@ -12,9 +12,7 @@
 //! - Rewritten tail: batches accepted beyond the recovery point are rewritten; see
 //!   [`super::batches`].
 
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Offset, Spend, plant, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Offset, Spend, sometimes};
 
 use crate::disk::file_names::{FileName, name};
 use crate::disk::ops::PendingOp;
@@ -155,7 +153,6 @@ impl Opening {
         // The gap may date from a time when the topic was compacted.
         let from_compaction =
             self.log.config.compact || scanning.expected < self.log.compaction.cleaned;
-        plant!(fx, "segments-after-crash-gap-kept" => return);
         if !known || !gap || from_compaction {
             return;
         }

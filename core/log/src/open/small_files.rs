@@ -2,9 +2,7 @@
 //! timestamps of sealed segments, and producer snapshots.
 
 use bytes::Bytes;
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, Level, Mode, Name, Offset, age, plant, sometimes,
-};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Mode, Name, Offset, age, sometimes};
 
 use crate::Start;
 use crate::checkpoint::{BadCheckpoint, parse_epochs};
@@ -156,7 +154,6 @@ impl Opening {
                 let next = self.log.segments.range(base + 1..).next();
                 let upto = next.map_or(Offset(i64::MAX), |(next, _)| Offset(*next));
                 // Only non-empty indexes are loaded, so no bytes means it could not be read.
-                plant!(fx, "unreadable-transaction-index-treated-as-empty" => if bytes.is_empty() { self.load_next_file(fx); return Ok(()) });
                 let is_valid = self.log.aborted.take_file(&bytes, Offset(base), upto);
                 if bytes.is_empty() || !is_valid || self.has_wrong_aborts(Offset(base), upto) {
                     let text = format!(

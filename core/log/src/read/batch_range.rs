@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{Offset, Part, Parts, plant};
+use ottla_machine::{Offset, Part, Parts};
 
 use super::tail_cache::BatchKind;
 use super::{Located, floor, opened, walk};
@@ -135,9 +135,7 @@ impl Log {
         selection.skip_to(self.start_offset());
         let (mut records, mut ranges) = Default::default();
         if !selection.is_done() {
-            let skips_aborted = read.skips_aborted;
-            plant!(self.switch, "share-delivers-aborted-records" => let skips_aborted = false);
-            if skips_aborted {
+            if read.skips_aborted {
                 let overlapping = self.aborted.overlapping(selection.next, read.to);
                 selection.aborted = overlapping.collect();
             }

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use ottla_formats::manifest::RemoteSegment;
-use ottla_machine::{LeaderEpoch, Now, Offset, Switch, plant};
+use ottla_machine::{LeaderEpoch, Now, Offset, Switch};
 use ottla_record::{Batch, Batches, Malformed, crc32c};
 
 use super::index::{ChunkEntry, SegmentIndex};
@@ -129,7 +129,7 @@ impl Scanner {
             match marker(header, batch.bytes()) {
                 Some(marker) => drop(self.producers.end(header, marker)),
                 None if header.is_control() => {}
-                None => drop(self.producers.apply(header, self.switch)),
+                None => drop(self.producers.apply(header)),
             }
         }
         self.pending.1 = self.pending.1.max(newest_timestamp(header));
@@ -166,7 +166,6 @@ impl Scanner {
         let expiration_ms = self.producer_id_expiration_ms;
         self.producers
             .expire(self.started, expiration_ms, None, usize::MAX);
-        plant!(self.switch, "tiered-producer-state-not-uploaded" => self.producers = Producers::default());
         self.index.producers = std::mem::take(&mut self.producers).to_bytes().into();
         let object = std::mem::take(&mut self.index).to_bytes();
         self.segment.index_size = object.len() as u32;

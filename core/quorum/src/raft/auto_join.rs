@@ -5,7 +5,7 @@
 //! In a static quorum, each voter sends its identity to every new leader, which needs it to write
 //! the voters to the log (`kraft_upgrade`).
 
-use ottla_machine::{Emit, Now, plant, sometimes};
+use ottla_machine::{Emit, Now, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::role::RaftRole;
@@ -35,7 +35,6 @@ impl Quorum {
         // grace period can commit the removal of the previous disk, even if it does not check.
         let grace = 2 * self.raft.settings.fetch_timeout_ms;
         let may_replace = follower.since.after_ms(grace) <= now.mono;
-        plant!(fx, "voter-removed-without-live-majority" => let may_replace = true);
         let request = match self.voters.kraft_version < KRAFT_VERSION {
             true => {
                 (self.is_voter() && !follower.is_introduced).then(|| self.update_voter_request())

@@ -15,7 +15,7 @@
 //! A log has records only after a majority of the voters has durably left this state. So a crash
 //! while a cluster is founded never leaves it without a majority that can vote.
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, plant};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::election::VoteParams;
@@ -38,7 +38,6 @@ impl Quorum {
         let is_harmless = knows_voters && is_small;
         let is_new = self.raft.preformatted && self.tail().1 == Offset(0);
         let is_suspect = self.state.catching_up || is_new;
-        plant!(self.raft.switch, "empty-voter-votes" => let is_suspect = false);
         self.state.catching_up = is_suspect && self.raft.settings.controller && !is_harmless;
         if self.state.catching_up && knows_voters {
             self.raft.survey = Some(VoterSurvey {

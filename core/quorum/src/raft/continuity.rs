@@ -13,7 +13,7 @@
 //!
 //! A follower that finds another history goes offline, and leaves its log unchanged.
 
-use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time, plant};
+use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset, Time};
 use ottla_protocol::ErrorCode;
 
 use crate::committed::Anchor;
@@ -47,7 +47,6 @@ impl Quorum {
 
     /// Commits the part of the recovered log that is known to have been committed before the start.
     pub(crate) fn restore_committed(&mut self, out: &mut Vec<QuorumEvent>) {
-        plant!(self.raft.switch, "foreign-log-accepted" => return);
         if self.votes_alone() {
             return;
         }
@@ -82,12 +81,7 @@ impl Quorum {
 
     /// Called when a fetch is due. Requests the anchor instead, and returns `true`, if the
     /// histories have to be compared first.
-    pub(crate) fn compare_first(
-        &mut self,
-        now: Now,
-        fx: &mut impl Emit,
-        out: &mut Vec<QuorumEvent>,
-    ) -> bool {
+    pub(crate) fn compare_first(&mut self, now: Now, out: &mut Vec<QuorumEvent>) -> bool {
         let RaftRole::Follower(follower) = &mut self.raft.role else {
             return false;
         };
@@ -96,7 +90,6 @@ impl Quorum {
             // This process was suspended, and may have missed a restart of the leader.
             follower.continuity = Continuity::Unknown;
         }
-        plant!(fx, "foreign-log-accepted" => follower.continuity = Continuity::Confirmed);
         if follower.continuity != Continuity::Unknown {
             return false;
         }

@@ -5,7 +5,7 @@
 //! Like a local snapshot, it gets its final name only when all of it is durable.
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Mode, Now, Ticket, plant, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Mode, Now, Ticket, sometimes,
 };
 use ottla_protocol::ErrorCode;
 
@@ -160,7 +160,6 @@ impl Quorum {
         out: &mut Vec<QuorumEvent>,
     ) {
         let is_older = id.end < self.high_watermark || id.epoch < self.committed_epoch();
-        plant!(fx, "foreign-snapshot-accepted" => let is_older = false);
         if is_older {
             let found = format!("it offers the older snapshot {}", id.file_name());
             return self.reject_history(&found, out);

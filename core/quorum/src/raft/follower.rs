@@ -104,7 +104,7 @@ impl Quorum {
         if self.received().is_some() {
             return self.send_fetch_snapshot(leader, fx, out);
         }
-        if is_durable && !self.is_receiving() && !self.compare_first(now, fx, out) {
+        if is_durable && !self.is_receiving() && !self.compare_first(now, out) {
             self.send_fetch(leader, epoch, end, fx, out);
         }
     }

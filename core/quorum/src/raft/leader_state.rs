@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Ticket, Time, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Ticket, Time, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::raft::role::{
@@ -77,7 +77,6 @@ impl Quorum {
     /// When the leader resigns unless a majority fetches again (Kafka's check quorum).
     fn resigns_at(&self, leadership: &LeaderState) -> Time {
         let last = self.last_majority_fetch(leadership);
-        plant!(self.raft.switch, "only-voter-resigns" => let last = last.or(Some(leadership.since)));
         let timeout_ms = self.raft.settings.fetch_timeout_ms * 3 / 2;
         last.map_or(Time::NEVER, |last| last.after_ms(timeout_ms))
     }
@@ -408,7 +407,7 @@ impl Quorum {
     }
 
     /// The highest offset that is durable on this node and on a majority of the voters.
-    pub(crate) fn reached_by_majority(&self, fx: &impl Emit) -> Offset {
+    pub(crate) fn reached_by_majority(&self) -> Offset {
         let flushed = self.log().flushed();
         let RaftRole::Leader(leadership) = &self.raft.role else {
             return flushed;
@@ -427,7 +426,6 @@ impl Quorum {
                     .unwrap_or(Offset(0))
             });
         }
-        plant!(fx, "removed-leader-counts-itself" => if !self.is_voter() { ends.push(flushed) });
         ends.sort_unstable();
         let needed = self.majority();
         let reached = ends

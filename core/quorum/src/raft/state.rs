@@ -4,9 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::{BlockKey, Blocks};
-use ottla_machine::{
-    Endpoint, File, LeaderEpoch, NodeId, Offset, Rng, Switch, Ticket, Time, plant,
-};
+use ottla_machine::{Endpoint, File, LeaderEpoch, NodeId, Offset, Rng, Switch, Ticket, Time};
 use ottla_protocol::Uuid;
 
 use crate::committed::Anchor;
@@ -292,7 +290,6 @@ impl Quorum {
             .take_while(|(at, _)| *at >= self.high_watermark);
         let voted = |set: &VoterSet| set.voters.iter().any(|voter| is_replica(voter, me));
         let controller = self.raft.settings.controller;
-        plant!(self.raft.switch, "removed-voter-does-not-stand" => return self.is_voter());
         self.is_voter() || controller && uncommitted.map(|(_, set)| set).any(voted)
     }
 

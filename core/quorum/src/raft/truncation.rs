@@ -9,7 +9,7 @@
 //! take the truncation for a loss.
 
 use ottla_log::LogPhase;
-use ottla_machine::{Emit, Level, Now, Offset, plant, sometimes};
+use ottla_machine::{Emit, Level, Now, Offset, sometimes};
 
 use crate::quorum_state::was_only_voter;
 use crate::snapshot_loader::SnapshotFiles;
@@ -137,7 +137,6 @@ impl Quorum {
                 && self.raft.settings.voters.len() > 1
                 && !self.state.catching_up =>
             {
-                plant!(self.raft.switch, "only-voter-ignores-new-voters" => return Ok(()));
                 Err(was_only_voter(self.identity.node))
             }
             _ if self.raft.settings.names_others() => Ok(()),

@@ -18,7 +18,7 @@
 //! - Caught-up additions: an added voter has just caught up, so its promise counts immediately.
 //! - Live majority: a voter is removed only while the remaining voters can commit the removal.
 
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Ticket, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::control_batch;
 
@@ -300,7 +300,6 @@ impl Quorum {
             .filter(|key| *key != me && !has_fetched(*key));
         let silent: Vec<String> = silent.map(|key| key.id.to_string()).collect();
         let has_live_majority = 2 * silent.len() < remaining.len();
-        plant!(fx, "voter-removed-without-live-majority" => let has_live_majority = true);
         let appended = if has_live_majority {
             leadership.changes.clear();
             sometimes!(fx, "a leader removed itself from the voters", if voter == me);

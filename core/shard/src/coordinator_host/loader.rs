@@ -19,7 +19,7 @@
 //! the work of compaction.
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, plant, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, sometimes,
 };
 
 use ottla_protocol::ErrorCode;
@@ -83,7 +83,7 @@ impl CoordinatorHost<'_> {
 
     /// Handles the log's response to a read.
     pub fn on_log_read(&mut self, slot: u32, number: u64, answer: Answer, fx: &mut ShardEffects) {
-        if !self.expects_read(slot, number, fx) {
+        if !self.expects_read(slot, number) {
             return;
         }
         let read = match answer {
@@ -108,9 +108,7 @@ impl CoordinatorHost<'_> {
         // Only the leading run of bytes, or the leading file range, is used. The next read starts
         // where that ends.
         let parts = &read.records.0;
-        let first = parts.first();
-        plant!(fx, "loader-drops-bytes-before-file-range" => let first = parts.iter().find(|it| matches!(it, Part::File { .. })).or(first));
-        match first {
+        match parts.first() {
             Some(Part::Bytes(_)) => {
                 let bytes = read.records.leading_bytes();
                 self.resume(slot, LoadState::Replaying(bytes));
@@ -145,7 +143,7 @@ impl CoordinatorHost<'_> {
         fx: &mut ShardEffects,
     ) {
         let slot = self.state.reads.remove(&number);
-        let Some(slot) = slot.filter(|slot| self.expects_read(*slot, number, fx)) else {
+        let Some(slot) = slot.filter(|slot| self.expects_read(*slot, number)) else {
             return;
         };
         match result {
@@ -214,12 +212,11 @@ impl CoordinatorHost<'_> {
 
     /// Whether the coordinator in `slot` still waits for this read. It does not if it was unloaded
     /// meanwhile, even if its successor now waits for another read.
-    fn expects_read(&mut self, slot: u32, number: u64, fx: &ShardEffects) -> bool {
+    fn expects_read(&mut self, slot: u32, number: u64) -> bool {
         let stage = self.coordinator(slot).map(|it| &it.stage);
         let Some(&CoordinatorStage::Loading(LoadState::Reading(expected))) = stage else {
             return false;
         };
-        plant!(fx, "loader-accepts-read-of-earlier-epoch" => return true);
         expected == number
     }
 

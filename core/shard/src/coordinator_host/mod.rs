@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_coordinator::share::StateCall;
 use ottla_coordinator::transaction::Markers;
 use ottla_log::limits::BATCH_BYTES;
-use ottla_machine::{Emit, Now, Offset, Rng, Spend, Ticket, plant, sometimes};
+use ottla_machine::{Emit, Now, Offset, Rng, Spend, Ticket, sometimes};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::ErrorCode;
 use ottla_record::Compression;
@@ -107,8 +107,7 @@ impl Coordinators {
 
     /// Keeps the results of an unloaded coordinator's calls from its successor. The successor sends
     /// the markers again, and must not complete a transaction while those are in flight.
-    fn disown_calls(&mut self, slot: u32, fx: &ShardEffects) {
-        plant!(fx, "predecessors-markers-complete-transaction" => return);
+    fn disown_calls(&mut self, slot: u32) {
         for call in self.calls.values_mut().filter(|it| it.slot == slot) {
             call.is_disowned = true;
         }
@@ -161,7 +160,7 @@ impl CoordinatorHost<'_> {
             return;
         };
         self.timers.set(ShardTimer::Coordinator(slot), None);
-        self.state.disown_calls(slot, fx);
+        self.state.disown_calls(slot);
         let waiting = coordinator.runtime.end();
         sometimes!(fx, "a coordinator was unloaded while requests waited", if !waiting.is_empty());
         for ticket in waiting {

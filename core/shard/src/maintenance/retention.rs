@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use ottla_log::LogEvent;
-use ottla_machine::{Emit, Now, plant};
+use ottla_machine::{Emit, Now};
 
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::Partitions;
@@ -86,10 +86,8 @@ impl RetentionCheck {
         end: u32,
         partitions: &Partitions,
         timers: &mut ShardTimers,
-        fx: &ShardEffects,
     ) {
         self.next = (end < partitions.bound()).then_some(end);
-        plant!(fx, "retention-looks-once" => return);
         if self.next.is_none() {
             let delay_ms = match std::mem::take(&mut self.postponed) {
                 true => self.interval_ms.min(limits::RETENTION_BACKOFF_MS),

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_log::{
     AppendRejection, BeginTransaction, LogJob, Origin, Prepared, Ready, RejectionKind,
 };
-use ottla_machine::{Now, Offset, Ticket, plant, sometimes};
+use ottla_machine::{Now, Offset, Ticket, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Acks, Replica};
 
@@ -94,7 +94,6 @@ impl Partition {
 
     /// Whether the coordinator has confirmed that this producer's transaction may start here.
     fn admits(&self, producer: Producer) -> bool {
-        plant!(self.replica().map(|it| it.log().switch()).unwrap_or_default(), "transaction-begun-unverified" => return true);
         self.verifications.admits(producer)
     }
 
@@ -114,7 +113,6 @@ impl Partition {
         let replica = self.replica().ok_or(ErrorCode::NotLeaderOrFollower)?;
         replica.validate_append(acks(append.acks))?;
         self.validate_against_store()?;
-        plant!(replica.log().switch(), "batch-overtakes-rejected-first" => return Ok(()));
         let error = rejected.error_for(&append.records, self.id, &self.topic);
         let error = error.filter(|_| !replica.log().has_predecessor(&append.records));
         error.map_or(Ok(()), Err)
@@ -269,7 +267,6 @@ impl Appender<'_> {
                 .load_marker(appended.base, producer, end.commit);
         }
         self.partitions.on_appended(slot);
-        plant!(fx, "verified-for-the-transaction-before" => return);
         self.partitions[slot]
             .verifications
             .on_ended(end.producer_id);

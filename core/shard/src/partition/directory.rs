@@ -20,7 +20,7 @@
 use ottla_log::checkpoint::parse_partition_metadata;
 use ottla_log::files::aside_name;
 use ottla_log::{Load, Loading};
-use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner, plant, sometimes};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner, sometimes};
 
 use crate::limits;
 
@@ -172,7 +172,6 @@ impl DirectoryCheck {
                     CheckOutcome::Untrusted("one character of its topic id differs".to_owned())
                 }
                 Ok(_) => {
-                    plant!(fx, "deleted-topic-data-under-recreated-name" => return CheckOutcome::Ours);
                     sometimes!(fx, "the directory of an earlier topic was set aside");
                     self.rename(fx)
                 }

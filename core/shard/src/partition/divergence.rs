@@ -141,10 +141,7 @@ fn divergence_offset(log: &Log, (epoch, end): (LeaderEpoch, Offset)) -> Offset {
     match log.epoch_end(epoch) {
         (LeaderEpoch::NONE, _) => log.start_offset(),
         (known, own) if known == epoch => own.min(end),
-        (_, own) => {
-            plant!(log.switch(), "truncated-to-leaders-epoch-end" => return end);
-            own
-        }
+        (_, own) => own,
     }
 }
 

@@ -47,7 +47,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_log::{Log, LogPhase, RemoteState, UncommittedMarkers};
-use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time, plant};
+use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time};
 use ottla_metadata::Partition as Metadata;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, Promise, Replica};
@@ -429,7 +429,6 @@ impl Partition {
         };
         replica.log_mut().update(config);
         let was_relaxed = replica.promise() == Promise::Written;
-        plant!(replica.log().switch(), "switch-to-durable-needs-restart" => if was_relaxed { return true });
         replica.set_durability(durability);
         let end = replica.log().assigned();
         // Neither the earlier records nor the producers that are waiting have requested a sync.

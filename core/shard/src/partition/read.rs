@@ -113,7 +113,6 @@ impl QueryEvaluator<'_> {
             _ => require_flush(replica, end, pending.end),
         };
         plant!(log.switch(), "read-past-high-watermark" => let end = log.written());
-        plant!(log.switch(), "read-past-last-stable-offset" => let end = end.max(replica.high_watermark()));
         if read.isolation == Isolation::ReadCommitted {
             answer.aborted = Some(Vec::new());
         }
@@ -489,7 +488,6 @@ fn require_verified(
     let is_verified = pending.verified.is_some_and(|it| {
         (it.file, it.position) == (file, position) && bytes.end <= position + it.length
     });
-    plant!(replica.log().switch(), "old-segment-served-unverified" => let is_verified = true);
     if is_verified {
         return Ok(());
     }
@@ -521,7 +519,6 @@ fn delete_records(
     }
     if let Some(low_watermark) = pending.start {
         let everywhere = leader.low_watermark() >= low_watermark;
-        plant!(replica.log().switch(), "deletion-acked-before-followers" => let everywhere = true);
         return match everywhere {
             true => Ok(Answer::Deleted { low_watermark }),
             false => Err(QueryBlocker::Followers(low_watermark)),

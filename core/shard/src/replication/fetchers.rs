@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ottla_log::{AppendRejection, RejectionKind};
 use ottla_machine::{
-    Emit, IdSet, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, plant, sometimes,
+    Emit, IdSet, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, sometimes,
 };
 use ottla_metadata::config::StaticConfig;
 use ottla_record::Batches;
@@ -150,14 +150,13 @@ impl Fetchers {
         config: &StaticConfig,
         partitions: &mut Partitions,
         timers: &mut ShardTimers,
-        fx: &ShardEffects,
     ) {
         let before = self.count;
         self.start(config);
         if self.count != before {
             for slot in 0..self.following.len() as u32 {
                 if self.key_of(slot).is_some() {
-                    self.on_role(slot, partitions, fx);
+                    self.on_role(slot, partitions);
                 }
             }
         }
@@ -173,7 +172,7 @@ impl Fetchers {
     }
 
     /// Starts fetching a partition if another node leads it, and stops otherwise.
-    pub fn on_role(&mut self, slot: u32, partitions: &mut Partitions, fx: &ShardEffects) {
+    pub fn on_role(&mut self, slot: u32, partitions: &mut Partitions) {
         let partition = &partitions[slot];
         let (leader, dir) = (partition.metadata.leader, partition.dir);
         if !partition.is_open() || leader == partition.node || leader.0 < 0 {
@@ -204,23 +203,18 @@ impl Fetchers {
         if !catches_up && let Some(fetcher) = self.fetcher_of(slot) {
             fetcher.delayed.set(slot, None); // producers wait for this replica now
         }
-        self.on_log_progress(slot, partitions, fx);
+        self.on_log_progress(slot, partitions);
     }
 
     /// Moves the replicas that have waited for the response to this fetcher.
-    pub fn take_arrivals(
-        &mut self,
-        key: FetcherKey,
-        partitions: &mut Partitions,
-        fx: &ShardEffects,
-    ) {
+    pub fn take_arrivals(&mut self, key: FetcherKey, partitions: &mut Partitions) {
         let fetcher = self.by_key.get_mut(&key);
         for slot in fetcher
             .map(|it| std::mem::take(&mut it.arriving))
             .unwrap_or_default()
         {
             if self.is_with_sibling(slot, key) {
-                self.on_role(slot, partitions, fx);
+                self.on_role(slot, partitions);
             }
         }
     }
@@ -237,7 +231,7 @@ impl Fetchers {
     }
 
     /// Lists a follower in the next round, and holds that round until its records are promised.
-    pub fn on_log_progress(&mut self, slot: u32, partitions: &mut Partitions, fx: &ShardEffects) {
+    pub fn on_log_progress(&mut self, slot: u32, partitions: &mut Partitions) {
         let Some(fetcher) = self.fetcher_of(slot) else {
             return;
         };
@@ -245,7 +239,6 @@ impl Fetchers {
         let partition = &mut partitions[slot];
         let replica = partition.replica().expect("a follower has a log");
         let (promised, end) = (replica.promised(), replica.log().assigned());
-        plant!(fx, "follower-fetches-before-sync" => let promised = end);
         if promised >= end {
             fetcher.unpromised.remove(&slot);
         } else if fetcher.unpromised.insert(slot, ()).is_none() {

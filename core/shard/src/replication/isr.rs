@@ -11,9 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_log::LogPhase;
-use ottla_machine::{
-    Emit, Inspect, LeaderEpoch, Level, NodeId, Now, Spend, Time, plant, sometimes,
-};
+use ottla_machine::{Emit, Inspect, LeaderEpoch, Level, NodeId, Now, Spend, Time, sometimes};
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Image, Partition as Metadata};
 use ottla_replica::{Follower, IsrOutcome, Leader, Replica};
@@ -291,13 +289,11 @@ pub(crate) fn record_fetch(
     follower: Follower,
     read: &Read,
     image: Option<&Image>,
-    fx: &ShardEffects,
 ) -> FetchEffect {
     let Some(replica) = partition.replica_mut() else {
         return FetchEffect::Ignored;
     };
     let counts = is_consistent(replica, read);
-    plant!(fx, "diverged-fetch-counted" => let counts = true);
     // The controller would reject every proposal with a replaced process, even one that also
     // removes a lagging member.
     let registered = image.and_then(|it| it.broker(follower.node));

@@ -16,7 +16,7 @@ use crate::state::timers::ShardTimer;
 use crate::{PartitionId, Shard, ShardEffects, ShardReply, limits};
 
 impl Shard {
-    pub(crate) fn on_image(&mut self, now: Now, image: Arc<Image>, fx: &ShardEffects) {
+    pub(crate) fn on_image(&mut self, now: Now, image: Arc<Image>) {
         let registration = image.broker(self.metadata.node());
         self.dirs.are_registered = registration.is_some_and(|it| !it.dirs.is_empty());
         let change = self.metadata.update(image);
@@ -28,7 +28,7 @@ impl Shard {
             self.dirs.reconfigure(config);
             self.relocations.reconfigure(now, config);
             self.isr.reconfigure(now, config);
-            (self.fetchers).reconfigure(now, config, &mut self.partitions, &mut self.timers, fx);
+            (self.fetchers).reconfigure(now, config, &mut self.partitions, &mut self.timers);
             self.cleaner.reconfigure(now, config, &mut self.timers);
             self.scrubber.reconfigure(config, &mut self.timers);
             if let Some(tiering) = &mut self.tiering {
@@ -245,7 +245,7 @@ impl Shard {
         let has_followers =
             partition.metadata.leader == partition.node && partition.is_replicated();
         self.isr.on_role(now, slot, partition, &mut self.timers);
-        self.fetchers.on_role(slot, &mut self.partitions, fx);
+        self.fetchers.on_role(slot, &mut self.partitions);
         if before == after {
             self.partitions.wake_followers(slot, fx);
             self.retry_deletions(now, slot, fx);

@@ -121,8 +121,7 @@ impl Shard {
         if moved {
             self.coordinator_host().on_high_watermark(slot, fx);
         }
-        self.fetchers
-            .on_log_progress(slot, &mut self.partitions, fx);
+        self.fetchers.on_log_progress(slot, &mut self.partitions);
         let is_flushed = |wait| matches!(wait, Wait::Flushed(to) if to <= flushed);
         self.retry_parked(now, slot, is_flushed, fx);
     }

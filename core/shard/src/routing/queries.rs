@@ -5,7 +5,7 @@
 //! only if it is the same segment as before, because a log may have many.
 
 use ottla_log::Absent;
-use ottla_machine::{Emit, Fault, Now, Offset, Ticket, plant, shrink, sometimes};
+use ottla_machine::{Emit, Fault, Now, Offset, Ticket, shrink, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::partition::Wait;
@@ -176,7 +176,6 @@ impl Shard {
         sometimes!(fx, "records were deleted while checkpoints were saved", if checkpoints.is_saving());
         self.partitions.mark_dirty(slot);
         let save = checkpoints.next_save();
-        plant!(fx, "deletion-acked-before-checkpoint" => let save = None);
         let Some(save) = save else {
             return self.execute(now, query, fx);
         };

@@ -32,7 +32,7 @@ impl Shard {
         };
         self.apply_fetched(now, key, fetched.unwrap_or_default(), fx);
         sometimes!(fx, "a fetch left a follower with a backlog", if self.fetchers.has_backlog(key));
-        self.fetchers.take_arrivals(key, &mut self.partitions, fx);
+        self.fetchers.take_arrivals(key, &mut self.partitions);
     }
 
     /// Applies the partitions of a response, or of a fetcher's backlog.
@@ -119,7 +119,7 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
-        let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image(), fx);
+        let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());
         if effect == FetchEffect::Ignored {
             return;
         }

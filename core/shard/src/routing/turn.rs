@@ -165,7 +165,7 @@ impl Shard {
             }
         }
         self.retention
-            .on_checked(now, slots.end, &self.partitions, &mut self.timers, fx);
+            .on_checked(now, slots.end, &self.partitions, &mut self.timers);
     }
 
     fn relocate_some(&mut self, now: Now, fx: &mut ShardEffects) {

@@ -3,7 +3,7 @@
 
 use ottla_log::Log;
 use ottla_log::remote::{Manifest, RemoteSegment, TopicDescription};
-use ottla_machine::{LeaderEpoch, Now, Offset, plant};
+use ottla_machine::{LeaderEpoch, Now, Offset};
 use ottla_metadata::config::TieringConfig;
 use ottla_metadata::{Image, Resource, Topic};
 
@@ -16,7 +16,6 @@ pub(super) fn is_adoptable(manifest: &Manifest, log: &Log) -> bool {
     if log.assigned() == log.start_offset() {
         return log.assigned() < end;
     }
-    plant!(log.switch(), "tiered-stale-leader-drops-remote-records" => return false);
     if manifest.segments_from(log.start_offset()).is_empty() {
         return false;
     }

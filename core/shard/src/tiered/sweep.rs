@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use ottla_log::remote::{Manifest, RemoteSegment};
-use ottla_machine::{Switch, Time, plant};
+use ottla_machine::Time;
 
 use crate::limits;
 
@@ -34,16 +34,13 @@ impl Sweep {
         mut names: Vec<String>,
         manifest: &Manifest,
         uploading: impl IntoIterator<Item = u64>,
-        switch: Switch,
     ) {
         let listed = manifest.segments.iter().chain(&manifest.detached);
         let mut live = BTreeSet::new();
         live.extend(listed.map(|it| it.id).chain(uploading));
-        let owner = manifest.owner;
-        plant!(switch, "tiered-sweep-deletes-successors-segments" => let owner = Manifest::tombstone().owner);
         names.retain(|name| {
             let parsed = RemoteSegment::parse_name(name);
-            parsed.is_some_and(|(epoch, id)| epoch <= owner && !live.contains(&id))
+            parsed.is_some_and(|(epoch, id)| epoch <= manifest.owner && !live.contains(&id))
         });
         self.garbage = names;
         self.list_at = Some(now.after_ms(self.interval_ms));
@@ -66,7 +63,7 @@ mod tests {
         };
         let names = [(4, 1), (5, 2), (5, 3), (6, 4)].map(name).to_vec();
         let mut sweep = Sweep::default();
-        sweep.on_listed(Time::ZERO, names, &manifest, Some(3), Switch::default());
+        sweep.on_listed(Time::ZERO, names, &manifest, Some(3));
         assert_eq!(sweep.garbage, [(4, 1), (5, 2)].map(name));
     }
 }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use ottla_log::LogJob;
 use ottla_log::remote::{RemoteJob, RemoteProduct, RemoteSegment, Scanner, SegmentIndex};
-use ottla_machine::{LeaderEpoch, Offset, Precondition, StoreOp, plant};
+use ottla_machine::{LeaderEpoch, Offset, Precondition, StoreOp};
 
 use super::requests::{Caller, Completion, Requests};
 use crate::partition::query::{PendingQuery, QueryKind, Requester};
@@ -127,7 +127,6 @@ impl Upload {
         fx: &mut ShardEffects,
     ) -> bool {
         if let Some((key, object)) = self.sending.remove(&number) {
-            plant!(fx, "tiered-failed-write-counts-as-uploaded" => return true);
             let Completion::Store(Err(why)) = completion else {
                 requests.uploaded_bytes += object.len() as u64;
                 return true;

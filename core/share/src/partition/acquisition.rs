@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{Offset, Time, plant};
+use ottla_machine::{Offset, Time};
 
 use super::SharePartition;
 use crate::ranges::{Delivery, State, len};
@@ -122,9 +122,7 @@ impl SharePartition {
         let known =
             (0 < self.ranges.counts().available).then(|| self.ranges.within(offsets.clone()));
         for (part, delivery) in known.into_iter().flatten() {
-            let is_acquirable = is_offered(delivery, settings);
-            plant!(self.switch, "share-locked-records-acquired-again" => let is_acquirable = is_acquirable || matches!(delivery.state, State::Acquired(_)));
-            if !is_acquirable {
+            if !is_offered(delivery, settings) {
                 continue;
             }
             let limit = shrunk_delivery(delivery, settings);

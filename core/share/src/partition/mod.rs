@@ -4,7 +4,7 @@ mod acknowledgement;
 mod acquisition;
 mod persistence;
 
-use ottla_machine::{Offset, Switch, Time, plant};
+use ottla_machine::{Offset, Switch, Time};
 
 use crate::ranges::{Delivery, Persistence, Ranges, State};
 use crate::{Lock, WriteNumber};
@@ -77,9 +77,7 @@ impl SharePartition {
     fn on_changed(&mut self) {
         self.has_unwritten = true;
         self.needs_write = true;
-        let is_done: fn(&Delivery) -> bool = Delivery::is_complete;
-        plant!(self.switch, "share-start-passes-released-records" => let is_done = |it: &Delivery| it.is_complete() || it.persistence == Persistence::Unwritten);
-        self.ranges.advance_start(is_done);
+        self.ranges.advance_start(Delivery::is_complete);
     }
 
     fn on_locked(&mut self, until: Time) {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{Offset, Switch, plant};
+use ottla_machine::{Offset, Switch};
 
 use super::SharePartition;
 use crate::ranges::{Delivery, Persistence, Ranges, State, len};
@@ -44,7 +44,6 @@ impl SharePartition {
                 }
                 RecordState::Archiving => State::Archiving(Cause::DeliveryLimit),
             };
-            plant!(switch, "share-archiving-not-resumed" => let state = if range.state == RecordState::Archiving { State::Archived } else { state });
             let delivery = Delivery {
                 state,
                 count,

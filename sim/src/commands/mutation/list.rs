@@ -1,19 +1,10 @@
-//! The list of mutants that `ottla-mutation` has written, and its two halves.
+//! The list of mutants that `ottla-mutation` has written.
 
 use std::{env, fs};
 
 use ottla_mutant::VARIABLE;
 
 const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mutants.tsv");
-
-/// The hash in a mutant's ID decides its half.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Half {
-    /// Its survivors are listed, to show what the simulator lacks.
-    Diagnosed,
-    /// Only its totals are shown, so that nobody can fit the simulator to it.
-    Reported,
-}
 
 /// One mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,14 +20,6 @@ pub struct Mutant {
 }
 
 impl Mutant {
-    /// The half that it belongs to.
-    pub fn half(&self) -> Half {
-        match self.id % 2 {
-            0 => Half::Diagnosed,
-            _ => Half::Reported,
-        }
-    }
-
     /// The path of its file.
     pub fn file(&self) -> &str {
         self.place.split(':').next().unwrap_or_default()

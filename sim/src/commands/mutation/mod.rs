@@ -1,4 +1,4 @@
-//! The mutation score: the share of mechanical mutants that a search does not detect.
+//! Lists the mechanical mutants that a search does not detect.
 //!
 //! These commands need the build of `sim/mutated`. [`reach`] runs a search without mutants and stores
 //! its scripts. [`score`] then runs each mutant with the scripts that [`ranking`] chooses among

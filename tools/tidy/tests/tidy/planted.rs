@@ -1,6 +1,6 @@
 //! Rules for the planted bugs and coverage sites in `core/`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tidy::{Source, sources};
 use proc_macro2::TokenTree;
@@ -11,6 +11,7 @@ use crate::tokens::{production_tokens, tokenize};
 
 /// The file that defines the macros.
 const MACROS: &str = "core/machine/src/planted.rs";
+const LIST: &str = "sim/planted/bugs.ron";
 
 /// Every call of a macro in the production code of `core/`: its first string and its file.
 fn calls(name: &str) -> Vec<(String, String)> {
@@ -46,7 +47,7 @@ fn find_calls(tokens: &[TokenTree], name: &str, ids: &mut Vec<String>) {
     }
 }
 
-/// The ids in one of the lists in `sim/planted`.
+/// The ids in the list of planted bugs.
 fn listed_ids(list: &Source) -> Vec<String> {
     let bugs: Vec<Value> =
         ron::from_str(&list.text).unwrap_or_else(|error| panic!("{}: {error}", list.path));
@@ -75,15 +76,27 @@ fn planted_bugs_are_statements() {
 
 /// A bug may be planted at several sites, if the code has several defenses against it.
 #[test]
-fn planted_bugs_match_their_lists() {
+fn planted_bugs_match_their_list_and_scripts() {
     let mut violations = Vec::new();
-    let mut listed = BTreeMap::new();
-    for list in sources("sim/planted", ".ron") {
-        for id in listed_ids(&list) {
-            if let Some(other) = listed.insert(id.clone(), list.path.clone()) {
-                violations.push(format!("{}: {id} is also listed in {other}", list.path));
-            }
+    let mut scripts = sources("sim/planted", ".ron");
+    let list = scripts.iter().position(|it| it.path == LIST);
+    let list = scripts.remove(list.expect("the list exists"));
+    let mut listed = BTreeSet::new();
+    for id in listed_ids(&list) {
+        let name = format!("/{id}.ron");
+        let count = scripts
+            .extract_if(.., |it| it.path.ends_with(&name))
+            .count();
+        if !listed.insert(id.clone()) {
+            violations.push(format!("{LIST}: {id} is listed twice"));
+        } else if count != 1 {
+            violations.push(format!(
+                "{LIST}: {id} has {count} scripts; see sim/README.md"
+            ));
         }
+    }
+    for script in scripts {
+        violations.push(format!("{}: its bug is not listed", script.path));
     }
     let planted: BTreeMap<String, String> = calls("plant").into_iter().collect();
     assert!(!planted.is_empty(), "found no plant! in core/");
@@ -92,14 +105,14 @@ fn planted_bugs_match_their_lists() {
         if !id.chars().all(is_kebab) {
             violations.push(format!("{file}: {id:?} is not in kebab-case"));
         }
-        if !listed.contains_key(id) {
-            violations.push(format!("{file}: {id} is not listed in sim/planted/*.ron"));
+        if !listed.contains(id) {
+            violations.push(format!("{file}: {id} is not listed in {LIST}"));
         }
     }
-    for (id, list) in listed.iter().filter(|(id, _)| !planted.contains_key(*id)) {
-        violations.push(format!("{list}: {id} is not planted in core/"));
+    for id in listed.iter().filter(|id| !planted.contains_key(*id)) {
+        violations.push(format!("{LIST}: {id} is not planted in core/"));
     }
-    report("every planted bug is listed exactly once", violations);
+    report("every planted bug has one entry and one script", violations);
 }
 
 #[test]

@@ -10,7 +10,7 @@
 //! INVALID_REQUEST). 5: error messages and THROTTLING_QUOTA_EXCEEDED. 6: by name or by id.
 
 use ottla_controller::{ApiError, DeletedTopic, Request, Response};
-use ottla_machine::{Level, Now, plant};
+use ottla_machine::{Level, Now};
 use ottla_protocol::messages::DeleteTopicsRequest;
 use ottla_protocol::messages::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponse,
@@ -123,7 +123,6 @@ fn authorize(
     if guard.allows(Operation::Delete, Resource::Cluster) || name.is_some() != id.is_zero() {
         return Ok(());
     }
-    plant!(context.switch, "topic-deleted-by-id-unchecked" => if name.is_none() { return Ok(()) });
     let result = |name: Option<&str>, code, why: &str| {
         Err((name.map(str::to_owned), id, Err((code, why.to_owned()))))
     };

@@ -175,7 +175,6 @@ fn end_part(context: &mut RequestContext, now: Now, key: Decision) {
 
 fn end_attempt(context: &mut RequestContext, now: Now, key: Decision) {
     let is_written = context.calls.markers.remaining(key).partitions.is_empty();
-    plant!(context.switch, "marker-given-up" => let is_written = true);
     if is_written {
         finish(context, key, Ok(()));
     } else {

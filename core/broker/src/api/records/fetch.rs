@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{NodeId, Now, Offset, Part, Parts, plant};
+use ottla_machine::{NodeId, Now, Offset, Part, Parts};
 use ottla_metadata::Image;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_response::{
@@ -65,7 +65,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     let body = call.body.clone();
     let request = FetchRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let claims_replica = replica(&request, call.version).is_some();
-    plant!(context.switch, "replica-id-trusted" => let claims_replica = false);
     if claims_replica && authorize_replica(context, &call).is_err() {
         return access::reject(context, &call, ErrorCode::TopicAuthorizationFailed)
             .map(ApiOutcome::Now);
@@ -249,8 +248,6 @@ pub(crate) fn advance(
     let is_follower = matches!(fetch.isolation, Isolation::Replica(_));
     let is_broker = fetch.is_repair && guard.allows(Operation::ClusterAction, Resource::Cluster);
     let is_checked = guard.is_restricted() && !is_broker;
-    plant!(context.switch, "replica-id-trusted" => let is_checked = is_checked && !is_follower);
-    plant!(context.switch, "fetch-session-not-rechecked" => let is_checked = is_checked && fetch.session_epoch <= 0);
     let image = &*context.image;
     let is_allowed = |topic: &TopicKey| {
         let needed = permission(image, topic, is_follower);

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_machine::{CollectBTree, Now, Time, plant};
+use ottla_machine::{CollectBTree, Now, Time};
 use ottla_metadata::{Partition, Topic};
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -64,7 +64,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     if let Some(topics) = requested.filter(|_| creates(context, &request)) {
         let mut missing = missing(context, topics);
         let may_create = |name: &String| {
-            plant!(context.switch, "auto-creation-unchecked" => return true);
             guard.allows(Operation::Describe, Resource::Topic(name))
                 && guard.allows_topic_or_cluster(Operation::Create, name)
         };

@@ -17,7 +17,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ottla_machine::{Level, Now, plant};
+use ottla_machine::{Level, Now};
 use ottla_metadata::Topic;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -158,7 +158,6 @@ fn transactional_id<'a>(
     request: &'a ProduceRequest<'_>,
 ) -> Result<Option<&'a str>, ErrorCode> {
     let id = request.transactional_id.as_deref();
-    plant!(context.switch, "transactional-id-unchecked" => return Ok(id));
     if !guard.is_restricted() {
         return Ok(id);
     }

@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{Conn, Effects, Inspect, Now, Rng, Time, Timers, plant, quoted, sometimes};
+use ottla_machine::{Conn, Effects, Inspect, Now, Rng, Time, Timers, quoted, sometimes};
 use ottla_protocol::ApiKey;
 use ottla_sasl::{Jwks, Mechanism};
 
@@ -274,7 +274,6 @@ impl Authenticator {
             }
             (Stage::Authenticated, _) => {
                 let is_valid = login.session.is_some_and(|it| now.mono < it.expires);
-                plant!(fx, "expired-session-served" => let is_valid = true);
                 if is_valid {
                     return Some(call);
                 }

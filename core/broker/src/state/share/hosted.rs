@@ -21,7 +21,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_coordinator::share::{Operation, Request, Response, SharePartitionKey};
-use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Ticket, Time, plant, quoted};
+use ottla_machine::{LeaderEpoch, Now, Offset, Switch, Ticket, Time, quoted};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Answer, Isolation, PartitionId, Query, ShardCommand, Source};
 use ottla_share::{Acknowledgement, Lock, Settings, SharePartition, WriteNumber};
@@ -242,7 +242,6 @@ impl Hosted {
     }
 
     pub fn revalidate(&mut self) {
-        plant!(self.switch, "share-reset-offsets-ignored" => return);
         self.needs_revalidation = !self.is_unloaded();
     }
 
@@ -402,7 +401,6 @@ impl Hosted {
 
     fn on_written(&mut self, response: Response, outbox: &mut Outbox) {
         let failure = stored::failure(response);
-        plant!(self.switch, "share-failed-write-confirmed" => let failure = None::<Failure>);
         if let Some(failure) = failure {
             self.warn("write", &failure, outbox);
             return self.unload(Some(failure), outbox);

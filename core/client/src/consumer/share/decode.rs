@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use ottla_machine::{Switch, plant};
+use ottla_machine::Switch;
 use ottla_protocol::messages::ShareFetchResponse;
 use ottla_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
 use ottla_protocol::{Records, Uuid};
@@ -119,7 +119,6 @@ impl ShareDecode {
             let range = ranges.get(ranges.partition_point(|it| it.last_offset < entry.offset));
             let range = range.filter(|it| it.first_offset <= entry.offset);
             entry.delivery_count = range.map_or(0, |it| it.delivery_count);
-            plant!(self.switch, "client-returns-unacquired-records" => return true);
             range.is_some()
         });
         let corruption = corruption.map(|(offset, why)| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, plant, sometimes};
+use ottla_machine::{Emit, Ticket, sometimes};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::groups::ClassicGroups;
@@ -136,7 +136,6 @@ impl ClassicGroup {
         }
         let instance = join.instance.as_ref();
         let old_id = instance.and_then(|it| self.instances.get(it)).cloned();
-        plant!(turn.fx, "static-member-fenced-when-stable-only" => let old_id = old_id.filter(|_| self.state(turn.metadata(&self.group)) == ClassicGroupState::Stable));
         if let Some(old_id) = old_id {
             return self.rejoin_static(turn, ticket, join, &old_id, id);
         }

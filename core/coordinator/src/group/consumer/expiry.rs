@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, plant};
+use ottla_machine::Emit;
 
 use super::draft::Draft;
 use super::soft::ConsumerGroups;
@@ -22,7 +22,6 @@ pub(in crate::group) fn restore<E: Emit>(
     group: &ConsumerGroup,
 ) {
     for (id, member) in &group.membership.members {
-        plant!(turn.fx, "loaded-consumers-have-no-session" => break);
         let timers = MemberTimers::of(group_id, id);
         timers.extend_session(turn, member);
         if is_revoking(group, id) {

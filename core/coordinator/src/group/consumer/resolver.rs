@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Level, Time, plant, quoted};
+use ottla_machine::{Emit, Level, Time, quoted};
 use ottla_metadata::acl::{Access, AclDecision, Operation, ResourceType};
 
 use super::draft::Draft;
@@ -137,7 +137,6 @@ fn scan_slice<E: Emit>(turn: &Turn<'_, E>, scan: &mut Scan, steps: &mut usize) -
         return true;
     };
     let caller = scan.caller.as_ref();
-    plant!(turn.fx, "regex-resolution-skips-authorization" => let caller = None);
     let after = Arc::clone(&scan.after);
     let max_topics = limits::REGEX_TOPICS.of(turn.view.switch);
     for (checked, topic) in turn.view.image.topics_after(&after).enumerate() {

@@ -97,7 +97,7 @@ fn validate_commit<E: Emit>(
     }
     let stored = turn.stored(&identity.group);
     if let Some(group) = stored.and_then(|it| it.streams.as_deref()) {
-        return streams::validate_commit(group, commit, turn.view.switch);
+        return streams::validate_commit(group, commit);
     }
     let live = classic
         .get_or_restore(turn, &identity.group)

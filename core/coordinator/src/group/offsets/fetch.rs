@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket, plant};
+use ottla_machine::{Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
 use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
@@ -26,7 +26,6 @@ pub(in crate::group) fn fetch<E: Emit>(
     {
         return turn.respond_after_group(group, ticket, Response::Refused(error));
     }
-    plant!(turn.fx, "unstable-offset-shown" => let require_stable = false);
     let is_unstable =
         |topic: &str, partition| require_stable && turn.hard.has_pending(group, topic, partition);
     let result_for = |topic: &str, partition, commit: Option<&CommittedOffset>| {
@@ -60,7 +59,6 @@ pub(in crate::group) fn fetch<E: Emit>(
             })
             .collect(),
     };
-    plant!(turn.fx, "uncommitted-offset-shown" => return turn.respond(ticket, Response::Offsets(all)));
     turn.respond_after_group(group, ticket, Response::Offsets(all));
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Emit, Offset, Ticket, plant};
+use ottla_machine::{CollectBTree, Emit, Offset, Ticket};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::calls::{Admin, Purpose, StateCalls};
@@ -133,7 +133,6 @@ impl Change<'_> {
         }
         // The new state epoch fences leaders that still have the old state.
         let epoch = partitions::next_state_epoch(self.calls, turn, group, self.stored);
-        plant!(turn.fx, "altered-share-offsets-keep-state-epoch" => let epoch = 2);
         let mut requests = Vec::with_capacity(offsets.len());
         for ((id, index), offset) in offsets {
             if let Some(topic) = image.topic(id) {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Switch, plant};
 use ottla_protocol::ErrorCode;
 
 use crate::group::messages::{CommitOffsets, NewCommit};
@@ -13,7 +12,6 @@ use crate::group::state::StreamsGroup;
 pub(in crate::group) fn validate_commit(
     group: &StreamsGroup,
     commit: &CommitOffsets,
-    switch: Switch,
 ) -> Result<(), ErrorCode> {
     let (id, epoch) = (&commit.identity.member, commit.identity.generation);
     if !group.membership.members.contains_key(id) {
@@ -26,7 +24,6 @@ pub(in crate::group) fn validate_commit(
     };
     let current = group.membership.currents.get(id).ok_or(stale)?;
     let has_held = |offset: &NewCommit| {
-        plant!(switch, "streams-former-owner-commits" => return true);
         let reader = group.readers.get(&offset.topic);
         let task = reader.map(|it| (Arc::clone(it), offset.partition));
         let held = [&current.assigned, &current.revoking];

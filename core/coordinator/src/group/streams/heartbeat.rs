@@ -291,7 +291,6 @@ impl<'a> Heartbeat<'a> {
             group: self.stored,
             member: &self.stored_id,
             process: &self.member.process,
-            switch: turn.view.switch,
         };
         let mut current = Arc::clone(before);
         if self.request.epoch == JOIN {

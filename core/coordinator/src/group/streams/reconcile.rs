@@ -12,8 +12,6 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Switch, plant};
-
 use crate::group::record::{
     AssignedTasks, MemberState, StreamsAssignment, TaskId, TaskRoles, Tasks, has_task, task_ids,
     task_set,
@@ -26,12 +24,10 @@ pub(super) struct Others<'a> {
     /// The id under which the log has this member's tasks.
     pub member: &'a Arc<str>,
     pub process: &'a str,
-    pub switch: Switch,
 }
 
 impl Others<'_> {
     fn own(&self, task: &TaskId) -> bool {
-        plant!(self.switch, "streams-task-assigned-before-release" => return false);
         self.group.owners.members(task).any(|it| it != self.member)
     }
 

@@ -2,7 +2,7 @@
 //! its log.
 
 use ottla_log::{Log, Place, Start};
-use ottla_machine::{Emit, Fault, Level, Now, Spend, plant, sometimes};
+use ottla_machine::{Emit, Fault, Level, Now, Spend, sometimes};
 use ottla_replica::Replica;
 
 use super::{OpenFailure, Opener};
@@ -105,7 +105,6 @@ impl Opener {
                 let start = if std::mem::take(&mut partition.relocating) || is_clean {
                     Start::Clean { log_start, end }
                 } else {
-                    plant!(fx, "durable-corruption-truncated" => let end = log_start);
                     Start::Recover {
                         from: end,
                         log_start,
@@ -189,7 +188,6 @@ impl Opener {
             log.set_aside_in(name);
         }
         let entry = partition.inventory_entry(dirs);
-        plant!(fx, "durable-corruption-truncated" => let entry = entry.filter(|_| false));
         if let Some(entry) = entry {
             log.check_against(entry.log.clone());
         }

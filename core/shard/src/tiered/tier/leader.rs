@@ -230,7 +230,6 @@ impl Tier {
             uploaded_ms: v.now.timestamp(),
         };
         let aborted = v.log().aborted_ranges(base..stable);
-        plant!(v.fx, "tiered-index-lacks-later-aborts" => let aborted = aborted.into_iter().filter(|it| it.2 < target).collect());
         let expiration_ms = v.partition.settings.log.producer_id_expiration_ms;
         let scanner = Scanner::new(
             v.now,
@@ -305,7 +304,7 @@ impl Tier {
             (StoreOutput::Listed(names), Some(manifest)) => {
                 let uploading = self.upload.iter().map(|it| it.segment.id);
                 let uploading = uploading.chain(self.copying.id());
-                (self.sweep).on_listed(v.now.mono, names, manifest, uploading, v.fx.switch());
+                (self.sweep).on_listed(v.now.mono, names, manifest, uploading);
             }
             _ => drop(self.sweep.garbage.pop()),
         }
@@ -318,7 +317,6 @@ fn stable_end(v: &Visit<'_>) -> Offset {
         .partition
         .replica()
         .expect("a visited partition has a log");
-    plant!(v.log().switch(), "tiered-open-transaction-uploaded" => return replica.high_watermark());
     replica.last_stable_offset()
 }
 

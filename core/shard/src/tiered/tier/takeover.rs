@@ -3,7 +3,7 @@
 
 use ottla_log::remote::{MIN_LEADER_EPOCH, Manifest, manifest_key};
 use ottla_machine::{
-    Emit, LeaderEpoch, Level, Offset, Precondition, StoreOp, Time, Version, plant, sometimes,
+    Emit, LeaderEpoch, Level, Offset, Precondition, StoreOp, Time, Version, sometimes,
 };
 
 use super::{Call, Tier, TierAction, Visit};
@@ -58,7 +58,6 @@ impl Tier {
             return self.create(epoch, v);
         };
         let owner = manifest.owner;
-        plant!(v.fx, "tiered-deposed-leader-claims-manifest" => let owner = epoch.min(owner));
         if epoch < owner {
             return Err(self.on_fenced(epoch, manifest, v));
         }
@@ -90,7 +89,6 @@ impl Tier {
             expired = self.revise(&mut manifest, v);
         }
         self.sweep.restart(v.now.mono, v.settings.interval_ms);
-        plant!(v.fx, "tiered-lost-write-not-fenced" => if manifest.owner == epoch { self.version = Some(version); return Ok(()) });
         self.commit(epoch, (manifest, expired), Precondition::Is(version), v);
         Ok(())
     }

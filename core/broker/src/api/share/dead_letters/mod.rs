@@ -174,7 +174,6 @@ fn produce(
         context.warn_throttled(now, "dead letter without a record", text);
     }
     let next = batch.next;
-    plant!(context.switch, "dead-letters-end-after-first-batch" => let next = ALL);
     let Some(bytes) = batch.bytes else {
         return context.calls.dead_letters.advance(source, next);
     };
