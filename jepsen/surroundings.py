@@ -176,6 +176,13 @@ def surround(count: int, directory: Path, kinds: tuple[str, ...], inside: bool, 
     return made
 
 
+def is_static(binary: Path) -> bool:
+    """A static program ignores LD_PRELOAD, so a clock fault would not reach it."""
+    with binary.open("rb") as file:
+        start = file.read(4096)
+    return start.startswith(b"\x7fELF") and b"/ld-" not in start
+
+
 def clock_shim(directory: Path) -> Path | None:
     """The library that gives a process another date, made here. None where there is no C compiler, or another system."""
     compiler, made = shutil.which("cc"), directory / "clock.so"

@@ -19,7 +19,7 @@ from ..corruption import METADATA_LOG
 from ..disks import BlockDisk, block_disks
 from ..injection import stop
 from ..nodes import Failed, Node, Nodes, waited
-from ..surroundings import Clock, Network, Surroundings, clock_shim
+from ..surroundings import Clock, Network, Surroundings, clock_shim, is_static
 from .outcome import WINDOW_SECONDS, Outcome
 from .traffic import Traffic
 
@@ -47,6 +47,8 @@ class Testbed:
 
     def add_clock(self, number: int) -> Clock:
         """Gives one node its own wall clock. Call it before `start`."""
+        if self.binary and is_static(self.binary):
+            raise Failed(f"cannot change the clock of the static binary {self.binary}; use a build from source")
         shim = clock_shim(self.directory)
         assert shim, "the command has checked for a C compiler"
         self.around.clocks[number] = Clock(self.directory / "clock", shim)
