@@ -13,4 +13,4 @@ jobs:
   search:
     uses: ./.github/workflows/ci.yml
     with:
-      command: search --minutes 120
+      command: search --minutes 200

@@ -238,9 +238,6 @@ pub struct ReachArgs {
 pub struct ScoreArgs {
     /// The directory that `reach` has written
     pub directory: PathBuf,
-    /// Accepted for old command lines, and ignored
-    #[arg(long, hide = true)]
-    pub half: Option<String>,
     /// Try only this many mutants, in the order of their hashes
     #[arg(long)]
     pub sample: Option<usize>,

@@ -49,6 +49,11 @@ def optimized_server() -> str:
     return released_server() if options.uses_artifacts else server(options.profile)
 
 
+def dynamic_server() -> str:
+    """Returns an optimized binary whose clock jepsen can change. That needs dynamic linking."""
+    return server("release" if options.uses_artifacts else options.profile)
+
+
 # Makes a build run clippy on the workspace's own crates. A separate `cargo clippy` would process all dependencies again.
 LINTING: dict[str, Any] = {"RUSTC_WORKSPACE_WRAPPER": "clippy-driver", "CLIPPY_ARGS": "-Dwarnings"}
 

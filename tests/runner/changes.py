@@ -1,5 +1,6 @@
 """The files that differ from an earlier commit, and the stages that they affect."""
 
+import re
 import subprocess
 import sys
 
@@ -33,12 +34,13 @@ def since(commit: str) -> set[str]:
 
 
 def since_base() -> set[str]:
-    base = _merge_base(BASE.read_text().strip()) if BASE.exists() else None
+    text = BASE.read_text(errors="replace").strip() if BASE.exists() else ""
+    # A name such as HEAD would move with the change, and hide it.
+    base = _merge_base(text) if re.fullmatch(r"[0-9a-f]{7,64}", text) else None
     if base is None:
-        print(".ci/base names no commit of this history, so every file counts as changed", file=sys.stderr)
+        print("every file counts as changed, because .ci/base has no hash of this history; see CONTRIBUTING.md", file=sys.stderr)
         return all_paths()
-    commits = output_of("git", "rev-list", "--count", f"{base}..HEAD").strip()
-    print(f".ci/base is {base[:8]}, {commits} commits back; if later ones have landed, set it to the last of them", file=sys.stderr)
+    print(f"comparing with .ci/base: {output_of('git', 'log', '-1', '--format=%h of %cs, %s', base).strip()}", file=sys.stderr)
     return since(base)
 
 
@@ -53,8 +55,8 @@ class Change:
         self.files = Files(all_paths() | paths, crates())
 
     def concerns(self, stage: Stage) -> bool:
-        """Whether the stage tests what has changed, or its own module has changed."""
-        return bool(self.paths & self.files.of([*stage.subjects, stage.module]))
+        """Whether the stage tests what has changed, or its own tests or module have changed."""
+        return stage.module in self.paths or bool(self.paths & self.files.with_imports(self.files.of(stage.subjects)))
 
     def affects(self, stage: Stage) -> bool:
         """Whether the stage can notice the change."""
@@ -67,4 +69,4 @@ class Change:
     def __str__(self) -> str:
         shown = sorted(self.paths)[:6]
         more = ", ..." if len(shown) < len(self.paths) else ""
-        return f"{len(self.paths)} files have changed: {', '.join(shown) or 'none'}{more}"
+        return f"changed files ({len(self.paths)}): {', '.join(shown) or 'none'}{more}"

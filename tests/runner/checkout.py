@@ -13,50 +13,49 @@ from pathlib import Path
 
 from .paths import ROOT
 
-BUILDS = ("target", "sim/target", "sql/target", "tests/codec-comparison/target", "tests/fuzz/target", "tests/network/target")
+BUILDS = ("target", "sim/target", "sql/target", "tests/codec-comparison/target", "tests/fuzz/target", "tests/network/target",
+          "tests/repair-model/target")
 DOWNLOADS = (".cache", "tests/browser/node_modules", "tests/node/node_modules")
 # Our own packages and results among the downloads. A test must not find those of another commit.
-PRODUCTS = ("venv/lib/*/site-packages/ottla*", "venv/bin/ottla", "c", "installed/node_modules/ottla", "failed-seeds", "jepsen")
+PRODUCTS = ("venv/lib/*/site-packages/ottla*", "venv/bin/ottla", "c", "installed", "failed-seeds", "jepsen")
 # Cargo never deletes the builds of earlier compilers and dependencies.
 MAX_BUILD_GIB = 40
 IDENTITY = ("-c", "user.name=The Ottla authors", "-c", "user.email=")
 
 
-def git(directory: Path, *arguments: object) -> str:
+def git(*arguments: object, stdin: bytes = b"") -> bytes:
     # Within a hook, these variables would name the user's own repository.
     environment = {name: value for name, value in os.environ.items() if name not in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")}
-    command = ["git", "-C", str(directory), *map(str, arguments)]
-    return subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    return subprocess.run(["git", *map(str, arguments)], env=environment, input=stdin, stdout=subprocess.PIPE, check=True).stdout
 
 
-def snapshot(source: Path, folder: Path) -> str:
-    """Returns a commit with the working tree of `source`, in a new repository that shares its objects."""
-    shutil.rmtree(folder, ignore_errors=True)
-    git(source, "clone", "--quiet", "--shared", "--no-checkout", source, folder)
-    in_source = (f"--git-dir={folder / '.git'}", f"--work-tree={source}")
-    head = git(source, "rev-parse", "HEAD")
-    git(source, *in_source, "read-tree", head)
-    git(source, *in_source, "add", "--all")
-    tree = git(folder, "write-tree")
-    if tree != git(folder, "rev-parse", f"{head}^{{tree}}"):
-        head = git(folder, *IDENTITY, "commit-tree", "--no-gpg-sign", "-p", head, "-m", "Uncommitted changes", tree)
-    git(folder, "update-ref", "refs/heads/snapshot", head)
-    return head
+def snapshot(source: Path, repository: Path) -> None:
+    """Makes a new repository whose branch `main` has the history and the working tree of `source`."""
+    if repository.exists():
+        shutil.rmtree(repository)
+    git("clone", "--quiet", "--bare", source, repository)
+    inside = ("-C", source, f"--git-dir={repository}", f"--work-tree={source}")
+    git(*inside, "config", "core.bare", "false")
+    listed = git("-C", source, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split(b"\0")
+    paths = [it for it in listed if (path := source / os.fsdecode(it)).is_file() or path.is_symlink()]
+    git(*inside, "update-index", "--add", "-z", "--stdin", stdin=b"\0".join(paths))
+    tree = git(*inside, "write-tree").decode().strip()
+    commit, committed_tree = git("-C", source, "rev-parse", "HEAD", "HEAD^{tree}").decode().split()
+    if tree != committed_tree:
+        commit = git(*inside, *IDENTITY, "commit-tree", "--no-gpg-sign", "-p", commit, "-m", "Uncommitted changes", tree).decode().strip()
+    git(*inside, "update-ref", "refs/heads/main", commit)
+    git(*inside, "symbolic-ref", "HEAD", "refs/heads/main")
 
 
 def update(copy: Path, source: Path) -> None:
     """Gives `copy` the files of `source`, including its uncommitted changes."""
-    scratch = copy.with_name("snapshot")
-    commit = snapshot(source, scratch)
-    copy.mkdir(exist_ok=True)
-    git(copy, "init", "--quiet")
-    # A run that was killed can leave these, and no other run is in progress.
-    for lock in (copy / ".git").glob("*.lock"):
-        lock.unlink()
-    git(copy, "fetch", "--quiet", "--no-tags", "--update-shallow", scratch, "snapshot")
-    shutil.rmtree(scratch)
-    git(copy, "checkout", "--quiet", "--force", "-B", "main", commit)
-    git(copy, "clean", "--quiet", "-ffdx", *(f"--exclude=/{it}" for it in (*BUILDS, *DOWNLOADS)))
+    snapshot(source, copy / ".git")
+    # Git must never search for a repository, because it could find one around the cache.
+    inside = ("-C", copy, f"--git-dir={copy / '.git'}", f"--work-tree={copy}")
+    # This compares the contents, so that the next command rewrites only the files that differ.
+    git(*inside, "reset", "--quiet", "--refresh")
+    git(*inside, "reset", "--quiet", "--hard")
+    git(*inside, "clean", "--quiet", "-ffdx", *(f"--exclude=/{it}" for it in (*BUILDS, *DOWNLOADS)))
     for product in [path for pattern in PRODUCTS for path in (copy / ".cache").glob(pattern)]:
         if product.is_dir() and not product.is_symlink():
             shutil.rmtree(product)
@@ -74,6 +73,9 @@ def limit_builds(copy: Path) -> None:
         print(f"the builds have grown to {gib} GiB; deleting them", flush=True)
         for build in builds:
             shutil.rmtree(build)
+        # Their artifacts were among the builds.
+        for record in (copy / ".cache" / "passes").glob("release-*"):
+            record.unlink()
 
 
 def main() -> None:
@@ -91,8 +93,8 @@ def main() -> None:
         print(f"testing a copy in {copy}, which keeps the builds and downloads", flush=True)
         try:
             update(copy, ROOT)
-        except subprocess.CalledProcessError as error:
-            sys.exit(f".ci/run: cannot copy {ROOT}: {error} If the copy is corrupt, delete {home}.")
+        except (subprocess.CalledProcessError, OSError) as error:
+            sys.exit(f".ci/run: cannot copy {ROOT} to {copy}: {error}")
         limit_builds(copy)
         # A shared target directory would mix the builds of both trees.
         os.environ.pop("CARGO_TARGET_DIR", None)

@@ -53,7 +53,7 @@ def output_of(*command: str) -> str:
 
 def _stream(command: list[str], cwd: Path, environment: dict[str, str]) -> tuple[int, bytes]:
     global passed_tests
-    process, output = subprocess.Popen(command, cwd=cwd, env=environment, stdout=subprocess.PIPE), b""
+    process, output = subprocess.Popen(command, cwd=cwd, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT), b""
     assert process.stdout
     while True:
         if select.select([process.stdout], [], [], 1)[0]:

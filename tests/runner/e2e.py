@@ -11,7 +11,7 @@ from .stage import Function, stage
 
 E2E = TESTS / "e2e"
 # The broker, without the tools that share its binary.
-NODE = ("ottla-runtime", "server/src/*")
+NODE = ("ottla-runtime", "server/Cargo.toml", "server/src/*")
 # The inputs of every such stage. Modules that it imports from other folders are found automatically.
 HARNESS = ("ottla-server", "tests/support/*", "tests/e2e/conftest.py", "tests/pytest.ini", "tests/requirements.txt",
            "tests/java/*", "tests/node/*", "tests/vectors/*")
@@ -20,7 +20,10 @@ COMMAND_REFERENCE = ("docs/reference/cli.md", "scripts/reference*")
 
 def folder_stage(*subjects: str, uses: tuple[str, ...] = (), **more: Any) -> Callable[[Function], Function]:
     """Registers the stage for the folder of the same name."""
-    return lambda function: stage(f"tests/e2e/{function.__name__}/*", *subjects, uses=(*HARNESS, *uses), **more)(function)
+    def register(function: Function) -> Function:
+        own_tests = (f"tests/e2e/{function.__name__}/*", "tests/e2e/conftest.py")
+        return stage(*own_tests, *subjects, uses=(*HARNESS, *uses), **more)(function)
+    return register
 
 
 def pytest(folder: str, *arguments: str, marked: str = "not nightly", workers: int = 3, **environment: Any) -> None:

@@ -4,8 +4,7 @@ import multiprocessing
 import os
 import sys
 import time
-from concurrent.futures import ProcessPoolExecutor
-from pathlib import Path
+from multiprocessing.connection import Connection
 from typing import NamedTuple
 
 from . import commands, options, passes
@@ -28,7 +27,8 @@ def execute_all(selected: list[str], hashes: dict[str, str], stops_at_failure: b
     """Runs these stages. `hashes` describes their inputs before the first build."""
     foreground = [name for name in selected if name not in BACKGROUND] or selected
     others = {name: hashes[name] for name in selected if name not in foreground}
-    dependent = [name for name in foreground if others.keys() & STAGES[name].needs]
+    # Some long stages have time limits, so they do not share the cores with compilers.
+    dependent = [name for name in foreground if others.keys() & STAGES[name].needs or STAGES[name].kind == "long"]
     results: list[Result] = []
 
     def execute_each(names: list[str]) -> None:
@@ -63,32 +63,49 @@ def execute(name: str, inputs: str) -> Result:
     if failure:
         print(f"--- {name} FAILED: {failure}", flush=True)
     elif is_recorded:
-        # If a file has changed meanwhile, the stage may have tested either version.
-        is_unchanged = passes.hashes([name])[name] == inputs
-        passes.note_pass(name, inputs if is_unchanged else "", seconds)
+        passes.note_pass(name, inputs if is_conclusive(name, inputs) else "", seconds)
     return Result(name, seconds, commands.cpu_seconds() - cpu, commands.passed_tests - passed, failure, output)
+
+
+def is_conclusive(name: str, inputs: str) -> bool:
+    """Whether a pass speaks for these inputs."""
+    needs = STAGES[name].needs
+    current = passes.hashes([name, *needs])
+    if current[name] != inputs:
+        # A file has changed meanwhile, so the stage may have tested either version.
+        return False
+    # Otherwise it may have continued from the records of other sources.
+    return all(passes.read(need).inputs == current[need] for need in needs)
 
 
 class Background:
     """Runs CPU-bound stages concurrently at a low priority, beside the stages that mostly wait for clients."""
 
     def __init__(self, hashes: dict[str, str]) -> None:
-        names = list(hashes)
-        print(f"in parallel with the other stages, with their output at the end: {', '.join(names)}", flush=True)
-        self.pool = ProcessPoolExecutor(len(names), multiprocessing.get_context("fork"), initializer=os.nice, initargs=(5,))
-        logs = {name: CACHE / f"{name}.log" for name in names}
-        self.results = {log: self.pool.submit(self._execute, name, hashes[name], log) for name, log in logs.items()}
+        print(f"in parallel with the other stages, with their output at the end: {', '.join(hashes)}", flush=True)
+        self.results: dict[str, Connection] = {}
+        for name, inputs in hashes.items():
+            self.results[name], sender = multiprocessing.Pipe(duplex=False)
+            # Unlike a pool's worker, this process ends with its stage even if the runner is killed.
+            multiprocessing.get_context("fork").Process(target=self._execute, args=(name, inputs, sender)).start()
+            sender.close()
 
     @staticmethod
-    def _execute(name: str, inputs: str, log: Path) -> Result:
-        with log.open("wb") as file:
+    def _execute(name: str, inputs: str, sender: Connection) -> None:
+        os.nice(5)
+        with (CACHE / f"{name}.log").open("wb") as file:
             os.dup2(file.fileno(), sys.stdout.fileno())
             os.dup2(file.fileno(), sys.stderr.fileno())
-        return execute(name, inputs)
+        result = execute(name, inputs)
+        # The report shows no more, and more could fill the pipe.
+        sender.send(result._replace(output=result.output[-4000:]))
 
     def wait(self) -> list[Result]:
-        results = [it.result() for it in self.results.values()]
-        self.pool.shutdown()
-        for log in self.results:
-            print(log.read_text(errors="replace"), flush=True)
+        results = []
+        for name, receiver in self.results.items():
+            try:
+                results.append(receiver.recv())
+            except EOFError:
+                results.append(Result(name, 0, 0, 0, "its process ended without a result", ""))
+            print((CACHE / f"{name}.log").read_text(errors="replace"), flush=True)
         return results

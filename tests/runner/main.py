@@ -18,9 +18,9 @@ from .stage import STAGES, Kind, names
 
 COMMANDS = {
     "quick": "the storage and consensus tests, and two clients against a real broker",
-    "changed": "the stages that your changes since main can affect",
+    "changed": "all stages that your changes since origin/main can affect, or without that, since .ci/base",
     "all": "the static and default stages; this is the default",
-    "ci": f"the stages that test the changes since .ci/base, and others in turn for {BUDGET_MINUTES} minutes in all",
+    "ci": f"the stages that test the changes since .ci/base; then others in turn, until {BUDGET_MINUTES} minutes have passed",
     "release": "also the long stages; skips the default and long ones that have passed with the same inputs",
     "nightly": "the same as `release`",
     "search": f"new seeds, fault plans and fuzzing for --minutes; may be followed by {', '.join(SEARCHES)}",
@@ -29,7 +29,7 @@ HEADINGS: dict[Kind, str] = {
     "static": "static stages",
     "default": "default stages",
     "quick": "stages of `./test quick`, which needs only Rust and Python",
-    "long": "long stages, which only `./test release` runs",
+    "long": "long stages, which `./test release` adds",
 }
 
 
@@ -49,7 +49,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--debug", action="store_true", help="test the debug build, which compiles faster and runs much more slowly")
     parser.add_argument("--one-build", action="store_true",
                         help="like --debug, and clippy runs inside that build, so that each crate is compiled once; CI uses this")
-    parser.add_argument("--stop", action="store_true", help="stop at the first stage that fails")
+    parser.add_argument("--stop", action="store_true", help="start no further stage after a failure; those in the background finish")
     parser.add_argument("--list", action="store_true", help="print the selected stages as JSON, and run nothing; with `ci`, the required ones")
     parser.add_argument("--minutes", type=float, metavar="N", help="the duration of `search`, without its builds")
     if "--" in words:
@@ -155,14 +155,17 @@ def main() -> None:
         os.environ.update(builds.LINTING)
     # Many containers set it. Each of the tests' Python processes would then compile its modules, for seconds.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    if not arguments.list:
-        CACHE.mkdir(exist_ok=True)
-        SKIPPED.unlink(missing_ok=True)
     try:
+        if not arguments.list:
+            CACHE.mkdir(exist_ok=True)
+            SKIPPED.unlink(missing_ok=True)
         if command == "search":
             has_passed = search.search(arguments.stages[1:], arguments.minutes)
         else:
             has_passed = run_ci(arguments) if command == "ci" else run_stages(arguments)
-    except Failed as error:
+    except KeyboardInterrupt:
+        print("\n./test: interrupted", file=sys.stderr)
+        sys.exit(130)
+    except (Failed, OSError) as error:
         sys.exit(f"./test: {error}")
     sys.exit(0 if has_passed else 1)

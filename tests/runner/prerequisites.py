@@ -12,13 +12,20 @@ from pathlib import Path
 from .commands import Failed, output_of, run
 from .paths import CACHE, PYTHON, ROOT, TESTS
 
+# The source of the installations whose versions are in this file.
+PINS = Path(__file__)
+
 
 @contextlib.contextmanager
 def _outdated(name: str, source: Path) -> Iterator[bool]:
     """Yields whether `source` has changed since the block last succeeded."""
     digest = hashlib.sha256(source.read_bytes()).hexdigest()
     stamp = CACHE / f"{name}.made-from"
-    yield not stamp.exists() or stamp.read_text() != digest
+    is_outdated = not stamp.exists() or stamp.read_text() != digest
+    if is_outdated:
+        # An installation that fails halfway must not count for the earlier source either.
+        stamp.unlink(missing_ok=True)
+    yield is_outdated
     stamp.write_text(digest)
 
 
@@ -57,6 +64,7 @@ def kafka_jars(*more: str) -> None:
     for release in ("3.9.1", "4.3.1", "4.4.0", *more):
         with _outdated(f"kafka-{release}", pom) as outdated:
             if outdated:
+                shutil.rmtree(CACHE / f"kafka-{release}", ignore_errors=True)
                 run("mvn", "--quiet", "--batch-mode", "--file", pom, "dependency:copy-dependencies", "-DincludeScope=runtime",
                     f"-Dkafka={release}", f"-DoutputDirectory={CACHE / f'kafka-{release}'}", attempts=3)
             if outdated and release == "4.3.1":
@@ -91,9 +99,10 @@ def programs(*names: str) -> None:
         _debian_packages(*missing)
 
 
-def block_disks() -> None:
-    """Installs what jepsen/disks.py needs. Only root can use it, and jepsen/run skips `power` for others."""
-    packages = {"e2fsprogs": shutil.which("mkfs.ext4"), "xfsprogs": shutil.which("mkfs.xfs"), "libfuse3-3": ctypes.util.find_library("fuse3")}
+def fault_tools() -> None:
+    """Installs what jepsen's networks and disks need. Only root can use the disks, and jepsen/run skips `power` for others."""
+    packages = {"iproute2": shutil.which("ip"), "e2fsprogs": shutil.which("mkfs.ext4"), "xfsprogs": shutil.which("mkfs.xfs"),
+                "libfuse3-3": ctypes.util.find_library("fuse3")}
     missing = [package for package, found in packages.items() if not found]
     if missing and os.geteuid() == 0:
         _debian_packages(*missing)
@@ -131,36 +140,39 @@ def conda_packages(prefix: Path, *packages: str) -> None:
 
 def seaweedfs() -> None:
     """Installs an S3 server, where tests/support/stores.py expects it."""
-    if not (CACHE / "seaweedfs" / "bin" / "weed").exists():
-        shutil.rmtree(CACHE / "seaweedfs", ignore_errors=True)
-        conda_packages(CACHE / "seaweedfs", "seaweedfs=4.18")
+    with _outdated("seaweedfs", PINS) as outdated:
+        if outdated:
+            shutil.rmtree(CACHE / "seaweedfs", ignore_errors=True)
+            conda_packages(CACHE / "seaweedfs", "seaweedfs=4.18")
 
 
 def spark() -> None:
     """Installs Apache Spark, where the tests of `sql-slow` and `jvm-examples` expect it."""
     home = CACHE / "spark"
-    if not (home / "bin" / "spark-submit").exists():
-        shutil.rmtree(home, ignore_errors=True)
-        run(sys.executable, "-m", "venv", home)
-        pip_install("--no-compile", "pyspark==4.3.0", python=home / "bin" / "python")
+    with _outdated("spark", PINS) as outdated:
+        if outdated:
+            run(sys.executable, "-m", "venv", "--clear", home)
+            pip_install("--no-compile", "pyspark==4.3.0", python=home / "bin" / "python")
 
 
 def chart_tools() -> None:
     """Installs Helm, Docker Compose and a validator, where tests/support/deployments.py expects them."""
     tools = CACHE / "deploy"
-    if (tools / "conda" / "bin" / "helm").exists():
-        return
-    shutil.rmtree(tools, ignore_errors=True)
-    run(sys.executable, "-m", "venv", tools / "venv")
-    pip_install("kubernetes-validate==1.37.0", python=tools / "venv" / "bin" / "python")
-    conda_packages(tools / "conda", "kubernetes-helm=4.2", "docker-compose=5.5")
+    with _outdated("deploy", PINS) as outdated:
+        if outdated:
+            shutil.rmtree(tools, ignore_errors=True)
+            run(sys.executable, "-m", "venv", tools / "venv")
+            pip_install("kubernetes-validate==1.37.0", python=tools / "venv" / "bin" / "python")
+            conda_packages(tools / "conda", "kubernetes-helm=4.2", "docker-compose=5.5")
 
 
 def podman() -> None:
     """Installs what tests/support/podman.py needs."""
-    if not (CACHE / "podman" / "bin" / "podman").exists():
-        # Debian's Podman 4.3 lists unpublished ports as bindings, for which Node's Testcontainers waits forever.
-        conda_packages(CACHE / "podman", "podman=5.8")
+    with _outdated("podman", PINS) as outdated:
+        if outdated:
+            shutil.rmtree(CACHE / "podman", ignore_errors=True)
+            # Debian's Podman 4.3 lists unpublished ports as bindings, for which Node's Testcontainers waits forever.
+            conda_packages(CACHE / "podman", "podman=5.8")
     files = {"aardvark-dns": "/usr/lib/podman/aardvark-dns", "iptables": "/usr/sbin/iptables", "iproute2": "/bin/ip",
              "busybox-static": "/usr/share/doc/busybox-static/copyright", "curl": "/usr/bin/curl", "binutils": "/usr/bin/strip",
              "golang-github-containers-common": "/etc/containers/policy.json"}

@@ -1,7 +1,7 @@
 """Chooses the stages of `./test ci`, which has too little time for all of them.
 
-The stages that test what has changed always run. The others take turns, so each finds a break a few
-runs late at worst.
+The stages that test what has changed always run. The others take turns in the time that remains, so a
+break in one of them is found by a later run, or by `./test release`.
 """
 
 from .changes import Change

@@ -4,6 +4,7 @@ Its results are in .cache/search/SEED: summary.md, and a folder for each round t
 """
 
 import dataclasses
+import math
 import secrets
 import shutil
 import time
@@ -87,13 +88,17 @@ class Campaign:
         if not outcome.failures:
             shutil.rmtree(round.folder)
 
+    def advice(self) -> str:
+        seconds = max(it.seconds[0] / self._allowance(name, 1) for name, it in self.searches.items())
+        return f"Every kind gets a round with --minutes {math.ceil(round(seconds) / 60)}."
+
     def summary(self) -> str:
         lines = [f"# Search at {self.commit}", "", "| Kind | Minutes | Runs | Failures |", "|---|---:|---:|---:|"]
         lines += [f"| {name} | {it.seconds / 60:.1f} | {it.runs} | {len(it.failures)} |" for name, it in self.tallies.items()]
         lines.append("")
         lines += [f"- {name}: {' '.join(failure.split())}" for name, it in self.tallies.items() for failure in it.failures]
         if omitted := [name for name, it in self.tallies.items() if not it.rounds and not it.failures]:
-            lines += ["", f"Too little time for: {', '.join(omitted)}."]
+            lines += ["", f"Too little time for: {', '.join(omitted)}. {self.advice()}"]
         return "\n".join(lines) + "\n"
 
 
@@ -105,6 +110,6 @@ def search(names: list[str], minutes: float) -> bool:
     campaign.run(minutes * 60)
     if not any(it.rounds or it.failures for it in campaign.tallies.values()):
         folder.rmdir()
-        raise Failed(f"no round fits into {minutes:g} minutes; raise --minutes")
+        raise Failed(f"no round fits. {campaign.advice()}")
     print(f"\n{campaign.summary()}\nThe results are in {folder}.", flush=True)
     return not any(it.failures for it in campaign.tallies.values())

@@ -11,7 +11,7 @@ from . import builds, options
 from .commands import Failed, run
 from .inputs import crates, tested_crates
 from .paths import PYTHON, ROOT, SQL
-from .prerequisites import block_disks, kafka_jars, node_modules
+from .prerequisites import fault_tools, kafka_jars, node_modules
 from .stages.rust import cargo_test
 
 # Every other round has the profile `all`, which mixes the features.
@@ -74,7 +74,7 @@ def build_for_faults() -> None:
     builds.python_package()
     node_modules()
     kafka_jars()
-    block_disks()
+    fault_tools()
 
 
 def inject_faults(round: Round) -> Outcome:

@@ -121,7 +121,7 @@ def test_ci_leaves_out_only_what_does_not_test_the_change(project):
     assert "left out: rust, first\n" in project.output
 
     project.write("shared", "newer")
-    project.write(".ci/base", "unknown")
+    project.write(".ci/base", "HEAD")
     assert project.run("./test", "ci") == ALWAYS | DEFAULT
 
 
@@ -149,10 +149,15 @@ def test_release_continues_where_it_stopped(project):
     assert project.run("./test", "release") == {"style"}
 
 
+def test_pass_counts_only_after_those_of_the_stages_that_it_needs(project):
+    project.run("./test", "--debug", "second", "first")
+    assert project.run("./test", "release") == {"style", "rust", "sim", "second", "slow"}
+
+
 def test_uncertain_or_partial_pass_is_not_remembered(project):
     project.run("./test", "--debug", "first", "--", "-k", "one")
     project.write("second", "edit")
-    project.run("./test", "--debug", "second", "rust")
+    project.run("./test", "--debug", "sim", "second", "rust")
     project.write("second", "edit")
     (project.root / ".cache" / "passes" / "rust").write_text("{")
     assert project.run("./test", "release") >= {"first", "second", "rust"}
@@ -164,6 +169,15 @@ def test_ci_run_tests_the_working_tree_and_leaves_it_alone(project):
     before = project.git("status", "--porcelain", "--ignored"), project.git("count-objects")
     assert project.run("bash", ".ci/run", code=1) == ALWAYS | {"first"}
     assert (project.git("status", "--porcelain", "--ignored"), project.git("count-objects")) == before
+
+
+def test_corrupt_copy_is_renewed_and_spares_a_repository_around_it(project, tmp_path):
+    project.run("bash", ".ci/run")
+    project.git("init", "--quiet", str(tmp_path))
+    (project.copy / ".git" / "HEAD").write_text("")
+    before = sorted(tmp_path.iterdir())
+    assert project.run("bash", ".ci/run") == ALWAYS
+    assert sorted(tmp_path.iterdir()) == before
 
 
 def test_new_clone_reuses_the_builds_and_nothing_else(project, tmp_path):

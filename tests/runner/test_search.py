@@ -32,7 +32,7 @@ def test_kinds_get_their_shares_and_new_seeds(tmp_path, passing):
     campaign.run(400)
     assert [it.seconds for it in campaign.tallies.values()] == [300, 100, 0]
     assert len(set(seeds)) == 40
-    assert "Too little time for: long." in campaign.summary()
+    assert "Too little time for: long. Every kind gets a round with --minutes 75." in campaign.summary()
     assert [it.name for it in campaign.folder.iterdir()] == ["summary.md"]
 
 

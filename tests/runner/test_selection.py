@@ -57,6 +57,8 @@ def test_file_affects_the_stages_that_read_it(path, expected):
     ("core/shard/src/lib.rs", OF_THE_NODE),
     ("core/coordinator/src/lib.rs", OF_THE_NODE | {"groups", "transactions"}),
     ("core/log/tests/log/main.rs", {"rust"}),
+    ("core/log/src/lib.rs", OF_THE_NODE | {"migration"}),
+    ("bindings/rust/src/lib.rs", {"rust", "c", "python", "node"}),
     ("python/ottla/aio.py", {"python"}),
     ("sql/engine/src/lib.rs", {"sql-rust", "sql"}),
     ("sim/src/oracle/quorum.rs", {"sim", "planted"}),
@@ -69,6 +71,10 @@ def test_ci_requires_the_stages_that_test_a_file(path, expected):
     assert {name for name in names("default") if change.concerns(STAGES[name])} == expected
 
 
+def test_ci_requires_the_stages_whose_tests_import_a_file():
+    assert Change({"tests/support/launcher.py"}).concerns(STAGES["cluster"])
+
+
 @pytest.mark.parametrize("path", ["README.md", "GLOSSARY.md", "tests/runner/rotation.py"])
 def test_file_that_only_static_stages_read_keeps_all_other_passes(path):
     change = Change({path})
@@ -79,6 +85,12 @@ def test_every_input_matches_a_file():
     files = Files(all_paths(), crates())
     inputs = {it for stage in STAGES.values() for it in (*stage.subjects, *stage.uses, stage.module)}
     assert [it for it in inputs if not files.of([it])] == []
+
+
+def test_every_folder_of_end_to_end_tests_has_a_stage():
+    subjects = {it for stage in STAGES.values() for it in stage.subjects}
+    folders = {f"tests/e2e/{test.parent.name}/*" for test in (ROOT / "tests" / "e2e").glob("*/test_*.py")}
+    assert folders - subjects == set(), "add a stage to tests/runner/stages"
 
 
 def test_stage_comes_after_those_that_it_needs():

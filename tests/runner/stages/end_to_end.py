@@ -31,7 +31,7 @@ def smoke() -> None:
     pytest("protocol", marked="smoke", workers=0, OTTLA_BIN=builds.server("dev"))
 
 
-@folder_stage(*NODE, "tests/kafka-replay/*", uses=("ottla-kafka-replay",))
+@folder_stage(*NODE, "tests/kafka-replay/*", "tests/node/*", "tests/requirements.txt", uses=("ottla-kafka-replay",))
 def protocol() -> None:
     """raw requests, Kafka's recorded group responses, the command line, kcat, confluent-kafka, kafka-python and KafkaJS"""
     third_party_clients()
@@ -40,7 +40,7 @@ def protocol() -> None:
     pytest("protocol", **count_api_versions("protocol"))
 
 
-@folder_stage()
+@folder_stage("tests/java/*")
 def java() -> None:
     """Kafka's command-line tools, on the broker and on its files"""
     kafka_jars()
@@ -68,7 +68,7 @@ def compatibility() -> None:
     run(sys.executable, TESTS / "support" / "compatibility.py")
 
 
-@folder_stage("tests/vectors/ottla-*")
+@folder_stage(*(f"core/{name}/src/*" for name in ("formats", "journal", "log", "metadata")), "tests/vectors/ottla-*")
 def migration() -> None:
     """Ottla and Kafka take over each other's data directories, Ottla joins a Kafka cluster, and old directories open"""
     kafka_jars()
@@ -102,7 +102,8 @@ def run_cluster_tests(server: str) -> None:
     pytest("cluster", workers=4, OTTLA_BIN=server)
 
 
-@folder_stage("core/sasl/src/*", "core/broker/src/security/*", "crates/oauth/src/*", "crates/pki/src/*")
+@folder_stage("core/sasl/src/*", "core/*/src/security/*", "core/broker/src/front/authentication/*", "core/metadata/src/acl/*",
+              "crates/oauth/src/*", "crates/pki/src/*")
 def security() -> None:
     """TLS, SASL, ACLs and quotas: third-party clients, Kafka's tools and error codes, secured clusters, and no leaked secret"""
     programs("openssl")
@@ -199,6 +200,7 @@ def slow_tools() -> None:
     """the tests of `cli` and `schemas` that are marked `nightly`, including the commands against Apache Kafka"""
     programs("openssl")
     third_party_clients()
+    kafka_jars("2.4.1")
     builds.python_package()
     slow_pytest("cli", "--dist=loadfile")
     slow_pytest("schemas", "--dist=loadfile")
@@ -206,5 +208,6 @@ def slow_tools() -> None:
 
 @stage(uses=(*HARNESS, *builds.RELEASED_SERVER, *folders("cluster"), "docs/data-directory.md"), kind="long")
 def optimized() -> None:
-    """`cluster` on the distributed binary; `slow-clients` runs `crash` on it"""
+    """`cluster` on the distributed binary, also its tests that are marked `nightly`; `slow-clients` runs `crash` on it"""
     run_cluster_tests(builds.optimized_server())
+    slow_pytest("cluster")

@@ -37,7 +37,7 @@ def jvm_examples() -> None:
 
 @stage("examples/find-bugs-with-chaos/*", "crates/chaos/src/*", uses=(*HARNESS, *builds.RELEASED_SERVER, *builds.PYTHON_PACKAGE), kind="long")
 def chaos_gallery() -> None:
-    """`ottla chaos` finds each mistake of the gallery once, and accuses none of the correct services"""
+    """`ottla chaos` finds each bug of the gallery once, and accuses none of the correct services"""
     programs("sqlite3")
     node_modules()
     builds.python_package()

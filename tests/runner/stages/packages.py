@@ -14,6 +14,8 @@ from ..stage import stage
 
 SCENARIOS = "bindings/*scenarios.json"
 PACKAGES = (*builds.PYTHON_PACKAGE, *builds.NODE_PACKAGE, *builds.C_LIBRARY)
+# The crates that every package wraps.
+WRAPPED = ("bindings/rust/src/*", "crates/chaos/src/*")
 # For the stages that test packaging. The artifacts cover the optimized code.
 UNOPTIMIZED: dict[str, Any] = {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0"}
 # These need no third-party client. Those get their wheels for a new Python late.
@@ -21,7 +23,7 @@ STANDALONE_TESTS = ("arguments", "client", "client_admin", "client_asyncio", "cl
                     "client_security", "client_share", "command", "fork", "free_threading", "readme", "scenarios", "schemas")
 
 
-@stage("bindings/c/*", "include/*", "Makefile", SCENARIOS, "examples/embed-a-broker/start.c", uses=(*builds.C_LIBRARY, "ottla-server"))
+@stage(*WRAPPED, "bindings/c/*", "include/*", "Makefile", SCENARIOS, "examples/embed-a-broker/start.c", uses=(*builds.C_LIBRARY, "ottla-server"))
 def c() -> None:
     """the C library and its C++ wrapper: headers, installation, and the scenarios that all languages share"""
     programs("cmake", "make", "pkg-config")
@@ -29,7 +31,7 @@ def c() -> None:
     run(sys.executable, ROOT / "bindings" / "c" / "tests" / "run.py", PROFILE=options.profile)
 
 
-@stage("bindings/python/*", "python/*", "pyproject.toml", SCENARIOS, uses=builds.PYTHON_PACKAGE)
+@stage(*WRAPPED, "bindings/python/*", "python/*", "pyproject.toml", SCENARIOS, uses=builds.PYTHON_PACKAGE)
 def python() -> None:
     """the Python package: builds and installs the wheel, and tests it with third-party clients"""
     builds.python_package()
@@ -52,7 +54,7 @@ def newest_python() -> None:
         run(interpreter, "-B", "-m", "pytest", "--quiet", *options.pytest_arguments, *tests)
 
 
-@stage("bindings/node/*", "node/*", "package.json", SCENARIOS, uses=(*builds.NODE_PACKAGE, "tests/node/*"))
+@stage(*WRAPPED, "bindings/node/*", "node/*", "package.json", SCENARIOS, uses=(*builds.NODE_PACKAGE, "tests/node/*"))
 def node() -> None:
     """the npm package: tests its client and its broker, then installs it and tests it with Jest, Vitest, node:test and TypeScript"""
     node_modules()
