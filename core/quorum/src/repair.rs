@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 
 use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_machine::{
-    Dir, DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Name, Now, Offset, sometimes,
+    Dir, DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Name, Now, Offset, plant, sometimes,
 };
 use ottla_protocol::ErrorCode;
 
@@ -236,6 +236,7 @@ impl Quorum {
         // A snapshot from the leader may have replaced a longer log of another epoch.
         let promised = self.promise.stored.map(|it| it.tail);
         let is_short = promised.is_some_and(|it| it > tail && it.1 > self.high_watermark);
+        plant!(fx, "shortened-metadata-log-is-trusted" => let is_short = false);
         let has_lost = is_short || tail.1 < self.state.committed;
         if !self.repair.has_peers || self.repair.loss.is_some() || !has_lost {
             return;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Effects, Level, Now, sometimes};
+use ottla_machine::{Effects, Level, Now, plant, sometimes};
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_quorum::{PeerRequest, PeerResponse, ResponseBody};
@@ -98,6 +98,7 @@ impl Broker {
         };
         let probe = |broker| self.detector.probe_now(now.mono, broker);
         let lost = self.silences.settle(now.mono, node.leads(), probe);
+        plant!(fx, "silent-broker-keeps-its-session" => let lost = None);
         if let Some((broker, epoch)) = lost
             && node.can_spare(broker)
         {

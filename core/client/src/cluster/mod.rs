@@ -443,7 +443,7 @@ impl Cluster {
             self.network.drop_bootstrap();
         }
         for topic in &metadata.topics {
-            self.topics.on_response(now, config, topic);
+            self.topics.on_response(now, config, topic, fx);
         }
         (self.version, self.refreshed_at) = (number, now);
         self.reset_backoff();

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::Time;
+use ottla_machine::{Emit, Time, plant};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -59,7 +59,13 @@ impl Topic {
         self.error = Some(error);
     }
 
-    fn on_response(&mut self, now: Time, config: &Config, found: &MetadataResponseTopic<'_>) {
+    fn on_response(
+        &mut self,
+        now: Time,
+        config: &Config,
+        found: &MetadataResponseTopic<'_>,
+        fx: &mut dyn Emit,
+    ) {
         if self
             .retired
             .is_some_and(|(id, until)| id == found.topic_id && now < until)
@@ -68,6 +74,7 @@ impl Topic {
         }
         let is_recreated =
             !self.id.is_zero() && !found.topic_id.is_zero() && self.id != found.topic_id;
+        plant!(fx, "client-ignores-recreated-topic" => let is_recreated = false);
         if is_recreated {
             self.retired = Some((self.id, now.after_ms(config.request_timeout_ms)));
             self.leaders.clear();
@@ -130,13 +137,14 @@ impl Topics {
         now: Time,
         config: &Config,
         found: &MetadataResponseTopic<'_>,
+        fx: &mut dyn Emit,
     ) {
         let name = found.name.as_deref().unwrap_or_default();
         let Some(topic) = self.0.get_mut(name) else {
             return;
         };
         match found.error_code {
-            0 => topic.on_response(now, config, found),
+            0 => topic.on_response(now, config, found, fx),
             code => topic.on_error(now, config, name, code),
         }
         topic.first_count.get_or_insert(topic.leaders.len());

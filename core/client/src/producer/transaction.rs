@@ -23,7 +23,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_machine::{quoted, sometimes};
+use ottla_machine::{plant, quoted, sometimes};
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::queue::{Identity, Queue};
@@ -433,6 +433,7 @@ impl Transactions {
                     // The sequence or the epoch of the marker rejects a late request.
                     self.unanswered.clear();
                 }
+                plant!(cx.fx, "client-keeps-epoch-after-retry" => let needs_epoch = identity.is_none() && has_gaps);
                 self.phase = if needs_epoch {
                     Phase::Initializing
                 } else {
