@@ -22,7 +22,7 @@ from .import_cycles import imports
 from .paths import ROOT, TESTS
 
 RUST_TESTS = "tests of every crate"
-WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "sql/Cargo.toml", "tests/codec-comparison/Cargo.toml")
+WORKSPACES = ("Cargo.toml", "sim/Cargo.toml", "sql/Cargo.toml", "tests/codec-comparison/Cargo.toml", "tests/repair-model/Cargo.toml")
 BUILD_SETTINGS = ("Cargo.toml", "Cargo.lock", "rust-toolchain*", ".cargo/*")
 # Files that the tests of a crate read from outside its folder, besides tests/vectors.
 READ_BY_TESTS = {
@@ -32,7 +32,7 @@ READ_BY_TESTS = {
 }
 # The tests of these crates belong to other stages, or they have none.
 UNTESTED_CRATES = ("ottla-tidy", "ottla-generator", "ottla-bench", "ottla-c", "ottla-node", "ottla-python")
-OTHER_WORKSPACES = ("sim", "sql", "tests/codec-comparison")
+OTHER_WORKSPACES = ("sim", "sql", "tests/codec-comparison", "tests/repair-model")
 
 
 class Crate(NamedTuple):

@@ -1,0 +1,54 @@
+//! The three nodes, and sets of them.
+
+use std::fmt;
+
+/// A node's index.
+pub type Node = usize;
+
+/// The replicas, with the preferred leader first.
+pub const NODES: [Node; 3] = [0, 1, 2];
+
+/// A set of nodes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Nodes(u8);
+
+impl Nodes {
+    pub const ALL: Nodes = Nodes(0b111);
+
+    pub fn contains(self, node: Node) -> bool {
+        self.0 & 1 << node != 0
+    }
+
+    pub fn with(self, node: Node) -> Nodes {
+        Nodes(self.0 | 1 << node)
+    }
+
+    pub fn without(self, node: Node) -> Nodes {
+        Nodes(self.0 & !(1 << node))
+    }
+
+    pub fn len(self) -> usize {
+        self.0.count_ones() as usize
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = Node> {
+        NODES.into_iter().filter(move |node| self.contains(*node))
+    }
+
+    /// The subsets that are not empty.
+    pub fn subsets(self) -> impl Iterator<Item = Nodes> {
+        (1..=self.0).filter(move |it| it & !self.0 == 0).map(Nodes)
+    }
+}
+
+impl FromIterator<Node> for Nodes {
+    fn from_iter<I: IntoIterator<Item = Node>>(nodes: I) -> Nodes {
+        nodes.into_iter().fold(Nodes::default(), Nodes::with)
+    }
+}
+
+impl fmt::Debug for Nodes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.iter()).finish()
+    }
+}
