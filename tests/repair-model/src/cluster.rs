@@ -1,7 +1,7 @@
 //! The state of the three replicas, with the faults and the replication that both protocols share.
 //!
-//! An append is durable when it happens. A torn write is therefore the corruption of a record that is
-//! not committed.
+//! An append is durable when it happens. A torn write is therefore the corruption of a record that
+//! is not committed.
 
 use crate::controller::{Decisions, Event, Metadata};
 use crate::log::{Log, Record};
@@ -64,7 +64,8 @@ pub enum Loss {
     Overlooked,
     /// A replica leads without it, and only replicas that count as lost have it.
     Condemned,
-    /// A replica leads without it, and nothing that it could observe differs from a healthy restart.
+    /// A replica leads without it, and the logs and the metadata that it sees are those of a
+    /// healthy restart.
     Undetectable,
 }
 
@@ -82,7 +83,7 @@ pub struct Replica {
     pub is_down: bool,
     /// It has neither led nor joined the ISR since its start.
     pub is_restarted: bool,
-    /// Only planned: recovery could not tell where the log ends. This survives a crash.
+    /// Only draft: recovery could not tell where the log ends. This survives a crash.
     pub has_open_end: bool,
     /// Only released.
     pub inventory: Inventory,
@@ -224,6 +225,10 @@ impl Cluster {
             // Its high watermark may lag by any amount, so that protects nothing.
             false => log.truncate(log.shared_end(&leaders)),
         }
+        // A truncation lowers the inventory first.
+        let end = log.end() as u8;
+        let inventory = &mut self.replicas[node].inventory;
+        inventory.end = inventory.end.min(end);
     }
 
     pub fn crash(&mut self, nodes: Nodes) {
@@ -246,6 +251,7 @@ impl Cluster {
             Damage::LoseTail(from) => (from..log.end()).for_each(|it| log.corrupt(it)),
             Damage::RollBack(end) => {
                 log.truncate(end);
+                self.replicas[node].inventory = Inventory::default();
                 self.rolled_back = self.rolled_back.with(node);
             }
         }
@@ -306,7 +312,8 @@ impl Cluster {
         if self.metadata.fenced.contains(node) {
             return true;
         }
-        // Nothing shows which of two diverged logs outside the ISR and the ELR has the committed records.
+        // Nothing shows which of two diverged logs outside the ISR and the ELR has the committed
+        // records.
         let log = self.log(node);
         let diverges = |it: Node| log.shared_end(self.log(it)) < log.end().min(self.log(it).end());
         !self.metadata.is_eligible(node) && self.responding().iter().any(diverges)

@@ -1,4 +1,5 @@
-//! The real controller, as a function from a partition's metadata and an event to its next metadata.
+//! The real controller, as a function from a partition's metadata and an event to its next
+//! metadata.
 //!
 //! Epochs only increase, so a state that included them would never repeat. [`Metadata`] omits them,
 //! and the first controller that reaches some metadata stands for all that do.

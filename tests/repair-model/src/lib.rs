@@ -1,24 +1,27 @@
-//! Which startup rules keep every committed record that still has an intact copy? A simulator samples
-//! that question. This model answers it for three replicas, by visiting every order of appends,
-//! fetches, commits, ISR changes, fencing, crashes, restarts and corruption within [`Bounds`].
+//! Which startup rules keep every committed record that still has an intact copy? The simulator
+//! only samples that question. This model visits every order of appends, fetches, commits, ISR
+//! changes, fencing, crashes, restarts and corruption for three replicas, within [`Bounds`].
 //!
-//! It compares two protocols. [`released`] transcribes the broker's rules, which lose records.
-//! [`planned`] has the rules that are to replace them; **the broker does not follow those yet**. Both
-//! run with the real controller, which decides the leader, the ISR and the ELR (`controller.rs`).
+//! [`released`] transcribes the broker's rules, which lose records. [`draft`] has rules that could
+//! replace them. **The broker does not follow those, and they have open problems.** Both run with
+//! the real controller, which decides the leader, the ISR and the ELR.
 //!
 //! The model leaves out:
-//! - delayed metadata and requests, which leader and broker epochs fence;
-//! - compaction, retention, reassignments and `flush.on.ack=false`;
-//! - a corrupt history of leader epochs, a replaced disk, and a rollback that restores truncated records.
+//! - leader epochs, delayed metadata and delayed requests;
+//! - the replicas' high watermarks, and so the broker's refusal to truncate below them;
+//! - corruption that a running node has yet to notice, and brokers that only the controller can
+//!   reach;
+//! - unclean registrations, replaced disks, and rollbacks that restore truncated records;
+//! - compaction, retention, reassignments and `flush.on.ack=false`.
 //!
 //! `cargo test -- --nocapture` prints the numbers of states and the counterexamples.
 
 mod cluster;
 mod controller;
+pub mod draft;
 mod log;
 mod model;
 mod nodes;
-pub mod planned;
 pub mod released;
 
 pub use cluster::{Action, Damage, Loss};

@@ -1,10 +1,11 @@
-//! A replica's log. Its history of leader epochs says which record belongs at each offset, so a hole
-//! keeps the identity of the record that it lacks.
+//! A replica's log. Its history of leader epochs says which record belongs at each offset, so a
+//! hole keeps the identity of the record that it lacks.
 
 /// The most records in a run.
 pub const MAX_RECORDS: usize = 4;
 
-/// A record's identity, which stands for its offset and leader epoch. Later records have higher ones.
+/// A record's identity, which stands for its offset and leader epoch. Later records have higher
+/// ones.
 pub type Record = u8;
 
 /// The records of one replica, and their holes.

@@ -1,9 +1,10 @@
 //! Gives the cluster and a protocol to the model checker, and states what must hold.
 //!
-//! - **Safety:** no committed record is deleted, and no leader lacks one, while it has an intact copy.
-//! - **Progress:** when all nodes run and the protocol has no step left, the leader has committed all of
-//!   its records on all replicas. The exception is a hole before intact records that no replica can
-//!   fill, which an operator has to give up.
+//! - **Safety:** no committed record is deleted, and no leader lacks one, while it has an intact
+//!   copy.
+//! - **Progress:** when all nodes run and the protocol has no step left, the leader has committed
+//!   all of its records on all replicas. The exception is a hole before intact records that no
+//!   replica can fill, which an operator has to give up. The check finds no cycle of steps.
 
 use std::fmt;
 
@@ -11,9 +12,9 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use crate::cluster::{Action, Cluster, Damage, Loss};
 use crate::controller::{Decisions, Event};
+use crate::draft::{self, Clause};
 use crate::log::MAX_RECORDS;
 use crate::nodes::{NODES, Nodes};
-use crate::planned::{self, Clause};
 use crate::released;
 
 /// The rules under test.
@@ -21,8 +22,8 @@ use crate::released;
 pub enum Protocol {
     /// See [`released`].
     Released,
-    /// See [`planned`]. A clause may be omitted.
-    Planned(Option<Clause>),
+    /// See [`draft`]. A clause may be omitted.
+    Draft(Option<Clause>),
 }
 
 /// The limits of a search. Fencing and ISR changes have none.
@@ -86,7 +87,8 @@ const PROPERTIES: [(&str, Violation, Holds); 5] = [
     ("stuck", Violation::Stuck, |model, it| !model.is_stuck(it)),
 ];
 
-/// Visits every state within the bounds. If `wanted` is not empty, it stops once it has found those.
+/// Visits every state within the bounds. If `wanted` is not empty, it stops once it has found
+/// those.
 pub fn check(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) -> Report {
     assert!(usize::from(bounds.records) <= MAX_RECORDS);
     let decisions = Decisions::new(bounds.min_isr);
@@ -135,9 +137,7 @@ impl Repair {
         cluster.replication(min_isr, actions);
         match self.protocol {
             Protocol::Released => released::actions(cluster, actions),
-            Protocol::Planned(omitted) => {
-                actions.extend(planned::next_step(cluster, min_isr, omitted))
-            }
+            Protocol::Draft(omitted) => actions.extend(draft::next_step(cluster, min_isr, omitted)),
         }
     }
 
@@ -206,7 +206,7 @@ impl Repair {
 
     fn apply(&self, cluster: &mut Cluster, action: Action) {
         let decisions = &self.decisions;
-        let is_planned = self.protocol != Protocol::Released;
+        let is_draft = self.protocol != Protocol::Released;
         let isr = cluster.metadata.isr;
         let elected = cluster.metadata.leader();
         let elected = || elected.expect("this step needs an elected replica");
@@ -232,24 +232,24 @@ impl Repair {
             Action::Crash(nodes) => cluster.crash(nodes),
             Action::Damage(node, damage) => {
                 cluster.damage(node, damage);
-                if is_planned {
-                    planned::on_corruption(cluster, node);
+                if is_draft {
+                    draft::on_corruption(cluster, node);
                 }
             }
             Action::Start(node) => {
                 // A broker that has synced its promises registers as after a clean shutdown.
                 cluster.request(decisions, Event::Fence(node));
                 cluster.replicas[node].is_down = false;
-                match is_planned {
-                    true => planned::recover(cluster, node),
+                match is_draft {
+                    true => draft::recover(cluster, node),
                     false => released::recover(cluster, decisions, node),
                 }
             }
             Action::Fill(node, offset) => cluster.replicas[node].log.fill(offset),
             Action::Complete(source) => cluster.complete(elected(), source),
             Action::Lead => {
-                if is_planned {
-                    planned::drop_final_holes(cluster, elected());
+                if is_draft {
+                    draft::drop_final_holes(cluster, elected());
                 }
                 cluster.lead(elected());
             }

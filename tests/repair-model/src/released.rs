@@ -1,6 +1,8 @@
 //! The startup rules of release 0.3.0, from `core/shard/src/integrity/comparison` and
 //! `core/shard/src/lifecycle/opener/lost.rs`. Delete this file with them.
 //!
+//! It covers the segments that startup scans, and omits the nomination after a clean shutdown.
+//!
 //! | A replica that | Rule |
 //! |---|---|
 //! | has a bad record that its inventory lists | It is lost. Once another replica leads, it starts again empty. |

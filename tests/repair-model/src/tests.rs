@@ -1,6 +1,6 @@
-//! The searches. With `OTTLA_TEST_ALL`, the proof has wider bounds.
+//! The searches. With `OTTLA_TEST_ALL`, the draft is checked with two records.
 
-use crate::planned::Clause;
+use crate::draft::Clause;
 use crate::{Bounds, Loss, Protocol, Violation, check};
 
 const ONE_FAULT: Bounds = Bounds {
@@ -54,7 +54,7 @@ fn released_rules_fail_in_every_way_with_one_crash_and_one_corrupt_record() {
 }
 
 #[test]
-fn planned_rules_lose_nothing_unless_a_rollback_leaves_no_trace() {
+fn draft_rules_lose_nothing_unless_a_rollback_leaves_no_trace() {
     let is_thorough = std::env::var_os("OTTLA_TEST_ALL").is_some();
     for min_isr in [1, 2] {
         let bounds = Bounds {
@@ -64,20 +64,20 @@ fn planned_rules_lose_nothing_unless_a_rollback_leaves_no_trace() {
             damages: 2,
             has_rollbacks: true,
         };
-        assert_eq!(search(Protocol::Planned(None), bounds, &[]), [UNDETECTABLE]);
+        assert_eq!(search(Protocol::Draft(None), bounds, &[]), [UNDETECTABLE]);
     }
 }
 
-/// The new leader and the replica that responds have the same files, and see the same metadata, as if
-/// the record had never been appended. A protocol that waited here would also wait for a node that is
-/// down after a healthy restart.
+/// The new leader and the replica that responds have the same files, and see the same metadata, as
+/// if the record had never been appended. Waiting for a witness here too would save the record, but
+/// a healthy restart would then wait for a node that is down.
 #[test]
 fn rollback_without_a_trace_loses_a_record_whose_other_copy_is_down() {
-    assert_finds(Protocol::Planned(None), WITH_ROLLBACK, UNDETECTABLE);
+    assert_finds(Protocol::Draft(None), WITH_ROLLBACK, UNDETECTABLE);
 }
 
 #[test]
-fn each_planned_clause_is_needed() {
+fn draft_loses_records_without_any_of_these_clauses() {
     let alone = Bounds {
         min_isr: 1,
         ..WITH_ROLLBACK
@@ -88,6 +88,6 @@ fn each_planned_clause_is_needed() {
         (Clause::WitnessIsEligible, ONE_FAULT),
         (Clause::WitnessIsCertain, TWO_FAULTS),
     ] {
-        assert_finds(Protocol::Planned(Some(clause)), bounds, OVERLOOKED);
+        assert_finds(Protocol::Draft(Some(clause)), bounds, OVERLOOKED);
     }
 }

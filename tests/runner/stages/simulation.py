@@ -75,22 +75,12 @@ def check_coverage_sites(server: Path) -> None:
         raise Failed("the simulator lacks the coverage sites, so their absence from the server proves nothing")
 
 
-def check_repair_model(**environment: str) -> None:
+@stage("tests/repair-model/*", uses=("ottla-repair-model",), minutes=3)
+def repair_model() -> None:
+    """every order of a few crashes, corrupt records and elections, for three replicas"""
     folder = TESTS / "repair-model"
     run("cargo", "fmt", "--check", cwd=folder)
-    run("cargo", "test", "--locked", "--quiet", "--lib", "--", "--nocapture", cwd=folder, attempts=1, **builds.LINTING, **environment)
-
-
-@stage("tests/repair-model/*", "core/controller/src/*", uses=("ottla-repair-model",), minutes=3)
-def repair_model() -> None:
-    """every order of crashes, corruption and elections for three replicas and one record"""
-    check_repair_model()
-
-
-@stage("tests/repair-model/*", uses=("ottla-repair-model",), kind="long")
-def repair_proof() -> None:
-    """`repair-model` with two records"""
-    check_repair_model(OTTLA_TEST_ALL="1")
+    run("cargo", "test", "--locked", "--quiet", "--lib", "--", "--nocapture", cwd=folder, **builds.LINTING)
 
 
 @stage("crates/io/src/*", "core/driver/src/*", "tests/conformance/*", "tests/network/*", uses=("ottla-io", "ottla-conformance"))

@@ -1,24 +1,29 @@
-//! The rules that are to replace [`crate::released`]. No replica is ever lost, replaced or nominated,
-//! and no rule reads a clock or an inventory.
+//! A draft of rules to replace [`crate::released`]. No replica is lost, replaced or nominated, and
+//! no rule reads a clock.
 //!
-//! 1. **A log always opens.** A corrupt or missing record is a hole, which any replica can fill. A hole
-//!    at the end leaves the end *open*, until the replica leads or joins the ISR.
-//! 2. **A replica that is elected after a restart waits** for every broker that is not fenced, and for
-//!    enough replicas to commit. It first appends what their logs add to its own.
-//! 3. **A replica with an open end also waits for a witness**, or else for all replicas. A witness is in
-//!    the ISR or the ELR, and its own end is not open, so it has every committed record. The holes
-//!    that then remain at the end are dropped. No intact record ever is.
+//! 1. **A log always opens.** A corrupt or missing record is a hole, which any replica can fill. A
+//!    hole at the end leaves the end *open*, until the replica leads or joins the ISR.
+//! 2. **A replica that is elected after a restart waits** for every broker that is not fenced, and
+//!    for enough replicas to commit. It first appends what their logs add to its own.
+//! 3. **A replica with an open end also waits for a witness**, or else for all replicas. A witness
+//!    is in the ISR or the ELR, and its own end is not open, so it has every committed record. The
+//!    holes that then remain at the end are dropped. No intact record ever is.
 //!
-//! A dropped hole has no intact copy or is not committed, so dropping it is safe here. The broker must
-//! still keep one that its inventory lists, or consumers would miss the loss.
-//!
-//! The ISR and the ELR have only the last leader after a crash of all nodes with
-//! `min.insync.replicas=1`, so there is no witness. If it has a torn write, it waits for every replica.
+//! The model hides these problems, which need a rule before the broker can follow the draft:
+//! - A hole must know its leader epoch, or a stale replica could fill it. The broker does not save
+//!   an epoch that starts in the active segment.
+//! - A power loss can leave a hole before intact records, none of them committed. No follower can
+//!   pass it, and the draft leaves it to an operator.
+//! - A leader that drops a hole needs a new epoch, and the only member of an ISR cannot resign.
+//! - Dropping a hole that the inventory lists hides a loss, and keeping one blocks the followers.
+//! - Rule 2 waits forever for a broker that only the controller can reach.
+//! - With `min.insync.replicas=1`, a crash of all nodes leaves no witness. A last leader with a
+//!   torn write then waits for every replica.
 
 use crate::cluster::{Action, Cluster};
 use crate::nodes::{Node, Nodes};
 
-/// A part of the rules. The tests omit each, to show that it is needed.
+/// A part of the rules that a test omits, to show that it is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clause {
     /// Rule 2: waiting for the brokers that are not fenced.
@@ -49,7 +54,7 @@ pub(crate) fn next_step(
     }
     let expected = Nodes::ALL.len() - cluster.metadata.fenced.len();
     if responding.len() < expected && applies(Clause::WaitForUnfenced) {
-        // That broker will respond or be fenced.
+        // In this model, that broker will respond or be fenced.
         return None;
     }
     if responding.len() < min_isr {
@@ -89,7 +94,7 @@ pub(crate) fn recover(cluster: &mut Cluster, node: Node) {
 }
 
 /// A leader that finds a hole at its end cannot tell whether followers can pass it. It therefore
-/// applies the rules again, in a new epoch.
+/// applies the rules again.
 pub(crate) fn on_corruption(cluster: &mut Cluster, node: Node) {
     if cluster.leader() == Some(node) && is_in_doubt(cluster, node) {
         cluster.epoch_start = None;
