@@ -195,9 +195,11 @@ impl Repair {
             return cluster.surviving().count() == cluster.committed.end();
         };
         let log = cluster.log(leader);
-        // A hole at the end may be a torn write, which must never need an operator.
-        let mut inner_holes = log.holes().filter(|it| *it < log.intact_end());
-        let needs_operator = inner_holes.any(|it| cluster.holders(log, it).len() == 0);
+        // The draft must drop a hole at the end, which may be a torn write. The released rules do
+        // that only at startup.
+        let may_stay = |it: &usize| *it < log.intact_end() || self.protocol == Protocol::Released;
+        let mut holes = log.holes().filter(may_stay);
+        let needs_operator = holes.any(|it| cluster.holders(log, it).len() == 0);
         let has_converged = NODES
             .iter()
             .all(|it| *cluster.log(*it) == cluster.committed);
