@@ -1,4 +1,4 @@
-//! The partitions of one CPU core as one machine: their logs, roles, waiters and flushing.
+//! A node's partitions as one machine: their logs, roles, waiters and flushing.
 //!
 //! The inputs are [`ShardCommand`]s from the owner and completions of disk operations and jobs. The
 //! outputs are [`ShardReply`]s and effects.
