@@ -37,7 +37,9 @@ class Campaign:
         self.folder.mkdir(parents=True)
         while name := self._choose(seconds):
             if self._build(name):
-                self._run_round(name, min(self.searches[name].seconds[1], self._remaining(seconds), self._allowance(name, seconds)))
+                shortest, longest = self.searches[name].seconds
+                available = min(self._remaining(seconds), self._allowance(name, seconds))
+                self._run_round(name, max(shortest, min(longest, available)))
             # An interrupted search must not lose its results.
             (self.folder / "summary.md").write_text(self.summary())
 
@@ -51,7 +53,10 @@ class Campaign:
     def _choose(self, seconds: float) -> str | None:
         """The kind that has had the least of its share, among those whose shortest round fits."""
         def fits(name: str) -> bool:
-            return self.searches[name].seconds[0] <= min(self._remaining(seconds), self._allowance(name, seconds))
+            shortest = self.searches[name].seconds[0]
+            # Another kind's overrun must not cost this one its only round.
+            has_time = shortest <= self._remaining(seconds) or not self.tallies[name].rounds
+            return has_time and shortest <= self._allowance(name, seconds)
 
         candidates = [name for name in self.searches if name not in self.unbuildable and fits(name)]
         return min(candidates, key=lambda name: self.tallies[name].seconds / self.searches[name].share, default=None)

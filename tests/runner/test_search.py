@@ -36,6 +36,15 @@ def test_kinds_get_their_shares_and_new_seeds(tmp_path, passing):
     assert [it.name for it in campaign.folder.iterdir()] == ["summary.md"]
 
 
+def test_overrun_costs_no_other_kind_its_first_round(tmp_path, passing):
+    def overrun(round):
+        return passing(round._replace(seconds=100))
+
+    campaign = Campaign({"slow": Search(list, overrun, 1, (1, 10)), "next": Search(list, passing, 1, (2, 10))}, 0, tmp_path / "results")
+    campaign.run(20)
+    assert [it.seconds for it in campaign.tallies.values()] == [100, 2]
+
+
 def test_search_continues_after_failures_and_keeps_their_output(tmp_path, passing):
     def fail(*_):
         raise Failed("it failed", "the output")
