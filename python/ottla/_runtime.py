@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from ottla import _ottla
 from ottla._exit import Finalizer
+from ottla._repeats import Repeats
 from ottla._threads import start_daemon
 from ottla.values import Metrics, PartitionStatus, Position, Status
 
@@ -25,6 +26,9 @@ HURRIED_CLOSE_SECONDS = 5.0
 
 TOKEN_EXIT_SECONDS = 1.0
 """How long the exit waits for token providers that are still running."""
+
+_WARNING = 30
+"""The level of `logging`, which is imported late."""
 
 
 class _Process:
@@ -96,9 +100,11 @@ def start_token_thread(serve: Callable[[], None]) -> None:
 
 def _forward_log(runtime: _ottla.Runtime, log: Callable[[int, str], None]) -> None:
     """Runs on a Python thread, so that the client's threads never wait for the GIL."""
+    repeats = Repeats()
     while (lines := runtime.log_lines(3600)) is not None:
         for level, line in lines:
-            log(level, line)
+            if (text := line if level < _WARNING else repeats.admit(line)) is not None:
+                log(level, text)
 
 
 def _end_log(state: _Process, runtime: _ottla.Runtime, join: Callable[[float], object]) -> None:

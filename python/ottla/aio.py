@@ -11,12 +11,13 @@ import math
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from ottla import _arguments as check
 from ottla import _operations, _ottla, _processing, _runtime
 from ottla._backlog import Backlog
-from ottla._callbacks import Callbacks
+from ottla._callback_tasks import TaskCallbacks
 from ottla._event_loop import run
 from ottla._handler_tasks import Handlers, foreign_cancellation_as_error
 from ottla._loops import AsyncLoop
@@ -66,7 +67,7 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
         *,
         key: Any = None,
         headers: Headers | None = None,
-        timestamp: int | None = None,
+        timestamp: int | datetime | None = None,
         partition: int | None = None,
         on_delivery: DeliveryCallback | None = None,
     ) -> Coroutine[Any, Any, Delivery]:
@@ -132,29 +133,32 @@ class Producer(_ottla.AsyncProducer, BaseProducer):
             await self.close(timeout)
 
     async def _with_callbacks(self, flush: Callable[[float], _ottla.Call[object]], seconds: float) -> None:
-        """Lets the callbacks report their failures before a flush would."""
-        if (callbacks := self._own_callbacks()) is not None:
-            deadline = time.monotonic() + seconds
+        """Lets the callbacks handle their failures before a flush would raise them."""
+        deadline = time.monotonic() + seconds
+        if not isinstance(callbacks := self._own_callbacks(), TaskCallbacks):
+            await run(flush(seconds))
+            # An earlier send may have added the first callback meanwhile.
+            if isinstance(callbacks := self._own_callbacks(), TaskCallbacks):
+                await callbacks.wait(deadline)
+            return
+        with callbacks.yielding_at(deadline):
             # The flush reports a timeout.
             with contextlib.suppress(KafkaError):
                 await run(callbacks.reports.flushed(seconds))
-            callbacks.run()
-            seconds = max(0, deadline - time.monotonic())
-        try:
-            await run(flush(seconds))
-        finally:
-            if (callbacks := self._own_callbacks()) is not None:
-                callbacks.run()
+            are_finished = await callbacks.wait(deadline)
+            with callbacks.reporting(are_finished):
+                try:
+                    await run(flush(max(0, deadline - time.monotonic())))
+                except KafkaError:
+                    # A close that times out fails the remaining records.
+                    if are_finished:
+                        await callbacks.wait(deadline)
+                    raise
+                if are_finished:
+                    await callbacks.wait(deadline)
 
-    def _start_callbacks(self) -> Callbacks:
-        callbacks = Callbacks(self._new_reports())
-
-        async def serve() -> None:
-            while await run(callbacks.reports.ready()):
-                callbacks.run()
-
-        self._callback_task = asyncio.get_running_loop().create_task(serve())
-        return callbacks
+    def _start_callbacks(self) -> TaskCallbacks:
+        return TaskCallbacks(self._new_reports())
 
     def _send_and_watch(self, record: "_Fields", span: "Send | None", on_delivery: DeliveryCallback | None) -> Coroutine[Any, Any, Delivery]:
         def fail(error: BaseException) -> None:

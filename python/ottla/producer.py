@@ -1,14 +1,13 @@
 """The blocking producer, and the parts that it shares with the asyncio one."""
 
 import contextlib
-import threading
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Self
 
 from ottla import _arguments as check
 from ottla import _ottla, _runtime, schemas
-from ottla._callbacks import Callbacks
+from ottla._callbacks import Callbacks, ThreadCallbacks
 from ottla._ottla import Batch, Delivery, KafkaError
 from ottla._settings import Settings
 from ottla._tracing_loader import load_tracing
@@ -112,15 +111,13 @@ class BaseProducer(_ottla.Producer):
             with _runtime.lock:
                 callbacks = self._callbacks = self._callbacks or self._start_callbacks()
         if span is not None:
-            callbacks.reports.observe(delivery, span.end)
+            callbacks.add(delivery, span.end, handles_failure=False)
         if on_delivery is not None:
-            callbacks.reports.add(delivery, on_delivery)
+            callbacks.add(delivery, on_delivery, handles_failure=True)
         return delivery
 
     def _start_callbacks(self) -> Callbacks:
-        callbacks = Callbacks(self._new_reports())
-        threading.Thread(target=callbacks.serve, name="ottla-delivery", daemon=True).start()
-        return callbacks
+        return ThreadCallbacks(self._new_reports())
 
     def _own_callbacks(self) -> Callbacks | None:
         """A forked child does not run the callbacks of its parent's records."""
@@ -189,12 +186,8 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
         return total
 
     def flush(self, timeout: Duration | None = None) -> None:
-        """Waits for all records sent so far. Raises if any has failed whose `Delivery` has not reported that."""
-        seconds = self._run_callbacks(check.optional_timeout(timeout))
-        try:
-            self._flush(seconds).wait()
-        finally:
-            self._run_callbacks(0)
+        """Waits for all records sent so far, and their callbacks. Raises for a failure that no `Delivery` has reported and no callback has handled."""
+        self._with_callbacks(self._flush, check.optional_timeout(timeout))
 
     def partition_count(self, topic: str) -> int:
         """Returns the partition count of a topic. It waits only until the topic's metadata is known."""
@@ -209,22 +202,31 @@ class Producer(_ottla.BlockingProducer, BaseProducer):
         seconds = check.timeout(timeout)
         if self._lifetime.needs_close:
             with self._lifetime:
-                seconds = self._run_callbacks(seconds)
-                try:
-                    self._close(seconds).wait()
-                finally:
-                    self._run_callbacks(0)
+                self._with_callbacks(self._close, seconds)
 
-    def _run_callbacks(self, seconds: float) -> float:
-        """Lets the callbacks report their failures before a flush would. Returns the seconds that remain."""
-        if (callbacks := self._own_callbacks()) is None:
-            return seconds
+    def _with_callbacks(self, flush: Callable[[float], _ottla.Call[object]], seconds: float) -> None:
+        """Lets the callbacks handle their failures before a flush would raise them."""
         deadline = time.monotonic() + seconds
+        if not isinstance(callbacks := self._own_callbacks(), ThreadCallbacks):
+            flush(seconds).wait()
+            # An earlier send may have added the first callback meanwhile.
+            if isinstance(callbacks := self._own_callbacks(), ThreadCallbacks):
+                callbacks.wait(deadline)
+            return
         # The flush that follows reports a timeout.
         with contextlib.suppress(KafkaError):
             callbacks.reports.flushed(seconds).wait()
-        callbacks.run()
-        return max(0, deadline - time.monotonic())
+        are_finished = callbacks.wait(deadline)
+        with callbacks.reporting(are_finished):
+            try:
+                flush(max(0, deadline - time.monotonic())).wait()
+            except KafkaError:
+                # A close that times out fails the remaining records.
+                if are_finished:
+                    callbacks.wait(deadline)
+                raise
+            if are_finished:
+                callbacks.wait(deadline)
 
     def __enter__(self) -> Self:
         return self

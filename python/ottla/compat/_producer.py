@@ -71,6 +71,7 @@ class AIOKafkaProducer:
     """aiokafka's producer, with its arguments and defaults. Frameworks and OpenTelemetry use the private names that it shares with aiokafka's."""
 
     _producer: aio.Producer | None = None
+    _loop: asyncio.AbstractEventLoop
     _closed = False
 
     def __init__(self, **arguments: Any) -> None:
@@ -172,7 +173,8 @@ class AIOKafkaProducer:
                     try:
                         await self._producer.close()
                     finally:
-                        await self._reporter
+                        if self._loop is asyncio.get_running_loop():
+                            await self._reporter
 
     async def partitions_for(self, topic: str) -> set[int]:
         await self._wait_for_topic(topic)
@@ -185,7 +187,7 @@ class AIOKafkaProducer:
         if topic not in self._known_topics or self._has_own_partitioner:
             await self._wait_for_topic(topic)
         producer = self._producer
-        if producer is None or self._closed or self._is_transactional:
+        if producer is None or self._closed or self._is_transactional or self._loop is not asyncio.get_running_loop():
             producer = self._sender()
         if self._key_serializer is not None:
             key = self._key_serializer(key)
@@ -302,6 +304,9 @@ class AIOKafkaProducer:
             raise errors.ProducerClosed()
         if self._producer is None:
             raise errors.IllegalOperation("the producer has not been started: await start() first")
+        if self._loop is not asyncio.get_running_loop():
+            # The tasks that complete the futures and update the metadata belong to the first loop.
+            raise RuntimeError("the producer was started in another event loop: create one AIOKafkaProducer in each loop")
         return self._producer
 
     def _sender(self) -> aio.Producer:
