@@ -8,8 +8,12 @@
 
 ``pytest --kafka HOST:PORT`` runs the same tests against an external cluster. Tests that need an
 embedded broker are skipped, and the topics and groups that a test created are deleted after it.
+``--ottla-kafka`` does the same, also in a project that has its own ``--kafka``.
 """
 
+import argparse
+import itertools
+import os
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, cast
 
@@ -21,10 +25,63 @@ from ottla.kafka import Cluster
 from ottla.values import Settings, Topics
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    """Registers ``--kafka``."""
+class _StoreCluster(argparse.Action):
+    """The fixtures read only ``ottla_kafka``, because ``kafka`` may be the value of a project's own option."""
+
+    def __call__(self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, option_string: str | None = None) -> None:
+        namespace.kafka = namespace.ottla_kafka = values
+
+
+class _UnusedOption:
+    """Lets a project read ``--kafka`` while it is not registered, until a later ``conftest.py`` defines its own."""
+
+    def __init__(self, config: pytest.Config, parser: pytest.Parser) -> None:
+        self._config, self._parser = config, parser
+        vars(config.option).update({"--kafka": None, "kafka": None})
+
+    def pytest_plugin_registered(self, plugin: object) -> None:
+        if hasattr(plugin, "pytest_addoption") and self._config.option.kafka is None:
+            # Pytest applies the default of a new option only if the attribute is missing.
+            self._config.option.kafka = getattr(self._parser.parse_known_args([]), "kafka", None)
+
+
+def _add_short_option(parser: pytest.Parser) -> None:
+    parser.getgroup("kafka").addoption("--kafka", action=_StoreCluster, metavar="HOST:PORT", help="the same as --ottla-kafka")
+
+
+def _defines_kafka(parser: pytest.Parser) -> bool:
+    """Whether the project or another plugin has the option or its destination. Pytest has no public way to list them."""
+    groups = [parser._anonymous, *parser._groups]
+    return any("--kafka" in option.names() or option.dest == "kafka" for group in groups for option in group.options)
+
+
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    """Registers ``--ottla-kafka``."""
     description = "run against this cluster instead of an embedded broker, and skip the tests that need one"
-    parser.getgroup("kafka").addoption("--kafka", metavar="HOST:PORT", help=description)
+    parser.getgroup("kafka").addoption("--ottla-kafka", metavar="HOST:PORT", help=description)
+    # A conftest.py that names this plugin in `pytest_plugins` loads it too late for the next hook.
+    if any(name.endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()) and not _defines_kafka(parser):
+        _add_short_option(parser)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_load_initial_conftests(early_config: pytest.Config, parser: pytest.Parser, args: list[str]) -> Iterator[None]:
+    """Registers ``--kafka`` after the project's options, if the name is free.
+
+    Pytest loads further ``conftest.py`` files while it collects tests. The name stays free for them unless this run uses it.
+    """
+    # Pytest takes the value of an unknown option for a path, and would then skip the conftest.py files of `testpaths`.
+    paths = early_config.known_args_namespace.file_or_dir
+    for flag, value in itertools.pairwise(args):
+        if flag == "--kafka" and value in paths and not os.path.exists(value.partition("::")[0]):
+            paths.remove(value)
+    yield
+    if _defines_kafka(parser):
+        return
+    if any(it.partition("=")[0] in ("--kafka", "--help", "-h") for it in args):
+        _add_short_option(parser)
+    else:
+        early_config.pluginmanager.register(_UnusedOption(early_config, parser))
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -118,7 +175,7 @@ def kafka_broker(pytestconfig: pytest.Config) -> Iterator[Broker]:
 
     Start long-lived services on it. To configure it, override this fixture in ``conftest.py``.
     """
-    if address := pytestconfig.getoption("--kafka"):
+    if address := pytestconfig.getoption("--ottla-kafka"):
         yield from _external(address, ())
     else:
         with Broker() as broker:
@@ -134,7 +191,7 @@ def kafka(request: pytest.FixtureRequest, kafka_brokers: _Brokers) -> Iterator[B
     """
     marker = _Marker.of(request.node)
     shared = request.getfixturevalue("kafka_broker") if "kafka_broker" in request.fixturenames else None
-    if address := request.config.getoption("--kafka"):
+    if address := request.config.getoption("--ottla-kafka"):
         if marker.settings:
             pytest.skip(f"the test needs a broker with {', '.join(marker.settings)}, but --kafka names a cluster")
         if marker.is_secured:

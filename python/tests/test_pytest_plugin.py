@@ -142,3 +142,37 @@ def test_the_same_tests_run_on_a_cluster(pytester: pytest.Pytester) -> None:
         # Only the topics that existed before remain.
         assert len(elsewhere.records("there")) == 1 and list(elsewhere.topics()) == ["there"]
         assert list(elsewhere.groups()) == ["others"]
+
+
+OWN_OPTION = "def pytest_addoption(parser): parser.addoption('--kafka', default='3.9')"
+
+
+@pytest.mark.parametrize(("folder", "arguments", "expected"), [(".", ["--kafka", "4.0"], "4.0"), (".", [], "3.9"), ("src/deep", [], "3.9")])
+def test_project_keeps_its_own_kafka_option(pytester: pytest.Pytester, folder: str, arguments: list[str], expected: str) -> None:
+    test = f"def test_it(pytestconfig, kafka): assert pytestconfig.getoption('--kafka') == {expected!r} and not kafka.closed"
+    pytester.makepyfile(**{f"{folder}/conftest": OWN_OPTION, f"{folder}/test_it": test})
+    pytester.runpytest_subprocess(*arguments).assert_outcomes(passed=1)
+
+
+def test_long_option_names_a_cluster_beside_the_option_of_a_project(pytester: pytest.Pytester, kafka: ottla.Broker) -> None:
+    pytester.makeconftest(OWN_OPTION)
+    pytester.makepyfile(f"def test_it(kafka): assert kafka.bootstrap == {kafka.bootstrap!r}")
+    pytester.runpytest_subprocess("--kafka", "4.0", "--ottla-kafka", kafka.bootstrap).assert_outcomes(passed=1)
+
+
+@pytest.mark.parametrize("is_autoloaded", [True, False])
+def test_free_kafka_option_works_with_testpaths(pytester: pytest.Pytester, kafka: ottla.Broker, monkeypatch: pytest.MonkeyPatch, is_autoloaded: bool) -> None:
+    pytester.makeini("[pytest]\ntestpaths = src/deep")
+    if not is_autoloaded:
+        monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+        pytester.makeconftest("pytest_plugins = ['ottla.pytest_plugin']")
+    test = f"""
+        def test_it(pytestconfig, kafka):
+            given = {kafka.bootstrap!r} if pytestconfig.option.remote else None
+            assert pytestconfig.getoption('--kafka') == pytestconfig.option.kafka == given
+            assert (kafka.bootstrap == {kafka.bootstrap!r}) == pytestconfig.option.remote
+    """
+    pytester.makepyfile(**{"src/deep/conftest": "def pytest_addoption(parser): parser.addoption('--remote', action='store_true')", "src/deep/test_it": test})
+    address = ["--kafka", kafka.bootstrap] if is_autoloaded else [f"--kafka={kafka.bootstrap}"]
+    for arguments in [], ["--remote", *address]:
+        pytester.runpytest_subprocess(*arguments).assert_outcomes(passed=1)
