@@ -16,6 +16,7 @@ import importlib
 import sys
 from typing import TYPE_CHECKING
 
+from ottla import _constructors, _tips
 from ottla._ottla import Batch, ConsumerRecord, Delivery, KafkaError, SchemaError
 from ottla.admin import Admin
 from ottla.broker import Broker
@@ -86,17 +87,26 @@ __all__ = [
 if hasattr(sys, "_is_gil_enabled") and not sys._is_gil_enabled():
     raise ImportError("ottla needs the GIL, which PYTHON_GIL=0 or -X gil=0 has disabled; start Python without that option")
 
-KafkaError.partition = None
+_constructors.install()
+_tips.install()
 
 if TYPE_CHECKING:
     from ottla import aio as aio
     from ottla._chaos import ChaosError, ChaosRecord, ChaosReport, ChaosUndecidedError, ChaosViolation, ChaosViolationError, ChaosWarning, chaos
+
+    __version__: str
 else:
 
     def __getattr__(name: str) -> object:
         # asyncio would dominate the time that `import ottla` takes.
         if name == "aio":
             return importlib.import_module("ottla.aio")
+        if name == "__version__":
+            metadata = importlib.import_module("importlib.metadata")
+            try:
+                return metadata.version("ottla")
+            except metadata.PackageNotFoundError:
+                raise AttributeError("ottla has no __version__, because it was copied without its dist-info directory") from None
         # Only tests need these. The module is private, because one named `chaos` would replace the function.
         if name in __all__:
             return getattr(importlib.import_module("ottla._chaos"), name)

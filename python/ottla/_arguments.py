@@ -36,9 +36,16 @@ def optional_string(name: str, value: object) -> str | None:
     return None if value is None else string(name, value)
 
 
+def _milliseconds(moment: datetime) -> int:
+    return round(moment.timestamp() * 1000)
+
+
 def integer(name: str, value: object, least: int = -INT32_MAX - 1, most: int = INT32_MAX) -> int:
+    # The native `send` passes every timestamp that is not an `int` to this function.
+    if name == "timestamp" and isinstance(value, datetime):
+        value = _milliseconds(value)
     if isinstance(value, bool) or not isinstance(value, SupportsIndex):
-        reject(name, "an int", value)
+        reject(name, "an int or a datetime" if name == "timestamp" else "an int", value)
     number = operator.index(value)
     if not least <= number <= most:
         raise ValueError(f"{name} must be between {least} and {most}, not {number}")
@@ -198,7 +205,7 @@ def start(name: str, value: object) -> tuple[str, int]:
             raise ValueError(f"{name} must be 'committed', 'earliest', 'latest', an offset or a time, not {value!r}")
         return value, 0
     if isinstance(value, datetime):
-        value = Timestamp(round(value.timestamp() * 1000))
+        value = Timestamp(_milliseconds(value))
     if isinstance(value, Timestamp):
         return "timestamp", integer(name, value.ms, 0, INT64_MAX)
     if not isinstance(value, SupportsIndex):

@@ -1,6 +1,7 @@
 """The native module. Use the classes in `ottla` and `ottla.aio`."""
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Iterator
+from datetime import datetime
 from typing import Any, Generic, Literal, final
 
 from typing_extensions import TypeVar, disjoint_base
@@ -36,6 +37,15 @@ class KafkaError(Exception):
     """Whether a failed write of a client may have taken effect."""
     partition: TopicPartition | None
     """The partition that a poll cannot read. After ``"OFFSET_OUT_OF_RANGE"``, pass it to `seek`."""
+    def __init__(
+        self,
+        *args: object,
+        kind: str = "kafka",
+        code: str | None = None,
+        recovery: Literal["retry", "abort", "fatal"] = "fatal",
+        outcome: Literal["not-written", "unknown"] = "not-written",
+        partition: tuple[str, int] | None = None,
+    ) -> None: ...
 
 @final
 class Wait:
@@ -161,8 +171,12 @@ class Call(Generic[_T]):
 
 @final
 class Delivery:
-    """The pending result of a record that a producer has accepted. Await it, or call `result`."""
+    """The pending result of a record that a producer has accepted. Await it, or call `result`.
 
+    The constructor makes a finished one, for a mock of `send`.
+    """
+
+    def __init__(self, result: tuple[int, int] | KafkaError = (0, 0)) -> None: ...
     def done(self) -> bool:
         """Whether the record has been acknowledged or has failed."""
     def result(self, timeout: Duration | None = None) -> Position:
@@ -190,7 +204,7 @@ class Producer:
         *,
         key: Any = None,
         headers: Headers | None = None,
-        timestamp: int | None = None,
+        timestamp: int | datetime | None = None,
         partition: int | None = None,
         on_delivery: DeliveryCallback | None = None,
     ) -> Delivery:
@@ -220,16 +234,16 @@ class BlockingProducer(Producer):
         *,
         key: Any = None,
         headers: Headers | None = None,
-        timestamp: int | None = None,
+        timestamp: int | datetime | None = None,
         partition: int | None = None,
         on_delivery: DeliveryCallback | None = None,
     ) -> Delivery:
         """Hands a record to the producer. It waits only for metadata and buffer space, for up to ``max.block.ms``.
 
         :param value: `bytes`, a `str`, or the input of the `value_serializer`. ``None`` is a tombstone.
-        :param timestamp: milliseconds since the epoch. The default is now.
+        :param timestamp: milliseconds since the epoch, or a `datetime`. The default is now.
         :param partition: by default, the key selects it as in Kafka's Java client.
-        :param on_delivery: is called with ``(error, position)`` on a background thread, and before `flush` or `close` returns.
+        :param on_delivery: is called with ``(error, position)`` on a background thread, and before `flush` or `close` returns. If it raises, they raise the record's failure.
         """
 
 class AsyncProducer(Producer):
@@ -237,8 +251,26 @@ class AsyncProducer(Producer):
 
 @final
 class ConsumerRecord(Generic[_K, _V]):
-    """A fetched record. It keeps the buffer of its fetch alive. A pickled or copied one does not."""
+    """A fetched record. It keeps the buffer of its fetch alive. A pickled or copied one does not.
 
+    The constructor is for tests. It takes the key and the value as a handler sees them, after the
+    deserializers. Their raw forms default to the same bytes, to UTF-8 for a `str`, and otherwise to ``b""``.
+    """
+
+    def __init__(
+        self,
+        topic: str,
+        value: _V | None,
+        *,
+        key: _K | None = None,
+        headers: Headers | None = None,
+        timestamp: int | datetime = 0,
+        partition: int = 0,
+        offset: int = 0,
+        delivery_count: int = 0,
+        raw_key: bytes | None = None,
+        raw_value: bytes | None = None,
+    ) -> None: ...
     @property
     def topic(self) -> str: ...
     @property
@@ -267,8 +299,12 @@ class ConsumerRecord(Generic[_K, _V]):
 
 @final
 class Batch(Generic[_K, _V]):
-    """The records of one poll, in offset order within each partition. It is also an Arrow table."""
+    """The records of one poll, in offset order within each partition. It is also an Arrow table.
 
+    The constructor is for tests. A transaction cannot commit such a batch.
+    """
+
+    def __init__(self, records: Iterable[ConsumerRecord[_K, _V]] = ()) -> None: ...
     def __len__(self) -> int: ...
     def __getitem__(self, index: int, /) -> ConsumerRecord[_K, _V]: ...
     def __iter__(self) -> Iterator[ConsumerRecord[_K, _V]]: ...
@@ -414,6 +450,7 @@ class SchemaError(KafkaError):
     """The cause. ``"data"`` means that this one value or record is invalid."""
     registry_code: int | None
     """The registry's ``error_code``, such as 40401, if it responded with one."""
+    def __init__(self, *args: object, reason: str = "data", registry_code: int | None = None, **fields: Any) -> None: ...
 
 @final
 class SchemaRegistry:

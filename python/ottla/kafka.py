@@ -1,6 +1,7 @@
 """The operations that an embedded broker and an external cluster have in common."""
 
 from collections.abc import Iterator
+from datetime import datetime
 
 from ottla import _arguments as check
 from ottla import _ottla
@@ -39,12 +40,12 @@ class Kafka:
         *,
         key: Data | None = None,
         headers: Headers | None = (),
-        timestamp: int | None = None,
+        timestamp: int | datetime | None = None,
         partition: int | None = None,
     ) -> Position:
         """Produces a record with ``acks=all`` and returns its position. A `value` of ``None`` is a tombstone.
 
-        :param timestamp: milliseconds since the epoch. The default is now.
+        :param timestamp: milliseconds since the epoch, or a `datetime`. The default is now.
         :param partition: by default, the key selects it as in Kafka's Java client.
         """
         position = self._native.produce(
