@@ -6,6 +6,7 @@ const { clearTimeout, setTimeout } = require('node:timers')
 const { attempt, closed } = require('../errors.js')
 const native = require('../native.js')
 const { LEVELS } = require('./options.js')
+const { Repeats } = require('./repeats.js')
 const { provideToken } = require('./security.js')
 
 const MAX_TIMER_MS = 2 ** 31 - 1
@@ -25,6 +26,7 @@ class Link {
   onWake = () => {}
   #wakeup
   #logger
+  #repeats = new Repeats()
   #tokenProvider
   /** Functions that poll one task each. */
   #waiting = new Set()
@@ -66,7 +68,8 @@ class Link {
   }
 
   log(level, text) {
-    this.#logger[level]?.(text)
+    const line = level === 'warn' || level === 'error' ? this.#repeats.admit(text) : text
+    if (line !== undefined) this.#logger[level]?.(line)
   }
 
   /** Keeps the process alive even though no task is waiting. */

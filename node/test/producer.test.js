@@ -208,3 +208,19 @@ test('close delivers lingering records while it waits for another topic', async 
   await assert.rejects(p.close(500), /1 record was not delivered/)
   assert.deepEqual(values(await kafka.records('t')), ['first', 'second'])
 })
+
+test('a logger that sends to a rejecting topic does not feed on its own failures', async (t) => {
+  const { producer } = await setup(t, { logs: { settings: { 'cleanup.policy': 'compact' } } })
+  const lines = []
+  let hasEnded = false
+  await new Promise((resolve) => {
+    const ship = (line) => {
+      hasEnded ||= lines.push(line) === 100 || line.includes('repeats are not logged')
+      if (hasEnded) resolve()
+      else p.send('logs', line)
+    }
+    const p = producer({ logger: { warn: ship, error: ship } })
+    ship('one line')
+  })
+  assert.ok(lines.length < 100, lines.at(-1))
+})
