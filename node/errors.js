@@ -1,7 +1,11 @@
 // The errors of the broker and the clients. index.d.ts documents them.
 
+/** A constructor takes a message and fields, or fields that include the message. */
+const fieldsOf = (message, fields) => (typeof message === 'object' && message !== null ? message : { ...fields, message })
+
 class KafkaError extends Error {
-  constructor({ kind, code = null, message, recovery = 'fatal', outcome = 'not-written', partition }) {
+  constructor(...given) {
+    const { kind = 'kafka', code = null, message, recovery = 'fatal', outcome = 'not-written', partition } = fieldsOf(...given)
     super(message)
     this.name = 'KafkaError'
     this.kind = kind
@@ -13,7 +17,8 @@ class KafkaError extends Error {
 }
 
 class SchemaError extends KafkaError {
-  constructor({ reason, registryCode = null, ...fields }) {
+  constructor(...given) {
+    const { reason = 'data', registryCode = null, ...fields } = fieldsOf(...given)
     super({ ...fields, kind: 'schema' })
     this.name = 'SchemaError'
     this.reason = reason

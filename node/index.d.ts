@@ -8,6 +8,9 @@ export * from './client/producer.js'
 export * from './client/schemas.js'
 export * from './client/share-consumer.js'
 
+/** The version of the package. */
+export const version: string
+
 /** A key, a value or a header value. A string is stored as UTF-8. */
 export type Data = string | Uint8Array
 
@@ -156,6 +159,8 @@ export interface AssignmentOptions extends WaitOptions {
 
 /** A failed operation of a client or a broker. A wrong argument is a `TypeError` or a `RangeError` instead. */
 export class KafkaError extends Error {
+  /** For a mock. By default, `kind` is `kafka`, `recovery` is `fatal` and `outcome` is `not-written`. */
+  constructor(message?: string, fields?: Partial<Pick<KafkaError, 'kind' | 'code' | 'recovery' | 'outcome' | 'partition'>>)
   readonly kind: 'invalid' | 'stopped' | 'kafka' | 'timed-out' | 'broken' | 'network' | 'full' | 'authentication' | 'schema'
   /** The Kafka error name, such as `TOPIC_ALREADY_EXISTS`, if the broker responded with one. */
   readonly code: string | null
@@ -169,6 +174,8 @@ export class KafkaError extends Error {
 
 /** A failure of a serializer, a deserializer or the Schema Registry. */
 export class SchemaError extends KafkaError {
+  /** For a mock. By default, `reason` is `data`. */
+  constructor(message?: string, fields?: Partial<Pick<SchemaError, 'reason' | 'registryCode' | 'recovery'>>)
   readonly kind: 'schema'
   /** The cause. `data` means that this one value or record is invalid. */
   readonly reason: 'settings' | 'network' | 'denied' | 'not-found' | 'incompatible' | 'rejected' | 'server' | 'schema' | 'data'

@@ -1,3 +1,4 @@
+const { version } = require('../package.json')
 const { Broker } = require('./broker.js')
 const { ChaosError, chaos } = require('./chaos.js')
 const { Admin } = require('./client/admin.js')
@@ -7,4 +8,4 @@ const { Schema, SchemaRegistry } = require('./client/schemas.js')
 const { ShareConsumer } = require('./client/share-consumer.js')
 const { KafkaError, SchemaError } = require('./errors.js')
 
-module.exports = { Admin, Broker, ChaosError, Consumer, KafkaError, Producer, Schema, SchemaError, SchemaRegistry, ShareConsumer, chaos }
+module.exports = { Admin, Broker, ChaosError, Consumer, KafkaError, Producer, Schema, SchemaError, SchemaRegistry, ShareConsumer, chaos, version }

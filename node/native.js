@@ -1,8 +1,10 @@
 const name = `ottla.${process.platform}-${process.arch}.node`
 
 try {
-  module.exports = require(`./${name}`)
+  // A bundler includes every file that the template can match, so it spells out the prefix and the extension.
+  module.exports = require(`./ottla.${process.platform}-${process.arch}.node`)
 } catch (error) {
-  if (error.code !== 'MODULE_NOT_FOUND') throw error
-  throw new Error(`cannot load ${name}: ottla was built for another platform; reinstall it on this machine`, { cause: error })
+  // The error in a bundle from esbuild has no code.
+  if (error.code !== 'MODULE_NOT_FOUND' && !error.message.startsWith('Module not found in bundle')) throw error
+  throw new Error(`cannot load ${name}: ottla was built for another platform, or a bundle lacks that file; reinstall it on this machine, or deploy the file with the bundle`, { cause: error })
 }

@@ -13,7 +13,7 @@ assert.equal(String(execFileSync('node', ['--input-type=module', '--eval', readm
 run('npx', ['--no-install', 'ottla', '--version'])
 run('npx', ['--no-install', 'jest', '--ci'])
 run('npx', ['--no-install', 'vitest', 'run'])
-run('node', ['--test', 'node.test.js', 'service.node.test.mjs', 'tracing.test.mjs', 'kafkajs.test.mjs', 'nest.test.mjs'])
+run('node', ['--test', 'node.test.js', 'service.node.test.mjs', 'tracing.test.mjs', 'kafkajs.test.mjs', 'nest.test.mjs', 'bundlers.test.mjs'])
 
 const strict = ['--strict', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node']
 run('npx', ['--no-install', 'tsc', '--noEmit', ...strict, 'types.mts', 'types.cts', 'client-types.mts'])

@@ -4,3 +4,4 @@ import ottla = require('ottla')
 import test = require('ottla/node-test')
 
 export const kafka: ottla.Broker = test.useKafka()
+export const mocked = [new ottla.KafkaError('down', { outcome: 'unknown' }), new ottla.SchemaError(ottla.version, { reason: 'network' })]
