@@ -33,13 +33,8 @@ impl Log {
 
     /// Panics unless the log uses this configuration.
     pub fn check_config(&self, expected: &LogConfig) {
-        // Only opening reads this field, and it follows the replication factor at that time.
-        let expected = LogConfig {
-            keeps_corrupt_batches: self.config.keeps_corrupt_batches,
-            ..expected.clone()
-        };
         let name = &self.directory.name;
-        assert_eq!(*self.config, expected, "{name}: the log's config is stale");
+        assert_eq!(*self.config, *expected, "{name}: the log's config is stale");
     }
 
     /// Panics if local retention could delete records after `end`, where the remote ones end.

@@ -68,19 +68,15 @@ pub struct LogConfig {
     /// corruption from a torn write.
     pub one_epoch_per_run: bool,
     /// Internal, set for the metadata log: the owner checks whether the log ends at the expected
-    /// offset, because only the owner knows about snapshots.
+    /// offset, because only the owner knows about snapshots. The log does not open with holes.
     pub owner_checks_end: bool,
-    /// Internal, set for the metadata log and `__consumer_offsets`: `leader-epoch-checkpoint` is
+    /// Internal, set for the metadata log: `leader-epoch-checkpoint` is
     /// rewritten at the first record of each epoch, and not only before a roll and at shutdown.
     pub saves_every_epoch: bool,
     /// Internal, set for the metadata log: attempt a write even if preallocation fails, since the
     /// file system may have reserved space. Otherwise no topic could be deleted to free space on a
     /// full disk.
     pub writes_without_preallocation: bool,
-    /// Internal, set for `__consumer_offsets`: a durable batch with a checksum mismatch stays in
-    /// the log, and readers must verify checksums. The corruption then loses only that batch's
-    /// records instead of making all of the partition's groups unavailable.
-    pub keeps_corrupt_batches: bool,
     /// Internal: the last shutdown was clean, so the entire log was durable even though it is being
     /// recovered.
     pub was_durable: bool,
@@ -120,7 +116,6 @@ impl Default for LogConfig {
             owner_checks_end: false,
             saves_every_epoch: false,
             writes_without_preallocation: false,
-            keeps_corrupt_batches: false,
             was_durable: false,
         }
     }

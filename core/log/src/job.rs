@@ -11,7 +11,7 @@ use crate::compaction::filter::{Filtered, Filtering, Mapped, Mapping};
 use crate::read::extract::{Extracted, Selection, extract};
 use crate::read::time_lookup::times;
 use crate::remote::{RemoteJob, RemoteProduct};
-use crate::{AppendRejection, LogConfig, Origin, Ready, Verifier};
+use crate::{AppendRejection, LogConfig, Origin, Ready, Verification};
 
 /// Decompressing a byte takes about as long as copying this many.
 const DECOMPRESSION_COST: usize = 16;
@@ -40,8 +40,8 @@ pub enum LogJob {
     /// Removes from a chunk the records that compaction discards. Produces
     /// [`LogProduct::Filtered`].
     Filter(Box<Filtering>),
-    /// Verifies the result of [`Verifier::next_read`]. Produces [`LogProduct::Verified`].
-    Verify(Box<Verifier>, Bytes),
+    /// Verifies the result of [`crate::Verifier::next_read`]. Produces [`LogProduct::Verified`].
+    Verify(Box<Verification>, Bytes),
     /// Builds or verifies objects of tiered storage. Produces [`LogProduct::Remote`].
     Remote(RemoteJob),
 }
@@ -60,7 +60,7 @@ pub enum LogProduct {
     /// The result of `Filter`. Pass it to [`crate::Log::on_product`].
     Filtered(Result<Filtered, String>),
     /// The result of `Verify`.
-    Verified(Box<Verifier>),
+    Verified(Box<Verification>),
     /// The result of `Remote`.
     Remote(Result<RemoteProduct, String>),
 }

@@ -5,14 +5,16 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `log`, `offsets` | The state of a log, event dispatch, and its offsets |
-//! | `open` | Opening a directory, crash recovery, and repair of corruption |
+//! | `open` | Opening a directory, and crash recovery |
+//! | `verifier`, `header_repair` | Deciding which batches are intact, and restoring their headers |
+//! | `doubts`, `filler` | What a log with holes cannot tell, and what replaces records that are given up |
 //! | `inventory` | A description of the durable data, with which opening detects losses |
 //! | `append` | Validating produced batches, writing them, and rolling segments |
 //! | `read` | Lookups by offset and by time, and the cache of recent batches |
 //! | `segments`, `indexes` | Segment files and their metadata |
 //! | `producer_state`, `leader_epochs` | Duplicate detection, transactions, and leader epochs |
 //! | `retention`, `compaction` | Deleting and compacting old segments |
-//! | `scrub` | Verifying the segments of an open log, and replacing corrupt ones |
+//! | `scrub` | Verifying the segments of an open log, and filling their holes |
 //! | `tiered`, `remote` | Records in an object store, and the formats of its objects |
 //! | `shutdown` | Clean shutdown, and deleting a log |
 //! | `disk`, `rewrites`, `checkpoint`, `files` | File names, and small files and their formats |
@@ -23,7 +25,7 @@
 //!
 //! ```text
 //! Opening --files read--> Open --stop, remove--> Closing --files released--> Closed
-//! Opening --durable data is corrupt--> Corrupt --remove--> Closing
+//! Opening, Open --the files cannot be used--> Corrupt --remove--> Closing
 //! any phase --disk failure--> Offline
 //! ```
 //!
@@ -42,7 +44,10 @@ pub mod checkpoint;
 mod compaction;
 mod config;
 mod disk;
+mod doubts;
 pub mod files;
+mod filler;
+mod header_repair;
 mod indexes;
 pub mod inventory;
 mod job;
@@ -62,25 +67,28 @@ mod segments;
 mod shutdown;
 mod tiered;
 mod transactions;
+mod verifier;
 
 pub use compaction::filter::{Chunk, Deletions, Filtered, Filtering, Mapped, Mapping};
 pub use config::LogConfig;
 pub use disk::load::{Load, Loading};
 pub use disk::rewrite::{Progress, Rewrite};
+pub use filler::filler;
+pub use header_repair::repair_header;
 pub use job::{LogJob, LogProduct};
 pub use log::Log;
 pub use messages::{
     AppendRejection, Appended, Dirty, Found, LogEvent, LogPhase, Origin, Place, Prepared,
     ProducerView, Ready, RejectionKind, Slice, Start,
 };
+pub use open::Peers;
 pub use open::remote_state::RemoteState;
-pub use open::repair::repair_header;
 pub use producer_state::ProducerEntry;
 pub use read::allowance::{CacheAllowance, FileRanges};
 pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use read::extract::{Extracted, ExtractedRecord, Selection};
-pub use scrub::{RemoteBatches, SegmentFile, Unusable, Verifier};
-pub use segments::CorruptRange;
+pub use scrub::{Audit, Fill, FillPart, Patched, SegmentFile, Unusable, Verification};
 pub use segments::scan::{Scan, Scanned};
 pub use transactions::{BeginTransaction, EndTransaction, UncommittedMarkers};
+pub use verifier::{CorruptRange, Expectations, IntactBatch, Verifier};

@@ -12,6 +12,7 @@ use crate::append::{AppendQueue, Tail};
 use crate::compaction::CompactionState;
 use crate::disk::ops::{Ops, PendingOp};
 use crate::disk::{Directory, DirectoryState};
+use crate::doubts::Doubts;
 use crate::indexes::AbortedTransactions;
 use crate::inventory::Pins;
 use crate::leader_epochs::SavedEpochs;
@@ -80,8 +81,7 @@ pub struct Log {
     pub(crate) is_unreadable: bool,
     /// The segments that the owner's stored inventories may list.
     pub(crate) pins: Pins,
-    /// Whether recovery has removed bytes at the end that it took for a torn write.
-    pub(crate) discarded_tail: bool,
+    pub(crate) doubts: Doubts,
 }
 
 impl Log {
@@ -141,7 +141,7 @@ impl Log {
             will_truncate: false,
             is_unreadable: false,
             pins: Pins::NONE,
-            discarded_tail: false,
+            doubts: Doubts::default(),
         };
         match start {
             Start::Absent => log.phase = LogPhase::Open,
@@ -198,17 +198,11 @@ impl Log {
         self.is_unreadable
     }
 
-    /// Makes opening treat an unreadable index, snapshot or epoch checkpoint like a corrupt one.
+    /// Makes opening treat unreadable files and parts of segments like corrupt ones.
     pub fn ignore_unreadable_files(&mut self) {
         if let Some(opening) = &mut self.opening {
             opening.ignores_unreadable_files = true;
         }
-    }
-
-    /// Whether recovery has removed an invalid end of the log. That is a torn write, unless the
-    /// disk has corrupted records that were synced just before the crash.
-    pub fn discarded_tail(&self) -> bool {
-        self.discarded_tail
     }
 
     /// Handles the completion of a disk operation. Ignores unknown sequence numbers.
@@ -256,6 +250,7 @@ impl Log {
             }
             Some(PendingOp::Cleaning) => self.on_compaction(now, result, fx, out),
             Some(PendingOp::Replacing) => self.on_replacement_step(result, fx, out),
+            Some(PendingOp::MarkerRemoved) => self.on_marker_removed(result, fx, out),
             Some(PendingOp::Late(file)) => {
                 sometimes!(fx, "a file was opened after it had been abandoned", if result.is_ok());
                 result.into_iter().for_each(|_| self.close(file, fx));
@@ -296,6 +291,7 @@ impl Log {
                 self.settle_warming(fx, out);
                 self.settle_writing(fx);
                 self.settle_rewrites(now, fx);
+                self.settle_markers(fx);
                 self.settle_compaction(now, fx);
                 if self.retention.producers_expired_to.is_some() {
                     self.expire_producers(now);
@@ -330,6 +326,7 @@ impl Log {
                     || self.sealed.loading.iter().any(Warming::is_ready)
                     || self.can_write()
                     || self.can_rewrite()
+                    || self.can_remove_markers()
                     || self.can_shut_down()
                     || self.has_dirty()
                     || !self.files_to_close.is_empty()
@@ -366,8 +363,7 @@ impl Log {
         ));
     }
 
-    /// Marks the log as corrupt: durable data is invalid and must not be truncated like a torn
-    /// write.
+    /// Takes the log out of service, and leaves its files as they are.
     pub(crate) fn mark_corrupt(&mut self, what: &str, out: &mut Vec<LogEvent>) {
         self.phase = LogPhase::Corrupt;
         self.directory.state = DirectoryState::There;

@@ -53,8 +53,7 @@ pub enum LogPhase {
     Open,
     /// The disk can no longer be trusted. The log emits no further effects.
     Offline(Fault),
-    /// Durable data is corrupt or missing. The files are left untouched, and the log can only be
-    /// removed.
+    /// The log is out of service. The files are left untouched, and it can only be removed.
     Corrupt,
     /// The log is stopping or being removed.
     Closing,
@@ -87,8 +86,8 @@ pub enum LogEvent {
     Cleaned,
     /// The log no longer reads this file. Close it once no in-flight response refers to it.
     FileToClose(File),
-    /// Opening found that durable data is corrupt or missing. This log cannot be served, but the
-    /// rest of the disk may be healthy.
+    /// This log cannot be served: its end is unreadable, the owner has abandoned it, or it is a
+    /// metadata log with a hole. The rest of the disk may be healthy.
     Corrupt(String),
     /// The disk can no longer be trusted. Take the log directory offline.
     Offline(Fault, String),

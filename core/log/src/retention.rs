@@ -162,11 +162,12 @@ impl Log {
         let mut surplus = self.surplus();
         let last = self.active().map(|active| active.base);
         let mut later_bytes = self.size();
+        let offloaded_end = self.uploaded_holes_end();
         for segment in self.segments.values() {
             later_bytes -= segment.size;
             let is_last = Some(segment.base) == last;
             let empty = segment.size == 0 && !is_last;
-            let passed = segment.end <= self.start || empty;
+            let passed = segment.end <= self.start.max(offloaded_end) || empty;
             let too_big = surplus.is_some_and(|surplus| surplus >= segment.size);
             let above = segment.end > self.high_watermark;
             let kept = segment.size == 0 && !empty
@@ -293,7 +294,7 @@ impl Log {
         // The batch may be unreadable for good, and the log must not grow without limit.
         if let Some(segment) = self.segments.get_mut(&base)
             && !segment.corrupt.is_empty()
-            && segment.newest.is_some()
+            && (segment.newest.is_some() || !segment.corrupt[0].is_readable())
         {
             segment.certainty = Certainty::Proved;
             return;

@@ -28,6 +28,8 @@ pub(crate) enum Purpose {
     Aborted(i64),
     /// A producer snapshot.
     Snapshot(i64),
+    /// A marker file; see [`crate::doubts`].
+    Marker,
 }
 
 /// The rewrite in progress.
@@ -62,6 +64,11 @@ impl Rewrites {
     /// Whether an index of the segment at `base` is queued or being written.
     pub(crate) fn has_index(&self, base: i64) -> bool {
         self.owe(Purpose::Index(base)) || self.owe(Purpose::Aborted(base))
+    }
+
+    /// Whether a marker file is queued or being written.
+    pub(crate) fn has_marker(&self) -> bool {
+        self.owe(Purpose::Marker)
     }
 
     /// The base offset of the oldest segment whose transaction index is not yet on disk.
@@ -162,7 +169,7 @@ impl Log {
                 Purpose::PartitionMetadata => self.on_metadata_written(),
                 Purpose::Snapshot(offset) => self.on_snapshot(offset, fx),
                 Purpose::Epochs => self.epochs.end_saving(true),
-                Purpose::Index(_) | Purpose::Aborted(_) => {}
+                Purpose::Index(_) | Purpose::Aborted(_) | Purpose::Marker => {}
             },
             // The rewrite failed because the directory is being removed.
             Progress::Failed(_) if self.is_removing() => {}
@@ -199,7 +206,7 @@ impl Log {
                 self.epochs.end_saving(false);
                 self.retry_at = Some(now.mono.after(RETRY));
             }
-            Purpose::Snapshot(_) | Purpose::Aborted(_) => {
+            Purpose::Snapshot(_) | Purpose::Aborted(_) | Purpose::Marker => {
                 self.rewrite_again(rejected.purpose, rejected.rewrite, now, fx);
             }
             Purpose::Index(base) => {

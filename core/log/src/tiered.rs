@@ -59,6 +59,18 @@ impl Log {
         self.config.uploads || self.has_remote()
     }
 
+    /// The end of the last segment with a hole that the store has. Once the segments up to there
+    /// are deleted, the store serves their records.
+    pub(crate) fn uploaded_holes_end(&self) -> Offset {
+        if !self.offloads() {
+            return Offset(0);
+        }
+        let uploaded = self.segments.values();
+        let uploaded = uploaded.take_while(|it| it.end <= self.tiered.uploaded);
+        let last = uploaded.filter(|it| !it.corrupt.is_empty()).last();
+        last.map_or(Offset(0), |it| it.end)
+    }
+
     /// The base offset of the first segment after `offset`. The records in between are sealed.
     pub fn next_segment_base(&self, offset: Offset) -> Option<Offset> {
         let (base, _) = self.segments.range(offset.0 + 1..).next()?;

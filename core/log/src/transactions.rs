@@ -119,7 +119,10 @@ impl Log {
     /// The first offset of the earliest transaction that is still open or whose marker is not yet
     /// committed. `read_committed` consumers must not read at or beyond it.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
-        let open = self.producers.first_unstable(self.start);
+        let mut open = self.producers.first_unstable(self.start);
+        if let Some(first) = self.doubts.unreplayed.and_then(|it| it.unstable) {
+            open = open.into_iter().chain([first.max(self.start)]).min();
+        }
         if self.ended_transactions.is_empty() {
             return open;
         }

@@ -15,6 +15,7 @@ use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, WallMs, shrink};
 use ottla_record::{Batch, Header, NO_TIMESTAMP, crc32c, stamp};
 
 use crate::append::validation::{needs_job, validate};
+use crate::filler;
 use crate::producer_state::{Producer, ValidationResult};
 use crate::read::tail_cache::CachedBytes;
 use crate::segments::Segment;
@@ -273,6 +274,7 @@ impl Log {
         batch: Bytes,
     ) -> Result<Appended, AppendRejection> {
         self.writable()?;
+        let batch = filler::without_offsets_below(&batch, self.assigned()).unwrap_or(batch);
         let ready = validate(&self.config, now.wall, batch, Origin::Node)?;
         let header = ready.header;
         if crc32c(&ready.records[CRC_END..]) != header.crc {

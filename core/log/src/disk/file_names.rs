@@ -22,6 +22,10 @@ pub enum FileName {
     SwappedTransactionIndex(i64),
     /// `.log.cleaned`: a compacted segment that was being written.
     CleanedSegment(i64),
+    /// `.unconfirmed`: the log may have lost records at its end, and was durable up to this offset.
+    Unconfirmed(i64),
+    /// `.unreplayed`: recovery has to start at this offset, because it has skipped a hole there.
+    Unreplayed(i64),
     /// An abandoned or unfinished file: `*.deleted`, `*.cleaned`, `*.tmp`, or the `*.swap` of an
     /// index that can be rebuilt.
     Orphan,
@@ -35,6 +39,8 @@ pub enum FileName {
 
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+pub(crate) const UNCONFIRMED: &str = "unconfirmed";
+pub(crate) const UNREPLAYED: &str = "unreplayed";
 
 impl FileName {
     /// Parses a file name.
@@ -64,6 +70,8 @@ impl FileName {
             "log.swap" => FileName::SwappedSegment(offset),
             "txnindex.swap" => FileName::SwappedTransactionIndex(offset),
             "log.cleaned" => FileName::CleanedSegment(offset),
+            UNCONFIRMED => FileName::Unconfirmed(offset),
+            UNREPLAYED => FileName::Unreplayed(offset),
             "index.swap" | "timeindex.swap" => FileName::Orphan,
             _ if suffix.ends_with(".deleted") || suffix.ends_with(".cleaned") => FileName::Orphan,
             _ if suffix.ends_with(".tmp") => FileName::Orphan,

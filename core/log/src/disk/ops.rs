@@ -49,6 +49,8 @@ pub(crate) enum PendingOp {
     Cleaning,
     /// A step of replacing a segment with its repaired copy.
     Replacing,
+    /// Removing a marker file that no longer applies.
+    MarkerRemoved,
     /// A step of stopping or removing the log.
     Shutdown,
     /// A background operation that only shutdown waits for, and its description for error messages.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
-use ottla_machine::{CollectBTree, LeaderEpoch, NodeId, Offset};
+use ottla_machine::{CollectBTree, LeaderEpoch, Offset};
 use ottla_record::crc32c;
 
 use super::{Inventory, ListedSegment};
@@ -39,8 +39,6 @@ pub struct InventoryEntry {
     pub log_start: Offset,
     /// The offset below which the log is compacted.
     pub cleaned: Offset,
-    /// The members of the ISR and the ELR, which had all committed records.
-    pub complete_replicas: Vec<NodeId>,
     /// The log's durable data.
     pub log: Inventory,
 }
@@ -88,9 +86,7 @@ fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
     out.put_i64(entry.high_watermark.0);
     out.put_i64(entry.log_start.0);
     out.put_i64(entry.cleaned.0);
-    put_list(out, entry.complete_replicas.iter(), |out, node| {
-        out.put_i32(node.0);
-    });
+    out.put_u32(0); // the list of nodes, from which release 0.3.0 would choose a leader
     out.put_i64(entry.log.end.0);
     put_list(out, entry.log.segments.iter(), |out, segment| {
         out.put_i64(segment.base.0);
@@ -128,12 +124,16 @@ fn take_file(rest: &mut &[u8]) -> Option<InventoryFile> {
 }
 
 fn take_entry(rest: &mut &[u8]) -> Option<InventoryEntry> {
+    let topic_id = rest.try_get_u128().ok()?.to_be_bytes();
+    let high_watermark = take_offset(rest)?;
+    let log_start = take_offset(rest)?;
+    let cleaned = take_offset(rest)?;
+    let _nodes = take_list(rest, |rest| rest.try_get_i32().ok())?;
     Some(InventoryEntry {
-        topic_id: rest.try_get_u128().ok()?.to_be_bytes(),
-        high_watermark: take_offset(rest)?,
-        log_start: take_offset(rest)?,
-        cleaned: take_offset(rest)?,
-        complete_replicas: take_list(rest, |rest| rest.try_get_i32().ok().map(NodeId))?,
+        topic_id,
+        high_watermark,
+        log_start,
+        cleaned,
         log: Inventory {
             end: take_offset(rest)?,
             segments: take_list(rest, take_segment)?,
@@ -178,7 +178,6 @@ mod tests {
             high_watermark: Offset(70),
             log_start: Offset(5),
             cleaned: Offset(3),
-            complete_replicas: vec![NodeId(1), NodeId(3)],
             log: Inventory {
                 end: Offset(80),
                 segments: vec![ListedSegment {

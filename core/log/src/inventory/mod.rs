@@ -102,12 +102,6 @@ impl Inventory {
         }
     }
 
-    /// The leader epoch of the last durable record, or `NONE`.
-    pub fn last_epoch(&self) -> LeaderEpoch {
-        let last = self.epochs.last();
-        last.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
-    }
-
     /// Describes the first listed segment that is missing or too short. `len_of` returns the size
     /// of the segment file with a base offset, if it exists.
     pub fn first_loss(&self, len_of: impl Fn(Offset) -> Option<u64>) -> Option<String> {

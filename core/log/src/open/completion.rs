@@ -8,26 +8,22 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, plant, somet
 
 use crate::append::Tail;
 use crate::append::writer::Unsynced;
-use crate::checkpoint::RECOVERY_POINTS;
-use crate::disk::file_names::{FileName, name};
+use crate::disk::file_names::{FileName, UNCONFIRMED, UNREPLAYED, name};
 use crate::disk::ops::PendingOp;
-use crate::open::losses::ACCEPT_LOSS;
-use crate::open::segment_scan::SegmentScan;
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
-use crate::{LogPhase, Start, inventory};
+use crate::{LogPhase, Start};
 
 const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 
 impl Opening {
     /// Called when the scan is complete. Truncates and removes data that is not part of the log.
-    pub(crate) fn complete(&mut self, scanning: &SegmentScan, fx: &mut impl Emit) {
-        let mut ops = Vec::new();
-        let end = self.log.active().map_or(Offset(0), |active| active.end);
-        self.corruption = self.missing_end(end, fx);
-        if self.corruption.is_some() || self.begin_set_aside(scanning, fx) {
+    pub(crate) fn complete(&mut self, fx: &mut impl Emit) {
+        if self.begin_marking(fx) || self.begin_set_aside(fx) {
             return;
         }
+        let mut ops = Vec::new();
+        let end = self.log_end();
         self.adopt_later_snapshot(end);
         let restarts = self.must_restart_empty(end);
         if restarts {
@@ -44,7 +40,7 @@ impl Opening {
             }
         }
         ops.extend(self.validated_files().map(DiskOp::Sync));
-        for base in &scanning.removed {
+        for base in &self.removed {
             ops.extend(SEGMENT_FILES.map(|suffix| self.removal(*base, suffix)));
         }
         ops.extend(self.wrong_aborted());
@@ -61,7 +57,7 @@ impl Opening {
             );
             self.log.producers = Producers::default();
         }
-        let outstanding = ops.len() + scanning.writing_again;
+        let outstanding = ops.len();
         if outstanding == 0 {
             return self.sync_directories(fx);
         }
@@ -69,6 +65,23 @@ impl Opening {
         for op in ops {
             self.log.ops.issue(PendingOp::Opening, op, fx);
         }
+    }
+
+    /// Starts writing the marker of an unconfirmed end, unless it exists. Returns whether it did.
+    fn begin_marking(&mut self, fx: &mut impl Emit) -> bool {
+        let Some(Offset(end)) = self.log.doubts.durable_end else {
+            return false;
+        };
+        if self.found.insert(FileName::Unconfirmed(end), 0).is_some() {
+            return false;
+        }
+        self.stage = OpeningStage::Marking(self.rewrite(name(end, UNCONFIRMED), Vec::new(), fx));
+        true
+    }
+
+    /// The end of the segments that have been scanned.
+    pub(super) fn log_end(&self) -> Offset {
+        self.log.active().map_or(Offset(0), |active| active.end)
     }
 
     /// Whether the log must restart empty because its data does not reach the log start offset.
@@ -98,6 +111,7 @@ impl Opening {
             ops.push(self.removal(offset, "snapshot"));
         }
         self.log.producers = Producers::default();
+        self.log.doubts.unreplayed = None;
         self.log.undo_ends(Offset(0));
         self.log.epochs.truncate_end(Offset(0));
     }
@@ -107,7 +121,7 @@ impl Opening {
         DiskOp::Remove { dir, name }
     }
 
-    fn log_start(&self) -> Offset {
+    pub(super) fn log_start(&self) -> Offset {
         match self.start {
             Start::Recover { log_start, .. } | Start::Clean { log_start, .. } => log_start,
             Start::Absent => Offset(0),
@@ -129,37 +143,6 @@ impl Opening {
                     .is_empty()
         });
         wrong.map(|(base, _)| self.removal(*base, "txnindex"))
-    }
-
-    /// Returns an error message if a checkpoint, the inventory or a snapshot shows that the log once
-    /// extended beyond `end`.
-    fn missing_end(&self, end: Offset, fx: &mut impl Emit) -> Option<String> {
-        let (reached, log_start) = match self.start {
-            // The quorum checks the end of the metadata log, because it also has the snapshots.
-            _ if self.log.config.owner_checks_end => return None,
-            Start::Recover {
-                from, log_start, ..
-            } => (from, log_start),
-            Start::Clean { log_start, end } => (end, log_start),
-            Start::Absent => return None,
-        };
-        // Records below the log start offset may have been deleted.
-        let least = end.max(log_start);
-        let newest = self.log.snapshots.last().copied();
-        let (reached, by) = match newest.filter(|newest| !self.recovers() && *newest > least.0) {
-            Some(newest) => (newest, format!("{newest:020}.snapshot")),
-            None if reached > least => (reached.0, RECOVERY_POINTS.to_owned()),
-            None if self.inventory.end > least => {
-                (self.inventory.end.0, inventory::FILE.to_owned())
-            }
-            None => return None,
-        };
-        sometimes!(fx, "a log ended before what had been durable");
-        Some(format!(
-            "the log ends at offset {end}, but {by} shows that it was durable up to offset \
-             {reached}: a segment is missing or empty. No files were changed. Restore the \
-             directory from a backup. To serve the remaining records instead, {ACCEPT_LOSS}"
-        ))
     }
 
     /// The files with records that were accepted beyond the recovery point. They are synced before
@@ -267,12 +250,19 @@ impl Opening {
         self.log.start = log_start.max(Offset(first));
         let has_remote = self.log.config.tiered && log_start < self.log.start;
         self.log.tiered.start = has_remote.then_some(log_start);
+        if self.replaces_metadata {
+            self.log.make_directory(fx);
+        }
+        self.adopt_doubts(log_start);
         let tail = self.log.active().map(Tail::of);
+        let has_holes = self.log.active().is_some_and(|it| !it.corrupt.is_empty());
+        self.log.writer.roll_wanted |= has_holes;
         let end = tail.map_or(Offset(0), |tail| tail.offset);
         sometimes!(fx, "a log start offset was beyond the last segment", if end < self.log.start);
         // If the start is beyond the end, all records were deleted. Their offsets must not be
         // reused.
         self.log.queue.tail = match tail {
+            Some(_) if has_holes => Tail::without_segment(end.max(self.log.start)),
             Some(tail) if end >= self.log.start => tail,
             _ => Tail::without_segment(self.log.start),
         };
@@ -287,12 +277,31 @@ impl Opening {
         }
         self.log.drop_markers_from(self.log.written);
         self.log.epochs.truncate_end(self.log.written);
-        self.log.epochs.truncate_start(self.log.start_offset());
+        self.log.epochs.truncate_start(self.log.recorded_start());
         self.adopt_segments();
         let end = self.log.written.0;
         self.log.modified |= self.recovers() || end > 0 && !self.log.snapshots.contains(&end);
         self.log.phase = LogPhase::Open;
         self.log.cool(fx);
+    }
+
+    /// Brings the marker files up to date. A new marker is written before any index.
+    fn adopt_doubts(&mut self, log_start: Offset) {
+        let doubts = &mut self.log.doubts;
+        let is_recorded = self.peers.is_some_and(|it| it.has_recorded_start);
+        if is_recorded && log_start < self.log.start {
+            doubts.unaccounted = Some(log_start..self.log.start);
+        }
+        for file in self.found.keys() {
+            match *file {
+                FileName::Unconfirmed(end) if doubts.durable_end != Some(Offset(end)) => {
+                    doubts.stale_markers.push(name(end, UNCONFIRMED));
+                }
+                FileName::Unreplayed(from) => doubts.stale_markers.push(name(from, UNREPLAYED)),
+                _ => {}
+            }
+        }
+        self.log.write_unreplayed_marker();
     }
 
     /// Queues the index files of validated sealed segments for writing, and marks those of the

@@ -1,37 +1,125 @@
-//! Compares a log's files with its stored inventory, to find durable data that is gone.
-//!
-//! Without an inventory, nothing is listed and every check passes.
+//! Finds durable data that is gone, by comparing a log's files with its stored inventory, its
+//! recovery point and its markers. A lost segment is listed as if it existed, and becomes a hole.
 
-use bytes::Bytes;
 use ottla_machine::{Emit, LeaderEpoch, Level, Offset, sometimes};
-use ottla_record::Header;
 
 use crate::Start;
 use crate::disk::file_names::FileName;
 use crate::indexes::ABORTED_ENTRY;
 use crate::open::Opening;
-use crate::open::gaps::is_intact;
-use crate::open::segment_scan::SegmentScan;
-
-/// How an operator makes a node forget that records were durable.
-pub(super) const ACCEPT_LOSS: &str = "stop the node, remove .kafka_cleanshutdown, .ottla_inventory \
-    and any line of this partition in recovery-point-offset-checkpoint, and start it again";
+use crate::segments::Segment;
 
 impl Opening {
-    /// Returns an error message if a listed segment is missing or too short.
-    pub(super) fn lost_segment(&self, fx: &mut impl Emit) -> Option<String> {
-        let len_of = |base: Offset| {
-            let segment = self.found.get(&FileName::Segment(base.0));
-            let swapped = self.found.get(&FileName::SwappedSegment(base.0));
-            segment.or(swapped).copied()
+    /// Determines how far the log is known to have reached.
+    pub(super) fn find_known_end(&mut self) {
+        let mut known_end = self.recovery_point().max(self.inventory.end);
+        for file in self.found.keys() {
+            match *file {
+                FileName::Unconfirmed(end) => self.marked_end = Some(Offset(end)),
+                // A clean shutdown writes a snapshot at the log end offset.
+                FileName::Snapshot(end) if !self.recovers() => {
+                    known_end = known_end.max(Offset(end));
+                }
+                _ => {}
+            }
+        }
+        let known_end = self.marked_end.map_or(known_end, |it| it.max(known_end));
+        self.known_end = known_end.min(self.end);
+    }
+
+    fn recovery_point(&self) -> Offset {
+        match self.start {
+            Start::Recover { from: end, .. } | Start::Clean { end, .. } => end,
+            Start::Absent => Offset(0),
+        }
+    }
+
+    /// The offset below which the log was durable at startup. A crash cannot explain corruption
+    /// below it.
+    pub(super) fn was_durable_to(&self) -> Offset {
+        match self.was_clean {
+            true => Offset(i64::MAX),
+            false => self.recovery_point().max(self.inventory.end),
+        }
+    }
+
+    /// Adds the missing segments to the listing, and restores the lengths of truncated ones.
+    pub(super) fn list_lost_segments(&mut self, fx: &mut impl Emit) {
+        let listed = self.inventory.segments.iter();
+        let mut expected: Vec<(i64, u64)> = listed.map(|it| (it.base.0, it.bytes)).collect();
+        expected.extend(self.indexed_segments().map(|base| (base, 0)));
+        let last = self.bases().next_back();
+        if self.peers.is_some() {
+            // Replication appends the segments after the last one.
+            expected.retain(|(base, _)| Some(*base) <= last);
+        } else if last.is_none() && expected.is_empty() && !self.log.config.owner_checks_end {
+            let start = self.log_start();
+            expected.extend((start < self.known_end).then_some((start.0, 0)));
+        }
+        for (base, bytes) in expected {
+            let len = self.found.get(&FileName::Segment(base)).copied();
+            if len.is_none_or(|len| len < bytes) {
+                sometimes!(fx, "a durable segment was missing or too short");
+                self.lost.insert(base, len);
+                self.found.insert(FileName::Segment(base), bytes.max(1));
+            }
+        }
+    }
+
+    /// The durable segments whose offset index shows that they existed. Only compaction removes a
+    /// segment between two others.
+    fn indexed_segments(&self) -> impl Iterator<Item = i64> {
+        let is_dense = !self.log.config.compact && !self.log.config.owner_checks_end;
+        let first = self.bases().next().unwrap_or(i64::MAX);
+        let first = first.max(self.log.compaction.cleaned.0);
+        let last = self.bases().next_back().unwrap_or(0);
+        let inner = first..last.min(self.known_end.0);
+        let is_reliable = is_dense && self.swapped.is_empty();
+        self.found.keys().filter_map(move |file| match file {
+            FileName::OffsetIndex(base) if is_reliable && inner.contains(base) => Some(*base),
+            _ => None,
+        })
+    }
+
+    pub(super) fn is_missing(&self, base: i64) -> bool {
+        self.lost.get(&base) == Some(&None)
+    }
+
+    /// The real length of a segment's file.
+    pub(super) fn len_of(&self, base: i64) -> u64 {
+        let found = self.found.get(&FileName::Segment(base)).copied();
+        self.lost.get(&base).map_or(found, |it| *it).unwrap_or(0)
+    }
+
+    /// Records the lost segments that the scan may not reach.
+    pub(super) fn record_lost_segments(&mut self) {
+        let last = self.bases().next_back();
+        for (base, len) in self.lost.clone() {
+            if Some(base) == last {
+                self.validate_from(base);
+            } else if len.is_some() {
+                self.log.suspect(Offset(base));
+            } else {
+                let segment = self.segment(base);
+                *segment = Segment::missing(Offset(base)..segment.end, segment.size);
+            }
+        }
+    }
+
+    /// Makes the scan repeat the part of the log after a hole that an earlier recovery has skipped.
+    pub(super) fn replay_from_marker(&mut self) {
+        let marker = self.found.keys().find_map(|file| match file {
+            FileName::Unreplayed(from) => Some(*from),
+            _ => None,
+        });
+        let Some(from) = marker else {
+            return;
         };
-        let loss = self.inventory.first_loss(len_of)?;
-        sometimes!(fx, "a durable segment was missing or too short");
-        Some(format!(
-            "{loss}. No files were changed. Restore the directory from a backup. To serve the \
-             remaining records instead, {ACCEPT_LOSS}. If Kafka or Ottla 0.2.0 was the last to use \
-             this log directory and has crashed, delete only .ottla_inventory"
-        ))
+        let floor = self.bases().rfind(|base| *base <= from);
+        let first = floor.or(self.bases().next());
+        self.validate_from(first.unwrap_or(0));
+        let incomplete = self.log.snapshots.split_off(&(from + 1));
+        self.corrupt_snapshots.extend(incomplete);
     }
 
     /// Rebuilds the transaction indexes that lack entries. Otherwise `read_committed` consumers
@@ -95,38 +183,5 @@ impl Opening {
             true => Offset(0),
             false => self.inventory.end,
         }
-    }
-
-    /// A truncation within an intact batch removes all of that batch. Its first offsets are not
-    /// missing then, although the owner still counts them as durable.
-    pub(super) fn give_up_split_batch(
-        &mut self,
-        scanning: &SegmentScan,
-        header: &Header,
-        bytes: &Bytes,
-    ) {
-        let base = Offset(header.base_offset);
-        let is_split = (scanning.expected..self.end).contains(&base);
-        if let Start::Recover { from, .. } = &mut self.start
-            && is_split
-            && is_intact(bytes)
-        {
-            *from = scanning.expected.min(*from);
-            self.inventory.end = scanning.expected.min(self.inventory.end);
-        }
-    }
-
-    /// Whether a batch skips the inventory's end, at which a batch ended. Its base offset, which the
-    /// CRC does not cover, is corrupt then.
-    pub(super) fn skips_durable_end(&self, scanning: &SegmentScan, header: &Header) -> bool {
-        let end = self.inventory.end.0;
-        let expected = scanning.expected.0;
-        let follows_gap = scanning.validated && expected < header.base_offset;
-        let is_dense = !self.log.config.compact && self.log.compaction.cleaned.0 <= expected;
-        let gap = match follows_gap && is_dense {
-            true => Some(scanning.expected),
-            false => self.distrusted_gap(scanning, header),
-        };
-        gap.is_some_and(|start| start.0 < end && end < header.next_offset())
     }
 }

@@ -1,15 +1,14 @@
 //! Opens a partition directory as a [`Log`], or reports why it cannot be opened.
 //!
 //! ```text
-//! Directory -> Listing (losses) -> Clearing (orphans)
+//! Directory -> Listing -> Clearing (orphans, losses)
 //!   -> Epochs, Aborted, Times, Snapshot (small_files, later_snapshot)
-//!   -> Tail (clean_start) -> Scanning (recovery, batches, repair) -> SettingAside (set_aside)
-//!   -> Truncating -> Swapping (completion) -> open log
+//!   -> Tail (clean_start) -> Scanning (recovery, batches, holes) -> Marking
+//!   -> SettingAside (set_aside) -> Truncating -> Swapping (completion) -> open log
 //! ```
 //!
 //! After a clean shutdown, only the tail of the active segment is read. A torn transaction index
-//! forces a recovery even then, because it can be rebuilt only from the records. A log with
-//! [`crate::LogConfig::keeps_corrupt_batches`] is always recovered.
+//! forces a recovery even then, because it can be rebuilt only from the records. So does a hole.
 //!
 //! Invariants:
 //! - One stage at a time: all outstanding operations belong to the same stage.
@@ -17,15 +16,12 @@
 mod batches;
 mod clean_start;
 mod completion;
-mod corruption;
-mod gaps;
-mod later_epochs;
+mod holes;
 mod later_snapshot;
 mod losses;
 mod orphans;
 mod recovery;
 pub(crate) mod remote_state;
-pub(crate) mod repair;
 mod segment_scan;
 mod set_aside;
 mod small_files;
@@ -41,6 +37,7 @@ use crate::disk::DirectoryState;
 use crate::disk::file_names::FileName;
 use crate::disk::load::Load;
 use crate::disk::ops::PendingOp;
+use crate::disk::rewrite::{Progress, Rewrite};
 use crate::indexes::{OffsetIndex, TimeIndex};
 use crate::inventory::Inventory;
 use crate::limits::LIST_ENTRIES;
@@ -48,6 +45,7 @@ use crate::open::later_snapshot::LaterSnapshot;
 use crate::open::remote_state::{RemoteState, RemoteStep};
 use crate::open::segment_scan::SegmentScan;
 use crate::open::set_aside::SetAside;
+use crate::segments::Segment;
 use crate::{Log, LogEvent, Start};
 
 /// The activity named in error messages for faults during opening.
@@ -73,6 +71,8 @@ pub(crate) enum OpeningStage {
     TailOpening(File),
     TailFirst(File),
     Scanning(Box<SegmentScan>),
+    /// Writing the marker of an unconfirmed end.
+    Marking(Box<Rewrite>),
     SettingAside(Box<SetAside>),
     /// Waiting for this many truncations, removals and writes, after which the directories are
     /// synced.
@@ -84,6 +84,32 @@ pub(crate) enum OpeningStage {
     Remote(RemoteStep),
 }
 
+/// What the owner of a log with other replicas knows about its files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Peers {
+    /// Whether a last batch that follows a gap counts as torn, unless it is known to be durable. Its
+    /// base offset may be corrupt. The owner must never have promised such a batch to a leader.
+    pub distrusts_final_gap: bool,
+    /// Whether the owner stores the log start offset before the log deletes a segment.
+    pub has_recorded_start: bool,
+}
+
+impl Log {
+    /// Tells a log that has just started to open that other replicas may have what it lacks.
+    pub fn rely_on(&mut self, peers: Peers) {
+        if let Some(opening) = &mut self.opening {
+            opening.peers = Some(peers);
+        }
+    }
+
+    /// Makes such a log replace its `partition.metadata`, which is corrupt.
+    pub fn replace_partition_metadata(&mut self) {
+        if let Some(opening) = &mut self.opening {
+            opening.replaces_metadata = true;
+        }
+    }
+}
+
 /// A log that is being opened, and the progress so far.
 #[derive(Clone, Debug)]
 pub(crate) struct Opening {
@@ -92,6 +118,10 @@ pub(crate) struct Opening {
     pub(crate) stage: OpeningStage,
     /// The files in the directory and their lengths.
     pub(crate) found: BTreeMap<FileName, u64>,
+    /// The real lengths of the segments in `found` that are too short, or `None` if missing.
+    lost: BTreeMap<i64, Option<u64>>,
+    /// The base offsets of the segments that the scan has excluded.
+    removed: Vec<i64>,
     pub(crate) orphans: Vec<Name>,
     after: Option<Name>,
     /// The base offsets of compacted segments that were being swapped in. Each may overlap the
@@ -115,8 +145,20 @@ pub(crate) struct Opening {
     aside: Option<Name>,
     /// See [`Log::check_against`].
     pub(crate) inventory: Inventory,
-    /// See [`Log::distrust_final_gap`].
-    pub(crate) distrusts_final_gap: bool,
+    /// See [`Log::rely_on`].
+    peers: Option<Peers>,
+    /// See [`Log::replace_partition_metadata`].
+    replaces_metadata: bool,
+    /// Whether the last shutdown was clean, so that the entire log was durable.
+    was_clean: bool,
+    /// The offset that the log is known to have reached.
+    known_end: Offset,
+    /// The offset in the marker of an unconfirmed end.
+    marked_end: Option<Offset>,
+    /// Whether the scan has found invalid bytes that may be a torn write.
+    doubts_end: bool,
+    /// The reason why the bytes after the log's last batch are invalid.
+    lost_end: Option<&'static str>,
     /// See [`Log::continue_after`].
     pub(crate) remote: Option<RemoteState>,
     /// Set if the system ran out of a resource, or a read failed. Opening can be retried once all
@@ -124,7 +166,7 @@ pub(crate) struct Opening {
     pub(crate) failed: Option<Fault>,
     /// See [`Log::ignore_unreadable_files`].
     pub(crate) ignores_unreadable_files: bool,
-    /// Set if durable data is missing, in which case the log is marked as corrupt.
+    /// Set if the log cannot open, not even with holes.
     pub(crate) corruption: Option<String>,
 }
 
@@ -132,10 +174,13 @@ impl Opening {
     /// Starts opening `log`, of which only the location is known so far.
     pub(crate) fn begin(log: Log, start: Start, fx: &mut impl Emit) -> Opening {
         let mut opening = Opening {
+            was_clean: matches!(start, Start::Clean { .. }) || log.config.was_durable,
             log,
             start,
             stage: OpeningStage::Directory,
             found: BTreeMap::new(),
+            lost: BTreeMap::new(),
+            removed: Vec::new(),
             orphans: Vec::new(),
             after: None,
             swapped: Vec::new(),
@@ -151,7 +196,12 @@ impl Opening {
             end: Offset(i64::MAX),
             aside: None,
             inventory: Inventory::default(),
-            distrusts_final_gap: false,
+            peers: None,
+            replaces_metadata: false,
+            known_end: Offset(0),
+            marked_end: None,
+            doubts_end: false,
+            lost_end: None,
             remote: None,
             failed: None,
             ignores_unreadable_files: false,
@@ -192,7 +242,7 @@ impl Opening {
                     self.log.offline(fault, what, out);
                 }
             }
-            Some(PendingOp::WrittenAgain) => self.on_written_again(seq, result, fx, out),
+            Some(PendingOp::WrittenAgain) => self.on_written_again(result, out),
             Some(waiting) => {
                 assert_eq!(
                     waiting,
@@ -275,7 +325,11 @@ impl Opening {
             | OpeningStage::TailTimes(_)
             | OpeningStage::TailOpening(_)
             | OpeningStage::TailFirst(_)) => self.on_tail(stage, result, fx),
-            OpeningStage::Scanning(scanning) => self.on_scanned(scanning, result, fx),
+            OpeningStage::Scanning(scanning) => self.on_scanned(*scanning, result, fx),
+            OpeningStage::Marking(mut rewrite) => {
+                let progress = rewrite.on_done(seq, result, fx);
+                self.on_marking(rewrite, progress, fx)
+            }
             OpeningStage::SettingAside(aside) => self.on_set_aside(aside, result, fx, out),
             stage @ (OpeningStage::Truncating(_)
             | OpeningStage::TruncatingSynced(_)
@@ -289,11 +343,30 @@ impl Opening {
                 other => other.map(drop),
             },
         };
-        match going {
-            Err(fault @ (Fault::Full | Fault::Busy)) => self.failed = Some(fault),
-            Err(fault) => self.log.offline(fault, OPENING, out),
-            Ok(()) => {}
+        if let Err(fault) = going {
+            self.fail(fault, out);
         }
+    }
+
+    fn fail(&mut self, fault: Fault, out: &mut Vec<LogEvent>) {
+        match fault {
+            Fault::Full | Fault::Busy => self.failed = Some(fault),
+            _ => self.log.offline(fault, OPENING, out),
+        }
+    }
+
+    fn on_marking(
+        &mut self,
+        rewrite: Box<Rewrite>,
+        progress: Progress,
+        fx: &mut impl Emit,
+    ) -> Result<(), Fault> {
+        match progress {
+            Progress::Failed(fault) => return Err(fault),
+            Progress::Pending => self.stage = OpeningStage::Marking(rewrite),
+            Progress::Done => self.complete(fx),
+        }
+        Ok(())
     }
 
     pub(crate) fn owns(&self, seq: u64) -> bool {
@@ -304,6 +377,7 @@ impl Opening {
             | OpeningStage::TailIndex(load)
             | OpeningStage::TailTimes(load) => load.owns(seq),
             OpeningStage::Remote(step) => step.owns(seq),
+            OpeningStage::Marking(rewrite) => rewrite.owns(seq),
             _ => false,
         }
     }
@@ -322,14 +396,15 @@ impl Opening {
                 log.ops.wait_for(load.abandon(fx));
                 None
             }
-            OpeningStage::Remote(
+            OpeningStage::Marking(it)
+            | OpeningStage::Remote(
                 RemoteStep::Metadata(it) | RemoteStep::Snapshot(it) | RemoteStep::Epochs(it),
             ) => {
                 log.ops.wait_for(it.abandon(fx));
                 None
             }
             OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),
-            OpeningStage::Scanning(scanning) => scanning.scan.map(|_| scanning.file),
+            OpeningStage::Scanning(scanning) => scanning.open_file(),
             OpeningStage::SettingAside(aside) => aside.open_file(),
             _ => None,
         };
@@ -352,6 +427,11 @@ impl Opening {
             FileName::Segment(base) => Some(*base),
             _ => None,
         })
+    }
+
+    fn segment(&mut self, base: i64) -> &mut Segment {
+        let segment = self.log.segments.get_mut(&base);
+        segment.expect("the segment is listed")
     }
 
     fn take_listing(&mut self, entries: Vec<DirEntry>) {
@@ -381,8 +461,6 @@ impl Opening {
                 self.take_listing(entries);
                 if more {
                     self.list(fx);
-                } else if let Some(loss) = self.lost_segment(fx) {
-                    self.corruption = Some(loss);
                 } else {
                     self.clear_orphans(fx);
                 }

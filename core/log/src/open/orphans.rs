@@ -22,6 +22,8 @@ impl Opening {
     /// Removes abandoned files and orphaned indexes, and completes interrupted segment swaps.
     pub(crate) fn clear_orphans(&mut self, fx: &mut impl Emit) {
         let mut ops = self.finish_swaps();
+        self.find_known_end();
+        self.list_lost_segments(fx);
         let remove = |name: Name| DiskOp::Remove {
             dir: self.log.directory.dir,
             name,

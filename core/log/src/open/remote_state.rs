@@ -14,7 +14,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, LeaderEpoch, Mode, Na
 use crate::Log;
 use crate::checkpoint::{print_epochs, print_partition_metadata};
 use crate::disk::DirectoryState;
-use crate::disk::file_names::{EPOCHS, PARTITION_METADATA, fixed, name};
+use crate::disk::file_names::{EPOCHS, FileName, PARTITION_METADATA, fixed, name};
 use crate::disk::ops::PendingOp;
 use crate::disk::rewrite::{Progress, Rewrite};
 use crate::open::{Opening, OpeningStage};
@@ -83,7 +83,12 @@ impl Opening {
         true
     }
 
-    fn rewrite(&mut self, name: Name, bytes: Vec<u8>, fx: &mut impl Emit) -> Box<Rewrite> {
+    pub(super) fn rewrite(
+        &mut self,
+        name: Name,
+        bytes: Vec<u8>,
+        fx: &mut impl Emit,
+    ) -> Box<Rewrite> {
         let log = &mut self.log;
         let (owner, first) = (log.ops.owner(), log.ops.reserve(Rewrite::SEQS));
         let (dir, names) = (log.directory.dir, &mut log.names);
@@ -138,7 +143,10 @@ impl Opening {
             }
             (Progress::Done, RemoteStep::Named) => {
                 // The listing describes files that were removed.
-                self.found.clear();
+                let is_marker = |it: &FileName| {
+                    matches!(it, FileName::Unconfirmed(_) | FileName::Unreplayed(_))
+                };
+                self.found.retain(|file, _| is_marker(file));
                 self.first = base;
                 return Ok(true);
             }

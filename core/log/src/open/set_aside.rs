@@ -11,18 +11,15 @@
 
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Name, sometimes};
 
-use crate::disk::file_names::{FileName, name};
+use crate::disk::file_names::name;
 use crate::disk::ops::PendingOp;
 use crate::limits::SLICE_BYTES;
-use crate::open::segment_scan::SegmentScan;
 use crate::open::{Opening, OpeningStage};
 use crate::{Log, LogEvent};
 
 /// The progress of saving the truncated records.
 #[derive(Clone, Debug)]
 pub(crate) struct SetAside {
-    /// The finished scan, with which opening continues.
-    pub(super) scanning: SegmentScan,
     name: Name,
     dir: Dir,
     step: Step,
@@ -120,17 +117,14 @@ impl SetAside {
 }
 
 impl Opening {
-    /// Starts saving the records that the scan has excluded, if the owner has requested that.
+    /// Starts saving the records that the scan has excluded, if they may be needed.
     /// Returns whether it did.
-    pub(super) fn begin_set_aside(&mut self, scanning: &SegmentScan, fx: &mut impl Emit) -> bool {
+    pub(super) fn begin_set_aside(&mut self, fx: &mut impl Emit) -> bool {
         let Some(name) = self.aside.take() else {
             return false;
         };
         let copy = self.log.new_file();
-        let len_of = |base: i64| {
-            let len = self.found.get(&FileName::Segment(base));
-            len.copied().unwrap_or(0)
-        };
+        let len_of = |base: i64| self.len_of(base);
         let tail = self.log.active().and_then(|active| {
             Some(Tail {
                 source: active.file()?,
@@ -142,7 +136,8 @@ impl Opening {
             })
         });
         let tail = tail.filter(|it| it.from < it.to);
-        let mut segments = scanning.removed.clone();
+        let mut segments = self.removed.clone();
+        segments.sort_unstable();
         segments.retain(|base| len_of(*base) > 0);
         let moved_bytes: u64 = segments.iter().map(|base| len_of(*base)).sum();
         let bytes = moved_bytes + tail.map_or(0, |it| it.to - it.from);
@@ -157,7 +152,6 @@ impl Opening {
         };
         self.log.ops.issue(PendingOp::Opening, op, fx);
         self.stage = OpeningStage::SettingAside(Box::new(SetAside {
-            scanning: scanning.clone(),
             name,
             dir,
             step: Step::Creating,
@@ -190,7 +184,7 @@ impl Opening {
                 );
                 self.log.note(Level::Warn, &text, fx);
                 out.push(LogEvent::SetAside(aside.name.clone(), aside.bytes));
-                self.complete(&aside.scanning, fx);
+                self.complete(fx);
             }
             Err(fault) => {
                 if let (Some(file), Some(tail)) = (aside.open_file(), aside.tail) {

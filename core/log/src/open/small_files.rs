@@ -22,7 +22,7 @@ impl Opening {
     /// files.
     pub(super) fn load_small_files(&mut self, fx: &mut impl Emit) {
         let metadata = self.found.contains_key(&FileName::PartitionMetadata);
-        self.log.directory.state = if metadata {
+        self.log.directory.state = if metadata && !self.replaces_metadata {
             DirectoryState::There
         } else {
             DirectoryState::Bare
@@ -63,11 +63,8 @@ impl Opening {
                 segment.end = Offset(pair[1]);
             }
         }
-        if self.log.config.keeps_corrupt_batches
-            && let Some(first) = bases.first()
-        {
-            self.validate_from(*first);
-        }
+        self.record_lost_segments();
+        self.replay_from_marker();
         self.rebuild_lost_aborts(fx);
         self.snapshots = match self.start {
             Start::Recover { .. } => self.snapshots_for(),
@@ -169,18 +166,28 @@ impl Opening {
         Ok(())
     }
 
-    /// Forces validation from the segment at `base` on, even after a clean shutdown. In that case
-    /// the entire log was durable, so any invalid batch counts as corruption.
+    /// Starts over after a clean shutdown, because the log is not as that shutdown has left it.
+    pub(super) fn restart_as_recovery(&mut self, fx: &mut impl Emit) {
+        sometimes!(fx, "a log had changed since its clean shutdown");
+        for file in self.log.take_files() {
+            let purpose = PendingOp::Background("closing a segment");
+            self.log.ops.issue(purpose, DiskOp::Close(file), fx);
+        }
+        self.validate_from(self.first);
+        self.log.producers = Producers::default();
+        self.log.ended_transactions.clear();
+        self.log.aborted = Default::default();
+        self.log.doubts.unreplayed = None;
+        self.later_snapshot = LaterSnapshot::None;
+        self.removed.clear();
+        self.load_small_files(fx);
+    }
+
+    /// Forces validation from the segment at `base` on, even after a clean shutdown.
     pub(super) fn validate_from(&mut self, base: i64) {
-        if let Start::Clean { log_start, end } = self.start {
-            // A clean shutdown writes a snapshot at the log end offset.
-            let newest = self
-                .log
-                .snapshots
-                .last()
-                .map_or(end, |newest| Offset(*newest));
+        if let Start::Clean { log_start, .. } = self.start {
             self.start = Start::Recover {
-                from: end.max(newest),
+                from: self.known_end,
                 log_start,
                 show: false,
             };

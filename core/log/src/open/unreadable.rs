@@ -4,13 +4,21 @@
 use bytes::Bytes;
 use ottla_machine::{DiskOutput, Emit, Fault, sometimes};
 
+use super::segment_scan::{ScanStep, SegmentScan};
 use super::{Opening, OpeningStage};
 use crate::LogEvent;
 
 impl Opening {
     pub(super) fn is_failed_read(&self, seq: u64, result: &Result<DiskOutput, Fault>) -> bool {
-        let is_loading = self.owns(seq) && !matches!(self.stage, OpeningStage::Remote(_));
+        let is_loading = self.owns(seq) && !self.is_writing();
         matches!(result, Err(Fault::Broken)) && (is_loading || self.log.ops.is_read(seq))
+    }
+
+    fn is_writing(&self) -> bool {
+        matches!(
+            self.stage,
+            OpeningStage::Remote(_) | OpeningStage::Marking(_)
+        )
     }
 
     pub(super) fn on_failed_read(&mut self, seq: u64, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
@@ -21,9 +29,14 @@ impl Opening {
             return self.on_step(seq, Err(Fault::Gone), fx, out);
         }
         let file = match std::mem::replace(&mut self.stage, OpeningStage::Directory) {
-            stage @ OpeningStage::TimesReading(..) if self.ignores_unreadable_files => {
+            stage @ (OpeningStage::TimesReading(..) | OpeningStage::TailFirst(_))
+                if self.ignores_unreadable_files =>
+            {
                 self.stage = stage;
                 return self.on_step(seq, Ok(DiskOutput::Read(Bytes::new())), fx, out);
+            }
+            OpeningStage::Scanning(scanning) if self.ignores_unreadable_files => {
+                return self.skip_unreadable(*scanning, fx);
             }
             OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),
             OpeningStage::Scanning(scanning) => Some(scanning.file),
@@ -41,5 +54,16 @@ impl Opening {
         let untracked = file.filter(|it| self.log.segment_of(*it).is_none());
         self.log.files_to_close.extend(untracked);
         self.failed = Some(Fault::Broken);
+    }
+
+    fn skip_unreadable(&mut self, mut scanning: SegmentScan, fx: &mut impl Emit) {
+        match std::mem::replace(&mut scanning.step, ScanStep::Finishing) {
+            ScanStep::Reading(mut verifier) => {
+                verifier.on_unreadable();
+                self.verify(scanning, verifier, fx);
+            }
+            ScanStep::Inspecting(finding) => self.on_inspected(scanning, finding, &[], fx),
+            step => unreachable!("{step:?} issues no read"),
+        }
     }
 }

@@ -215,7 +215,7 @@ impl Log {
         let from = floor.map_or(i64::MIN, |(base, _)| *base);
         for segment in self.segments.range(from..).map(|(_, segment)| segment) {
             // A segment may end with an offset gap, in which case the next one has the batch.
-            if let Some(found) = locate_in(blocks, segment, offset.0)? {
+            if let Some(found) = locate_in(blocks, segment, offset.0.max(segment.base))? {
                 return Ok(Some((segment, found)));
             }
         }

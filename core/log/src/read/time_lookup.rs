@@ -202,6 +202,8 @@ pub(crate) fn times(batch: Batch<'_>) -> Result<Bytes, Malformed> {
 fn may_hold(segment: &Segment, ts: i64) -> Result<bool, Absent> {
     if segment.size == 0 {
         Ok(false)
+    } else if let (None, Some(hole)) = (segment.newest, segment.corrupt.first()) {
+        Err(super::corrupt(segment, hole.bytes.start, hole.why))
     } else if segment.certainty >= Certainty::Matched {
         Ok(segment.newest.is_some_and(|newest| newest.timestamp >= ts))
     } else {

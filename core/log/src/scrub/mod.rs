@@ -1,33 +1,36 @@
-//! Tracks the corruption in an open log. The owner verifies segments with a [`Verifier`] and reports
-//! the results. It repairs a segment by writing a copy in which another replica's batches replace the
-//! corrupt ones (`remote_batches`), and the log swaps that copy in (`replacement`).
+//! Tracks the holes of an open log. The owner verifies segments with a [`Verification`] and reports
+//! the results. It fills a hole with other replicas' batches (`fill`), in place or in a copy of the
+//! segment, and the log adopts the result (`replacement`).
 //!
 //! ```text
-//! any segment --a read or the cleaner fails--> suspect --verified--> intact, or with corrupt ranges
-//! corrupt ranges --replaced, verified as intact, or deleted--> none
+//! any segment --a read or the cleaner fails--> suspect --verified--> intact, or with holes
+//! holes --filled, verified as intact, or deleted--> none
 //! ```
 //!
 //! Invariants:
-//! - Confirmed corruption: only the verification of an entire segment records a corrupt range.
-//! - Visible corruption: a read ends before a corrupt range, and one that starts in it fails.
-//! - Sealed corruption: the log rolls if its active segment has a corrupt range.
+//! - Confirmed holes: only recovery, or the verification of an entire segment, records one.
+//! - Visible holes: a read ends before a hole, and one that starts in it fails.
+//! - Sealed holes: the log rolls if its active segment has one.
 
 mod aborts;
-mod remote_batches;
+mod audit;
+mod fill;
 mod replacement;
-mod verifier;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use ottla_machine::{Dir, Emit, Fault, File, Name, Offset};
 
-pub use remote_batches::{RemoteBatches, Unusable};
-pub use verifier::Verifier;
+pub use audit::Audit;
+pub use fill::{Fill, FillPart, Unusable};
+pub use replacement::Patched;
 
 use self::aborts::SeenTransactions;
 use crate::disk::file_names::name;
-use crate::segments::{CorruptRange, Segment};
+use crate::limits::VERIFY_BYTES;
+use crate::segments::Segment;
+use crate::verifier::{CorruptRange, Expectations, Verifier};
 use crate::{Log, LogEvent, LogPhase};
 
 /// A segment's file as it was at one time.
@@ -52,6 +55,26 @@ impl SegmentFile {
     /// The name of its repaired copy. Opening a log removes such a file.
     pub fn copy_name(&self) -> Name {
         name(self.base.0, "log.tmp")
+    }
+}
+
+/// The verification of a segment of an open log, or of the result of a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verification {
+    /// It requests the reads, whose results go to [`crate::LogJob::Verify`].
+    pub verifier: Verifier,
+    /// Present if all earlier batches of the log have been seen.
+    transactions: Option<SeenTransactions>,
+}
+
+impl Verification {
+    pub(crate) fn on_read(&mut self, bytes: &[u8]) {
+        self.verifier.on_read(bytes, |it| {
+            if let Some(transactions) = &mut self.transactions {
+                transactions.add(it.batch);
+            }
+            ControlFlow::Continue(())
+        });
     }
 }
 
@@ -104,13 +127,25 @@ impl Log {
 
     /// Starts verifying the first segment with data whose base offset is at least `from`. Compaction
     /// verifies the segments that it replaces, so those are left out.
-    pub fn verify_from(&self, from: Offset) -> Option<(SegmentFile, Verifier)> {
+    pub fn verify_from(&self, from: Offset) -> Option<(SegmentFile, Verification)> {
         let segments = self.segments.range(from.0..).map(|(_, it)| it);
         let mut served = segments.filter(|it| 0 < it.size && self.start < it.end);
         let segment = served.find(|it| self.is_current(&self.file_of(it)))?;
-        let mut verifier = Verifier::new(segment, self);
-        verifier.transactions = self.transactions_before(segment.base);
-        Some((self.file_of(segment), verifier))
+        let verification = Verification {
+            verifier: self.verifier(segment),
+            transactions: self.transactions_before(segment.base),
+        };
+        Some((self.file_of(segment), verification))
+    }
+
+    fn verifier(&self, segment: &Segment) -> Verifier {
+        let expects = Expectations {
+            end: Some(segment.end),
+            distrusts_gaps_from: Offset(0),
+            epochs: Some(self.epochs.known().entries().to_vec()),
+            ..Expectations::of_file(Offset(segment.base), segment.size)
+        };
+        Verifier::new(expects, VERIFY_BYTES.of(self.switch))
     }
 
     /// The transactions that are open at the start of a segment, if they are known.
@@ -131,11 +166,13 @@ impl Log {
         bytes: Range<u64>,
         from: Offset,
         always: bool,
-    ) -> Option<Verifier> {
+    ) -> Option<Verification> {
         let segment = self.open_segment(file)?;
-        let verifier = || Verifier::new(segment, self);
         let always = always || self.config.verify_on_fetch;
-        (always || bytes.start < segment.unverified).then(|| verifier().within(bytes, from))
+        (always || bytes.start < segment.unverified).then(|| Verification {
+            verifier: self.verifier(segment).within(bytes, from),
+            transactions: None,
+        })
     }
 
     fn file_of(&self, segment: &Segment) -> SegmentFile {
@@ -162,24 +199,33 @@ impl Log {
     pub fn on_verified(
         &mut self,
         file: &SegmentFile,
-        mut verifier: Verifier,
+        verification: Verification,
         fx: &mut impl Emit,
     ) -> Vec<CorruptRange> {
         if !self.is_current(file) {
             return Vec::new();
         }
         let is_active = self.written_position().0 == file.base;
-        if let Some(mut transactions) = verifier.transactions.take() {
+        let verifier = verification.verifier;
+        let transactions = verification.transactions;
+        if let Some(mut transactions) = transactions.filter(|_| verifier.corruption().is_none()) {
             self.correct_aborts(file.base.0, &mut transactions, fx);
             self.scrub.in_order = (!is_active).then(|| Box::new((*file, transactions)));
         }
         let segment = self.segments.get_mut(&file.base.0);
         let segment = segment.expect("a current segment exists");
-        let known = std::mem::replace(&mut segment.corrupt, verifier.into_ranges());
+        let known = std::mem::replace(&mut segment.corrupt, verifier.inner_ranges().to_vec());
+        match verifier.tail() {
+            Some(tail) if !tail.offsets.is_empty() => segment.corrupt.push(tail.clone()),
+            // These bytes hold no records. Kafka has preallocated them, or a repair has saved them.
+            Some(tail) if !is_active => segment.size = tail.bytes.start,
+            _ => {}
+        }
         segment.unverified = 0;
         // The file may be missing, and only a sealed one can be replaced.
         self.writer.roll_wanted |= is_active && !segment.corrupt.is_empty();
-        let is_new = |it: &&CorruptRange| self.start < it.offsets.end && !known.contains(it);
+        let is_known = |it: &CorruptRange| known.iter().any(|old| old.offsets == it.offsets);
+        let is_new = |it: &&CorruptRange| self.start < it.offsets.end && !is_known(it);
         segment.corrupt.iter().filter(is_new).cloned().collect()
     }
 
@@ -190,11 +236,23 @@ impl Log {
         ranges.filter(|(_, it)| self.start < it.offsets.end)
     }
 
-    /// Whether the batch at `offset` is known to be corrupt.
-    pub fn is_corrupt_at(&self, offset: Offset) -> bool {
-        let segment = self.segments.range(..=offset.0).next_back();
-        let mut ranges = segment.into_iter().flat_map(|(_, it)| &it.corrupt);
-        ranges.any(|it| it.offsets.contains(&offset))
+    /// The undeleted offsets of those ranges.
+    pub fn holes(&self) -> impl Iterator<Item = Range<Offset>> {
+        let ranges = self.corrupt_ranges();
+        ranges.map(|(_, it)| it.offsets.start.max(self.start)..it.offsets.end)
+    }
+
+    /// All known corrupt ranges of a segment, also those of deleted records.
+    pub fn corrupt_ranges_in(&self, file: &SegmentFile) -> &[CorruptRange] {
+        self.segments
+            .get(&file.base.0)
+            .map_or(&[], |it| &it.corrupt)
+    }
+
+    /// The known corrupt range that contains `offset`.
+    pub fn hole_at(&self, offset: Offset) -> Option<&CorruptRange> {
+        let (_, segment) = self.segments.range(..=offset.0).next_back()?;
+        (segment.corrupt.iter()).find(|it| it.offsets.contains(&offset))
     }
 
     /// Whether [`Fault::Gone`] for this operation means that another program has removed the log's

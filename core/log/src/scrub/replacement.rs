@@ -1,17 +1,14 @@
-//! Replaces a sealed segment's file with its repaired copy, which the owner has made durable.
+//! Adopts a sealed segment's repaired file, which the owner has made durable.
 //!
 //! ```text
-//! RemovingIndex -> Renaming -> SyncingName -> (done; the segment is warmed again)
+//! RemovingIndex -> [Renaming] -> SyncingName -> (done; the segment is warmed and verified again)
 //! ```
 //!
-//! An index that was rebuilt from the corrupt file may be incomplete, so it is removed first. Every
-//! batch keeps its position, which leaves all other files valid.
+//! The old index lacks the new batches, and later ones may have moved, so it is removed first.
 //!
 //! Invariants:
 //! - Atomic replacement: a crash leaves the old file or the complete copy.
 //! - Exclusive access: retention, compaction and warming leave the segment alone meanwhile.
-
-use std::ops::Range;
 
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Offset, sometimes};
 
@@ -19,7 +16,18 @@ use super::SegmentFile;
 use crate::disk::file_names::name;
 use crate::disk::ops::PendingOp;
 use crate::segments::Certainty;
-use crate::{Log, LogEvent};
+use crate::{CorruptRange, Log, LogEvent};
+
+/// A segment's file after a repair.
+#[derive(Clone, Debug, Default)]
+pub struct Patched {
+    /// Whether it is a copy ([`SegmentFile::copy_name`]). Otherwise the file was written in place.
+    pub is_copy: bool,
+    /// Its size in bytes.
+    pub size: u64,
+    /// The holes that remain, in order.
+    pub holes: Vec<CorruptRange>,
+}
 
 #[derive(Clone, Copy, Debug)]
 enum ReplacementStep {
@@ -31,8 +39,7 @@ enum ReplacementStep {
 #[derive(Clone, Debug)]
 pub(super) struct Replacement {
     file: SegmentFile,
-    /// The ranges in which the copy has another replica's batches.
-    repaired: Vec<Range<u64>>,
+    patched: Patched,
     step: ReplacementStep,
 }
 
@@ -41,14 +48,16 @@ impl Log {
     pub fn is_settled(&self, file: &SegmentFile) -> bool {
         let segment = self.segments.get(&file.base.0);
         let is_durable = segment.is_some_and(|it| it.end <= self.flushed && it.size == file.size);
-        is_durable && self.is_current(file) && file.base < self.written_position().0
+        let is_sealed = file.base < self.written_position().0;
+        // Without the marker, a crash after the repair would keep an incomplete producer state.
+        is_durable && is_sealed && self.is_current(file) && !self.rewrites.has_marker()
     }
 
-    /// Starts replacing a segment with its copy. Returns `false` if other work uses the segment.
+    /// Starts adopting a repaired file. Returns `false` if other work uses the segment.
     pub fn replace_segment(
         &mut self,
         file: SegmentFile,
-        repaired: &[Range<u64>],
+        patched: &Patched,
         fx: &mut impl Emit,
     ) -> bool {
         let base = file.base.0;
@@ -59,17 +68,10 @@ impl Log {
         if is_busy || !self.is_settled(&file) {
             return false;
         }
-        // While corruption remains, a rebuilt index would end there.
-        let mut corrupt = self.segments[&base].corrupt.iter();
-        let step = match corrupt.all(|it| repaired.contains(&it.bytes)) {
-            true => ReplacementStep::RemovingIndex,
-            false => ReplacementStep::Renaming,
-        };
-        let repaired = repaired.to_vec();
         let replacement = Replacement {
             file,
-            repaired,
-            step,
+            patched: patched.clone(),
+            step: ReplacementStep::RemovingIndex,
         };
         self.issue_replacement_step(Box::new(replacement), fx);
         true
@@ -114,9 +116,11 @@ impl Log {
             (_, Err(fault @ Fault::Broken)) => {
                 return self.offline(fault, "replacing a corrupt segment", out);
             }
-            (ReplacementStep::RemovingIndex, Ok(_)) => ReplacementStep::Renaming,
-            (ReplacementStep::Renaming, Ok(_)) => {
-                sometimes!(fx, "a corrupt segment was replaced with its repaired copy");
+            (ReplacementStep::RemovingIndex, Ok(_)) if replacement.patched.is_copy => {
+                ReplacementStep::Renaming
+            }
+            (ReplacementStep::RemovingIndex | ReplacementStep::Renaming, Ok(_)) => {
+                sometimes!(fx, "a log adopted a repaired segment");
                 self.adopt_copy(&replacement);
                 ReplacementStep::SyncingName
             }
@@ -124,6 +128,7 @@ impl Log {
             (ReplacementStep::SyncingName, _) | (_, Err(_)) => {
                 let base = replacement.file.base;
                 self.sealed.retry_readers.push(base.0);
+                self.suspect(base);
                 return self.warm(base, fx);
             }
         };
@@ -134,14 +139,18 @@ impl Log {
         let Offset(base) = replacement.file.base;
         let segment = self.segments.get_mut(&base);
         let segment = segment.expect("exclusive access: retention spares the segment");
-        (segment.corrupt).retain(|it| !replacement.repaired.contains(&it.bytes));
+        segment.corrupt.clone_from(&replacement.patched.holes);
+        segment.size = replacement.patched.size;
+        segment.allocated = segment.size;
         segment.unverified = segment.size;
         segment.certainty = segment.certainty.min(Certainty::Indexed);
         if let Some(opened) = segment.opened.take() {
             self.writer.unsynced.retain(|it| it.file != opened.file);
             self.files_to_close.push(opened.file);
         }
-        self.cache.forget(segment.end);
+        let offsets = Offset(base)..segment.end;
+        self.cache.forget(offsets.end);
+        self.on_filled(offsets);
         self.sealed.open.retain(|open| *open != base);
         self.retention.age_check.take_if(|it| it.base == base);
         self.compaction.uncleanable = false;

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - Complete batches: `size` is the position of the next batch. Everything before it is complete,
-//!   written batches.
+//!   written batches, or a hole. A file that has lost its end is shorter than `size`.
 //! - Index interval: a batch gets an index entry if more than the index interval has been appended
 //!   since the last entry. The first batch gets no entry.
 
@@ -17,6 +17,7 @@ use ottla_record::{Header, TimestampType};
 
 use crate::indexes::OffsetIndex;
 use crate::indexes::TimeIndex;
+use crate::verifier::{CorruptRange, MISSING};
 
 /// The file and in-memory indexes of an open segment.
 #[derive(Clone, Debug)]
@@ -56,17 +57,6 @@ pub(crate) fn newest_timestamp(header: &Header) -> i64 {
     } else {
         header.max_timestamp
     }
-}
-
-/// Consecutive batches of a segment that are corrupt or unreadable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CorruptRange {
-    /// Their positions in the file.
-    pub bytes: Range<u64>,
-    /// The offsets between the intact batches before and after them.
-    pub offsets: Range<Offset>,
-    /// The reason why the first of them is invalid.
-    pub why: &'static str,
 }
 
 /// The metadata of one segment.
@@ -115,6 +105,17 @@ impl Segment {
         }
     }
 
+    /// Creates the metadata of a segment whose file is missing.
+    pub(crate) fn missing(offsets: Range<Offset>, size: u64) -> Segment {
+        let mut segment = Segment::new(offsets.start.0, 0);
+        segment.add_hole(CorruptRange {
+            bytes: 0..size,
+            offsets,
+            why: MISSING,
+        });
+        segment
+    }
+
     /// Creates an empty segment backed by an open file.
     pub(crate) fn empty(base: i64, file: File) -> Segment {
         let mut segment = Segment::new(base, 0);
@@ -131,6 +132,7 @@ impl Segment {
         self.certainty = Certainty::Proved;
         self.first_timestamp = None;
         self.since = 0;
+        self.corrupt.clear();
         self.opened = Some(Opened {
             file,
             index: OffsetIndex::default(),
@@ -179,6 +181,24 @@ impl Segment {
         self.size += len;
         self.first_seen_ms = None;
         self.end = Offset(header.next_offset());
+    }
+
+    /// Accounts for a hole at the end of the segment.
+    pub(crate) fn add_hole(&mut self, hole: CorruptRange) {
+        self.since += hole.size();
+        self.size = hole.bytes.end;
+        self.allocated = self.size;
+        self.end = hole.offsets.end;
+        self.corrupt.push(hole);
+    }
+
+    /// Removes the holes from the position `at` on. No batch may follow them.
+    pub(crate) fn remove_holes_from(&mut self, at: u64) {
+        while let Some(hole) = self.corrupt.pop_if(|it| at <= it.bytes.start) {
+            self.since -= hole.size();
+            self.size = hole.bytes.start;
+            self.end = hole.offsets.start;
+        }
     }
 
     /// Adds the newest timestamp to the time index. Called for each offset index entry and when the

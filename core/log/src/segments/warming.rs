@@ -306,10 +306,20 @@ impl Log {
             fx,
         );
         let file = warming.opened.file;
-        let mut scan = Scan::new(file, 0, size, self.switch);
+        let mut rebuilt = Segment::empty(warming.base, file);
+        let mut scan = self.scan_intact(&mut rebuilt, file, size);
         self.ask_warming(warming.base, &mut scan, fx);
-        let segment = Segment::empty(warming.base, file);
-        warming.stage = WarmingStage::Scanning(Box::new((scan, segment)));
+        warming.stage = WarmingStage::Scanning(Box::new((scan, rebuilt)));
+    }
+
+    /// Skips a known hole at the end of `rebuilt`, and scans up to the next one or to `size`.
+    fn scan_intact(&self, rebuilt: &mut Segment, file: File, size: u64) -> Scan {
+        let segment = self.segments.get(&rebuilt.base);
+        if let Some(hole) = segment.and_then(|it| it.corruption_at(rebuilt.size)) {
+            rebuilt.add_hole(hole.clone());
+        }
+        let end = segment.map_or(size, |it| it.intact_until(rebuilt.size).min(size));
+        Scan::new(file, rebuilt.size, end.max(rebuilt.size), self.switch)
     }
 
     fn ask_warming(&mut self, base: i64, scan: &mut Scan, fx: &mut impl Emit) {
@@ -345,6 +355,10 @@ impl Log {
                     segment.add(&header, self.config.index_interval_bytes);
                 }
                 Scanned::Wait => break false,
+                Scanned::End if is_at_hole(self.segments.get(&warming.base), segment.size) => {
+                    let size = self.segments[&warming.base].size;
+                    *scan = self.scan_intact(segment, scan.file(), size);
+                }
                 // Any data after an invalid batch is left unchanged but is not indexed.
                 Scanned::Batch { .. } | Scanned::End | Scanned::Torn { .. } => break true,
             }
@@ -472,6 +486,10 @@ impl Log {
         self.ops
             .issue(PendingOp::Background("closing a segment"), op, fx);
     }
+}
+
+fn is_at_hole(segment: Option<&Segment>, position: u64) -> bool {
+    segment.is_some_and(|it| it.corruption_at(position).is_some())
 }
 
 /// Extends an index that was rebuilt up to an invalid batch with the `old` entries before `end`, so

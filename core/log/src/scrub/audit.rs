@@ -1,0 +1,44 @@
+//! Checks that another replica has intact batches for all committed offsets of this log, which may
+//! then be replaced with a copy of it.
+
+use std::ops::Range;
+
+use ottla_machine::Offset;
+
+use crate::{Log, Verifier};
+
+/// The progress of reading one replica.
+#[derive(Clone, Debug)]
+pub struct Audit {
+    rest: Range<Offset>,
+    allows_gaps: bool,
+}
+
+impl Log {
+    /// Starts an audit of another replica.
+    pub fn begin_audit(&self) -> Audit {
+        Audit {
+            rest: self.start..self.high_watermark,
+            allows_gaps: self.config.compact,
+        }
+    }
+}
+
+impl Audit {
+    /// The offset to fetch, or `None` if the replica has passed.
+    pub fn next_offset(&self) -> Option<Offset> {
+        (!self.rest.is_empty()).then_some(self.rest.start)
+    }
+
+    /// Checks the records of a response. Returns whether they continue the audit.
+    pub fn accept(&mut self, records: &[u8]) -> bool {
+        let before = self.rest.start;
+        for header in Verifier::intact_prefix(records) {
+            if self.rest.start.0 < header.base_offset && !self.allows_gaps {
+                break;
+            }
+            self.rest.start = self.rest.start.max(Offset(header.next_offset()));
+        }
+        before < self.rest.start
+    }
+}

@@ -1,0 +1,221 @@
+//! Decides which batches of other replicas fill a hole. Each part may come from another replica,
+//! and the parts that none has stay holes.
+//!
+//! Invariants:
+//! - Same history: a batch has the leader epoch that this log has at its offset. Where recovery had
+//!   to guess that epoch, the replica must have this log's batch after the hole instead.
+//! - Same state of compaction: each replica compacts on its own, and mixing two states could revive
+//!   a deleted key or expose aborted records. Batches that may be compacted therefore fit only if
+//!   they fill the hole exactly.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_machine::{LeaderEpoch, Offset};
+use ottla_record::Header;
+
+use crate::filler::{filler, is_filler};
+use crate::leader_epochs::LeaderEpochs;
+use crate::{CorruptRange, Log, Verifier, repair_header};
+
+/// The reason why a response adds nothing to a fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unusable {
+    /// The replica's log ends earlier, or has diverged.
+    Absent,
+    /// Its batches are corrupt.
+    Corrupt,
+    /// Its batches do not fit.
+    Different,
+}
+
+/// The next contents of a hole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FillPart {
+    /// Intact batches.
+    Batches(Bytes),
+    /// Offsets that stay a hole.
+    Hole(Range<Offset>),
+}
+
+/// The progress of filling one hole.
+#[derive(Clone, Debug)]
+pub struct Fill {
+    hole: CorruptRange,
+    /// The end of the parts so far, and their size.
+    filled_to: Offset,
+    size: u64,
+    /// The offset to fetch. No replica has the offsets between `filled_to` and it.
+    next: Offset,
+    epochs: LeaderEpochs,
+    /// The epoch of the batch after the hole, if the hole's own epochs are a guess.
+    anchor: Option<LeaderEpoch>,
+    may_be_compacted: bool,
+    is_partial: bool,
+    /// Whether an operator has given up the records that no replica has.
+    accepts_loss: bool,
+}
+
+impl Log {
+    /// Starts filling a hole. With `accepts_loss`, any batches fit, and fillers replace the rest.
+    pub fn begin_fill(&self, hole: &CorruptRange, accepts_loss: bool) -> Fill {
+        let Range { start, end } = hole.offsets;
+        let known_to = self.doubts.unreplayed.map(|it| it.epochs_known_to);
+        let starts_epoch = self.epoch_at(end.plus(-1)) != self.epoch_at(end);
+        let is_guess = known_to.is_some_and(|it| it < end) && starts_epoch;
+        let is_in_store = self.offloads() && end <= self.tiered.uploaded;
+        Fill {
+            hole: hole.clone(),
+            filled_to: start,
+            size: 0,
+            next: start.max(self.start),
+            epochs: self.epochs.known().clone(),
+            anchor: is_guess.then(|| self.epoch_at(end)),
+            may_be_compacted: self.config.compact || start < self.compaction.cleaned,
+            is_partial: false,
+            accepts_loss: accepts_loss && !is_in_store,
+        }
+    }
+}
+
+impl Fill {
+    /// The hole.
+    pub fn hole(&self) -> &CorruptRange {
+        &self.hole
+    }
+
+    /// The offset to fetch, or `None` once every offset is filled or skipped.
+    pub fn next_offset(&self) -> Option<Offset> {
+        (self.next < self.hole.offsets.end).then_some(self.next)
+    }
+
+    /// The offset that a replica must return before its batches count; see [`Fill::is_anchor`].
+    pub fn anchor_offset(&self) -> Option<Offset> {
+        self.anchor.map(|_| self.hole.offsets.end)
+    }
+
+    /// Whether the records at that offset show that the replica has this log's history.
+    pub fn is_anchor(&self, records: &[u8]) -> bool {
+        let first = Verifier::intact_prefix(records).first().copied();
+        let epoch = first.map(|it| LeaderEpoch(it.partition_leader_epoch));
+        epoch == self.anchor && first.is_some_and(|it| it.base_offset == self.hole.offsets.end.0)
+    }
+
+    /// Takes the batches of a response that belong in the hole.
+    pub fn accept(&mut self, records: &Bytes) -> Result<Vec<FillPart>, Unusable> {
+        let headers = Verifier::intact_prefix(records);
+        if headers.is_empty() && !records.is_empty() {
+            return Err(Unusable::Corrupt);
+        }
+        let before = self.next;
+        let mut parts = Vec::new();
+        let mut rest = records.clone();
+        for header in headers {
+            let batch = rest.split_to(header.size());
+            match self.add(&header, batch, &mut parts) {
+                Ok(()) if self.next_offset().is_some() => {}
+                Err(why) if self.next == before => return Err(why),
+                // The next response starts with a batch that was rejected.
+                Ok(()) | Err(_) => break,
+            }
+        }
+        match self.next == before {
+            true => Err(Unusable::Absent),
+            false => Ok(parts),
+        }
+    }
+
+    fn add(
+        &mut self,
+        header: &Header,
+        mut batch: Bytes,
+        parts: &mut Vec<FillPart>,
+    ) -> Result<(), Unusable> {
+        let end = self.hole.offsets.end;
+        let epoch = LeaderEpoch(header.partition_leader_epoch);
+        let mut offsets = Offset(header.base_offset)..Offset(header.next_offset());
+        if offsets.end <= self.next {
+            return Err(Unusable::Corrupt);
+        }
+        let known = self.epochs.at(offsets.start.max(self.next));
+        if self.anchor.is_none() && ![epoch, LeaderEpoch::NONE].contains(&known) {
+            return Err(Unusable::Different);
+        }
+        if is_filler(header) && offsets.start < end {
+            // That replica's hole may have been larger.
+            offsets = offsets.start.max(self.filled_to)..offsets.end.min(end);
+            batch = filler(&offsets, epoch);
+        }
+        if offsets.start < self.filled_to || offsets.start < end && end < offsets.end {
+            return Err(Unusable::Different);
+        }
+        self.may_be_compacted |= self.next < offsets.start;
+        self.add_unfilled(offsets.start.min(self.next), parts);
+        self.next = offsets.end.min(end);
+        self.filled_to = self.next;
+        if offsets.start < end {
+            self.size += batch.len() as u64;
+            parts.push(FillPart::Batches(batch));
+        }
+        Ok(())
+    }
+
+    /// Skips the offsets below `offset`, which no replica has.
+    pub fn skip_to(&mut self, offset: Offset) {
+        self.next = offset.min(self.hole.offsets.end);
+    }
+
+    /// Whether any batch has been accepted.
+    pub fn has_batches(&self) -> bool {
+        0 < self.size
+    }
+
+    /// Whether the batches so far already exceed a hole that they must fill exactly.
+    pub fn overflows(&self) -> bool {
+        self.may_be_compacted && !self.accepts_loss && self.hole.size() < self.size
+    }
+
+    /// Returns the last parts, once there is no next offset. Fails if the hole has to stay as it is.
+    pub fn finish(&mut self) -> Result<Vec<FillPart>, Unusable> {
+        let mut parts = Vec::new();
+        self.add_unfilled(self.hole.offsets.end, &mut parts);
+        let is_exact = self.size == self.hole.size() && !self.is_partial;
+        if is_exact || self.accepts_loss || self.hole.offsets.is_empty() {
+            Ok(parts)
+        } else if self.is_partial && (self.may_be_compacted || !self.has_batches()) {
+            Err(Unusable::Absent)
+        } else if self.may_be_compacted {
+            Err(Unusable::Different)
+        } else {
+            Ok(parts)
+        }
+    }
+
+    /// The hole's own `bytes` as an intact batch, if only its header is corrupt.
+    pub fn restore(&self, bytes: &[u8]) -> Option<Bytes> {
+        let epoch = match self.anchor {
+            Some(_) => LeaderEpoch::NONE,
+            None => self.epochs.at(self.hole.offsets.end.plus(-1)),
+        };
+        let header = repair_header(bytes, &self.hole.offsets, epoch)?.to_bytes();
+        Some([&header[..], &bytes[header.len()..]].concat().into())
+    }
+
+    fn add_unfilled(&mut self, end: Offset, parts: &mut Vec<FillPart>) {
+        let mut rest = self.filled_to..end;
+        if !rest.is_empty() && !self.accepts_loss {
+            self.is_partial = true;
+            return parts.push(FillPart::Hole(rest));
+        }
+        // An index cannot refer to an offset that is further from its segment's base offset.
+        rest.end = rest.end.min(rest.start.plus(i32::MAX.into()));
+        while !rest.is_empty() {
+            let mut starts = self.epochs.entries().iter().map(|(_, start)| *start);
+            let next_epoch = starts.find(|it| rest.start < *it);
+            let offsets = rest.start..next_epoch.map_or(rest.end, |it| it.min(rest.end));
+            let batch = filler(&offsets, self.epochs.at(offsets.start));
+            parts.push(FillPart::Batches(batch));
+            rest.start = offsets.end;
+        }
+    }
+}
