@@ -3,14 +3,18 @@
 
 use std::fs::File as RealFile;
 use std::io;
+use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
 use ottla_log::limits::REPAIR_BYTES;
-use ottla_log::{Scan, Scanned, repair_header};
-use ottla_machine::{File, Offset, Switch};
+use ottla_log::{Expectations, Scan, Scanned, Verifier, repair_header};
+use ottla_machine::{File, LeaderEpoch, Offset, Switch};
 use ottla_record::{Batch, HEADER_LEN, Header, Malformed};
+
+/// A dump shows a batch whatever its offsets are.
+const ANY_OFFSETS: Range<Offset> = Offset(0)..Offset(i64::MAX / 2);
 
 /// A batch read from a segment.
 #[derive(Clone, Debug)]
@@ -32,7 +36,7 @@ impl ScannedBatch {
     /// The problem and the remedy for a [`BatchState::Repairable`] batch.
     pub fn repair_advice(&self) -> String {
         format!(
-            "{WRONG_LENGTH}, but the CRC confirms the rest: write {} into bytes 8 to 11 of the batch (big-endian), and 2 into byte 16",
+            "{WRONG_LENGTH}, but the CRC confirms a length of {}: Ottla repairs the header when it reads the batch",
             self.header.batch_length
         )
     }
@@ -133,11 +137,22 @@ fn is_intact(bytes: &[u8]) -> bool {
 /// The batch at a corrupt position, if only its length or magic byte is wrong.
 fn repair(file: &RealFile, at: u64, size: u64) -> io::Result<Option<ScannedBatch>> {
     let mut bytes = read_at(file, at, (size - at).min(REPAIR_BYTES) as usize)?;
-    let whole = at + bytes.len() as u64 == size;
-    let Some(header) = repair_header(&bytes, whole, Offset(0)) else {
+    let expects = Expectations {
+        end: Some(ANY_OFFSETS.end),
+        ..Expectations::of_file(ANY_OFFSETS.start, bytes.len() as u64)
+    };
+    let mut verifier = Verifier::new(expects, bytes.len());
+    let mut next = None;
+    while let Some((from, len)) = verifier.next_read().filter(|_| next.is_none()) {
+        verifier.on_read(&bytes[from as usize..][..len as usize], |intact| {
+            next = Some(intact.position as usize);
+            ControlFlow::Break(())
+        });
+    }
+    bytes.truncate(next.unwrap_or(usize::MAX));
+    let Some(header) = repair_header(&bytes, &ANY_OFFSETS, LeaderEpoch::NONE) else {
         return Ok(None);
     };
-    bytes.truncate(header.size());
     bytes[..HEADER_LEN].copy_from_slice(&header.to_bytes());
     Ok(Some(ScannedBatch {
         position: at,
