@@ -297,6 +297,11 @@ impl Leader {
         starts.min().unwrap_or(Offset(i64::MAX))
     }
 
+    /// The offset at which a follower has last fetched in this term.
+    pub fn fetch_offset(&self, node: NodeId) -> Option<Offset> {
+        self.followers.promised(node)
+    }
+
     /// The in-sync followers that can serve a fetch at `offset`, with their promised offsets.
     pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = (NodeId, Offset)> {
         let isr = self.term.isr.iter().copied();

@@ -3,7 +3,8 @@
 //! [`Released`]. The only effects are those of the log.
 //!
 //! [`Replica`] holds a [`ottla_log::Log`] and the producers waiting on it. [`Leader`] holds the
-//! state of one leader epoch: ISR, promises and high watermark.
+//! state of one leader epoch: ISR, promises and high watermark. [`succession`] decides when an
+//! elected replica may start to lead.
 #![forbid(unsafe_code)]
 
 mod followers;
@@ -11,6 +12,7 @@ mod leader;
 mod node_map;
 mod promises;
 mod replica;
+pub mod succession;
 mod waiters;
 
 pub use followers::Follower;

@@ -342,7 +342,7 @@ impl Replica {
         for (ticket, appended) in self.all.take_below(high_watermark) {
             let result = if !enough {
                 Err(ErrorCode::NotEnoughReplicasAfterAppend)
-            } else if leader.isr().count() == 1 && self.log.is_corrupt_at(appended.base) {
+            } else if leader.isr().count() == 1 && self.log.hole_at(appended.base).is_some() {
                 Err(ErrorCode::KafkaStorageError)
             } else {
                 Ok(appended)
@@ -393,7 +393,7 @@ impl Replica {
     }
 
     /// The end of a fetched batch that follows a gap, and that no committed batch follows. This
-    /// replica could join the ISR with it as its last batch; see [`Log::distrust_final_gap`].
+    /// replica could join the ISR with it as its last batch; see [`ottla_log::Peers`].
     pub fn final_gap_end(&self) -> Option<Offset> {
         // A full disk may have undone the batch.
         self.final_gap_end.filter(|end| *end <= self.log.assigned())

@@ -1,0 +1,244 @@
+//! Decides what an elected replica does before it leads, if it has not caught up with any leader
+//! since it opened its log. Its disk may have lost committed records, and its followers would
+//! truncate their copies. The shard and the exhaustive model (`tests/repair-model`) both call
+//! [`Candidate::next_step`].
+//!
+//! A *witness* is a replica in the ISR or ELR whose own end is not in doubt. It has every committed
+//! record, intact or in a hole.
+//!
+//! Invariants
+//! - A replica whose end is in doubt leads only after a witness, or every replica, has responded.
+//!   Only a [`Waiver`] ends that wait.
+//! - It first appends the records with which other logs continue its own. That is safe even if
+//!   they were never committed.
+//! - It truncates only at a hole, and only if no record after the hole is known to be committed.
+//! - It reuses no offset that may be committed: a lost end that no replica has becomes a hole.
+
+use std::ops::Range;
+
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
+
+/// An elected replica, and what it knows about the others.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate<'a> {
+    /// Its log end offset.
+    pub end: Offset,
+    /// The highest high watermark that it has seen, its own included.
+    pub committed: Offset,
+    /// See [`ottla_log::Log::unconfirmed_end`].
+    pub unconfirmed_end: Option<Offset>,
+    /// Its holes, in order.
+    pub holes: &'a [Range<Offset>],
+    /// Whether it has tried to fill them from every replica that has shown a log.
+    pub has_searched: bool,
+    /// The effective `min.insync.replicas`.
+    pub min_isr: usize,
+    /// The evidence that it may do without.
+    pub waiver: Waiver,
+    /// The other replicas.
+    pub peers: &'a [Peer],
+}
+
+/// An explicit choice of availability over records that other replicas may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Waiver {
+    /// No record may be lost.
+    None,
+    /// The records that only silent replicas have may be lost.
+    SilentPeers,
+    /// The topic allows unclean elections.
+    All,
+}
+
+/// Another replica of the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Its node.
+    pub node: NodeId,
+    /// Whether it is in the ISR or the ELR.
+    pub is_eligible: bool,
+    /// Its response.
+    pub state: PeerState,
+}
+
+/// The response of another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerState {
+    /// It has not responded yet, but is likely to do so soon.
+    Expected,
+    /// It has not responded.
+    Silent,
+    /// It cannot contribute: its replica is lost, or its broker does not support comparisons.
+    Absent,
+    /// It has shown its log.
+    Log(PeerLog),
+}
+
+/// The log of another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerLog {
+    /// The log start offset.
+    pub start: Offset,
+    /// The log end offset.
+    pub end: Offset,
+    /// The leader epoch of the last record, or `NONE`.
+    pub epoch: LeaderEpoch,
+    /// The high watermark, or 0 if an unclean election has voided it.
+    pub high_watermark: Offset,
+    /// Whether its end is not in doubt.
+    pub is_certain: bool,
+    /// The result of the last fetch at the candidate's end.
+    pub supply: Supply,
+}
+
+/// Whether another log can continue the candidate's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supply {
+    /// No fetch has failed.
+    Possible,
+    /// It has a hole there, or the records cannot be stored now.
+    Blocked,
+    /// It has other records before that offset.
+    Diverged,
+}
+
+/// The next step of a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Step {
+    /// Wait for a response that is about to arrive.
+    Wait,
+    /// Wait for the silent replicas, which may have committed records that this one lacks.
+    WaitForSilent,
+    /// Wait until this replica can supply such records.
+    WaitForBlocked(NodeId),
+    /// Try to fill the holes.
+    Search,
+    /// Truncate the log to this offset, at which a hole starts.
+    Truncate(Offset),
+    /// Empty the log and start it at this offset, because the source has deleted all that it has.
+    Restart(Offset),
+    /// Fetch from this replica at the log end offset.
+    Fetch(NodeId),
+    /// Turn the lost end into a hole, which ends the doubt.
+    Extend,
+    /// Report the replica as lost, because this one has other committed records.
+    GiveUp(NodeId),
+    /// Lead, which ends the doubt.
+    Lead,
+}
+
+impl Candidate<'_> {
+    /// The next step. The caller performs it, updates its knowledge and calls this again.
+    pub fn next_step(&self) -> Step {
+        if self.has_peer(PeerState::Expected) {
+            return Step::Wait;
+        }
+        let lacks_evidence = self.unconfirmed_end.is_some() && self.witness_end().is_none();
+        if lacks_evidence && self.has_peer(PeerState::Silent) && self.waiver == Waiver::None {
+            return Step::WaitForSilent;
+        }
+        let step = self.resolve_holes().or_else(|| self.complete());
+        step.unwrap_or_else(|| self.conclude())
+    }
+
+    fn has_peer(&self, state: PeerState) -> bool {
+        self.peers.iter().any(|it| it.state == state)
+    }
+
+    fn logs(&self) -> impl Iterator<Item = (&Peer, &PeerLog)> {
+        self.peers.iter().filter_map(|peer| match &peer.state {
+            PeerState::Log(log) => Some((peer, log)),
+            _ => None,
+        })
+    }
+
+    /// An offset that no committed record reaches, if a witness has responded.
+    fn witness_end(&self) -> Option<Offset> {
+        let witnesses = self.logs().filter(|it| is_witness(it.0, it.1));
+        let end = witnesses.map(|(_, log)| log.end).min();
+        end.map(|it| it.max(self.committed))
+    }
+
+    /// No follower can pass a hole, so the log ends before one that is not committed.
+    fn resolve_holes(&self) -> Option<Step> {
+        let removable = self.holes.iter().find(|it| self.is_removable(it));
+        let may_block = self.holes.iter().any(|it| self.committed < it.end);
+        if (may_block || removable.is_some()) && !self.has_searched {
+            return Some(Step::Search);
+        }
+        removable.map(|hole| Step::Truncate(hole.start))
+    }
+
+    fn is_removable(&self, hole: &Range<Offset>) -> bool {
+        match (self.witness_end(), self.unconfirmed_end) {
+            // The doubt outlasts the truncation, so the witness supplies the hole's own records.
+            (Some(end), Some(_)) => end <= hole.end,
+            (Some(end), None) => end <= hole.start,
+            // A hole that was never durable here, and that no intact log reaches, is a torn write.
+            (None, Some(durable_end)) => {
+                let certain = self.logs().filter(|(_, log)| log.is_certain);
+                let ends = certain.map(|(_, log)| log.end);
+                ends.fold(durable_end.max(self.committed), Offset::max) <= hole.start
+            }
+            (None, None) => false,
+        }
+    }
+
+    /// Fetches from the most trustworthy longer log. An outdated replica could otherwise continue a
+    /// shortened log with records that were never committed.
+    fn complete(&self) -> Option<Step> {
+        let longer = self.logs().filter(|(_, log)| self.end < log.end);
+        let usable = longer.filter(|(peer, log)| match log.supply {
+            Supply::Possible => true,
+            Supply::Blocked => self.needs(peer, log),
+            Supply::Diverged => false,
+        });
+        let (peer, log) = usable.max_by_key(|(peer, log)| {
+            let is_possible = log.supply == Supply::Possible;
+            (peer.is_eligible, log.epoch, is_possible, log.end)
+        })?;
+        Some(match log.supply {
+            Supply::Possible if self.end < log.start => Step::Restart(log.start),
+            Supply::Possible => Step::Fetch(peer.node),
+            _ => Step::WaitForBlocked(peer.node),
+        })
+    }
+
+    /// Whether a longer log may have committed records that this one lacks.
+    fn needs(&self, peer: &Peer, log: &PeerLog) -> bool {
+        let is_covered = self.witness_end().map(|it| it <= self.end);
+        let may_lack = match is_covered {
+            _ if self.unconfirmed_end.is_none() => false,
+            Some(is_covered) => !is_covered && peer.is_eligible,
+            None => true,
+        };
+        self.waiver != Waiver::All && (self.end < log.high_watermark || may_lack)
+    }
+
+    fn conclude(&self) -> Step {
+        if let Some((peer, _)) = self.logs().find(|(_, it)| self.end < it.high_watermark) {
+            return Step::GiveUp(peer.node);
+        }
+        let is_short = self.end < self.committed;
+        if is_short && self.has_peer(PeerState::Silent) && self.waiver == Waiver::None {
+            return Step::WaitForSilent;
+        }
+        let has_lost_end = self.unconfirmed_end.is_some_and(|it| self.end < it);
+        match has_lost_end && !self.has_all_commits() && self.waiver != Waiver::All {
+            true => Step::Extend,
+            false => Step::Lead,
+        }
+    }
+
+    /// Whether the other replicas show that the records after the end were never committed. With a
+    /// minimum of two, one of them has every record that was.
+    fn has_all_commits(&self) -> bool {
+        let certain = self.logs().filter(|(_, log)| log.is_certain).count();
+        let are_certain = 2 <= self.min_isr && certain == self.peers.len();
+        self.committed <= self.end && (self.witness_end().is_some() || are_certain)
+    }
+}
+
+fn is_witness(peer: &Peer, log: &PeerLog) -> bool {
+    peer.is_eligible && log.is_certain
+}
