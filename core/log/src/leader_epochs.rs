@@ -61,6 +61,20 @@ impl LeaderEpochs {
         self.assign(epoch, base) || cut
     }
 
+    /// Like [`LeaderEpochs::found`], but only for an epoch that recovery can have missed in a hole:
+    /// it starts earlier than assumed, or lies between two known ones. Keeps all later epochs.
+    pub(crate) fn found_in_filled_hole(&mut self, epoch: LeaderEpoch, base: Offset) -> bool {
+        let after = self.0.partition_point(|(_, start)| *start <= base);
+        let next = self.0.get(after).map(|(next, _)| *next);
+        if epoch <= self.at(base) || next.is_some_and(|it| it < epoch) {
+            return false;
+        }
+        self.0.retain(|it| it.0 != epoch && it.1 != base);
+        let at = self.0.partition_point(|(_, start)| *start < base);
+        self.0.insert(at, (epoch, base));
+        true
+    }
+
     /// Removes the epochs that start at or after `end`, the new log end offset.
     pub(crate) fn truncate_end(&mut self, end: Offset) -> bool {
         let before = self.0.len();
@@ -200,6 +214,12 @@ impl SavedEpochs {
             true if is_new => self.added.include(base),
             changed => self.note(changed, base),
         }
+    }
+
+    /// See [`LeaderEpochs::found_in_filled_hole`].
+    pub(crate) fn found_in_filled_hole(&mut self, epoch: LeaderEpoch, base: Offset) {
+        let changed = self.known.found_in_filled_hole(epoch, base);
+        self.note(changed, base);
     }
 
     /// See [`LeaderEpochs::truncate_end`].

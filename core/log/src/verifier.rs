@@ -29,6 +29,8 @@ use crate::limits::{BATCH_BYTES, CORRUPT_RANGES, PAGE_BYTES, UNREADABLE_SKIP_BYT
 pub(crate) const MISPLACED: &str = "the batch's offsets are out of order or out of range";
 pub(crate) const MISSING: &str = "the file is missing";
 pub(crate) const TRUNCATED: &str = "the file has been truncated";
+pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is wrong";
+const CRC_MISMATCH: &str = "CRC mismatch";
 const UNOPENED: &str = "the file cannot be opened";
 const UNREADABLE: &str = "the disk cannot read it";
 
@@ -153,6 +155,8 @@ pub struct Verifier {
     probe: Option<Range<u64>>,
     barrier: Option<Barrier>,
     has_unreadable_page: bool,
+    /// Whether the open range has a batch with a right CRC, or bytes that were not searched.
+    may_hide_batches: bool,
     /// The corrupt range whose end is not known yet.
     open: Option<CorruptRange>,
     found: Vec<CorruptRange>,
@@ -177,6 +181,7 @@ impl Verifier {
             probe: None,
             barrier: None,
             has_unreadable_page: false,
+            may_hide_batches: false,
             open: None,
             found: Vec::new(),
             expects,
@@ -243,11 +248,13 @@ impl Verifier {
         mut visit: impl FnMut(IntactBatch<'_>) -> ControlFlow<()>,
     ) {
         let (start, len) = self.next_read().expect("a read was requested");
-        let is_short = bytes.len() < len as usize;
         if let Some(probe) = self.probe.take() {
             let rest = start + u64::from(len)..probe.end;
             self.probe = (!rest.is_empty()).then_some(rest);
             return;
+        }
+        if bytes.len() < len as usize {
+            self.barrier = Some(Barrier::EndOfFile(start + bytes.len() as u64));
         }
         while !self.is_done() {
             let position = self.position;
@@ -272,9 +279,6 @@ impl Verifier {
                 }
             }
         }
-        if is_short {
-            self.barrier = Some(Barrier::EndOfFile(start + bytes.len() as u64));
-        }
         self.pass_barrier();
     }
 
@@ -283,7 +287,11 @@ impl Verifier {
         let (start, len) = self.next_read().expect("a read was requested");
         match self.probe.take() {
             None => self.probe = Some(start..start + u64::from(len)),
-            Some(_) => self.barrier = Some(Barrier::UnreadablePage(start)),
+            Some(_) => {
+                self.barrier = Some(Barrier::UnreadablePage(start));
+                // The current batch may end before that page.
+                self.needs = 1;
+            }
         }
         self.pass_barrier();
     }
@@ -302,6 +310,7 @@ impl Verifier {
     pub(crate) fn skip_rest(&mut self, why: &'static str) {
         if !self.is_done() {
             self.skip_to(self.expects.size, why);
+            self.may_hide_batches |= why != MISSING;
         }
     }
 
@@ -331,6 +340,11 @@ impl Verifier {
     /// Whether the disk has failed to read any of those bytes.
     pub fn has_unreadable_tail(&self) -> bool {
         self.has_unreadable_page
+    }
+
+    /// Whether those bytes may contain intact batches that nothing has confirmed.
+    pub(crate) fn tail_may_hide_batches(&self) -> bool {
+        self.may_hide_batches
     }
 
     fn is_done(&self) -> bool {
@@ -374,8 +388,10 @@ impl Verifier {
         if has_right_crc && fits && is_expected && keeps_epoch {
             return Verdict::Intact(batch);
         }
-        // Any other case depends on the next header.
-        let with_next = left.min(size + HEADER_LEN);
+        // Any other case depends on the next header, if that can be read.
+        let readable = self.barrier.map_or(self.expects.size, Barrier::position);
+        let with_next = (readable - self.position).min((size + HEADER_LEN) as u64);
+        let with_next = size.max(with_next as usize);
         if rest.len() < with_next {
             return Verdict::Needs(with_next);
         }
@@ -384,15 +400,15 @@ impl Verifier {
         if !has_right_crc {
             // A plausible length keeps the search out of the records, which may contain batches.
             return match !is_searching && (is_last || next.is_some()) {
-                true => Verdict::CorruptBatch("CRC mismatch", header),
-                false => Verdict::Corrupt("CRC mismatch", 1),
+                true => Verdict::CorruptBatch(CRC_MISMATCH, header),
+                false => Verdict::Corrupt(CRC_MISMATCH, 1),
             };
         }
         if !fits || !is_expected && !self.can_follow_gap(&offsets, next, is_last) {
             return Verdict::CorruptBatch(MISPLACED, header);
         }
         match self.has_wrong_epoch(&header, next) {
-            true => Verdict::CorruptBatch("the batch's leader epoch is wrong", header),
+            true => Verdict::CorruptBatch(WRONG_EPOCH, header),
             false => Verdict::Intact(batch),
         }
     }
@@ -401,6 +417,11 @@ impl Verifier {
     fn can_follow_gap(&self, offsets: &Range<i64>, next: Option<Header>, is_last: bool) -> bool {
         let precedes_next = next.is_some_and(|it| offsets.end <= it.base_offset);
         if self.open.is_some() {
+            if offsets.start == self.least {
+                // The corrupt range would have no offsets, so it has probably zeroed this one.
+                let end = self.expects.end.filter(|_| is_last).map(|it| it.0);
+                return next.map(|it| it.base_offset).or(end) == Some(offsets.end);
+            }
             // The search can also find a batch inside a record, which has no successor.
             return precedes_next || is_last;
         }
@@ -440,6 +461,7 @@ impl Verifier {
             range.offsets.end = Offset(header.base_offset);
             self.found.push(range);
             self.has_unreadable_page = false;
+            self.may_hide_batches = false;
         }
         self.position += header.size() as u64;
         self.least = header.next_offset();
@@ -455,6 +477,7 @@ impl Verifier {
             let count = i64::from(header.last_offset_delta) + 1;
             self.successor = (0 < count).then_some((end, self.least.saturating_add(count)));
         }
+        self.may_hide_batches |= why != CRC_MISMATCH;
         self.skip_to(end, why);
     }
 
@@ -465,10 +488,11 @@ impl Verifier {
             offsets: Offset(self.least)..Offset(self.end),
             why,
         });
-        self.position = match self.found.len() < CORRUPT_RANGES {
-            true => position.min(self.expects.size),
-            false => self.expects.size,
-        };
+        self.position = position.min(self.expects.size);
+        if CORRUPT_RANGES <= self.found.len() {
+            self.position = self.expects.size;
+            self.may_hide_batches = true;
+        }
         self.needs = 1;
     }
 

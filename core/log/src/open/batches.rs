@@ -22,14 +22,17 @@ impl Opening {
         bytes: Bytes,
         out: &mut Vec<LogEvent>,
     ) {
+        let epoch = LeaderEpoch(header.partition_leader_epoch);
+        scanning.epoch = epoch;
         if scanning.validated {
             if let Some(segment) = self.log.segments.get_mut(&scanning.base) {
                 segment.add(header, self.log.config.index_interval_bytes);
             }
-            let epoch = LeaderEpoch(header.partition_leader_epoch);
             let base = Offset(header.base_offset);
             if self.epochs_known_to() <= base {
                 self.log.epochs.found(epoch, base);
+            } else if self.marked_hole.is_some_and(|it| it <= base) {
+                self.log.epochs.found_in_filled_hole(epoch, base);
             }
         }
         self.adopt_later_snapshot(Offset(header.base_offset));

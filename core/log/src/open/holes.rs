@@ -24,18 +24,20 @@ use crate::disk::ops::PendingOp;
 use crate::limits::REPAIR_BYTES;
 use crate::open::segment_scan::{Finding, ScanStep, SegmentScan, TrailingHoles};
 use crate::open::{Opening, OpeningStage};
-use crate::verifier::{MISPLACED, TRUNCATED};
+use crate::verifier::{TRUNCATED, WRONG_EPOCH};
 use crate::{CorruptRange, Start, repair_header};
 
 impl Opening {
     /// The offsets that are missing between the current segment and the next one.
     ///
     /// A compacted log is exempt. It may have gaps from earlier compactions, and a crash cannot add
-    /// one because it syncs before it rolls. Below the recovery point, the inventory shows losses.
+    /// one because it syncs before it rolls. Below the recovery point, the inventory shows losses,
+    /// unless an earlier recovery has marked them.
     pub(super) fn gap_after(&self, scanning: &SegmentScan) -> Option<Finding> {
         let Start::Recover { from, .. } = self.start else {
             return None;
         };
+        let from = self.marked_hole.map_or(from, |it| it.min(from));
         let segment = &self.log.segments[&scanning.base];
         let offsets = segment.end..Offset(*scanning.rest.front()?);
         // A gap below the log start offset loses nothing.
@@ -51,6 +53,7 @@ impl Opening {
             },
             is_tail: true,
             is_unreadable: false,
+            has_batches: false,
         })
     }
 
@@ -94,7 +97,11 @@ impl Opening {
         if offsets.contains(&self.known_end.plus(-1)) && finding.is_tail {
             offsets.end = self.known_end;
         }
-        let Some(header) = repair_header(bytes, &offsets, LeaderEpoch::NONE) else {
+        let epoch = match finding.hole.why {
+            WRONG_EPOCH => scanning.epoch,
+            _ => LeaderEpoch::NONE,
+        };
+        let Some(header) = repair_header(bytes, &offsets, epoch) else {
             return self.on_unrepaired(scanning, finding, fx);
         };
         sometimes!(fx, "recovery repaired a batch header");
@@ -122,6 +129,11 @@ impl Opening {
             // These bytes hold no records. Kafka has preallocated them.
             return self.leave_segment(scanning, fx);
         }
+        let is_deleted = hole.offsets.end <= self.log_start();
+        if !scanning.validated && self.log.config.owner_checks_end && !is_deleted {
+            self.corruption = Some(was_durable_message(base, &hole));
+            return self.log.close(scanning.file, fx);
+        }
         if !scanning.validated {
             self.skip_unvalidated_hole(hole.offsets.clone());
             self.segment(base).corrupt.push(hole);
@@ -137,9 +149,13 @@ impl Opening {
             self.corruption = Some(format!("{what}. The end of the log is therefore unknown"));
         } else if self.log.config.owner_checks_end && was_durable {
             self.corruption = Some(was_durable_message(base, &hole));
+        } else if self.log.config.owner_checks_end && finding.is_unreadable {
+            self.corruption = Some(describe(base, &hole));
         } else if self.log.config.one_epoch_per_run && !finding.is_tail {
             scanning.torn = Some((finding.clone(), None));
             self.resume_after(scanning, &finding, fx);
+        } else if self.log.config.owner_checks_end {
+            self.truncate_at(scanning, &finding, fx);
         } else if finding.is_tail && !has_unknown_end && self.swapped.contains(&base) {
             // The segments that follow a compacted one are intact, and show where it may end.
             self.keep_until_next_segment(scanning, finding, fx);
@@ -174,12 +190,14 @@ impl Opening {
         let trailing = scanning.trailing.get_or_insert(TrailingHoles {
             from: hole.offsets.start,
             cut: None,
+            has_batches: false,
         });
         let is_torn = self.was_durable_to() <= hole.offsets.start && !finding.is_unreadable;
         self.doubts_end |= is_torn;
         // The next segment shows where a hole in durable data ends, even if that segment is empty.
         trailing.cut = trailing.cut.or(Some((scanning.base, hole.bytes.start)));
         trailing.cut.take_if(|_| !is_torn);
+        trailing.has_batches |= is_torn && finding.has_batches;
         self.segment(scanning.base).add_hole(hole);
         self.resume_after(scanning, finding, fx);
     }
@@ -209,9 +227,9 @@ impl Opening {
 
     fn skip_hole(&mut self, offsets: Range<Offset>) {
         if offsets.start.max(self.log_start()) < offsets.end {
-            // While the end is in doubt, the inventory has the epochs that recovery has guessed.
-            let known_to = self.epochs_known_to();
-            let known_to = self.marked_end.map_or(known_to, |it| it.min(known_to));
+            // After a marker, the inventory may have epochs that an earlier recovery has guessed.
+            let marked = self.marked_end.into_iter().chain(self.marked_hole);
+            let known_to = marked.fold(self.epochs_known_to(), Offset::min);
             self.log.skip_hole(offsets.start, known_to);
         }
     }
@@ -245,17 +263,23 @@ impl Opening {
         );
         self.log.note(Level::Warn, &text, fx);
         let has_data = |base: &i64| 0 < self.found[&FileName::Segment(*base)];
-        let has_intact_batches =
-            !finding.is_tail || hole.why == MISPLACED || scanning.rest.iter().any(has_data);
-        let is_precious = has_intact_batches || hole.offsets.start < self.was_durable_to();
-        if is_precious && !self.log.config.owner_checks_end {
-            let directory = &self.log.directory;
-            // With the topic ID in its name, the directory is removed once the replica is in sync.
-            let mut id = self.peers.map_or([0; 16], |_| directory.topic_id);
-            id[8..].copy_from_slice(&directory.opened_ms.to_be_bytes());
-            (self.aside).get_or_insert_with(|| aside_name(&directory.name, &id, "stray"));
+        let has_batches = finding.has_batches || scanning.rest.iter().any(has_data);
+        if has_batches || hole.offsets.start < self.was_durable_to() {
+            self.set_truncated_aside();
         }
         self.end_here(scanning, fx);
+    }
+
+    /// Makes the truncation of a partition's log save the bytes that it removes.
+    fn set_truncated_aside(&mut self) {
+        if self.log.config.owner_checks_end {
+            return;
+        }
+        let directory = &self.log.directory;
+        // With the topic ID in its name, the directory is removed once the replica is in sync.
+        let mut id = self.peers.map_or([0; 16], |_| directory.topic_id);
+        id[8..].copy_from_slice(&directory.opened_ms.to_be_bytes());
+        (self.aside).get_or_insert_with(|| aside_name(&directory.name, &id, "stray"));
     }
 
     /// Ends the log before an intact batch that the owner wants removed.
@@ -288,6 +312,9 @@ impl Opening {
             }
             self.segment(base).remove_holes_from(at);
             scanning.base = base;
+            if scanning.trailing.is_some_and(|it| it.has_batches) {
+                self.set_truncated_aside();
+            }
         }
         // The quorum checks the end of the metadata log, because it also has the snapshots.
         let has_lost_end = self.log_end().max(self.log_start()) < self.known_end

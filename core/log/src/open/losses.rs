@@ -16,6 +16,7 @@ impl Opening {
         for file in self.found.keys() {
             match *file {
                 FileName::Unconfirmed(end) => self.marked_end = Some(Offset(end)),
+                FileName::Unreplayed(from) => _ = self.marked_hole.get_or_insert(Offset(from)),
                 // A clean shutdown writes a snapshot at the log end offset.
                 FileName::Snapshot(end) if !self.recovers() => {
                     known_end = known_end.max(Offset(end));
@@ -23,6 +24,7 @@ impl Opening {
                 _ => {}
             }
         }
+        self.boundary = known_end;
         let known_end = self.marked_end.map_or(known_end, |it| it.max(known_end));
         self.known_end = known_end.min(self.end);
     }
@@ -48,6 +50,7 @@ impl Opening {
         let listed = self.inventory.segments.iter();
         let mut expected: Vec<(i64, u64)> = listed.map(|it| (it.base.0, it.bytes)).collect();
         expected.extend(self.indexed_segments().map(|base| (base, 0)));
+        expected.extend(self.emptied_segments().map(|base| (base, 1)));
         let last = self.bases().next_back();
         if self.peers.is_some() {
             // Replication appends the segments after the last one.
@@ -60,7 +63,7 @@ impl Opening {
             let len = self.found.get(&FileName::Segment(base)).copied();
             if len.is_none_or(|len| len < bytes) {
                 sometimes!(fx, "a durable segment was missing or too short");
-                self.lost.insert(base, len);
+                self.lost.entry(base).or_insert(len);
                 self.found.insert(FileName::Segment(base), bytes.max(1));
             }
         }
@@ -78,6 +81,18 @@ impl Opening {
         self.found.keys().filter_map(move |file| match file {
             FileName::OffsetIndex(base) if is_reliable && inner.contains(base) => Some(*base),
             _ => None,
+        })
+    }
+
+    /// The sealed segments that are empty, although durable records had their offsets.
+    fn emptied_segments(&self) -> impl Iterator<Item = i64> {
+        let is_dense = !self.log.config.compact && !self.log.config.owner_checks_end;
+        let dense = self.log.compaction.cleaned.0..self.known_end.0;
+        let bounds = self.bases().zip(self.bases().skip(1));
+        bounds.filter_map(move |(base, end)| {
+            let is_empty = self.found[&FileName::Segment(base)] == 0;
+            let had_records = is_dense && dense.contains(&base) && self.log_start().0 < end;
+            (is_empty && had_records).then_some(base)
         })
     }
 
@@ -108,11 +123,7 @@ impl Opening {
 
     /// Makes the scan repeat the part of the log after a hole that an earlier recovery has skipped.
     pub(super) fn replay_from_marker(&mut self) {
-        let marker = self.found.keys().find_map(|file| match file {
-            FileName::Unreplayed(from) => Some(*from),
-            _ => None,
-        });
-        let Some(from) = marker else {
+        let Some(Offset(from)) = self.marked_hole else {
             return;
         };
         let floor = self.bases().rfind(|base| *base <= from);

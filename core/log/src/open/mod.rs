@@ -153,8 +153,12 @@ pub(crate) struct Opening {
     was_clean: bool,
     /// The offset that the log is known to have reached.
     known_end: Offset,
+    /// The highest offset at which a batch of these files is known to end.
+    boundary: Offset,
     /// The offset in the marker of an unconfirmed end.
     marked_end: Option<Offset>,
+    /// The offset in the marker of a hole that an earlier recovery has skipped.
+    marked_hole: Option<Offset>,
     /// Whether the scan has found invalid bytes that may be a torn write.
     doubts_end: bool,
     /// The reason why the bytes after the log's last batch are invalid.
@@ -199,7 +203,9 @@ impl Opening {
             peers: None,
             replaces_metadata: false,
             known_end: Offset(0),
+            boundary: Offset(0),
             marked_end: None,
+            marked_hole: None,
             doubts_end: false,
             lost_end: None,
             remote: None,

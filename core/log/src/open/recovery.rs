@@ -134,7 +134,12 @@ impl Opening {
                 true => self.was_durable_to(),
                 false => Offset(i64::MAX),
             },
-            boundary: (is_dense || distrusts_gaps).then_some(self.inventory.end),
+            boundary: match is_dense {
+                true => Some(self.boundary),
+                false => distrusts_gaps.then_some(self.inventory.end),
+            },
+            // The scan rebuilds the epochs, so only its neighbors can contradict a batch.
+            epochs: Some(Vec::new()),
             ..Expectations::of_file(Offset(base), self.found[&FileName::Segment(base)])
         };
         Verifier::new(expects, SLICE_BYTES.of(self.log.switch))
@@ -228,6 +233,7 @@ impl Opening {
                 let finding = Finding {
                     is_unreadable: !hole.is_readable(),
                     is_tail: false,
+                    has_batches: true,
                     hole,
                 };
                 self.on_hole(scanning, finding, fx);
@@ -288,6 +294,7 @@ impl Opening {
                 hole: tail.clone(),
                 is_tail: true,
                 is_unreadable: verifier.has_unreadable_tail(),
+                has_batches: verifier.tail_may_hide_batches(),
             };
             return self.on_hole(scanning, finding, fx);
         }

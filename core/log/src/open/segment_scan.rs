@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{File, Offset};
+use ottla_machine::{File, LeaderEpoch, Offset};
 
 use crate::{CorruptRange, Verifier};
 
@@ -22,6 +22,8 @@ pub(crate) struct SegmentScan {
     pub(super) resumed: bool,
     /// The offset up to which batches have been applied to the producer state.
     pub(super) applied: Offset,
+    /// The leader epoch of the last accepted batch.
+    pub(super) epoch: LeaderEpoch,
     /// The batches of this slice to rewrite at position `again_at`; see [`super::batches`].
     pub(super) again: Vec<Bytes>,
     pub(super) again_at: u64,
@@ -58,6 +60,8 @@ pub(super) struct Finding {
     pub(super) is_tail: bool,
     /// Whether the disk has failed to read a part of it.
     pub(super) is_unreadable: bool,
+    /// Whether a truncation before it may remove intact batches of its segment.
+    pub(super) has_batches: bool,
 }
 
 /// Consecutive holes, which may span segments.
@@ -67,6 +71,8 @@ pub(super) struct TrailingHoles {
     pub(super) from: Offset,
     /// The segment and the position at which to truncate the log if no intact batch follows.
     pub(super) cut: Option<(i64, u64)>,
+    /// Whether that truncation may remove intact batches.
+    pub(super) has_batches: bool,
 }
 
 impl SegmentScan {
@@ -80,6 +86,7 @@ impl SegmentScan {
             promised: None,
             resumed: false,
             applied,
+            epoch: LeaderEpoch::NONE,
             again: Vec::new(),
             again_at: 0,
             writing_again: 0,

@@ -9,11 +9,12 @@
 //! Invariants:
 //! - Saved before truncated: the truncation starts once the directory is durable.
 
+use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Name, sometimes};
 
 use crate::disk::file_names::name;
 use crate::disk::ops::PendingOp;
-use crate::limits::SLICE_BYTES;
+use crate::limits::{PAGE_BYTES, SLICE_BYTES};
 use crate::open::{Opening, OpeningStage};
 use crate::{Log, LogEvent};
 
@@ -40,6 +41,19 @@ struct Tail {
     from: u64,
     at: u64,
     to: u64,
+    /// The end of the last slice whose read has failed. It is copied page by page.
+    probes_to: u64,
+}
+
+impl Tail {
+    /// The size of the next read.
+    fn slice_bytes(&self, log: &Log) -> u64 {
+        let most = match self.at < self.probes_to {
+            true => PAGE_BYTES - self.at % PAGE_BYTES,
+            false => SLICE_BYTES.of(log.switch) as u64,
+        };
+        most.min(self.to - self.at)
+    }
 }
 
 /// The outstanding operation.
@@ -63,6 +77,18 @@ impl SetAside {
         self.tail.filter(|_| is_open).map(|tail| tail.copy)
     }
 
+    /// The output that replaces a failed read. It repeats the read by pages, or zeroes one page.
+    pub(super) fn skip_unreadable(&mut self, log: &Log) -> DiskOutput {
+        let tail = self.tail.as_mut().expect("only the tail is read");
+        let len = tail.slice_bytes(log);
+        if tail.at < tail.probes_to {
+            return DiskOutput::Read(Bytes::from(vec![0; len as usize]));
+        }
+        tail.probes_to = tail.at + len;
+        self.step = Step::Writing;
+        DiskOutput::Done
+    }
+
     /// The operation that follows a completed one, or `None` after the last.
     fn next(&mut self, output: DiskOutput, log: &Log) -> Result<Option<(Step, DiskOp)>, Fault> {
         let dir = self.dir;
@@ -77,11 +103,10 @@ impl SetAside {
                 (Step::Opening, open)
             }
             (Step::Opening | Step::Writing, Some(tail), _) if tail.at < tail.to => {
-                let len = (tail.to - tail.at).min(SLICE_BYTES.of(log.switch) as u64);
                 let read = DiskOp::Read {
                     file: tail.source,
                     at: tail.at,
-                    len: len as u32,
+                    len: tail.slice_bytes(log) as u32,
                 };
                 (Step::Reading, read)
             }
@@ -133,6 +158,7 @@ impl Opening {
                 from: active.size,
                 at: active.size,
                 to: len_of(active.base),
+                probes_to: 0,
             })
         });
         let tail = tail.filter(|it| it.from < it.to);

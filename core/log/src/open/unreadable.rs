@@ -38,6 +38,12 @@ impl Opening {
             OpeningStage::Scanning(scanning) if self.ignores_unreadable_files => {
                 return self.skip_unreadable(*scanning, fx);
             }
+            OpeningStage::SettingAside(mut aside) if self.ignores_unreadable_files => {
+                let output = aside.skip_unreadable(&self.log);
+                self.stage = OpeningStage::SettingAside(aside);
+                return self.on_step(seq, Ok(output), fx, out);
+            }
+            OpeningStage::SettingAside(aside) => aside.open_file(),
             OpeningStage::TimesReading(_, file) | OpeningStage::TailFirst(file) => Some(file),
             OpeningStage::Scanning(scanning) => Some(scanning.file),
             OpeningStage::Epochs(mut load)

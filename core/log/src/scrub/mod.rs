@@ -139,10 +139,16 @@ impl Log {
     }
 
     fn verifier(&self, segment: &Segment) -> Verifier {
+        // Until a replay, the batches that have filled a hole may contradict the guessed epochs.
+        let unreplayed = self.doubts.unreplayed.filter(|it| it.is_outdated);
+        let epochs = match unreplayed.is_some_and(|it| it.epochs_known_to < segment.end) {
+            true => Vec::new(),
+            false => self.epochs.known().entries().to_vec(),
+        };
         let expects = Expectations {
             end: Some(segment.end),
             distrusts_gaps_from: Offset(0),
-            epochs: Some(self.epochs.known().entries().to_vec()),
+            epochs: Some(epochs),
             ..Expectations::of_file(Offset(segment.base), segment.size)
         };
         Verifier::new(expects, VERIFY_BYTES.of(self.switch))

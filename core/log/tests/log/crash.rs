@@ -8,7 +8,7 @@ use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
 use ottla_record::{Batch, Batches};
 use ottla_testdisk::Disk;
 
-use crate::harness::{World, drop_file, empty, idempotent, plain, put};
+use crate::harness::{World, drop_file, empty, idempotent, plain, put, strays};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -389,10 +389,16 @@ fn invalid_batch_ends_the_log_and_removes_later_segments() {
         logs.iter()
             .all(|name| !name.ends_with(".log") || name.as_str() <= &path[4..])
     );
-    // Data below the recovery point was durable, so it must not be truncated silently.
-    let mut world = World::over(disk.clone(), config(), recover(base + 2), 1);
-    world.run();
-    assert_eq!(world.log.phase(), LogPhase::Corrupt);
+    let removed = contents[base as usize + 1..].iter();
+    let removed_bytes: usize = removed.map(|(_, batch)| batch.len()).sum();
+    assert_eq!(strays(&world.disk).concat().len(), removed_bytes);
+    // Data below the recovery point was durable, so it must not be truncated.
+    let mut world = World::opened(disk.clone(), config(), recover(base + 2), 1);
+    assert_eq!(world.holes(), [(base + 1, base + 2)]);
+    let mut served = contents.clone();
+    served.remove(base as usize + 1);
+    assert_eq!(world.served(), served);
+    assert_eq!(world.log.assigned(), Offset(30));
     // An invalid batch goes unnoticed in a segment that recovery does not read.
     let after: i64 = base + contents.len() as i64 / 3;
     let world = World::opened(disk, config(), recover(after), 1);
@@ -423,30 +429,15 @@ fn corrupt_base_offset_does_not_lose_later_batches() {
             log_start: Offset(0),
             show: false,
         };
-        let mut world = World::over(disk.clone(), settings.clone(), recover, 1);
-        world.run();
-        assert_eq!(world.log.phase(), LogPhase::Corrupt);
-        let said = format!(
-            "{fourth}: the batch there has base offset 1048579, but it is between offset 2"
-        );
-        assert!(
-            matches!(world.events.last(), Some(LogEvent::Corrupt(why)) if why.contains(&said)),
-            "{:?}",
-            world.events
-        );
-        assert_eq!(world.disk.bytes(path).as_deref(), Some(&bytes[..]));
-        // Apply the remedy from the error message.
-        let mut cured = world.disk.killed();
-        put(&mut cured, path, &whole);
-        let mut world = World::opened(cured, settings.clone(), recover, 1);
+        let mut world = World::opened(disk.clone(), settings.clone(), recover, 1);
         assert_eq!(world.contents(), contents);
+        assert_eq!(world.disk.bytes(path).as_deref(), Some(&whole[..]));
     }
 }
 
-/// Recovery's rewrite can fail while the sync after it succeeds, leaving the data not durable.
+/// A sync would succeed after recovery's rewrite has failed, and leave the data not durable.
 #[test]
 fn log_does_not_open_until_its_tail_is_rewritten() {
-    let mut opened_before = 0;
     for seed in 1..200 {
         let mut world = World::new(config());
         for i in 0..9 {
@@ -464,25 +455,22 @@ fn log_does_not_open_until_its_tail_is_rewritten() {
         };
         let mut world = World::over(disk, config(), recover, seed);
         world.shuffled = true;
-        let mut done = 0;
         for _ in 0..1_000 {
             world.settle();
             world.perform();
-            done = world.disk.syncs.max(done);
             assert_ne!(world.log.phase(), LogPhase::Open, "seed {seed}");
             if let LogPhase::Offline(fault) = world.log.phase() {
                 assert_eq!(fault, Fault::Busy);
                 break;
             }
         }
-        opened_before += u64::from(done > 0);
+        assert_eq!(world.disk.syncs, 0, "the sync waits for the write");
         assert_eq!(world.log.phase(), LogPhase::Offline(Fault::Busy));
     }
-    assert!(opened_before > 0, "no sync completed before the write did");
 }
 
 #[test]
-fn corruption_after_clean_shutdown_keeps_the_log_closed() {
+fn torn_batch_after_clean_shutdown_is_a_hole_or_closes_the_metadata_log() {
     let mut world = World::new(LogConfig::default());
     for i in 0..3 {
         world
@@ -490,6 +478,7 @@ fn corruption_after_clean_shutdown_keeps_the_log_closed() {
             .expect("appended");
     }
     world.run();
+    let contents = world.contents();
     world.stop();
     let mut disk = world.disk.killed();
     let path = "t-0/00000000000000000000.log";
@@ -500,7 +489,17 @@ fn corruption_after_clean_shutdown_keeps_the_log_closed() {
         log_start: Offset(0),
         end: Offset(0),
     };
-    let mut world = World::over(disk.clone(), LogConfig::default(), clean, 1);
+    let mut world = World::opened(disk.clone(), LogConfig::default(), clean, 1);
+    assert_eq!(world.holes(), [(2, 3)]);
+    assert_eq!(world.served(), contents[..2]);
+    assert_eq!(world.disk.bytes(path).as_deref(), Some(&bytes[..]));
+    let appended = world.append(plain(1, 5, 999_000), 0).expect("appended");
+    assert_eq!(appended.base, Offset(3));
+    let metadata = LogConfig {
+        owner_checks_end: true,
+        ..LogConfig::default()
+    };
+    let mut world = World::over(disk.clone(), metadata, clean, 1);
     world.run();
     assert_eq!(world.log.phase(), LogPhase::Corrupt);
     assert!(matches!(world.events.last(), Some(LogEvent::Corrupt(_))));
@@ -572,22 +571,16 @@ fn corrupt_auxiliary_files_lose_nothing_after_clean_shutdown() {
             .expect("the log accepts appends");
         let mut world = world.restarted();
         assert_eq!(world.contents().len(), contents.len() + 1);
-        // With a corrupt segment, the log either opens or reports corruption, but never panics.
+        // With a corrupt segment, the log opens too.
         for name in names.iter().filter(|name| name.ends_with(".log")) {
             scramble(&mut disk, &format!("t-0/{name}"), &mut rng);
         }
-        let mut world = World::over(disk, config(), clean, seed + 2);
-        world.run();
-        assert!(matches!(
-            world.log.phase(),
-            LogPhase::Open | LogPhase::Corrupt
-        ));
+        World::opened(disk, config(), clean, seed + 2);
     }
 }
 
 #[test]
 fn recovery_from_arbitrary_bytes_terminates() {
-    let mut damaged = 0;
     for seed in 0..300u64 {
         let mut rng = Rng::new([3; 32]).child(seed);
         let mut world = World::new(config());
@@ -608,14 +601,7 @@ fn recovery_from_arbitrary_bytes_terminates() {
             log_start: Offset(0),
             show: false,
         };
-        let mut world = World::over(disk, config(), start, seed + 2);
-        world.run();
-        // A corrupt offset in otherwise valid batches is reported, not truncated.
-        if let Some(LogEvent::Corrupt(why)) = world.events.last() {
-            assert!(why.contains("write the correct offset"), "{why}");
-            damaged += 1;
-            continue;
-        }
+        let mut world = World::opened(disk, config(), start, seed + 2);
         let found = world.contents();
         world
             .append(plain(1, 5, 999_000), 7)
@@ -625,7 +611,6 @@ fn recovery_from_arbitrary_bytes_terminates() {
         let mut world = world.restarted();
         assert_eq!(world.contents().len(), found.len() + 1);
     }
-    assert!((1..20).contains(&damaged), "{damaged}");
 }
 
 #[test]
@@ -672,7 +657,7 @@ fn batch_below_start_of_compacted_log_preserves_later_epochs() {
 }
 
 #[test]
-fn missing_durable_tail_is_reported_as_corruption() {
+fn missing_durable_tail_is_a_hole() {
     for lost in [true, false] {
         let mut world = World::new(config());
         for i in 0..30 {
@@ -680,40 +665,36 @@ fn missing_durable_tail_is_reported_as_corruption() {
             world.append(batch, 0).expect("appended");
         }
         world.run();
+        let contents = world.contents();
         world.stop();
         let mut disk = world.disk.killed();
         let names = disk.names("t-0");
         let last = names.iter().rfind(|name| name.ends_with(".log"));
+        let base: i64 = last.expect("segments")[..20].parse().expect("digits");
         let last = format!("t-0/{}", last.expect("segments"));
         if lost {
             drop_file(&mut disk, &last);
         } else {
             put(&mut disk, &last, b"");
         }
-        let data = |disk: &Disk| -> Vec<String> {
-            let names = disk.names("t-0").into_iter();
-            names.filter(|name| !name.contains("index")).collect()
-        };
-        let names = data(&disk);
         let clean = Start::Clean {
             log_start: Offset(0),
             end: Offset(0),
         };
-        let mut world = World::over(disk.clone(), config(), clean, 1);
-        world.run();
-        assert_eq!(world.log.phase(), LogPhase::Corrupt);
-        let told = world.events.last();
-        assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("30.snapshot")));
-        assert_eq!(data(&world.disk), names, "the files are unchanged");
         let recover = Start::Recover {
             from: Offset(30),
             log_start: Offset(0),
             show: false,
         };
-        let mut world = World::over(disk.clone(), config(), recover, 1);
-        world.run();
-        let told = world.events.last();
-        assert!(matches!(told, Some(LogEvent::Corrupt(why)) if why.contains("up to offset 30")));
+        for start in [clean, recover] {
+            let mut world = World::opened(disk.clone(), config(), start, 1);
+            for _ in 0..2 {
+                assert_eq!(world.holes(), [(base, 30)], "{start:?}");
+                assert_eq!(world.served(), contents[..base as usize]);
+                assert_eq!(world.log.assigned(), Offset(30));
+                world = world.restarted();
+            }
+        }
         // With a lower recovery point, the log opens with the remaining records.
         let recover = Start::Recover {
             from: Offset(0),
@@ -721,7 +702,7 @@ fn missing_durable_tail_is_reported_as_corruption() {
             show: false,
         };
         let mut world = World::opened(disk, config(), recover, 1);
-        assert!(!world.contents().is_empty() && world.contents().len() < 30);
+        assert_eq!(world.contents(), contents[..base as usize]);
     }
 }
 

@@ -9,8 +9,8 @@ use ottla_log::{
     LogPhase, LogProduct, Origin, Place, Start,
 };
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Job, LeaderEpoch, Level, Name, Names, Now, Offset, Op,
-    Owner, Part, Parts, Rng, Spend, Time, WallMs,
+    DiskOp, DiskOutput, Emit, Fault, File, Job, LeaderEpoch, Level, Mode, Name, Names, Now, Offset,
+    Op, Owner, Part, Parts, Rng, Spend, Time, WallMs,
 };
 use ottla_media::Media;
 use ottla_record::{Batch, Builder, BuilderSettings};
@@ -384,6 +384,78 @@ impl World {
         }
         batches
     }
+
+    /// The start and end offset of each hole.
+    pub fn holes(&self) -> Vec<(i64, i64)> {
+        self.log.holes().map(|it| (it.start.0, it.end.0)).collect()
+    }
+
+    /// Like [`World::contents`], but skips the holes after checking that reads in them fail.
+    pub fn served(&mut self) -> Vec<(i64, Vec<u8>)> {
+        let end = self.log.written().0;
+        let mut at = self.log.start_offset().0;
+        let mut batches = Vec::new();
+        while at < end {
+            match self.read(at, end, 1) {
+                Err(Absent::Corrupt(..)) if self.log.hole_at(Offset(at)).is_some() => at += 1,
+                Ok((bytes, next)) if at < next => {
+                    assert_eq!(self.log.hole_at(Offset(at)), None, "offset {at} was served");
+                    let batch = Batch::parse(&bytes).expect("a whole batch");
+                    assert!(batch.crc_is_right(), "offset {at} is corrupt");
+                    batches.push((batch.header().base_offset, bytes));
+                    at = next;
+                }
+                // Only a gap precedes the log end offset.
+                Ok(_) => break,
+                Err(why) => panic!("offset {at} is neither served nor in a hole: {why:?}"),
+            }
+        }
+        batches
+    }
+
+    /// Verifies every segment, as the scrubber does.
+    pub fn scrub(&mut self) {
+        let file = Names::new(3).file();
+        let mut from = Offset(0);
+        while let Some((segment, mut verification)) = self.log.verify_from(from) {
+            let opened = self.disk.perform(DiskOp::Open {
+                dir: segment.dir,
+                name: segment.name(),
+                file,
+                mode: Mode::Read,
+            });
+            if opened.is_err() {
+                verification.verifier.on_missing();
+            }
+            while let Some((at, len)) = verification.verifier.next_read() {
+                let Ok(DiskOutput::Read(bytes)) = self.disk.perform(DiskOp::Read { file, at, len })
+                else {
+                    verification.verifier.on_unreadable();
+                    continue;
+                };
+                match LogJob::Verify(Box::new(verification), bytes).run() {
+                    LogProduct::Verified(next) => verification = *next,
+                    other => panic!("{other:?}"),
+                }
+            }
+            if opened.is_ok() {
+                self.disk.perform(DiskOp::Close(file)).expect("open");
+            }
+            self.log.on_verified(&segment, verification, &mut self.fx);
+            from = segment.base.plus(1);
+        }
+        self.run();
+    }
+}
+
+/// The contents of the files in the `-stray` directories.
+pub fn strays(disk: &Disk) -> Vec<Bytes> {
+    let mut files = Vec::new();
+    for dir in disk.names("").iter().filter(|it| it.ends_with("-stray")) {
+        let paths = disk.names(dir).into_iter().map(|it| format!("{dir}/{it}"));
+        files.extend(paths.filter_map(|path| disk.bytes(&path)));
+    }
+    files
 }
 
 /// A plain batch of `count` records with values of `len` bytes.

@@ -1,6 +1,6 @@
 //! The files that a crash of Kafka or Ottla leaves in a partition directory.
 
-use ottla_log::{LogConfig, LogPhase, Start};
+use ottla_log::{LogConfig, Start};
 use ottla_machine::{Offset, Rng};
 use ottla_record::{ABORT, COMMIT};
 use ottla_testdisk::Disk;
@@ -337,16 +337,20 @@ fn torn_transaction_index_is_rebuilt_from_the_records() {
         let mut world = World::opened(disk.clone(), LogConfig::default(), CLEAN, 2);
         assert_eq!(world.log.aborted(Offset(0), Offset(5)), [(2, 0)]);
         assert_eq!(world.log.written(), Offset(5));
+        let mut contents = world.contents();
         world.stop();
         assert_eq!(world.disk.bytes(index).as_deref(), Some(&whole[..]));
         // The scanned data was durable, so corruption in it must not truncate the log.
         let segment = "t-0/00000000000000000000.log";
         let mut records = disk.bytes(segment).expect("there").to_vec();
-        records[80] ^= 1;
+        records[contents[0].1.len() + 65] ^= 1;
         put(&mut disk, segment, &records);
-        let mut world = World::over(disk, LogConfig::default(), CLEAN, 2);
-        world.run();
-        assert_eq!(world.log.phase(), LogPhase::Corrupt);
+        let mut world = World::opened(disk, LogConfig::default(), CLEAN, 2);
+        assert_eq!(world.holes(), [(1, 2)]);
+        contents.remove(1);
+        assert_eq!(world.served(), contents);
+        assert_eq!(world.log.written(), Offset(5));
+        assert_eq!(world.log.first_unstable_offset(), Some(Offset(0)));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ottla_log::{LogConfig, LogPhase, Start};
 use ottla_machine::{Level, Offset};
-use ottla_record::{Batch, Builder, BuilderSettings};
+use ottla_record::{Builder, BuilderSettings};
 use ottla_testdisk::Disk;
 
 use crate::harness::{World, plain, put};
@@ -66,22 +66,16 @@ fn flipped_bit_in_length_or_magic_is_repaired() {
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
     for start in [CLEAN, KILLED, NEVER_CHECKPOINTED] {
-        for keeps_corrupt_batches in [false, true] {
-            for batch in [0, from, to] {
-                for bit in (8 * 8..12 * 8).chain(16 * 8..17 * 8) {
-                    let mut disk = intact.clone();
-                    let mut bytes = whole.clone();
-                    bytes[batch + bit / 8] ^= 1 << (bit % 8);
-                    put(&mut disk, FILE, &bytes);
-                    let config = LogConfig {
-                        keeps_corrupt_batches,
-                        ..LogConfig::default()
-                    };
-                    let mut world = World::opened(disk, config, start, bit as u64);
-                    assert_eq!(world.contents(), contents, "{start:?}, {batch}, bit {bit}");
-                    assert_eq!(world.disk.bytes(FILE).as_deref(), Some(&whole[..]));
-                    assert_eq!(notes(&world, Level::Error), 0);
-                }
+        for batch in [0, from, to] {
+            for bit in (8 * 8..12 * 8).chain(16 * 8..17 * 8) {
+                let mut disk = intact.clone();
+                let mut bytes = whole.clone();
+                bytes[batch + bit / 8] ^= 1 << (bit % 8);
+                put(&mut disk, FILE, &bytes);
+                let mut world = World::opened(disk, LogConfig::default(), start, bit as u64);
+                assert_eq!(world.contents(), contents, "{start:?}, {batch}, bit {bit}");
+                assert_eq!(world.disk.bytes(FILE).as_deref(), Some(&whole[..]));
+                assert_eq!(notes(&world, Level::Error), 0);
             }
         }
     }
@@ -92,10 +86,6 @@ fn flipped_bit_in_offset_loses_at_most_its_batch() {
     let (intact, contents) = filled();
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
-    let config = || LogConfig {
-        keeps_corrupt_batches: true,
-        ..LogConfig::default()
-    };
     for start in [CLEAN, KILLED] {
         for (damaged, batch) in [0, from, to].into_iter().enumerate() {
             for bit in 0..64 {
@@ -105,20 +95,17 @@ fn flipped_bit_in_offset_loses_at_most_its_batch() {
                 let mut bytes = whole.clone();
                 bytes[batch..batch + 8].copy_from_slice(&claimed.to_be_bytes());
                 put(&mut disk, FILE, &bytes);
-                let mut world = World::opened(disk, config(), start, 7);
-                // A higher offset in the last batch is undetectable, because compaction may have
-                // left a gap.
-                let alone = damaged == 2 && claimed > right;
-                for (nth, (offset, bytes)) in contents.iter().enumerate() {
-                    if nth == damaged && alone {
-                        continue;
-                    }
-                    let end = world.log.written().0;
-                    let (read, _) = world.read(*offset, end, 1).expect("readable");
-                    let believed = Batch::parse(&read).expect("a batch").crc_is_right();
-                    assert_eq!(believed, nth != damaged || claimed > right, "{nth} {bit}");
-                    assert!(!believed || read == *bytes, "{nth} {bit}");
+                let mut world = World::opened(disk, LogConfig::default(), start, 7);
+                let (mut served, mut holes) = (contents.clone(), Vec::new());
+                // A batch whose offset is too low may be a misplaced old copy.
+                if claimed < right {
+                    served.remove(damaged);
+                    holes.push((right, right + 2));
                 }
+                let case = format!("{start:?}, batch {damaged}, bit {bit}");
+                assert_eq!(world.holes(), holes, "{case}");
+                assert_eq!(world.served(), served, "{case}");
+                assert_eq!(world.log.assigned(), Offset(6), "{case}");
             }
         }
     }
@@ -135,17 +122,11 @@ fn misplaced_old_batch_is_not_accepted() {
     bytes.resize(bytes.len().max(to + first.len()), 7);
     bytes[to..to + first.len()].copy_from_slice(first);
     put(&mut disk, FILE, &bytes);
-    let config = LogConfig {
-        keeps_corrupt_batches: true,
-        ..LogConfig::default()
-    };
     for start in [CLEAN, KILLED] {
-        let mut world = World::opened(disk.clone(), config.clone(), start, 3);
+        let mut world = World::opened(disk.clone(), LogConfig::default(), start, 3);
         assert_eq!(world.log.assigned(), Offset(6));
-        let (read, _) = world.read(4, 6, 1).expect("readable");
-        assert!(!Batch::parse(&read).expect("a batch").crc_is_right());
-        let (read, _) = world.read(0, 6, 1).expect("readable");
-        assert_eq!(read, *first);
+        assert_eq!(world.holes(), [(4, 6)]);
+        assert_eq!(world.served(), contents[..2]);
     }
 }
 
@@ -170,19 +151,16 @@ fn data_too_short_for_a_batch_is_not_repaired() {
         let mut disk = intact.clone();
         let bytes = intact.bytes(FILE).expect("there").slice(..to + left);
         put(&mut disk, FILE, &bytes);
-        let config = LogConfig {
-            keeps_corrupt_batches: true,
-            ..LogConfig::default()
-        };
-        let mut world = World::over(disk, config, KILLED, 3);
-        world.run();
-        assert_eq!(world.log.phase(), LogPhase::Corrupt);
+        let mut world = World::opened(disk, LogConfig::default(), KILLED, 3);
+        assert_eq!(world.holes(), [(4, 6)]);
+        assert_eq!(world.served(), contents[..2]);
+        assert_eq!(world.log.assigned(), Offset(6));
         assert_eq!(world.disk.bytes(FILE), Some(bytes));
     }
 }
 
 #[test]
-fn log_that_keeps_corrupt_batches_loses_only_those() {
+fn zeroed_range_loses_only_its_batches() {
     let (intact, contents) = filled();
     let (from, to) = second(&contents);
     let whole = intact.bytes(FILE).expect("there").to_vec();
@@ -198,21 +176,20 @@ fn log_that_keeps_corrupt_batches_loses_only_those() {
             let mut bytes = whole.clone();
             bytes[damaged.clone()].fill(0);
             put(&mut disk, FILE, &bytes);
-            let config = LogConfig {
-                keeps_corrupt_batches: true,
+            let mut world = World::opened(disk.clone(), LogConfig::default(), start, 5);
+            assert_eq!(world.log.assigned(), Offset(6), "{damaged:?}");
+            let hole = (2 * lost.start as i64, 2 * lost.end as i64);
+            assert_eq!(world.holes(), [hole], "{damaged:?}");
+            let mut served = contents.clone();
+            served.drain(lost);
+            assert_eq!(world.served(), served, "{damaged:?}");
+            assert_eq!(world.disk.bytes(FILE).as_deref(), Some(&bytes[..]));
+            // The metadata log does not open with holes, and is left unchanged.
+            let metadata = LogConfig {
+                owner_checks_end: true,
                 ..LogConfig::default()
             };
-            let mut world = World::opened(disk.clone(), config, start, 5);
-            assert_eq!(world.log.assigned(), Offset(6), "{damaged:?}");
-            assert_eq!(notes(&world, Level::Error), 1);
-            for (nth, (offset, bytes)) in contents.iter().enumerate() {
-                let (read, _) = world.read(*offset, 6, 1).expect("readable");
-                let batch = Batch::parse(&read).expect("a batch");
-                assert_eq!(batch.crc_is_right(), !lost.contains(&nth), "{damaged:?}");
-                assert!(!batch.crc_is_right() || read == *bytes);
-            }
-            // A log without that setting is left unchanged.
-            let mut world = World::over(disk, LogConfig::default(), start, 5);
+            let mut world = World::over(disk, metadata, start, 5);
             world.run();
             assert_eq!(world.log.phase(), LogPhase::Corrupt);
             assert_eq!(world.disk.bytes(FILE).as_deref(), Some(&bytes[..]));
