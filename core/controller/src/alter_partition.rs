@@ -9,10 +9,9 @@
 //!   again. The leader now commits without the replica, so a delayed copy must fail too.
 //! - Unlike in Kafka, a leader may propose the current ISR without itself, if that is not empty.
 //!   Another member then becomes the leader. A broker does this when its disk stalls or fills.
+//!   The only member may propose one eligible leader replica instead, which has all committed
+//!   records. A broker does this when its followers cannot pass an uncommitted hole.
 //! - Unlike in Kafka, a follower may send a proposal too; see [`crate::follower_proposals`].
-//! - Unlike in Kafka, the last known leader of a leaderless partition may nominate a successor if its
-//!   own replica is lost and the ELR is empty. It has checked that the successor has all of its
-//!   committed records.
 
 use std::sync::Arc;
 
@@ -59,7 +58,7 @@ fn alter(
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     validate_leader_epoch(partition, requested)?;
-    if partition.leader != broker && !is_nomination(partition, broker, requested) {
+    if partition.leader != broker {
         let record = follower_proposals::decide(image, soft, ctx, topic, broker, requested)?;
         draft.push(MetadataRecord::PartitionChange(record));
         return Ok(());
@@ -134,23 +133,14 @@ fn validate(partition: &Partition, broker: NodeId, requested: &IsrChange) -> Res
     let replicas = assigned.filter(|replica| members().any(|node| node == *replica));
     let others = partition.isr.iter().filter(|node| **node != broker);
     let resigns = !requested.isr.is_empty() && members().eq(others);
-    let resigns = resigns || !partition.has_leader();
+    let names_eligible = matches!(requested.isr[..], [(node, _)] if partition.elr.contains(&node));
+    let resigns = resigns || names_eligible && partition.isr == [broker];
     if !(resigns || members().any(|node| *node == broker))
         || replicas.count() != requested.isr.len()
     {
         return Err(ErrorCode::InvalidRequest);
     }
     Ok(())
-}
-
-/// Whether the request names a successor for a partition whose last known leader is lost.
-fn is_nomination(partition: &Partition, broker: NodeId, requested: &IsrChange) -> bool {
-    let mut placements = partition.replicas.iter().zip(&partition.directories);
-    !partition.has_leader()
-        && partition.elr.is_empty()
-        && partition.last_known_elr == [broker]
-        && placements.any(|it| it == (&broker, &Partition::LOST))
-        && requested.isr.len() == 1
 }
 
 /// Whether a proposed member may be in the ISR. The greatest value decides a proposal.

@@ -348,6 +348,14 @@ impl Leader {
         self.proposed.clone()
     }
 
+    /// Notes a proposal that names another leader, and so adds no member to this term. Returns
+    /// `false` if another proposal has to end first.
+    pub fn propose_resignation(&mut self) -> bool {
+        let is_free = !self.in_flight && !self.accepted && self.proposed.is_none();
+        self.in_flight |= is_free;
+        is_free
+    }
+
     /// Applies the outcome of an ISR proposal.
     pub fn on_outcome(&mut self, outcome: IsrOutcome) {
         self.in_flight = false;

@@ -138,8 +138,8 @@ pub const ASSIGNMENT_RESEND_MS: i64 = 1000;
 /// The time from the start to the scrubber's first pass, in which logs open and catch up.
 pub const SCRUB_DELAY_MS: Limit = Limit::new("ms before the first scrub", 10_000, 100);
 
-/// The shortest time between the starts of two passes. A small node is idle for most of it.
-pub const SCRUB_INTERVAL_MS: Limit = Limit::new("ms between scrubs", 60_000, 2_000);
+/// The time between the scrubber's searches for logs that are due. A search reads no file.
+pub const SCRUB_CHECK_MS: Limit = Limit::new("ms between scrubs", 60_000, 2_000);
 
 /// The least that one read counts towards the scrubber's rate, because small files cost seeks.
 pub const SCRUB_OPERATION_BYTES: u64 = 64 << 10;
@@ -280,9 +280,6 @@ pub const INVENTORY_BYTES_PER_MS: usize = 256;
 /// Nodes that start together register within this time.
 pub const FENCED_REPLICA_WAIT_MS: i64 = 3_000;
 
-/// How long it waits for a replica that is running, or for any replica if recovery has shortened its
-/// own log. The partition is unavailable meanwhile.
+/// How long it waits for a replica that is running. Both limits apply only to a leader that has found
+/// no sign of a loss; any other waits for evidence.
 pub const REPLICA_WAIT_MS: i64 = 15_000;
-
-/// The interval at which a lost replica looks for a successor.
-pub const NOMINATION_INTERVAL_MS: i64 = 1_000;

@@ -68,8 +68,8 @@ pub enum ShardCommand {
     StateReturned(CallId, share::StateCall),
     /// The leader's response to the fetch with this number, or `None` if it is unreachable.
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
-    /// The records or the error for the last [`ShardReply::RepairFetch`].
-    RepairFetched(Result<Bytes, ErrorCode>),
+    /// The response to the last [`ShardReply::RepairFetch`].
+    RepairFetched(RepairResponse),
     /// A range of this file could not be sent, because reading it failed.
     Unreadable(File),
     /// The outcome of the ISR proposal made in this leader epoch.
@@ -256,7 +256,22 @@ pub struct FetchRound {
     pub forgotten: BTreeSet<PartitionId>,
 }
 
-/// A fetch of committed batches from any other replica, to repair this node's replica.
+/// The replica ID of a [`RepairFetch`]. Any replica serves it up to its log end offset.
+pub const REPAIRING_REPLICA: NodeId = NodeId(-2);
+
+/// The response to a [`RepairFetch`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RepairResponse {
+    /// Record batches. The last one may be incomplete.
+    Records(Bytes),
+    /// The other replica has a hole, or has deleted its records, up to this offset. It sends that
+    /// as a diverging end offset.
+    HoleUntil(Offset),
+    /// The fetch has failed.
+    Error(ErrorCode),
+}
+
+/// A fetch of batches from any other replica, to fill a hole of this node's replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairFetch {
     /// The node of the other replica.
@@ -300,6 +315,9 @@ pub struct Fetched {
     pub log_start: Offset,
     /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,
+    /// After a [`LOG_END_PROBE`], whether the other log's end is in doubt. It sends that as a last
+    /// stable offset of -1.
+    pub has_unconfirmed_end: bool,
     /// Record batches. The last one may be incomplete.
     pub records: Bytes,
 }
@@ -368,7 +386,8 @@ pub struct WatchKey {
 #[derive(Clone, Copy, Debug)]
 pub enum Query {
     /// ListOffsets. `timestamp` is a time, or -1 latest, -2 earliest, -3 maximum timestamp, -4
-    /// earliest local, -5 latest tiered, -6 earliest pending upload, or a `TieredQuery`.
+    /// earliest local, -5 latest tiered, -6 earliest pending upload, a `TieredQuery` or a
+    /// `HoleQuery`.
     ListOffset {
         /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,
@@ -402,6 +421,8 @@ pub enum Query {
         /// The first offset that stays; -1: the high watermark.
         before: i64,
     },
+    /// DeleteRecords with `ACCEPT_LOSS`: gives up the records that no reachable replica has.
+    AcceptLoss,
     /// DescribeProducers: recent producers and their open transactions.
     Producers,
     /// The partition's log directory and size.

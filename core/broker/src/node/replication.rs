@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_machine::{NodeId, Now};
 use ottla_protocol::ErrorCode;
-use ottla_shard::{FetchRound, Fetched, Follower, RepairFetch, ShardCommand};
+use ottla_shard::{FetchRound, Fetched, Follower, RepairFetch, RepairResponse, ShardCommand};
 
 use super::Broker;
 use crate::peers::PeerCall;
@@ -47,8 +47,8 @@ impl Broker {
         match cluster::inter_broker_endpoint(config, &image, fetch.node) {
             Some(at) => self.peers_mut().send(now, &at, PeerCall::Repair(fetch)),
             None => {
-                let failed = ShardCommand::RepairFetched(Err(ErrorCode::BrokerNotAvailable));
-                self.command_shard(now, failed);
+                let failed = RepairResponse::Error(ErrorCode::BrokerNotAvailable);
+                self.command_shard(now, ShardCommand::RepairFetched(failed));
             }
         }
     }

@@ -46,11 +46,12 @@ use ottla_machine::{
     Time, age, plant,
 };
 use ottla_metadata::Image;
-use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Writer};
+use ottla_protocol::{ApiKey, EncodeError, Writer};
 use ottla_quorum::{PeerRequest, PeerResponse, Unreachable};
 use ottla_sasl::BearerToken;
 use ottla_shard::{
-    FetchRound, Fetched, FetcherId, Follower, PartitionId, RepairFetch, UnreachableLeader,
+    FetchRound, Fetched, FetcherId, Follower, PartitionId, RepairFetch, RepairResponse,
+    UnreachableLeader,
 };
 
 use self::end_offsets::EndOffsetsRequest;
@@ -117,7 +118,7 @@ pub(crate) enum PeerResult {
     /// Whether the controller at this address has an authorizer, or `None` if the check failed.
     AuthorizerCheck(Endpoint, Forwarded, Option<bool>),
     Replicated(NodeId, u64, Option<Vec<Fetched>>),
-    Repair(Result<Bytes, ErrorCode>),
+    Repair(RepairResponse),
     /// The next query after an out-of-range fetch, or the completed fetch.
     Bounds(Result<Box<LogBounds>, (NodeId, u64, Vec<Fetched>)>),
     /// The high watermarks that a leader has reported; none if the request failed.

@@ -75,37 +75,33 @@ fn lose_first_replica(world: &mut World, id: Uuid) {
 }
 
 #[test]
-fn last_leader_nominates_a_successor_once_its_replica_is_lost() {
+fn lost_last_leader_cannot_name_a_successor() {
     let mut world = World::one_broker(&[]);
     let two = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
     assert_eq!(alter(&mut world, id, &[(ONE, -1)], &|_| {}).error, None);
     lose_first_replica(&mut world, id);
+    let named = alter(&mut world, id, &[(TWO, two)], &|_| {});
+    assert_eq!(named.error, Some(ErrorCode::InvalidRequest));
     assert!(!world.partition(id, 0).has_leader());
-    let mut nominate = |epoch| alter(&mut world, id, &[(TWO, epoch)], &|_| {}).error;
-    assert_eq!(nominate(two - 1), Some(ErrorCode::IneligibleReplica));
-    assert_eq!(nominate(two), Some(ErrorCode::NewLeaderElected));
-    let partition = world.partition(id, 0);
-    assert_eq!((partition.leader, &partition.isr), (TWO, &vec![TWO]));
-    assert_eq!(partition.unclean_epoch, ottla_machine::LeaderEpoch::NONE);
 }
 
 #[test]
-fn nomination_is_rejected_while_another_replica_is_eligible() {
+fn only_member_of_the_isr_hands_over_only_to_an_eligible_replica() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     let stale = NodeId(3);
     let two = world.join(TWO, 1, -1);
     world.join(stale, 1, -1);
     let id = world.topic("t", &[&[1, 2, 3]]);
-    let shrunk = alter(&mut world, id, &[(ONE, -1), (TWO, two)], &|_| {});
-    assert_eq!(shrunk.error, None);
-    world.wait(9_000);
-    let epoch = world.join(stale, 2, -1);
-    lose_first_replica(&mut world, id);
-    assert_eq!(world.partition(id, 0).elr, [TWO]);
-    let nominated = alter(&mut world, id, &[(stale, epoch)], &|_| {});
-    assert_eq!(nominated.error, Some(ErrorCode::InvalidRequest));
-    assert!(!world.partition(id, 0).has_leader());
+    let mut propose = |isr: &[(NodeId, i64)]| alter(&mut world, id, isr, &|_| {}).error;
+    assert_eq!(propose(&[(ONE, -1), (TWO, two)]), None);
+    assert_eq!(propose(&[(ONE, -1)]), None);
+    assert_eq!(propose(&[(stale, -1)]), Some(ErrorCode::InvalidRequest));
+    assert_eq!(propose(&[(TWO, -1)]), Some(ErrorCode::NewLeaderElected));
+    let partition = world.partition(id, 0);
+    assert_eq!((partition.leader, &partition.isr), (TWO, &vec![TWO]));
+    assert_eq!(partition.elr, [ONE]);
+    assert_eq!(partition.unclean_epoch, ottla_machine::LeaderEpoch::NONE);
 }
 
 #[test]

@@ -181,16 +181,11 @@ impl CoordinatorHost<'_> {
     /// Reads at `from` again later, unless it is known to be corrupt and no repair can be expected.
     fn pass_corruption(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
         let partition = &mut self.partitions[slot];
-        let is_unrepairable = partition.failed_repair == Some(FailedRepair::Unrepairable);
-        let is_final = is_unrepairable || !partition.is_replicated();
-        let mut ranges = partition
+        let is_final = partition.failed_repair == Some(FailedRepair::Unrepairable);
+        let range = partition
             .open_log()
-            .into_iter()
-            .flat_map(|it| it.corrupt_ranges());
-        let range = ranges
-            .find(|(_, it)| it.offsets.contains(&from))
-            .map(|(_, it)| it.clone());
-        drop(ranges);
+            .and_then(|it| it.hole_at(from))
+            .cloned();
         let (Some(range), Some(coordinator), true) = (range, &mut partition.coordinator, is_final)
         else {
             return self.back_off(now, slot);
@@ -249,9 +244,8 @@ impl CoordinatorHost<'_> {
             coordinator.stage = CoordinatorStage::Failed;
             let text = format!(
                 "{}: cannot load the coordinator from its log ({why}). Its groups or transactions \
-                 are unavailable; other partitions are unaffected. Move leadership to another \
-                 replica, or restore the directory from a backup",
-                partition.dir_name
+                 are unavailable; other partitions are unaffected. See ottla topic repair {}",
+                partition.dir_name, partition.topic
             );
             fx.note(Level::Error, text);
         }

@@ -1,6 +1,6 @@
 //! The scrubber verifies the segments of open logs, reading them from the disk itself. Each log
-//! directory has two lanes. The periodic one visits all segments at `log.scrub.bytes.per.second`. The
-//! urgent one verifies, at full speed, the segments in which a read has failed.
+//! directory has two lanes. The periodic one verifies each log once per `log.scrub.interval.ms`, at
+//! `log.scrub.bytes.per.second`. The urgent one verifies, at full speed, the segments in which a read has failed.
 //!
 //! | a lane | event | next |
 //! |---|---|---|
@@ -13,26 +13,25 @@
 //!
 //! Invariants
 //! - A lane has at most one operation in flight, and one chunk in memory.
-//! - The first pass starts at a random segment, so frequent restarts starve no partition.
+//! - The checkpoints have the position in each log, so restarts neither starve nor repeat one. It
+//!   stays at the first hole, which the next process would not know otherwise.
 //! - A result is dropped if the log has closed, or has deleted or replaced the segment.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ottla_log::{CorruptRange, Log, LogJob, SegmentFile, Verifier};
+use ottla_log::{CorruptRange, Log, LogJob, SegmentFile, Verification};
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Inspect, Mode, Name, Now, Offset, Rng, Time, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Inspect, Mode, Name, Now, Offset, Time, sometimes,
 };
 use ottla_metadata::config::StaticConfig;
 
+use crate::log_dirs::checkpoints::ScrubPosition;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::Partitions;
 use crate::state::operations::{OpKind, Operations};
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{ShardEffects, Start, limits};
-
-/// Labels the scrubber's random number generator, apart from the journals' and the coordinators'.
-const RNG_LABEL: u64 = 1 << 62;
 
 /// The result of verifying a segment of the log in a slot.
 pub(crate) enum ScrubResult {
@@ -44,11 +43,11 @@ pub(crate) enum ScrubResult {
 
 #[derive(Clone, Debug)]
 enum ScanStage {
-    Opening(Box<Verifier>),
-    Probing(Box<Verifier>),
-    Reading(Box<Verifier>),
+    Opening(Box<Verification>),
+    Probing(Box<Verification>),
+    Reading(Box<Verification>),
     Verifying,
-    Paused(Box<Verifier>),
+    Paused(Box<Verification>),
 }
 
 /// The verification of one segment.
@@ -62,13 +61,18 @@ struct Scan {
     started: Time,
 }
 
+/// One visit to all slots, which verifies the logs that are due.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pass {
+    slot: u32,
+    /// The generation of the slot and the base offset of the next segment, once its log is due.
+    cursor: Option<(u32, Offset)>,
+    has_verified: bool,
+}
+
 #[derive(Clone, Debug)]
 enum LaneWork {
-    Periodic {
-        /// The slot and the offset at which the pass continues. `None` before the first pass.
-        cursor: Option<(u32, Offset)>,
-        next_pass: Time,
-    },
+    Periodic(Pass),
     /// The slots whose logs have suspect segments.
     Urgent(VecDeque<u32>),
 }
@@ -88,16 +92,15 @@ struct Lane {
 pub(crate) struct ScrubberState {
     /// `log.scrub.bytes.per.second`.
     rate: u64,
+    /// `log.scrub.interval.ms`.
+    interval_ms: i64,
     lanes: Vec<Lane>,
-    /// Selects the start of the first pass.
-    draw: u64,
     bytes: u64,
     passes: u64,
 }
 
 impl ScrubberState {
     pub fn start(&mut self, now: Now, start: &Start, fx: &ShardEffects) {
-        self.draw = Rng::child(&start.rng, RNG_LABEL).next_u64();
         let delay_ms = limits::SCRUB_DELAY_MS.of(fx.switch()) as i64;
         for dir in 0..start.dirs.len() {
             let lane = |work, resume_at| Lane {
@@ -107,10 +110,7 @@ impl ScrubberState {
                 in_flight: None,
                 resume_at,
             };
-            let periodic = LaneWork::Periodic {
-                cursor: None,
-                next_pass: Time::ZERO,
-            };
+            let periodic = LaneWork::Periodic(Pass::default());
             self.lanes.push(lane(periodic, now.mono.after_ms(delay_ms)));
             (self.lanes).push(lane(LaneWork::Urgent(VecDeque::new()), Time::ZERO));
         }
@@ -118,6 +118,7 @@ impl ScrubberState {
 
     pub fn reconfigure(&mut self, config: &StaticConfig, timers: &mut ShardTimers) {
         self.rate = u64::try_from(config.integer("log.scrub.bytes.per.second")).unwrap_or(0);
+        self.interval_ms = config.integer("log.scrub.interval.ms");
         self.schedule(timers);
     }
 
@@ -140,7 +141,7 @@ impl ScrubberState {
 
     fn deadline_of(&self, lane: &Lane) -> Option<Time> {
         let has_work = match &lane.work {
-            LaneWork::Periodic { .. } => 0 < self.rate,
+            LaneWork::Periodic(_) => 0 < self.rate,
             LaneWork::Urgent(slots) => !slots.is_empty(),
         };
         (lane.in_flight.is_none() && (has_work || lane.scan.is_some())).then_some(lane.resume_at)
@@ -154,7 +155,7 @@ impl ScrubberState {
     /// Pauses a periodic lane after an operation. A slow disk lowers the rate.
     fn pace(&mut self, now: Now, lane: usize, bytes: u64, started: Time) {
         let lane = &mut self.lanes[lane];
-        if matches!(lane.work, LaneWork::Periodic { .. }) && 0 < self.rate {
+        if matches!(lane.work, LaneWork::Periodic(_)) && 0 < self.rate {
             let nanos = bytes.max(limits::SCRUB_OPERATION_BYTES) * 1_000_000_000 / self.rate;
             let by_disk = now.mono.since(started) * limits::SCRUB_PAUSE_FACTOR;
             let pause = by_disk
@@ -180,7 +181,7 @@ impl ScrubberState {
 pub(crate) struct Scrubber<'a> {
     pub state: &'a mut ScrubberState,
     pub partitions: &'a mut Partitions,
-    pub dirs: &'a LogDirs,
+    pub dirs: &'a mut LogDirs,
     pub operations: &'a mut Operations,
     pub timers: &'a mut ShardTimers,
 }
@@ -194,7 +195,7 @@ impl Scrubber<'_> {
                 continue;
             }
             let lane = &mut self.state.lanes[at];
-            let is_periodic = matches!(lane.work, LaneWork::Periodic { .. });
+            let is_periodic = matches!(lane.work, LaneWork::Periodic(_));
             match lane.scan.take() {
                 _ if self.dirs[lane.dir].offline => lane.resume_at = Time::NEVER,
                 Some(scan) if is_periodic && self.state.rate == 0 => self.close(scan.file, fx),
@@ -210,23 +211,23 @@ impl Scrubber<'_> {
         // A search that finds nothing continues in a later turn.
         lane.resume_at = now.mono.after_ms(1);
         let next = match lane.work {
-            LaneWork::Periodic { .. } => self.next_in_pass(now, at, fx),
+            LaneWork::Periodic(_) => self.next_in_pass(now, at, fx),
             LaneWork::Urgent(_) => self.next_suspect(at),
         };
-        if let Some((slot, (segment, verifier))) = next {
+        if let Some((slot, (segment, verification))) = next {
             let scan = Scan {
                 slot,
                 generation: self.partitions.generation(slot),
                 segment,
                 file: self.operations.names.file(),
-                stage: ScanStage::Opening(Box::new(verifier)),
+                stage: ScanStage::Opening(Box::new(verification)),
                 started: now.mono,
             };
             self.open(now, at, scan, segment.name(), fx);
         }
     }
 
-    fn next_suspect(&mut self, at: usize) -> Option<(u32, (SegmentFile, Verifier))> {
+    fn next_suspect(&mut self, at: usize) -> Option<(u32, (SegmentFile, Verification))> {
         let lane = &mut self.state.lanes[at];
         let LaneWork::Urgent(slots) = &mut lane.work else {
             return None;
@@ -249,57 +250,66 @@ impl Scrubber<'_> {
         now: Now,
         at: usize,
         fx: &ShardEffects,
-    ) -> Option<(u32, (SegmentFile, Verifier))> {
-        let first = self.random_start();
-        let lane = &mut self.state.lanes[at];
-        let LaneWork::Periodic { cursor, next_pass } = &mut lane.work else {
+    ) -> Option<(u32, (SegmentFile, Verification))> {
+        let LaneWork::Periodic(mut pass) = self.state.lanes[at].work else {
             return None;
         };
-        *cursor = cursor.or(first);
-        let Some((slot, from)) = cursor else {
-            lane.resume_at = now
-                .mono
-                .after_ms(limits::SCRUB_DELAY_MS.of(fx.switch()) as i64);
-            return None;
-        };
+        let mut found = None;
         for _ in 0..limits::SLICE.of(fx.switch()) {
-            if self.partitions.bound() <= *slot {
-                // The first pass is partial, so the next one follows immediately.
-                self.state.passes += u64::from(*next_pass != Time::ZERO);
-                lane.resume_at = lane.resume_at.max(*next_pass);
-                let interval_ms = limits::SCRUB_INTERVAL_MS.of(fx.switch()) as i64;
-                *next_pass = now.mono.max(*next_pass).after_ms(interval_ms);
-                *cursor = Some((0, Offset(0)));
-                return None;
+            if self.partitions.bound() <= pass.slot {
+                self.state.passes += u64::from(pass.has_verified);
+                let pause_ms = limits::SCRUB_CHECK_MS.of(fx.switch()) as i64;
+                self.state.lanes[at].resume_at = now.mono.after_ms(pause_ms);
+                pass = Pass::default();
+                break;
             }
-            let partition = self.partitions.get(*slot).filter(|it| it.dir == lane.dir);
-            let log = partition.and_then(|it| it.open_log());
-            if let Some(found) = log.and_then(|it| it.verify_from(*from)) {
-                *from = found.0.base.plus(1);
-                return Some((*slot, found));
+            found = self.next_in_log(now, self.state.lanes[at].dir, &mut pass);
+            if found.is_some() {
+                break;
             }
-            *slot += 1;
-            *from = Offset(0);
+            pass.slot += 1;
+            pass.cursor = None;
         }
-        None
+        self.state.lanes[at].work = LaneWork::Periodic(pass);
+        found.map(|it| (pass.slot, it))
     }
 
-    /// The start of the first pass, or `None` while the log that it has drawn is not open yet.
-    fn random_start(&self) -> Option<(u32, Offset)> {
-        let draw = self.state.draw;
-        let slot = ((draw >> 32) as u32).checked_rem(self.partitions.bound())?;
-        let base = |log: &Log| {
-            let count = (log.written().0 - log.local_start().0).unsigned_abs();
-            log.segment_base(log.local_start().plus((draw % count.max(1)) as i64))
-        };
-        match self
-            .partitions
-            .get(slot)
-            .filter(|it| it.is_available(self.dirs))
-        {
-            Some(partition) => Some((slot, base(partition.open_log()?).unwrap_or_default())),
-            None => Some((slot, Offset(0))),
+    /// The next segment of the pass's current log, if that is due. Stores the position.
+    fn next_in_log(
+        &mut self,
+        now: Now,
+        dir: usize,
+        pass: &mut Pass,
+    ) -> Option<(SegmentFile, Verification)> {
+        let partition = self.partitions.get(pass.slot).filter(|it| it.dir == dir)?;
+        let (log, key) = (partition.open_log()?, partition.key());
+        let generation = self.partitions.generation(pass.slot);
+        let checkpoints = &mut self.dirs[dir].checkpoints;
+        let cursor = pass.cursor.filter(|it| it.0 == generation).map(|it| it.1);
+        let hole = partition.has_holes.then(|| log.holes().next()).flatten();
+        let from = cursor.or_else(|| match checkpoints.scrub_position(&key) {
+            _ if hole.is_some() && partition.is_scrubbed => None,
+            ScrubPosition::At(offset) => Some(log.segment_base(offset).unwrap_or_default()),
+            // The clock may have been set back.
+            ScrubPosition::Finished(at) => {
+                let age_ms = now.wall.0.saturating_sub(at.0).saturating_abs();
+                (self.state.interval_ms <= age_ms).then_some(Offset(0))
+            }
+        });
+        let found = from.and_then(|it| log.verify_from(it));
+        let next = found.as_ref().map(|(segment, _)| segment.base);
+        let has_finished = from.is_some() && next.is_none() && 0 < log.size();
+        match hole.map(|it| it.start).into_iter().chain(next).min() {
+            Some(offset) => checkpoints.set_scrub_position(&key, ScrubPosition::At(offset)),
+            None if has_finished => {
+                checkpoints.set_scrub_position(&key, ScrubPosition::Finished(now.wall));
+            }
+            None => {}
         }
+        pass.cursor = next.map(|base| (generation, base.plus(1)));
+        pass.has_verified |= next.is_some();
+        self.partitions[pass.slot].is_scrubbed |= has_finished;
+        found
     }
 
     /// Opens a file by its name. The log's own handle would hide that the name is missing.
@@ -342,11 +352,14 @@ impl Scrubber<'_> {
             );
             return self.close(file, fx);
         }
-        let ScanStage::Paused(verifier) = scan.stage else {
+        let ScanStage::Paused(verification) = scan.stage else {
             unreachable!("a scan without an operation is paused");
         };
-        let (position, len) = verifier.next_read().expect("a paused scan is incomplete");
-        scan.stage = ScanStage::Reading(verifier);
+        let (position, len) = verification
+            .verifier
+            .next_read()
+            .expect("a paused scan is incomplete");
+        scan.stage = ScanStage::Reading(verification);
         let read = DiskOp::ReadUncached {
             file,
             at: position,
@@ -387,40 +400,40 @@ impl Scrubber<'_> {
         let is_current = self.log_of(&scan).is_some();
         let stage = std::mem::replace(&mut scan.stage, ScanStage::Verifying);
         match (stage, result) {
-            (ScanStage::Opening(verifier), Ok(_)) => {
-                scan.stage = ScanStage::Paused(verifier);
+            (ScanStage::Opening(verification), Ok(_)) => {
+                scan.stage = ScanStage::Paused(verification);
                 self.read(now, at, scan, fx);
             }
-            (ScanStage::Opening(verifier), Err(Fault::Gone)) if is_current => {
-                scan.stage = ScanStage::Probing(verifier);
+            (ScanStage::Opening(verification), Err(Fault::Gone)) if is_current => {
+                scan.stage = ScanStage::Probing(verification);
                 scan.file = self.operations.names.file();
                 let name = Name::new("partition.metadata").expect("the name is valid");
                 self.open(now, at, scan, name, fx);
             }
-            (ScanStage::Opening(mut verifier), Err(Fault::Broken)) => {
-                verifier.on_missing("the file cannot be opened");
-                return self.finish(now, at, &scan, *verifier, fx);
+            (ScanStage::Opening(mut verification), Err(Fault::Broken)) => {
+                verification.verifier.on_unopened();
+                return self.finish(now, at, &scan, *verification, fx);
             }
             (ScanStage::Probing(_), Err(Fault::Gone)) if is_current => {
                 return Some(ScrubResult::DirectoryMissing(scan.slot));
             }
-            (ScanStage::Probing(mut verifier), Ok(_)) => {
+            (ScanStage::Probing(mut verification), Ok(_)) => {
                 self.close(scan.file, fx);
-                verifier.on_missing("the file is missing");
-                return self.finish(now, at, &scan, *verifier, fx);
+                verification.verifier.on_missing();
+                return self.finish(now, at, &scan, *verification, fx);
             }
-            (ScanStage::Reading(verifier), Ok(DiskOutput::Read(bytes))) => {
+            (ScanStage::Reading(verification), Ok(DiskOutput::Read(bytes))) => {
                 let lane = &mut self.state.lanes[at];
                 let number = self.operations.next_number();
                 let op = OpKind::Scrub(lane.dir).owner().op(number);
-                fx.work(op, LogJob::Verify(verifier, bytes));
+                fx.work(op, LogJob::Verify(verification, bytes));
                 lane.in_flight = Some((number, now.mono));
                 lane.scan = Some(scan);
             }
-            (ScanStage::Reading(mut verifier), Err(Fault::Broken)) => {
+            (ScanStage::Reading(mut verification), Err(Fault::Broken)) => {
                 sometimes!(fx, "a read of the scrubber failed");
-                verifier.on_unreadable();
-                return self.proceed(now, at, scan, verifier, fx);
+                verification.verifier.on_unreadable();
+                return self.proceed(now, at, scan, verification, fx);
             }
             // The next pass tries again.
             (ScanStage::Reading(_), _) => self.close(scan.file, fx),
@@ -434,12 +447,12 @@ impl Scrubber<'_> {
         &mut self,
         now: Now,
         number: u64,
-        verifier: Box<Verifier>,
+        verification: Box<Verification>,
         fx: &mut ShardEffects,
     ) -> Option<ScrubResult> {
         let (at, scan, _) = self.state.complete(number);
         let is_offline = self.dirs[self.state.lanes[at].dir].offline;
-        let outcome = (!is_offline).then(|| self.proceed(now, at, scan, verifier, fx));
+        let outcome = (!is_offline).then(|| self.proceed(now, at, scan, verification, fx));
         self.state.schedule(self.timers);
         outcome.flatten()
     }
@@ -449,17 +462,17 @@ impl Scrubber<'_> {
         now: Now,
         at: usize,
         mut scan: Scan,
-        verifier: Box<Verifier>,
+        verification: Box<Verification>,
         fx: &mut ShardEffects,
     ) -> Option<ScrubResult> {
-        if verifier.next_read().is_some() {
-            scan.stage = ScanStage::Paused(verifier);
+        if verification.verifier.next_read().is_some() {
+            scan.stage = ScanStage::Paused(verification);
             self.state.lanes[at].scan = Some(scan);
             return None;
         }
         sometimes!(fx, "the scrubber verified a segment");
         self.close(scan.file, fx);
-        self.finish(now, at, &scan, *verifier, fx)
+        self.finish(now, at, &scan, *verification, fx)
     }
 
     fn finish(
@@ -467,7 +480,7 @@ impl Scrubber<'_> {
         now: Now,
         at: usize,
         scan: &Scan,
-        it: Verifier,
+        it: Verification,
         fx: &mut ShardEffects,
     ) -> Option<ScrubResult> {
         let found = self.log_of(scan)?.on_verified(&scan.segment, it, fx);

@@ -1,5 +1,5 @@
 //! A log directory's checkpoints: Kafka's `recovery-point-`, `replication-`, `log-start-` and
-//! `cleaner-offset-checkpoint`, and Ottla's inventory. They are read once at startup. They are
+//! `cleaner-offset-checkpoint`, and Ottla's inventory and scrubber positions. They are read once at startup. They are
 //! rewritten (`.tmp`, sync, rename) when due if an offset has changed, and at shutdown.
 //!
 //! | state | event | next |
@@ -22,7 +22,7 @@ use bytes::Bytes;
 use ottla_log::checkpoint::{Offsets, RECOVERY_POINTS, parse_offsets, print_offsets};
 use ottla_log::inventory::{self, InventoryEntry, InventoryFile, Pins};
 use ottla_log::{Progress, Rewrite};
-use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Offset, Spend, sometimes};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Offset, Spend, WallMs, sometimes};
 use ottla_metadata::METADATA_TOPIC;
 
 use super::stored_inventory::{CheckpointKey, StoredInventory};
@@ -30,11 +30,12 @@ use crate::PartitionId;
 use crate::state::operations::{OpKind, Operations};
 
 /// The files, in the order in which they are read.
-pub(crate) const FILES: [&str; 6] = [
+pub(crate) const FILES: [&str; 7] = [
     RECOVERY_POINTS,
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
     "cleaner-offset-checkpoint",
+    "scrub-offset-checkpoint",
     "remote-deletion-checkpoint",
     inventory::FILE,
 ];
@@ -42,10 +43,12 @@ const RECOVERY: usize = 0;
 const REPLICATION: usize = 1;
 const START: usize = 2;
 const CLEANER: usize = 3;
+/// The offset at which the scrubber continues, or the negated time at which it has finished.
+const SCRUB: usize = 4;
 /// The partitions of deleted topics that may still have remote objects, by topic id. Only a broker
 /// with an object store reads or writes this file.
-pub(crate) const PURGING: usize = 4;
-pub(crate) const INVENTORY: usize = 5;
+pub(crate) const PURGING: usize = 5;
+pub(crate) const INVENTORY: usize = 6;
 
 /// The files that a save covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +70,15 @@ pub(crate) struct CheckpointedOffsets {
     pub cleaned: Offset,
 }
 
+/// The scrubber's progress in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ScrubPosition {
+    /// It continues with the segment that contains this offset.
+    At(Offset),
+    /// It has found the entire log intact at this time.
+    Finished(WallMs),
+}
+
 /// The checkpoints of one directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
@@ -74,6 +86,10 @@ pub(crate) struct Checkpoints {
     inventory: StoredInventory,
     /// Whether the inventory on disk was adopted at startup.
     has_current_inventory: bool,
+    /// Whether the recovery points could not be parsed, so that no program has left them like this.
+    has_corrupt_recovery_points: bool,
+    /// Whether Kafka has written the recovery points.
+    is_from_kafka: bool,
     changed: [bool; FILES.len()],
     /// Removed entries that may still be on disk, each with the number of saves started before its
     /// removal.
@@ -115,6 +131,10 @@ impl Checkpoints {
             self.inventory.on_recovery_points_stored(bytes);
         }
         self.offsets[file] = parse_offsets(bytes).map_err(|why| why.to_string())?;
+        if file == RECOVERY {
+            let offsets = &self.offsets[RECOVERY];
+            self.is_from_kafka = !offsets.is_empty() && !offsets.contains_key(&metadata_key());
+        }
         Ok(())
     }
 
@@ -127,16 +147,61 @@ impl Checkpoints {
 
     /// Handles a file that exists, but is not loaded.
     pub fn on_ignored(&mut self, file: usize) {
-        if file == INVENTORY {
-            self.distrust_inventory();
+        match file {
+            INVENTORY => self.distrust_inventory(),
+            RECOVERY => self.has_corrupt_recovery_points = true,
+            _ => {}
         }
     }
 
     fn load_inventory(&mut self, bytes: &[u8]) -> Result<(), String> {
         let found = InventoryFile::parse(bytes).map_err(|why| why.to_string())?;
-        self.has_current_inventory = self.inventory.adopt(found);
-        self.changed[INVENTORY] |= !self.has_current_inventory;
+        let matches = self.inventory.matches(&found);
+        self.changed[INVENTORY] |= !matches;
+        self.has_current_inventory = matches || self.has_corrupt_recovery_points;
+        if self.has_current_inventory {
+            self.inventory.adopt(found);
+            return Ok(());
+        }
+        self.inventory.discard();
+        // A recovery point has no checksum, and one that is too high would look like a loss.
+        for (key, entry) in found
+            .entries
+            .iter()
+            .filter(|_| !self.is_from_kafka)
+            .collect::<Vec<_>>()
+        {
+            if entry.log.end < self.offsets_of(key).recovery_point {
+                self.set(RECOVERY, key, Some(entry.log.end.0));
+            }
+        }
         Ok(())
+    }
+
+    /// Whether the log start offsets are complete. Kafka omits those at a segment's base offset.
+    pub fn records_log_starts(&self) -> bool {
+        !self.is_from_kafka
+    }
+
+    /// Whether the inventory has an entry of an earlier topic with a replica's name.
+    pub fn lists_other_topic(&self, key: &CheckpointKey, id: PartitionId) -> bool {
+        self.inventory.entry(key).is_some() && self.entry(key, id).is_none()
+    }
+
+    /// The scrubber's progress in a partition.
+    pub fn scrub_position(&self, key: &CheckpointKey) -> ScrubPosition {
+        match self.offsets[SCRUB].get(key).copied().unwrap_or(0) {
+            offset @ 0.. => ScrubPosition::At(Offset(offset)),
+            negated => ScrubPosition::Finished(WallMs(negated.saturating_neg())),
+        }
+    }
+
+    pub fn set_scrub_position(&mut self, key: &CheckpointKey, position: ScrubPosition) {
+        let value = match position {
+            ScrubPosition::At(offset) => offset.0,
+            ScrubPosition::Finished(at) => -at.0.max(1),
+        };
+        self.set(SCRUB, key, Some(value));
     }
 
     /// Whether this release was the last program to change the log directory.
@@ -179,7 +244,7 @@ impl Checkpoints {
 
     /// Whether any of Kafka's checkpoints has a line for a partition.
     pub fn has_offsets(&self, key: &CheckpointKey) -> bool {
-        self.offsets.iter().any(|offsets| offsets.contains_key(key))
+        self.offsets[..SCRUB].iter().any(|it| it.contains_key(key))
     }
 
     /// The offset up to which the last durable save of the inventory has listed a replica.
@@ -216,7 +281,7 @@ impl Checkpoints {
     /// Records that the metadata log is durable below `to`. It has no other offset here, and Kafka
     /// leaves this one alone.
     pub fn put_metadata(&mut self, to: Offset) {
-        self.set(RECOVERY, &(METADATA_TOPIC.to_owned(), 0), Some(to.0));
+        self.set(RECOVERY, &metadata_key(), Some(to.0));
     }
 
     /// Records whether the remote objects of a deleted topic's partition are still to be deleted.
@@ -430,6 +495,10 @@ impl Checkpoints {
             );
         }
     }
+}
+
+fn metadata_key() -> CheckpointKey {
+    (METADATA_TOPIC.to_owned(), 0)
 }
 
 pub(crate) fn file_name(file: usize) -> Name {

@@ -61,18 +61,18 @@ impl StoredInventory {
         }
     }
 
-    /// Takes the entries of the file on disk, unless it belongs with other recovery points.
-    pub fn adopt(&mut self, found: InventoryFile) -> bool {
+    /// Whether the file on disk belongs with the recovery points there.
+    pub fn matches(&self, found: &InventoryFile) -> bool {
         let mut stored = self.file.recovery_point_crcs.iter();
-        if !stored.any(|crc| found.recovery_point_crcs.contains(crc)) {
-            self.discard();
-            return false;
-        }
+        stored.any(|crc| found.recovery_point_crcs.contains(crc))
+    }
+
+    /// Takes the entries of the file on disk.
+    pub fn adopt(&mut self, found: InventoryFile) {
         let entries = found.entries.iter();
         let pins = entries.map(|(key, it)| (key.clone(), StoredPins::of(it.log.pins())));
         self.pins = pins.collect_btree();
         self.file.entries = found.entries;
-        true
     }
 
     /// Stops trusting the file on disk.

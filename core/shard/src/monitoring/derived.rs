@@ -73,7 +73,7 @@ impl Shard {
                     checked = Some(settings);
                 }
                 if let Some(log) = partition.open_log() {
-                    log.check_config(&partition.log_config());
+                    log.check_config(&partition.settings.log_config(partition.id));
                 }
             }
         }

@@ -59,7 +59,7 @@ impl Partition {
         if !self.dirty && !self.offsets_changed {
             assert_eq!(
                 stored.log_start,
-                log.start_offset(),
+                log.recorded_start(),
                 "{name}: no checkpoint will store its log start offset"
             );
             assert_eq!(

@@ -7,10 +7,7 @@
 //! | Opening | the directory has a handle | Reading |
 //! | Reading | this topic's id | (ours) |
 //! | Reading | another topic's id | Renaming |
-//! | Reading | there is no such file | Listing |
-//! | Reading | invalid content, or this topic's id with one wrong character | (untrusted) |
-//! | Listing | no segment has data: the directory was being created | (ours) |
-//! | Listing | a segment has data: the file was lost, so the topic is unknown | (untrusted) |
+//! | Reading | no usable id, or this topic's id with one wrong character | (unnamed) |
 //! | Renaming | done | Syncing |
 //! | Syncing | durable | (absent: the name is free) |
 //! | any | a fault | (failed) |
@@ -33,8 +30,8 @@ pub(crate) enum CheckOutcome {
     Ours,
     /// The directory was renamed to this name, so its old name is free.
     SetAside(Name),
-    /// The directory cannot be trusted, for this reason.
-    Untrusted(String),
+    /// The directory does not name its topic, for this reason. `None` if the file is missing.
+    Unnamed(Option<String>),
     /// Reading `partition.metadata` failed.
     Unreadable,
     /// The disk failed.
@@ -43,7 +40,7 @@ pub(crate) enum CheckOutcome {
 
 impl CheckOutcome {
     pub fn is_ours(&self) -> bool {
-        *self == CheckOutcome::Ours
+        matches!(self, CheckOutcome::Ours | CheckOutcome::Unnamed(_))
     }
 }
 
@@ -51,7 +48,6 @@ impl CheckOutcome {
 enum CheckStage {
     Opening,
     Reading(Load),
-    Listing,
     Renaming(Name),
     Syncing(Name),
 }
@@ -145,21 +141,7 @@ impl DirectoryCheck {
                 self.stage = CheckStage::Reading(load);
                 CheckOutcome::Pending
             }
-            (CheckStage::Listing, Ok(DiskOutput::Listed(entries))) => {
-                if entries.iter().any(holds_records) {
-                    return CheckOutcome::Untrusted(
-                        "it is missing, but the directory has records".to_owned(),
-                    );
-                }
-                match entries.last() {
-                    Some(last) if entries.len() == limits::LIST_ENTRIES.of(fx.switch()) => {
-                        self.list(Some(last.name.clone()), fx)
-                    }
-                    _ => CheckOutcome::Ours,
-                }
-            }
             (CheckStage::Syncing(away), Ok(_)) => CheckOutcome::SetAside(away.clone()),
-            (CheckStage::Listing, Ok(_)) => CheckOutcome::Failed(Fault::Broken),
         }
     }
 
@@ -169,37 +151,23 @@ impl DirectoryCheck {
             Loading::Done(bytes) => match parse_partition_metadata(&bytes) {
                 Ok(id) if id == self.topic_id => CheckOutcome::Ours,
                 Ok(id) if is_near_match(&id, &self.topic_id) => {
-                    CheckOutcome::Untrusted("one character of its topic id differs".to_owned())
+                    CheckOutcome::Unnamed(Some("one character of its topic id differs".to_owned()))
                 }
                 Ok(_) => {
                     sometimes!(fx, "the directory of an earlier topic was set aside");
                     self.rename(fx)
                 }
-                Err(why) => CheckOutcome::Untrusted(why.to_string()),
+                Err(why) => CheckOutcome::Unnamed(Some(why.to_string())),
             },
-            Loading::Failed(Fault::Gone) => self.on_missing_topic_id(fx),
-            Loading::TooLong(len) => CheckOutcome::Untrusted(format!("it has {len} bytes")),
+            Loading::Failed(Fault::Gone) => CheckOutcome::Unnamed(None),
+            Loading::TooLong(len) => CheckOutcome::Unnamed(Some(format!("it has {len} bytes"))),
             Loading::Failed(Fault::Broken) => CheckOutcome::Unreadable,
             Loading::Failed(fault) => CheckOutcome::Failed(fault),
         }
     }
 
-    fn on_missing_topic_id(&mut self, fx: &mut impl Emit) -> CheckOutcome {
-        sometimes!(fx, "a partition directory was only partly created");
-        self.list(None, fx)
-    }
-
-    fn list(&mut self, after: Option<Name>, fx: &mut impl Emit) -> CheckOutcome {
-        let list = DiskOp::List {
-            dir: self.dir,
-            after,
-            most: limits::LIST_ENTRIES.of(fx.switch()) as u32,
-        };
-        self.stage = CheckStage::Listing;
-        self.emit(list, fx)
-    }
-
-    fn rename(&mut self, fx: &mut impl Emit) -> CheckOutcome {
+    /// Starts renaming the directory, which belongs to an earlier topic.
+    pub fn rename(&mut self, fx: &mut impl Emit) -> CheckOutcome {
         // The id of the succeeding topic makes the new name unique.
         let away = aside_name(&self.name, &self.topic_id, "stray");
         let rename = DiskOp::Rename {
@@ -222,8 +190,4 @@ impl DirectoryCheck {
 fn is_near_match(found: &[u8; 16], wanted: &[u8; 16]) -> bool {
     let other = u128::from_be_bytes(*found) ^ u128::from_be_bytes(*wanted);
     other.count_ones() <= 6
-}
-
-fn holds_records(entry: &ottla_machine::DirEntry) -> bool {
-    entry.len > 0 && entry.name.as_str().ends_with(".log")
 }

@@ -13,11 +13,11 @@ use ottla_replica::Replica;
 
 use super::Partition;
 use super::truncation::TruncationTarget;
-use crate::{Fetched, ShardEffects};
+use crate::{Fetched, ShardEffects, ShardReply};
 
 impl Partition {
     /// Whether the follower must keep the records that the leader's response would make it remove.
-    /// It then logs an error.
+    /// It then logs an error, and proposes to replace the leader if it is eligible.
     pub fn refuses_truncation(
         &mut self,
         part: &Fetched,
@@ -34,6 +34,7 @@ impl Partition {
         let remedy = match replica.log().latest_epoch() == part.leader_epoch {
             // Even an unclean election starts a new epoch, so the controllers have reused this one.
             true => "Check whether that node and the controllers were restored from a backup",
+            false if self.is_in_isr_or_elr() => "This replica takes over as the leader",
             false => {
                 "Stop that node, and elect this replica if the partition has no leader then (ottla \
                  cluster elect --unclean). To give the records up instead, set \
@@ -49,6 +50,9 @@ impl Partition {
         );
         self.report_once(Level::Error, text, fx);
         self.refused_truncation_in = Some(part.leader_epoch);
+        if self.is_in_isr_or_elr() {
+            fx.reply(ShardReply::Alter(self.proposal([self.node])));
+        }
         true
     }
 
@@ -62,7 +66,7 @@ impl Partition {
         let Some(log) = self.replica().map(Replica::log) else {
             return false;
         };
-        let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
+        let end = target.next_offset();
         if log.assigned() <= end {
             return false; // the leader has deleted these records
         }
@@ -86,7 +90,7 @@ fn leaders_end(
     target: TruncationTarget,
     high_watermark: Offset,
 ) -> Offset {
-    let (TruncationTarget::EndAt(end) | TruncationTarget::RestartAt(end)) = target;
+    let end = target.next_offset();
     match part.diverging {
         // Compaction can hide where an epoch ends. A follower then truncates further than necessary,
         // and fetches the same records again.

@@ -5,12 +5,12 @@
 //! |---|---|---|
 //! | (free slot) | the image assigns the partition to this node | AwaitingName |
 //! | AwaitingName | no other partition has the directory's name, on disk or in a checkpoint | Queued |
-//! | Queued | its turn, there is a directory | Checking (the topic id) |
+//! | Queued | its turn, there is a directory, or it had records | Checking (the topic id) |
 //! | Queued | its turn, there is none; or Checking has ended | HasLog (opening, then open) |
-//! | Queued | its turn, there is none, and it had records | Unusable |
-//! | Checking | the directory cannot be trusted | Unusable |
-//! | HasLog, opening | durable log data is corrupt | Corrupt |
-//! | HasLog, open | its corruption cannot be repaired in place, or its directory is missing | Corrupt |
+//! | Queued | its turn, and it may be in a log directory that is absent | Unusable |
+//! | HasLog, opening | the disk cannot read the end of the log | Corrupt |
+//! | HasLog, open | other replicas' batches do not fit, or its directory is missing | Corrupt |
+//! | Corrupt | its directory was missing, and no other replica can lead | Queued |
 //! | Corrupt, Unusable | other nodes have the partition, and this replica is in no ISR or ELR | Checking, then AwaitingName (`opener::lost`) |
 //! | HasLog, Corrupt | the topic is deleted | HasLog, leaving (its log removes itself), then (free slot) |
 //! | AwaitingName, Queued, Unusable | the topic is deleted, no directory of its own | (free slot) |
@@ -27,6 +27,7 @@ pub(crate) mod coordinator;
 pub(crate) mod directory;
 pub(crate) mod divergence;
 mod fetch_times;
+mod holes;
 mod idle_followers;
 mod offsets;
 pub(crate) mod placement;
@@ -43,7 +44,6 @@ pub(crate) mod verification;
 mod watches;
 pub(crate) mod write_backlogs;
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_log::{Log, LogPhase, RemoteState, UncommittedMarkers};
@@ -79,9 +79,9 @@ pub(crate) enum PartitionStage {
     Checking(DirectoryCheck),
     /// It has a log, in any phase.
     HasLog(Box<Replica>),
-    /// Its directory is missing or cannot be trusted, and is left unchanged.
+    /// Its directory may be on a disk that is absent.
     Unusable,
-    /// Its durable data is corrupt. The files are left unchanged, but are known to be its own.
+    /// Its log is out of service. The files are left unchanged, but are known to be its own.
     Corrupt(Box<Replica>),
 }
 
@@ -178,8 +178,22 @@ pub(crate) struct Partition {
     pub is_replacement: bool,
     /// The consecutive attempts to open it in which a read has failed.
     pub failed_openings: u8,
-    /// Set once its corruption has outlasted [`limits::REPAIR_ATTEMPTS`].
+    /// Whether its log had holes at the last look, which saves a search through its segments.
+    pub has_holes: bool,
+    /// The replicas that the last attempt has asked for all of them.
+    pub searched: Option<Vec<NodeId>>,
+    /// Set once they have outlasted [`limits::REPAIR_ATTEMPTS`].
     pub failed_repair: Option<FailedRepair>,
+    /// Whether an operator has given up those that the next attempt cannot fill.
+    pub accepts_loss: bool,
+    /// Whether it is elected, and does not lead until silent replicas respond.
+    pub awaits_replicas: bool,
+    /// The leader epoch in which an operator has ended that wait.
+    pub waived_in: Option<LeaderEpoch>,
+    /// Whether it is corrupt only because another program has removed its files.
+    pub was_removed: bool,
+    /// Whether the scrubber has verified it to its end in this process.
+    pub is_scrubbed: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
     pub relocating: bool,
     /// Whether it counts toward [`crate::limits::OPENING`].
@@ -245,7 +259,14 @@ impl Partition {
             refused_truncation_in: None,
             is_replacement: false,
             failed_openings: 0,
+            has_holes: false,
+            searched: None,
             failed_repair: None,
+            accepts_loss: false,
+            awaits_replicas: false,
+            waived_in: None,
+            was_removed: false,
+            is_scrubbed: false,
             relocating: false,
             opening: false,
             cached: 0,
@@ -306,16 +327,6 @@ impl Partition {
     pub fn count_failed_opening(&mut self) -> bool {
         self.failed_openings = self.failed_openings.saturating_add(1);
         self.failed_openings < limits::OPEN_ATTEMPTS
-    }
-
-    /// The uncommitted offsets that are known to be corrupt. A leader's followers cannot fetch
-    /// them, so one of the followers has to replace it.
-    pub fn corrupt_uncommitted(&self) -> impl Iterator<Item = Range<Offset>> {
-        let ranges = self.replica().into_iter().flat_map(|replica| {
-            let corrupt = replica.log().corrupt_ranges();
-            corrupt.map(|(_, it)| it.offsets.start.max(replica.high_watermark())..it.offsets.end)
-        });
-        ranges.filter(|it| !it.is_empty())
     }
 
     /// Whether the replica is unavailable until it is replaced or an operator repairs its files.
@@ -406,23 +417,13 @@ impl Partition {
         }
     }
 
-    /// The configuration of its log. A corrupt batch is only kept if no other replica could
-    /// replace it.
-    pub fn log_config(&self) -> Arc<ottla_log::LogConfig> {
-        let mut config = self.settings.log_config(self.id);
-        if config.keeps_corrupt_batches && self.is_replicated() {
-            Arc::make_mut(&mut config).keeps_corrupt_batches = false;
-        }
-        config
-    }
-
     /// Applies the topic's configuration. Returns whether it has changed.
     pub fn update_settings(&mut self, settings: Arc<TopicSettings>) -> bool {
         if self.settings == settings {
             return false;
         }
         self.settings = settings;
-        let config = self.log_config();
+        let config = self.settings.log_config(self.id);
         let durability = self.settings.durability;
         let Some(replica) = self.replica_mut() else {
             return true;
@@ -493,10 +494,7 @@ impl Partition {
     pub fn report_unreadable(&mut self, why: &str, fx: &mut ShardEffects) {
         let (level, remedy) = match self.is_replicated() {
             true => (Level::Warn, " until it is repaired"),
-            false => (
-                Level::Error,
-                "; restore the file from a backup, or delete the records up to the next segment",
-            ),
+            false => (Level::Error, "; see ottla topic repair"),
         };
         let text = format!(
             "{}/{why}: consumers cannot read past this point{remedy}",

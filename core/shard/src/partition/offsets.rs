@@ -2,10 +2,11 @@
 //! from its leader. The follower reports a new start offset only once it is durable, because any
 //! replica may lead after all have crashed.
 
-use ottla_log::LogPhase;
 use ottla_log::inventory::InventoryEntry;
+use ottla_log::{LogPhase, Peers};
 use ottla_machine::{Offset, plant};
 
+use super::truncation::TruncationTarget;
 use super::{Partition, PartitionStage, Partitions, Wait};
 use crate::ShardEffects;
 use crate::log_dirs::checkpoints::Checkpoints;
@@ -32,13 +33,11 @@ impl Partition {
             return;
         };
         let log = replica.log();
-        let complete_replicas = self.metadata.isr.iter().chain(&self.metadata.elr);
         let entry = InventoryEntry {
             topic_id: self.id.topic_id.0,
             high_watermark: replica.high_watermark(),
-            log_start: log.start_offset(),
+            log_start: log.recorded_start(),
             cleaned: log.cleaned(),
-            complete_replicas: complete_replicas.copied().collect(),
             log: log.inventory(),
         };
         let recovery_point = log.recovery_point();
@@ -77,16 +76,26 @@ impl Partition {
         end.is_some_and(|end| dir.checkpoints.listed_end(&self.key()) < end)
     }
 
+    /// What opening may expect of the other replicas, if it can rely on any.
+    pub fn peers(&self, dirs: &LogDirs) -> Option<Peers> {
+        let extends = self.truncation.map(|it| it.target) == Some(TruncationTarget::Extend);
+        let is_own = dirs[self.dir].checkpoints.records_log_starts() && !self.was_moved(dirs);
+        (self.is_replicated() && !extends).then(|| Peers {
+            distrusts_final_gap: self.distrusts_final_gap(dirs),
+            has_recorded_start: is_own && !self.settings.log.tiered,
+        })
+    }
+
     /// Whether recovery may discard a last batch after such a gap. Kafka and earlier releases
     /// promise one without an inventory, and the only replica could not fetch it again.
-    pub fn distrusts_final_gap(&self, dirs: &LogDirs) -> bool {
+    fn distrusts_final_gap(&self, dirs: &LogDirs) -> bool {
         let checkpoints = &dirs[self.dir].checkpoints;
         // A moved or restored log has no checkpoint either, and may have promised anything.
         let is_new = checkpoints.has_current_inventory()
             && !checkpoints.has_offsets(&self.key())
             && !self.was_moved(dirs);
         let is_own = is_new || self.inventory_entry(dirs).is_some();
-        is_own && self.is_replicated() && self.truncation.is_none()
+        is_own && self.truncation.is_none()
     }
 
     /// Releases the segments that no stored inventory lists any more.

@@ -1,6 +1,6 @@
 //! A query in its original form. Only this is retained while it waits, never a partial response.
 
-use ottla_log::{Absent, Verifier};
+use ottla_log::{Absent, Verification};
 use ottla_machine::{File, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 
@@ -118,7 +118,7 @@ pub(crate) enum QueryBlocker {
     /// The query has met corruption in the segment with this base offset.
     Corrupt(Offset, String),
     /// A range of this file must be verified first.
-    Unverified(File, Box<Verifier>),
+    Unverified(File, Box<Verification>),
     /// The log is not open yet.
     Open,
     /// The records below this offset must be flushed first.

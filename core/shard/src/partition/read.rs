@@ -14,7 +14,7 @@
 use ottla_log::{Absent, BatchRange, Blocks, FileRanges, Found, LogPhase, RangeRead};
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Part, Parts, plant};
 use ottla_metadata::Image;
-use ottla_protocol::{ErrorCode, TieredQuery};
+use ottla_protocol::{ErrorCode, HoleQuery, TieredQuery};
 use ottla_record::HEADER_LEN;
 use ottla_replica::{Leader, Promise, Replica};
 
@@ -22,7 +22,10 @@ use super::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
 use super::remote::RemoteLog;
 use super::{Partition, PartitionStage};
 use crate::log_dirs::log_dir::LogDir;
-use crate::{Answer, Isolation, LOG_END_PROBE, Query, Read, ReadAnswer, ReplicaLocation, Source};
+use crate::{
+    Answer, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read, ReadAnswer, ReplicaLocation,
+    Source,
+};
 
 /// The state that a query of one partition can see.
 pub(crate) struct QueryEvaluator<'a> {
@@ -88,6 +91,13 @@ impl QueryEvaluator<'_> {
         if is_probe(read) {
             let end = log.written();
             answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
+            if log.unconfirmed_end().is_some() {
+                answer.last_stable_offset = Offset(-1);
+            }
+            return Ok(Answer::Read(answer));
+        }
+        if let Some(end) = missing_until(replica, read) {
+            answer.diverging = Some((LeaderEpoch::NONE, end));
             return Ok(Answer::Read(answer));
         }
         self.require_local_for_follower(replica, read)?;
@@ -101,9 +111,7 @@ impl QueryEvaluator<'_> {
             return self.read_remote(replica, read, pending, answer);
         }
         let end = visible(replica, read.isolation);
-        let awaits_repair = || self.awaits_repair(read);
         if read.counts_only {
-            let end = if awaits_repair() { read.from } else { end };
             answer.available = log.available_bytes(self.blocks, read.from, end, read.max_bytes)?;
             return Ok(Answer::Read(answer));
         }
@@ -122,10 +130,7 @@ impl QueryEvaluator<'_> {
         }
         let blocks = self.blocks;
         let max_bytes = pending.limit(read.max_bytes);
-        let slice = match log.read(blocks, read.from, end, max_bytes, read.at_least_one) {
-            Err(Absent::Corrupt(..)) if awaits_repair() => return Ok(Answer::Read(answer)),
-            result => result?,
-        };
+        let slice = log.read(blocks, read.from, end, max_bytes, read.at_least_one)?;
         let always = slice.follows_gap || self.spreads_corruption(read, pending);
         require_verified(replica, &slice.parts, (read.from, always), pending)?;
         if slice.next >= end {
@@ -138,13 +143,6 @@ impl QueryEvaluator<'_> {
         answer.has_more = slice.next < end;
         (answer.records, answer.ranges) = (slice.parts, slice.ranges);
         Ok(Answer::Read(answer))
-    }
-
-    /// Whether a follower reads at a corrupt uncommitted batch. An error would hide the high
-    /// watermark from it, and it could not serve all committed records to the repair's audit.
-    fn awaits_repair(&self, read: &Read) -> bool {
-        let mut corrupt = self.partition.corrupt_uncommitted();
-        matches!(read.isolation, Isolation::Replica(_)) && corrupt.any(|it| it.contains(&read.from))
     }
 
     fn empty_response(&self, replica: &Replica, read: &Read) -> ReadAnswer {
@@ -167,7 +165,10 @@ impl QueryEvaluator<'_> {
 
     fn spreads_corruption(&self, read: &Read, pending: &PendingQuery) -> bool {
         match read.isolation {
-            Isolation::Replica(follower) => !self.partition.metadata.isr.contains(&follower.node),
+            Isolation::Replica(follower) => {
+                let metadata = &self.partition.metadata;
+                !metadata.isr.contains(&follower.node) || metadata.leader == follower.node
+            }
             _ => !matches!(
                 pending.requester,
                 Requester::Immediate(_) | Requester::Parked(_)
@@ -210,7 +211,7 @@ impl QueryEvaluator<'_> {
     /// where a remote segment starts, so the leader serves the one that contains its local start.
     fn require_local_for_follower(&self, replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
         let log = replica.log();
-        let is_follower = matches!(read.isolation, Isolation::Replica(_));
+        let is_follower = matches!(read.isolation, Isolation::Replica(_)) && !is_repair(read);
         if !is_follower || !log.has_remote() || log.local_start() <= read.from {
             return Ok(());
         }
@@ -303,6 +304,9 @@ impl QueryEvaluator<'_> {
             })),
             // The shard handles this before evaluation.
             Query::Relocate(_) => Ok(Answer::Relocating),
+            Query::AcceptLoss => Ok(Answer::Deleted {
+                low_watermark: replica.log().start_offset(),
+            }),
             Query::DeleteRecords { before } => delete_records(partition, replica, before, pending),
             Query::ListOffset {
                 current_leader_epoch,
@@ -405,6 +409,9 @@ impl QueryEvaluator<'_> {
                 }
                 Ok(listed(found))
             }
+            _ if let Some(query) = HoleQuery::of(timestamp) => {
+                Ok(self.partition.list_hole(log, query))
+            }
             _ if matches!(timestamp, LATEST_TIERED | EARLIEST_PENDING)
                 || TieredQuery::of(timestamp).is_some() =>
             {
@@ -419,12 +426,13 @@ impl QueryEvaluator<'_> {
     }
 }
 
-/// The replicas that may serve a read. A follower also serves the comparisons of other replicas.
+/// The replicas that may serve a read. A follower also serves the comparisons and repairs of others.
 fn source_for(partition: &Partition, read: &Read) -> Source {
     let metadata = &partition.metadata;
     let is_by_leader =
         matches!(read.isolation, Isolation::Replica(by) if by.node == metadata.leader);
-    match is_probe(read) || is_by_leader && read.current_leader_epoch == metadata.leader_epoch {
+    let is_completion = is_by_leader && read.current_leader_epoch == metadata.leader_epoch;
+    match is_probe(read) || is_repair(read) || is_completion {
         true => Source::Nearest(None),
         false => read.source,
     }
@@ -439,6 +447,18 @@ fn require_compared_with_store(partition: &Partition, read: &Read) -> Result<(),
         true => Err(ErrorCode::NotLeaderOrFollower),
         false => Ok(()),
     }
+}
+
+fn is_repair(read: &Read) -> bool {
+    matches!(read.isolation, Isolation::Replica(by) if by.node == REPAIRING_REPLICA)
+}
+
+/// The offset at which a repair can continue, if this log lacks the one that it requests.
+fn missing_until(replica: &Replica, read: &Read) -> Option<Offset> {
+    let log = Some(replica.log()).filter(|_| is_repair(read))?;
+    let is_deleted = read.from < log.start_offset();
+    let hole_end = log.hole_at(read.from).map(|it| it.offsets.end);
+    is_deleted.then(|| log.start_offset()).or(hole_end)
 }
 
 /// Whether another replica requests the end of this log.

@@ -21,6 +21,7 @@ impl Partition {
         fx: &mut ShardEffects,
     ) -> (LeaderEpoch, LeaderEpoch) {
         self.is_unconfirmed &= !self.is_complete_by_metadata();
+        self.awaits_replicas &= self.is_unconfirmed && self.metadata.leader == self.node;
         let metadata = &self.metadata;
         let term = LeaderTerm {
             node: self.node,
@@ -69,7 +70,9 @@ impl Partition {
     /// lacks. A restart removes a replica from the ISR, so one that follows in it has caught up.
     fn is_complete_by_metadata(&self) -> bool {
         let metadata = &self.metadata;
+        let log = self.replica().map(Replica::log);
         match metadata.leader == self.node {
+            _ if log.is_some_and(|it| it.unconfirmed_end().is_some()) => false,
             true => metadata.leader_epoch == LeaderEpoch(0) || !self.is_replicated(),
             false => metadata.has_leader() && metadata.isr.contains(&self.node),
         }

@@ -1,6 +1,6 @@
 //! Truncates a follower's log where it diverges from the leader's, or restarts it at the leader's
 //! higher log start offset. The log is closed, the checkpoints are updated (`truncations`), and the
-//! log is reopened through normal recovery.
+//! log is reopened through normal recovery. A repair uses the same steps, on a leader too.
 //!
 //! | state | event | next |
 //! |---|---|---|
@@ -29,6 +29,10 @@ pub(crate) enum TruncationTarget {
     EndAt(Offset),
     /// It is empty and starts at this offset.
     RestartAt(Offset),
+    /// It keeps its records, and learns the producer state of its filled holes.
+    Replay,
+    /// It keeps its records, and its lost end becomes a hole.
+    Extend,
 }
 
 impl TruncationTarget {
@@ -37,6 +41,15 @@ impl TruncationTarget {
         match self {
             TruncationTarget::EndAt(end) => end,
             TruncationTarget::RestartAt(_) => Offset(0),
+            TruncationTarget::Replay | TruncationTarget::Extend => Offset(i64::MAX),
+        }
+    }
+
+    /// The offset at which the log continues at the latest.
+    pub fn next_offset(self) -> Offset {
+        match self {
+            TruncationTarget::RestartAt(start) => start,
+            _ => self.end(),
         }
     }
 }
@@ -58,7 +71,11 @@ pub(crate) struct Truncation {
 impl Partition {
     /// Starts a truncation by closing the log.
     pub fn truncate(&mut self, now: Now, target: TruncationTarget, fx: &mut ShardEffects) {
-        let sets_aside = self.may_discard_committed(target);
+        let is_unclean = self.may_discard_committed(target);
+        // No other replica may have the intact records after a hole.
+        let follows_hole = matches!(target, TruncationTarget::EndAt(end)
+            if self.open_log().is_some_and(|log| log.holes().any(|it| end < it.end)));
+        let sets_aside = is_unclean || follows_hole;
         self.truncation = Some(Truncation {
             target,
             save: None,
@@ -71,6 +88,13 @@ impl Partition {
         }
         let name = &self.dir_name;
         let text = match target {
+            TruncationTarget::Replay => format!("{name}: reopening the log after its repair"),
+            TruncationTarget::Extend => format!("{name}: no replica has the lost end of the log"),
+            TruncationTarget::EndAt(end) if self.metadata.leader == self.node => {
+                format!(
+                    "{name}: truncating to offset {end}, at a hole that no committed record follows"
+                )
+            }
             TruncationTarget::EndAt(end) => format!(
                 "{name}: truncating to offset {end}, where the log diverges from the leader's"
             ),
@@ -83,7 +107,7 @@ impl Partition {
                  none of this log's records"
             ),
         };
-        match sets_aside {
+        match is_unclean {
             true => fx.note(Level::Warn, format!("{text}, after an unclean election")),
             false => fx.note(Level::Info, text),
         }

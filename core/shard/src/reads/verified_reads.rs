@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_log::{LogJob, Verifier};
+use ottla_log::{LogJob, Verification};
 use ottla_machine::{DiskOp, DiskOutput, Fault, File};
 
 use crate::partition::Partitions;
@@ -28,22 +28,22 @@ pub(crate) struct UnverifiedRead {
     pub position: u64,
 }
 
-/// A verification that has ended. It has no verifier if the log has closed the file.
-pub(crate) type VerifiedRead = (UnverifiedRead, Option<Box<Verifier>>);
+/// A query and its verification, which is missing if the log has closed the file.
+pub(crate) type VerifiedRead = (UnverifiedRead, Option<Box<Verification>>);
 
 /// The verifications in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VerifiedReads {
     /// By log directory, so that a slow disk delays only its own readers.
-    waiting: BTreeMap<usize, VecDeque<(UnverifiedRead, Box<Verifier>)>>,
-    /// By the number of the operation. A job owns its verifier.
+    waiting: BTreeMap<usize, VecDeque<(UnverifiedRead, Box<Verification>)>>,
+    /// By the number of the operation. A job owns its verification.
     running: BTreeMap<u64, VerifiedRead>,
 }
 
 impl VerifiedReads {
-    pub fn add(&mut self, read: UnverifiedRead, verifier: Box<Verifier>) {
+    pub fn add(&mut self, read: UnverifiedRead, verification: Box<Verification>) {
         let waiting = self.waiting.entry(read.dir).or_default();
-        waiting.push_back((read, verifier));
+        waiting.push_back((read, verification));
     }
 
     /// Starts reads in a log directory until a verification ends or no more may start.
@@ -56,7 +56,7 @@ impl VerifiedReads {
         fx: &mut ShardEffects,
     ) -> Option<VerifiedRead> {
         while self.running.values().filter(|it| it.0.dir == dir).count() < limits::VERIFIED_READS {
-            let Some((read, verifier)) = self.waiting.get_mut(&dir)?.pop_front() else {
+            let Some((read, verification)) = self.waiting.get_mut(&dir)?.pop_front() else {
                 self.waiting.remove(&dir);
                 break;
             };
@@ -65,12 +65,12 @@ impl VerifiedReads {
             if !is_usable || log.is_none_or(|it| it.segment_of(file).is_none()) {
                 return Some((read, None));
             }
-            let Some((at, len)) = verifier.next_read() else {
-                return Some((read, Some(verifier)));
+            let Some((at, len)) = verification.verifier.next_read() else {
+                return Some((read, Some(verification)));
             };
             let op = DiskOp::Read { file, at, len };
             let number = operations.disk(OpKind::VerifiedRead(dir), op, fx);
-            self.running.insert(number, (read, Some(verifier)));
+            self.running.insert(number, (read, Some(verification)));
         }
         None
     }
@@ -83,18 +83,18 @@ impl VerifiedReads {
         fx: &mut ShardEffects,
     ) -> Option<VerifiedRead> {
         let running = self.running.remove(&number);
-        let (read, verifier) = running.expect("an operation completes once");
-        let mut verifier = verifier.expect("no job owns the verifier during a read");
+        let (read, verification) = running.expect("an operation completes once");
+        let mut verification = verification.expect("no job owns the verification during a read");
         match result {
             Ok(DiskOutput::Read(bytes)) => {
                 let op = OpKind::VerifiedRead(read.dir).owner().op(number);
-                fx.work(op, LogJob::Verify(verifier, bytes));
+                fx.work(op, LogJob::Verify(verification, bytes));
                 self.running.insert(number, (read, None));
             }
             // The driver reopens a file by its name, which may be missing by now.
             Err(Fault::Broken | Fault::Gone) => {
-                verifier.on_unreadable();
-                self.resume(read, verifier);
+                verification.verifier.on_unreadable();
+                self.resume(read, verification);
             }
             _ => return Some((read, None)),
         }
@@ -102,13 +102,13 @@ impl VerifiedReads {
     }
 
     /// Handles a verified chunk.
-    pub fn on_product(&mut self, number: u64, verifier: Box<Verifier>) {
+    pub fn on_product(&mut self, number: u64, verification: Box<Verification>) {
         let (read, _) = self.running.remove(&number).expect("a job completes once");
-        self.resume(read, verifier);
+        self.resume(read, verification);
     }
 
-    fn resume(&mut self, read: UnverifiedRead, verifier: Box<Verifier>) {
+    fn resume(&mut self, read: UnverifiedRead, verification: Box<Verification>) {
         let waiting = self.waiting.entry(read.dir).or_default();
-        waiting.push_front((read, verifier));
+        waiting.push_front((read, verification));
     }
 }

@@ -25,6 +25,7 @@
 //!   previous round. Idle partitions add no cost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_log::{AppendRejection, RejectionKind};
@@ -63,8 +64,8 @@ pub(crate) struct Fetchers {
 
 /// The next step for a partition after its part of a fetch response.
 pub(crate) enum FetchAction {
-    /// Advance the high watermark, then adopt the leader's log start offset.
-    Advance { log_start: Offset },
+    /// Advance the high watermark, then adopt the start of the leader's committed offsets.
+    Advance { committed: Range<Offset> },
     /// Stop fetching and truncate the log.
     Truncate(TruncationTarget),
 }
@@ -433,7 +434,8 @@ impl Fetchers {
         let replica = partition.replica_mut().expect("a follower has a log");
         let appended =
             replica.append_as_follower(now, records, part.leader_epoch, part.high_watermark);
-        let (end, log_start) = (replica.log().assigned(), part.log_start);
+        let end = replica.log().assigned();
+        let committed = part.log_start..part.high_watermark;
         match appended {
             Ok(()) if part.records.is_empty() => partition.last_report.clear(),
             Ok(()) => drop(fetcher.backlog.insert(slot, (end, part))),
@@ -442,7 +444,7 @@ impl Fetchers {
             }
         }
         partition.request_promise(end);
-        Some((slot, FetchAction::Advance { log_start }))
+        Some((slot, FetchAction::Advance { committed }))
     }
 
     /// Pauses fetches of throttled, out-of-sync replicas while the quota is exceeded.
@@ -587,8 +589,7 @@ fn on_bad_batch(
     }
     let text = format!(
         "{name}: rejected a batch from the leader, node {leader}: {why}. The batch will be fetched \
-         again. If this replica stays behind, the leader's files are damaged: stop that node and \
-         run ottla check on them"
+         again. If this replica stays behind, see ottla topic repair"
     );
     partition.report_once(Level::Warn, text, fx);
     limits::REPLICATION_BACKOFF_MS
@@ -610,6 +611,7 @@ fn fetch_position(partition: &Partition, dir: &LogDir) -> Option<FetchPosition> 
             // A replica on a full disk fetches to learn of deletions. The leader admits no replica
             // to the ISR whose log start offset it does not know.
             _ if dir.full.is_some() && !is_needed => Offset(-1),
+            _ if !isr.contains(&partition.node) && partition.is_unfit_for_isr(log) => Offset(-1),
             Some((save, durable)) if !dir.checkpoints.has_saved(save) => durable,
             _ => partition.followed_start,
         },

@@ -19,7 +19,9 @@ use ottla_replica::{Follower, IsrOutcome, Leader, Replica};
 use crate::partition::{Partition, Partitions};
 use crate::state::throttle::Throttle;
 use crate::state::timers::{ShardTimer, ShardTimers};
-use crate::{Isolation, IsrProposal, Read, ReadAnswer, ShardEffects, ShardReply, limits};
+use crate::{
+    Isolation, IsrProposal, REPAIRING_REPLICA, Read, ReadAnswer, ShardEffects, ShardReply, limits,
+};
 
 /// Proposes ISR changes for the replicated partitions that this node leads.
 #[derive(Clone, Debug, Default)]
@@ -114,7 +116,7 @@ impl IsrTracker {
         Time(now.mono.0.saturating_sub(self.max_lag.as_nanos() as u64))
     }
 
-    /// Checks whether a follower that has just fetched can join the ISR.
+    /// Checks whether a follower that has just fetched can join the ISR, or has to take over.
     pub fn maybe_expand(
         &self,
         now: Now,
@@ -124,9 +126,10 @@ impl IsrTracker {
         timers: &mut ShardTimers,
         fx: &mut ShardEffects,
     ) {
+        let may_resign = partitions[slot].failed_repair.is_some();
         if partitions[slot]
             .leader_mut()
-            .is_some_and(|leader| !is_member(leader, follower))
+            .is_some_and(|leader| may_resign || !is_member(leader, follower))
         {
             self.maybe_propose(now, slot, partitions, fx);
             let until = partitions[slot]
@@ -153,9 +156,14 @@ impl IsrTracker {
         let Some(partition) = partitions.credit_followers(slot) else {
             return;
         };
+        if let Some(isr) = partition
+            .isr_without_blocked_leader()
+            .filter(|_| partition.is_open())
+        {
+            return resign(partition, isr, fx);
+        }
         // Without its followers, the leader would commit records that it cannot read.
-        let blocks_followers = partition.corrupt_uncommitted().next().is_some();
-        let since = match blocks_followers && partition.failed_repair.is_none() {
+        let since = match partition.has_holes && partition.uncommitted_holes().next().is_some() {
             true => Time::ZERO,
             false => self.lags_before(now),
         };
@@ -217,6 +225,7 @@ impl IsrTracker {
         answer: &mut ReadAnswer,
     ) {
         if let (Isolation::Replica(follower), Some(replica)) = (read.isolation, partition.replica())
+            && follower.node != REPAIRING_REPLICA
             && partition
                 .settings
                 .throttled_leading
@@ -268,6 +277,20 @@ impl IsrTracker {
                 partition.dir_name
             );
         }
+    }
+}
+
+/// Proposes an ISR without the leader, whose hole keeps the followers from catching up.
+fn resign(partition: &mut Partition, isr: Vec<NodeId>, fx: &mut ShardEffects) {
+    if partition
+        .leader_mut()
+        .is_some_and(Leader::propose_resignation)
+    {
+        sometimes!(fx, "a leader with an uncommitted hole resigned");
+        let name = &partition.dir_name;
+        let text = format!("{name}: resigning, because no follower can pass an uncommitted hole");
+        partition.report_once(Level::Warn, text, fx);
+        fx.reply(ShardReply::Alter(partition.proposal(isr)));
     }
 }
 

@@ -39,8 +39,8 @@ impl Truncations {
         lowered.high_watermark = old.high_watermark.min(end);
         lowered.cleaned = old.cleaned.min(end);
         lowered.log_start = match truncation.target {
-            TruncationTarget::EndAt(_) => old.log_start,
             TruncationTarget::RestartAt(start) => start,
+            _ => old.log_start,
         };
         lowered.log.truncate(end);
         checkpoints.put(&key, old.recovery_point.min(end), lowered);

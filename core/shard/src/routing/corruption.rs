@@ -1,17 +1,17 @@
 //! Routes corruption in an open log: from the read that meets it, through the scrubber that confirms
 //! it, to its repair. None of this affects another partition.
 
-use bytes::Bytes;
-use ottla_log::{CorruptRange, Verifier};
+use ottla_log::{CorruptRange, Verification};
 use ottla_machine::{DiskOutput, Emit, Fault, File, Level, Now, Offset, Op, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::integrity::repair::RepairAction;
 use crate::integrity::scrubber::ScrubResult;
 use crate::partition::query::{PendingQuery, QueryBlocker, VerifiedRange};
+use crate::partition::truncation::TruncationTarget;
 use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
 use crate::state::operations::OpKind;
-use crate::{Shard, ShardEffects};
+use crate::{RepairResponse, Shard, ShardEffects};
 
 impl Shard {
     /// Has the segment with this file verified, because a read of it has failed.
@@ -36,7 +36,7 @@ impl Shard {
         now: Now,
         slot: u32,
         mut query: PendingQuery,
-        (file, verifier): (File, Box<Verifier>),
+        (file, verification): (File, Box<Verification>),
         fx: &mut ShardEffects,
     ) {
         query.park(&mut self.tickets);
@@ -46,9 +46,9 @@ impl Shard {
             dir,
             query,
             file,
-            position: verifier.intact_to(),
+            position: verification.verifier.intact_to(),
         };
-        self.verified_reads.add(read, verifier);
+        self.verified_reads.add(read, verification);
         self.advance_verified_reads(now, dir, fx);
     }
 
@@ -81,17 +81,17 @@ impl Shard {
     fn on_read_verified(
         &mut self,
         now: Now,
-        (read, verifier): VerifiedRead,
+        (read, verification): VerifiedRead,
         fx: &mut ShardEffects,
     ) {
         let mut query = read.query;
-        let Some(verifier) = verifier else {
+        let Some(verification) = verification else {
             return self.execute(now, query, fx);
         };
         sometimes!(fx, "a file range was verified before it was returned");
         let position = read.position;
-        let length = verifier.intact_to() - position;
-        if let Some(why) = verifier.corruption() {
+        let length = verification.verifier.intact_to() - position;
+        if let Some(why) = verification.verifier.corruption() {
             let log = self.partitions[read.slot].open_log();
             let base = log.and_then(|it| it.segment_of(read.file));
             let base = base.expect("the log still has the file");
@@ -123,14 +123,14 @@ impl Shard {
         &mut self,
         now: Now,
         op: Op,
-        verifier: Box<Verifier>,
+        verification: Box<Verification>,
         fx: &mut ShardEffects,
     ) {
         if let OpKind::VerifiedRead(dir) = OpKind::of(op.owner) {
-            self.verified_reads.on_product(op.seq, verifier);
+            self.verified_reads.on_product(op.seq, verification);
             self.advance_verified_reads(now, dir, fx);
         } else if self.is_running() {
-            let result = self.scrubber().on_product(now, op.seq, verifier, fx);
+            let result = self.scrubber().on_product(now, op.seq, verification, fx);
             self.on_scrubbed(now, result, fx);
         }
     }
@@ -144,19 +144,49 @@ impl Shard {
         match result {
             Some(ScrubResult::Verified(slot, base, found)) => {
                 if let Some(first) = found.first() {
+                    sometimes!(fx, "the scrubber found corruption");
                     self.on_corrupt_ranges(now, slot, (base, first), found.len() - 1, fx);
                 }
             }
             Some(ScrubResult::DirectoryMissing(slot)) => {
-                self.abandon_log(
-                    now,
-                    slot,
-                    "its directory was removed while the node was running",
-                    fx,
-                );
+                self.on_files_removed(now, slot, fx);
             }
             None => {}
         }
+    }
+
+    /// Starts the repair of the holes that a log has found by itself.
+    pub(super) fn report_holes(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let log = self.partitions[slot].replica().map(|it| it.log());
+        let mut holes = log.into_iter().flat_map(|it| it.corrupt_ranges());
+        let first = holes.next().map(|(file, hole)| (file.base, hole.clone()));
+        let more = holes.count();
+        if let Some((base, first)) = first {
+            self.on_corrupt_ranges(now, slot, (base, &first), more, fx);
+        }
+    }
+
+    /// Opens a log again once its repair has paused, so that it learns the new batches' producers.
+    pub(super) fn replay_if_needed(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let partition = self.partitions.get(slot).filter(|it| it.can_replay());
+        if partition.is_some_and(|it| self.is_running() && !self.repairs.is_running(it.id)) {
+            sometimes!(fx, "a log was reopened after its repair");
+            self.truncate(now, slot, TruncationTarget::Replay, fx);
+        }
+    }
+
+    pub(super) fn accept_loss(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        let partition = &mut self.partitions[slot];
+        partition.accept_loss(fx);
+        self.repairs.hurry(now, partition.id, &mut self.timers);
+        self.partitions.mark_dirty(slot);
+    }
+
+    /// Handles an open log whose directory, or a new file in it, another program has removed.
+    pub(super) fn on_files_removed(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        self.partitions[slot].was_removed = true;
+        let why = "its directory or a file in it was removed while the node was running";
+        self.abandon_log(now, slot, why, fx);
     }
 
     fn on_corrupt_ranges(
@@ -167,8 +197,10 @@ impl Shard {
         more: usize,
         fx: &mut ShardEffects,
     ) {
-        sometimes!(fx, "the scrubber found corruption");
-        let partition = &self.partitions[slot];
+        let partition = &mut self.partitions[slot];
+        partition.has_holes = true;
+        partition.searched = None;
+        partition.accepts_loss = false;
         let mut why = format!(
             "{:020}.log is corrupt at position {}, offsets {} to {}: {}",
             base.0,
@@ -182,11 +214,7 @@ impl Shard {
         }
         let (level, effect) = match partition.is_replicated() {
             true => (Level::Warn, "They are fetched again from another replica"),
-            false => (
-                Level::Error,
-                "The partition has no other replica, so reading them fails. Restore the file from \
-                 a backup, or delete the records (ottla topic trim)",
-            ),
+            false => (Level::Error, "Reading them fails"),
         };
         fx.note(level, format!("{}/{why}. {effect}", partition.dir_name));
         self.repairs
@@ -198,11 +226,11 @@ impl Shard {
     pub(crate) fn on_repair_fetched(
         &mut self,
         now: Now,
-        records: Result<Bytes, ErrorCode>,
+        response: RepairResponse,
         fx: &mut ShardEffects,
     ) {
         if self.is_running() {
-            let action = self.repairer().on_fetched(now, records, fx);
+            let action = self.repairer().on_fetched(now, response, fx);
             self.on_repair_action(now, action, fx);
         }
     }
@@ -231,10 +259,10 @@ impl Shard {
         }
     }
 
-    /// Takes an open log out of service, like one that is found corrupt at startup.
+    /// Takes an open log out of service, until it is replaced or opened again.
     pub(super) fn abandon_log(&mut self, now: Now, slot: u32, why: &str, fx: &mut ShardEffects) {
         sometimes!(fx, "an open replica was given up as lost");
-        // A nomination compares other replicas with the last state of this log.
+        // The next opening compares the files with the last state of this log.
         self.partitions[slot].record_offsets(&mut self.dirs, fx);
         self.fetchers.unfollow(slot);
         self.fail_waiters(slot, ErrorCode::NotLeaderOrFollower, fx);

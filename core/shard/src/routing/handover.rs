@@ -7,10 +7,10 @@
 //! - No flapping: a follower replaces only a leader with which it was in sync. The old leader has
 //!   to reach its successor before it can do the same.
 
-use ottla_machine::{NodeId, Now, sometimes};
+use ottla_machine::{Now, sometimes};
 
 use crate::partition::Partition;
-use crate::{Follower, IsrProposal, Shard, ShardEffects, UnreachableLeader, limits};
+use crate::{IsrProposal, Shard, ShardEffects, UnreachableLeader, limits};
 
 impl Shard {
     /// Queues an operation behind the driver's own reads, so that the owner notices if they hang.
@@ -61,7 +61,7 @@ impl Shard {
             } else if !has_bad_disk(partition.dir)
                 && outage.is_some_and(|it| may_take_over(partition, it))
             {
-                proposals.push(propose(partition, [partition.node].into_iter()));
+                proposals.push(partition.proposal([partition.node]));
             }
         }
         proposals
@@ -132,15 +132,5 @@ fn may_take_over(partition: &Partition, outage: &UnreachableLeader) -> bool {
 /// The current ISR without this node.
 fn leave(partition: &Partition) -> IsrProposal {
     let members = partition.metadata.isr.iter().copied();
-    propose(partition, members.filter(|it| *it != partition.node))
-}
-
-fn propose(partition: &Partition, isr: impl Iterator<Item = NodeId>) -> IsrProposal {
-    IsrProposal {
-        partition: partition.id,
-        leader_epoch: partition.metadata.leader_epoch,
-        partition_epoch: partition.metadata.partition_epoch,
-        // The request's own broker epoch covers this node, and no other member joins.
-        isr: isr.map(|node| Follower { node, epoch: -1 }).collect(),
-    }
+    partition.proposal(members.filter(|it| *it != partition.node))
 }

@@ -9,7 +9,6 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Name, Now, Spend, sometimes};
 use ottla_metadata::{Image, Partition as Metadata, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::log_dirs::checkpoints::SaveScope;
 use crate::partition::placement::assigned_dir;
 use crate::partition::{Partition, Wait};
 use crate::state::timers::ShardTimer;
@@ -151,17 +150,6 @@ impl Shard {
                 } else if before.isr.contains(&node) && !metadata.isr.contains(&node) {
                     partition.left_isr_at = Some(now.mono);
                 }
-                let mut were_complete = before.isr.iter().chain(&before.elr);
-                let has_shrunk = were_complete
-                    .any(|it| !metadata.isr.contains(it) && !metadata.elr.contains(it));
-                if has_shrunk && metadata.leader == node {
-                    // The inventory must not vouch for a replica that misses the next commits.
-                    self.dirs.request_save(SaveScope::Inventory);
-                }
-                if before.isr != metadata.isr || before.elr != metadata.elr {
-                    self.partitions.mark_offsets_changed(slot);
-                }
-                let partition = &mut self.partitions[slot];
                 let was_tiered = partition.settings.log.tiered;
                 if partition.update_settings(settings) {
                     sometimes!(fx, "a replica's settings changed");
@@ -233,7 +221,7 @@ impl Shard {
     pub(super) fn assume_role(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
         let partition = &mut self.partitions[slot];
         if partition.is_damaged() {
-            return self.partitions.mark_dirty(slot); // it may have to nominate a successor
+            return self.partitions.mark_dirty(slot); // it may have a successor now
         }
         if !partition.is_open() {
             return;

@@ -1,7 +1,7 @@
 //! Routes the completions and events of a partition's log, from opening to closing.
 
 use ottla_log::{LogEvent, LogPhase};
-use ottla_machine::{DiskOutput, Fault, Name, Now, Offset, Op, sometimes};
+use ottla_machine::{DiskOutput, Emit, Fault, Level, Name, Now, Offset, Op, sometimes};
 
 use crate::lifecycle::opener::OpenFailure;
 use crate::partition::directory::CheckOutcome;
@@ -37,8 +37,7 @@ impl Shard {
                 .replica()
                 .is_some_and(|it| it.log().needs_directory(op.seq))
         {
-            let why = "its directory or a new file in it was removed while the node was running";
-            return self.abandon_log(now, slot, why, fx);
+            return self.on_files_removed(now, slot, fx);
         }
         match &mut partition.stage {
             PartitionStage::Checking(check) => {
@@ -166,12 +165,16 @@ impl Shard {
         partition.has_opened = true;
         let start = partition.replica().map(|it| it.log().start_offset());
         partition.followed_start = start.unwrap_or_default();
+        let log = partition.open_log();
+        let is_in_doubt = log.is_some_and(|it| it.unconfirmed_end().is_some());
+        partition.is_unconfirmed |= is_in_doubt;
         if self.shutdown.waits_for(slot) {
             return self.stop_log(now, slot, fx);
         }
         self.startup_report.on_opened(partition);
         self.assignments.check(slot, partition, &self.dirs);
         self.relocator().on_opened(slot, fx);
+        self.report_holes(now, slot, fx);
         self.assume_role(now, slot, fx);
         self.partitions[slot].record_opened(&mut self.dirs, fx);
         self.retry_parked(now, slot, |wait| wait == Wait::Open, fx);
@@ -230,7 +233,9 @@ impl Shard {
         let is_lost = |it: &&Partition| self.is_running() && it.is_lost(&self.dirs);
         match self.partitions.get(slot).filter(is_lost) {
             Some(partition) if partition.is_marked_lost() => {
-                if !partition.has_successor() {
+                if partition.was_removed && !partition.metadata.has_leader() {
+                    self.reopen_removed(slot);
+                } else if !partition.has_successor() {
                     self.partitions[slot].report_irreplaceable(fx);
                 } else if self.opener.has_lost_files(partition) {
                     // Its comparison starts when it settles.
@@ -248,6 +253,14 @@ impl Shard {
             }
             None => {}
         }
+    }
+
+    /// Opens what is left of a log that no other replica can replace now.
+    fn reopen_removed(&mut self, slot: u32) {
+        let partition = &mut self.partitions[slot];
+        partition.was_removed = false;
+        partition.is_unconfirmed = true;
+        self.opener.reopen(slot, &mut self.partitions);
     }
 
     pub(super) fn replace_lost(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
@@ -277,6 +290,10 @@ impl Shard {
         self.opener.finish_opening(partition);
         if let (true, Some(replica)) = (partition.leaving, partition.replica_mut()) {
             replica.log_mut().remove(fx);
+        } else if partition.was_removed && !partition.is_replicated() {
+            fx.note(Level::Error, format!("{why}; opening what is left of it"));
+            partition.mark_corrupt();
+            self.reopen_removed(slot);
         } else {
             sometimes!(fx, "a corrupt log was taken out of service");
             partition.mark_corrupt();

@@ -71,7 +71,7 @@ impl Shard {
         Scrubber {
             state: &mut self.scrubber,
             partitions: &mut self.partitions,
-            dirs: &self.dirs,
+            dirs: &mut self.dirs,
             operations: &mut self.operations,
             timers: &mut self.timers,
         }

@@ -14,7 +14,8 @@ use crate::partition::read::QueryEvaluator;
 use crate::reads::block_reads::{BlockFailure, BlockStep, BlockWaiter};
 use crate::state::operations::OpKind;
 use crate::{
-    Answer, Isolation, PartitionId, Query, Selection, Shard, ShardEffects, ShardReply, limits,
+    Answer, Isolation, PartitionId, Query, REPAIRING_REPLICA, Selection, Shard, ShardEffects,
+    ShardReply, limits,
 };
 
 impl Shard {
@@ -73,6 +74,7 @@ impl Shard {
         };
         if let QueryKind::Read(read) = &query.kind
             && let Isolation::Replica(follower) = read.isolation
+            && follower.node != REPAIRING_REPLICA
         {
             self.on_follower_fetch(now, slot, follower, read, fx);
         }
@@ -105,6 +107,7 @@ impl Shard {
                 let isolation = Isolation::of_range(read);
                 self.partitions.arm(slot, *watch, isolation, *visible_end);
             }
+            (QueryKind::Other(_, Query::AcceptLoss), _) => self.accept_loss(now, slot, fx),
             (_, Answer::Location(location)) => location.future = self.relocations.future(id),
             _ => {}
         }

@@ -1,10 +1,14 @@
 //! Routes replication events: fetch responses and truncation on a follower, and follower fetches
 //! and ISR changes on a leader.
 
-use ottla_machine::{LeaderEpoch, NodeId, Now, sometimes};
+use std::ops::Range;
+
+use ottla_machine::{LeaderEpoch, NodeId, Now, Offset, sometimes};
+use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, Replica};
 
 use crate::integrity::comparison::{ComparisonView, Verdict};
+use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Wait};
 use crate::replication::fetchers::{FetchAction, FetcherKey};
 use crate::replication::isr::{self, FetchEffect};
@@ -52,24 +56,58 @@ impl Shard {
                 .fetchers
                 .on_partition(now, key, part, partitions, timers, fx)
             {
-                Some((slot, FetchAction::Advance { log_start })) => {
+                Some((slot, FetchAction::Advance { committed })) => {
                     // A session sends the leader's log start offset once, and it applies only up to
                     // the high watermark of the same response.
                     self.advance(now, slot, fx);
-                    self.partitions[slot].follow_log_start(log_start, &mut self.dirs, fx);
+                    self.compare_start(now, slot, committed.clone(), true, fx);
+                    self.partitions[slot].confirm_end_at(committed.end);
+                    self.partitions[slot].follow_log_start(committed.start, &mut self.dirs, fx);
                     self.partitions.mark_dirty(slot);
                 }
-                Some((slot, FetchAction::Truncate(target))) => {
-                    self.fetchers.unfollow(slot);
-                    self.fail_queries(slot, fx);
-                    self.partitions[slot].truncate(now, target, fx);
-                    self.partitions.mark_dirty(slot);
-                }
+                Some((slot, FetchAction::Truncate(target))) => self.truncate(now, slot, target, fx),
                 None => {}
             }
         }
         self.fetchers
             .apply_quota(now, &self.partitions, &mut self.timers);
+    }
+
+    /// Closes a log, which then opens again as `target` describes.
+    pub(super) fn truncate(
+        &mut self,
+        now: Now,
+        slot: u32,
+        target: TruncationTarget,
+        fx: &mut ShardEffects,
+    ) {
+        self.fetchers.unfollow(slot);
+        if self.partitions[slot].leader_mut().is_some() {
+            self.fail_waiters(slot, ErrorCode::NotLeaderOrFollower, fx);
+        }
+        self.fail_queries(slot, fx);
+        self.partitions[slot].truncate(now, target, fx);
+        self.partitions.mark_dirty(slot);
+    }
+
+    /// Turns the records that another replica has before this log's start into a hole, if they may
+    /// be lost here.
+    fn compare_start(
+        &mut self,
+        now: Now,
+        slot: u32,
+        other: Range<Offset>,
+        is_leader: bool,
+        fx: &mut ShardEffects,
+    ) {
+        let log = self.partitions[slot].open_log_mut();
+        let Some(log) = log.filter(|it| it.recorded_start() < it.start_offset()) else {
+            return;
+        };
+        if log.compare_start(other, is_leader) {
+            self.report_holes(now, slot, fx);
+        }
+        self.partitions.mark_offsets_changed(slot);
     }
 
     /// Continues a replica's comparison with the other replicas, if it needs one.
@@ -89,12 +127,27 @@ impl Shard {
             dirs: &self.dirs,
             image,
         };
-        match self.comparisons.advance(view, &mut self.timers, fx) {
+        let was_waiting = view.partition.awaits_replicas;
+        let verdict = self.comparisons.advance(view, &mut self.timers, fx);
+        let partition = &mut self.partitions[slot];
+        match verdict {
+            None if partition.awaits_replicas && !was_waiting => {
+                let why = "its log may have lost its end, and other replicas have not responded";
+                self.repairs.on_found(now, partition, why, &mut self.timers);
+            }
             None => {}
             Some(Verdict::Complete) => {
-                self.partitions[slot].is_unconfirmed = false;
+                partition.is_unconfirmed = false;
+                let log = partition.open_log_mut();
+                log.expect("a candidate's log is open").confirm_end();
                 self.assume_role(now, slot, fx);
             }
+            Some(Verdict::FoundHoles) => {
+                self.partitions.mark_offsets_changed(slot);
+                self.report_holes(now, slot, fx);
+            }
+            Some(Verdict::Search) => self.repairs.hurry(now, partition.id, &mut self.timers),
+            Some(Verdict::Reopen(target)) => self.truncate(now, slot, target, fx),
             Some(Verdict::Incomplete(why)) => self.abandon_log(now, slot, &why, fx),
             Some(Verdict::Replaceable) => self.replace_lost(now, slot, fx),
         }
@@ -123,6 +176,7 @@ impl Shard {
         if effect == FetchEffect::Ignored {
             return;
         }
+        self.compare_start(now, slot, read.log_start..read.from, false, fx);
         let (partitions, timers) = (&mut self.partitions, &mut self.timers);
         (self.isr).maybe_expand(now, slot, partitions, follower.node, timers, fx);
         if effect == FetchEffect::Progress {

@@ -218,6 +218,7 @@ impl Shard {
         }
         cleaner::issue_job(slot, &mut self.partitions, &mut self.operations, fx);
         self.advance(now, slot, fx);
+        self.replay_if_needed(now, slot, fx);
         self.compare(now, slot, fx);
         self.checkpointer
             .unpin(slot, &mut self.partitions, &mut self.dirs, fx);

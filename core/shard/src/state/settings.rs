@@ -146,10 +146,8 @@ impl TopicSettings {
             producer_id_expiration_ms: node.producer_id_expiration_ms,
             one_epoch_per_run: false,
             owner_checks_end: false,
-            // Recovery cannot read the epoch of a corrupt batch that it keeps.
-            saves_every_epoch: name == GROUPS_TOPIC,
+            saves_every_epoch: false,
             writes_without_preallocation: false,
-            keeps_corrupt_batches: name == GROUPS_TOPIC,
             was_durable: false,
         };
         let throttled = |name| ThrottledReplicas::resolve(layers, name, node.id);

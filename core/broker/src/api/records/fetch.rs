@@ -206,7 +206,7 @@ fn source(context: &RequestContext, request: &FetchRequest<'_>, version: i16) ->
     Source::Nearest(near.map(|broker| broker.id))
 }
 
-/// The follower that sent the fetch, or `None` for a consumer.
+/// The follower or repairing replica that sent the fetch, or `None` for a consumer.
 fn replica(request: &FetchRequest<'_>, version: i16) -> Option<Follower> {
     let (id, epoch) = match version {
         15.. => (
@@ -216,7 +216,8 @@ fn replica(request: &FetchRequest<'_>, version: i16) -> Option<Follower> {
         _ => (request.replica_id, -1),
     };
     let node = NodeId(id);
-    (id >= 0).then_some(Follower { node, epoch })
+    let is_repair = id == DEBUGGING_REPLICA_ID && 0 <= epoch;
+    (id >= 0 || is_repair).then_some(Follower { node, epoch })
 }
 
 /// Converts a size from the wire, where negative values mean zero.

@@ -325,6 +325,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The rate at which the node verifies the segments of each log directory in the \
             background. 0 verifies only the segments in which a read has failed. A node that \
             stores its data in memory has 0 by default. Kafka does not have this setting.";
+    "log.scrub.interval.ms" Long "1209600000" [0..] Low cluster
+        => "The time after which the node verifies a log again in the background. The default is \
+            14 days. Kafka does not have this setting.";
     "log.segment.bytes" Int "1073741824" [1048576..] High cluster;
     "log.segment.delete.delay.ms" Long "60000" [0..] High cluster;
     "log.tail.cache.bytes" Int "67108864" [0..67108864] Low readonly

@@ -1,53 +1,35 @@
-//! Completes the log of a replica that is elected after a restart, before it leads. Its disk may have
-//! lost records that were synced just before a crash, which looks like a torn write. If it led
-//! without them, its followers would truncate their copies.
-//!
-//! The replica waits for the log ends of the others, and appends the records with which their logs
-//! continue its own. That is safe even if those were never committed: the other replica then has
-//! all committed records too, and could have been elected itself.
+//! Performs the steps that [`ottla_replica::succession`] decides for an elected replica, until it may
+//! lead.
 //!
 //! Invariants
-//! - The log is only extended. A log that diverges from it is ignored.
+//! - A step is decided only once the fetched records are promised.
 //! - Another log's last batch is ignored if it follows a gap and is not committed. Compaction leaves
 //!   gaps only between committed batches, so its base offset may be corrupt.
-//! - Replicas in the ISR or ELR are read first, then those with later epochs. An outdated replica
-//!   could otherwise continue a shortened log with records that were never committed.
-//! - The wait for other replicas is bounded, so that a partition survives their loss.
 
 use ottla_log::Log;
-use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, Time, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, sometimes};
+use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
+use ottla_replica::Promise;
+use ottla_replica::succession::{Candidate, Peer, PeerState, Step, Supply, Waiver};
 
-use super::peer::{LogEnd, PeerLog};
+use super::peer::Response;
 use super::{Comparison, ComparisonView, Verdict};
 use crate::partition::Partition;
+use crate::partition::truncation::TruncationTarget;
 use crate::{FetchPosition, Fetched, ShardEffects, limits};
 
 /// The progress of completing a log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
-    /// The last time at which the replica waited for others, or had a longer log than before.
-    at: Time,
-    /// The highest log end offset that was promised.
-    promised: Offset,
     /// The log end offset after the last fetch.
     appended: Offset,
-    /// The number of offsets that other replicas have supplied.
-    fetched: i64,
+    /// Whether a fetch of records is in flight.
+    is_fetching: bool,
+    /// Whether other replicas have supplied any records.
+    has_fetched: bool,
     /// The highest offset below which another replica knows all records to be committed.
     committed: Offset,
-}
-
-impl Progress {
-    pub fn new(at: Time) -> Progress {
-        Progress {
-            at,
-            promised: Offset(0),
-            appended: Offset(0),
-            fetched: 0,
-            committed: Offset(0),
-        }
-    }
 }
 
 /// Whether the replica is elected, and does not lead yet for lack of a comparison.
@@ -60,107 +42,126 @@ pub(super) fn is_needed(view: &ComparisonView<'_>) -> bool {
 }
 
 impl Comparison {
-    /// Takes the next step. Returns the verdict once no replica has more to offer.
+    /// Takes the next step. Returns those that the shard has to perform.
     pub(super) fn complete(
         &mut self,
         view: &mut ComparisonView<'_>,
         requests: &mut Vec<(NodeId, FetchPosition)>,
         fx: &mut ShardEffects,
     ) -> Option<Verdict> {
-        let now = view.now.mono;
-        let replica = view
-            .partition
-            .replica()
-            .expect("an open partition has a log");
-        let end = replica.log().assigned();
-        if replica.promised() < self.progress.appended.min(end) {
+        if self.finds_lost_start(view.partition) {
+            return Some(Verdict::FoundHoles);
+        }
+        let replica = view.partition.replica();
+        let replica = replica.expect("an open partition has a log");
+        let log = replica.log();
+        let end = log.assigned();
+        if self.progress.is_fetching || replica.promised() < self.progress.appended.min(end) {
             return None;
         }
         if std::mem::replace(&mut self.progress.appended, end) > end {
             // A full disk has undone the fetched records.
-            self.retry_at = now.after_ms(limits::DISK_FULL_BACKOFF_MS);
+            (self.peers.values_mut()).for_each(|it| it.set_supply(Supply::Blocked));
         }
-        self.note_commits(view.partition);
-        let waits = self.waits_for_peers(view, replica.log());
-        if waits || self.progress.promised < end {
-            self.progress.at = now;
-            self.progress.promised = self.progress.promised.max(end);
+        let step = self.next_step(view, log);
+        if let Step::Fetch(node) = step
+            && let Some(peer) = self.peers.get_mut(&node).filter(|it| !it.is_busy)
+        {
+            peer.is_busy = true;
+            self.progress.is_fetching = true;
+            requests.push((node, self.position(view.partition, log)));
         }
-        let is_reading = self
-            .peers
-            .values()
-            .any(|it| matches!(it, PeerLog::Reading(_)));
-        let has_time = now < self.progress.at.after_ms(limits::REPLICA_WAIT_MS);
-        if waits || is_reading && has_time {
-            return None;
-        }
-        match self.best_source(view.partition, replica.log()) {
-            Some((node, source)) if has_time => {
-                if self.retry_at <= now {
-                    self.peers.insert(node, PeerLog::Reading(source));
-                    requests.push((node, self.position(view.partition, replica.log())));
-                }
-                None
-            }
-            _ => Some(self.conclude(view.partition, end, fx)),
-        }
+        self.is_stuck = matches!(step, Step::WaitForSilent | Step::WaitForBlocked(_));
+        view.partition.awaits_replicas = step == Step::WaitForSilent;
+        self.perform(step, view.partition, end, fx)
     }
 
-    /// Notes the high watermarks of the other replicas, unless an unclean election has voided them.
-    fn note_commits(&mut self, partition: &Partition) {
-        if partition.settings.allows_unclean_elections {
-            return;
-        }
-        let unclean_epoch = partition.metadata.unclean_epoch;
-        for peer in self.peers.values() {
-            if let PeerLog::Ends(end) = peer
-                && unclean_epoch <= end.epoch
-            {
-                self.progress.committed = self.progress.committed.max(end.high_watermark);
-            }
-        }
-    }
-
-    /// Whether a replica that has not responded may still do so in time.
-    fn waits_for_peers(&self, view: &ComparisonView<'_>, log: &Log) -> bool {
-        let has_more =
-            |it: &PeerLog| matches!(it, PeerLog::Ends(end) if log.assigned() < end.offset);
-        let is_continued = self.progress.fetched > 0 || self.peers.values().any(has_more);
-        let fenced_wait_ms = match view.dirs.was_clean() {
-            true => 0,
-            false if log.discarded_tail() && !is_continued => limits::REPLICA_WAIT_MS,
-            false => limits::FENCED_REPLICA_WAIT_MS,
-        };
-        self.silent_peers().any(|node| {
-            let wait_ms = match view.image.broker(node) {
-                Some(broker) if broker.fenced => fenced_wait_ms,
-                Some(_) => limits::REPLICA_WAIT_MS,
-                None => 0,
-            };
-            view.now.mono < self.since.after_ms(wait_ms)
+    /// Followers would delete the records before this log's start, which may be a lost segment.
+    fn finds_lost_start(&self, partition: &mut Partition) -> bool {
+        let log = partition.open_log_mut().expect("a candidate's log is open");
+        self.peers.values().any(|peer| match peer.response {
+            Response::Log(other) => log.compare_start(other.start..other.end, false),
+            _ => false,
         })
     }
 
-    fn silent_peers(&self) -> impl Iterator<Item = NodeId> {
-        let peers = self.peers.iter();
-        let silent = peers.filter(|(_, it)| matches!(it, PeerLog::Unknown | PeerLog::Probing));
-        silent.map(|(node, _)| *node)
+    fn next_step(&mut self, view: &ComparisonView<'_>, log: &Log) -> Step {
+        let partition = &*view.partition;
+        let metadata = &partition.metadata;
+        // Without an epoch, the other replica cannot check that its log continues this one.
+        let is_checked =
+            log.latest_epoch() != LeaderEpoch::NONE || log.assigned() == log.start_offset();
+        let mut has_searched = partition.searched.is_some();
+        let mut peers = Vec::new();
+        for (&node, probed) in &self.peers {
+            let is_eligible = metadata.isr.contains(&node) || metadata.elr.contains(&node);
+            let mut state = probed.state(node, self.since, view);
+            if let PeerState::Log(other) = &mut state {
+                self.progress.committed = self.progress.committed.max(other.high_watermark);
+                has_searched &= partition.searched.iter().flatten().any(|it| *it == node);
+                if !is_checked && !is_eligible {
+                    other.supply = Supply::Diverged;
+                }
+            }
+            peers.push(Peer {
+                node,
+                is_eligible,
+                state,
+            });
+        }
+        let waiver = waiver(partition, log);
+        let candidate = Candidate {
+            end: log.assigned(),
+            committed: self.progress.committed.max(log.high_watermark()),
+            unconfirmed_end: log.unconfirmed_end(),
+            holes: &Vec::from_iter(log.holes()),
+            has_searched: has_searched || partition.has_given_up_search(waiver),
+            min_isr: partition.min_insync_replicas(),
+            waiver,
+            peers: &peers,
+        };
+        candidate.next_step()
     }
 
-    /// The most trustworthy replica with a longer log.
-    fn best_source(&self, partition: &Partition, log: &Log) -> Option<(NodeId, LogEnd)> {
-        let metadata = &partition.metadata;
-        let is_complete =
-            |node: &NodeId| metadata.isr.contains(node) || metadata.elr.contains(node);
-        // Without an epoch, the other replica cannot check that its log continues this one.
-        let is_checked = log.latest_epoch() != LeaderEpoch::NONE || log.assigned() == Offset(0);
-        let longer = self.peers.iter().filter_map(|(node, peer)| match peer {
-            PeerLog::Ends(end) if log.assigned() < end.offset => Some((*node, *end)),
-            _ => None,
-        });
-        longer
-            .filter(|(node, _)| is_checked || is_complete(node))
-            .max_by_key(|(node, end)| (is_complete(node), end.epoch, end.offset))
+    fn perform(
+        &self,
+        step: Step,
+        partition: &mut Partition,
+        end: Offset,
+        fx: &mut ShardEffects,
+    ) -> Option<Verdict> {
+        let name = &partition.dir_name;
+        let reason = match step {
+            Step::Wait | Step::Fetch(_) => return None,
+            Step::Search => return Some(Verdict::Search),
+            Step::Truncate(end) => return Some(Verdict::Reopen(TruncationTarget::EndAt(end))),
+            Step::Restart(at) => return Some(Verdict::Reopen(TruncationTarget::RestartAt(at))),
+            Step::Extend => return Some(Verdict::Reopen(TruncationTarget::Extend)),
+            Step::GiveUp(node) => {
+                return Some(Verdict::Incomplete(format!(
+                    "the log ends at offset {end}, and does not match the committed records of \
+                     node {node}"
+                )));
+            }
+            Step::Lead => {
+                if self.progress.has_fetched {
+                    sometimes!(fx, "an elected replica completed its log from another");
+                    let text =
+                        format!("fetched the records up to offset {end} from other replicas");
+                    fx.note(Level::Info, format!("{name}: {text}"));
+                }
+                return Some(Verdict::Complete);
+            }
+            Step::WaitForSilent => "the other replicas have responded. Start them".to_owned(),
+            Step::WaitForBlocked(node) => format!("it can fetch them from node {node}"),
+        };
+        let text = format!(
+            "{name}: this replica may have lost committed records after offset {end}, and does \
+             not lead until {reason}. See ottla topic repair {}",
+            partition.topic
+        );
+        partition.report_once(Level::Warn, text, fx);
+        None
     }
 
     fn position(&self, partition: &Partition, log: &Log) -> FetchPosition {
@@ -168,94 +169,105 @@ impl Comparison {
             partition: partition.id,
             leader_epoch: self.leader_epoch,
             from: log.assigned(),
-            last_epoch: log.latest_epoch(),
+            last_epoch: match log.assigned() == log.start_offset() {
+                true => LeaderEpoch::NONE,
+                false => log.latest_epoch(),
+            },
             log_start: log.start_offset(),
         }
     }
 
-    /// Appends the records of a response. Returns the new state of the replica that sent it.
+    /// Appends the records of a response, and updates the knowledge about the replica that sent it.
     pub(super) fn on_records(
         &mut self,
         now: Now,
         node: NodeId,
-        requested: &FetchPosition,
-        part: Option<&Fetched>,
+        from: Offset,
+        fetched: Option<&[Fetched]>,
         partition: &mut Partition,
         fx: &mut ShardEffects,
-    ) -> PeerLog {
-        let is_elected =
-            partition.is_open() && partition.metadata.leader_epoch == self.leader_epoch;
-        let replica = partition.replica_mut();
-        let replica = replica.filter(|it| is_elected && it.log().assigned() == requested.from);
-        let (Some(replica), Some(part), Some(PeerLog::Reading(source))) =
-            (replica, part, self.peers.get(&node))
+    ) {
+        self.progress.is_fetching = false;
+        let peer = self.peers.get_mut(&node).expect("the peer was asked");
+        let mut parts = fetched.into_iter().flatten();
+        let part = parts.find(|it| it.partition == partition.id);
+        let is_current = partition.metadata.leader_epoch == self.leader_epoch
+            && partition.open_log().is_some_and(|it| it.assigned() == from);
+        let (Some(part), Response::Log(source), true) = (part, &mut peer.response, is_current)
         else {
-            return PeerLog::Unknown;
+            return peer.set_supply(Supply::Blocked);
         };
-        if part.error.is_some() || part.diverging.is_some() {
-            return PeerLog::after(part.error);
-        }
-        let batches = Batches::new(&part.records).map_while(Result::ok);
-        let committed = self.progress.committed.max(part.high_watermark);
-        let mut expected = requested.from;
-        let mut len = 0;
-        let mut is_misplaced = false;
-        for batch in batches.take(limits::FETCHED_BATCHES.of(fx.switch())) {
-            let follows_gap = expected.0 < batch.header().base_offset;
-            expected = Offset(batch.header().next_offset());
-            is_misplaced = follows_gap && source.offset <= expected && committed < expected;
-            if is_misplaced {
-                break;
+        match part.error {
+            None if part.diverging.is_none() => {}
+            // Retention has run since the probe.
+            Some(ErrorCode::OffsetOutOfRange) if from < part.log_start => {
+                source.start = part.log_start;
+                return;
             }
-            len += batch.bytes().len();
+            None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
+                return peer.set_supply(Supply::Diverged);
+            }
+            Some(_) => return peer.set_supply(Supply::Blocked),
         }
+        let committed = self.progress.committed.max(part.high_watermark);
+        let (len, is_misplaced) = placed_prefix(part, from, source.end, committed, fx);
+        let replica = partition.replica_mut().expect("the log is open");
         let records = part.records.slice(..len);
         let appended =
             replica.append_as_follower(now, records, self.leader_epoch, part.high_watermark);
         let end = replica.log().assigned();
         self.progress.appended = end;
-        self.progress.fetched += end.0 - requested.from.0;
+        self.progress.has_fetched |= from < end;
         partition.request_promise(end);
-        match appended {
-            // The batches before it are fetched again if a full disk undoes them.
-            Ok(()) if is_misplaced => PeerLog::Ends(LogEnd {
-                offset: end,
-                ..*source
-            }),
-            Ok(()) if requested.from < end => PeerLog::Ends(*source),
-            // The response had no space left for this partition, or the batch was corrupted in transit.
-            _ => PeerLog::Unknown,
+        // The response may have had no space left for this partition.
+        let is_empty = fetched
+            .into_iter()
+            .flatten()
+            .all(|it| it.records.is_empty());
+        if is_misplaced {
+            source.end = end;
+        } else if appended.is_err() || is_empty {
+            source.supply = Supply::Blocked;
+        } else if from < end {
+            for other in self.peers.values_mut() {
+                other.unblock();
+            }
         }
     }
+}
 
-    fn conclude(&self, partition: &Partition, end: Offset, fx: &mut ShardEffects) -> Verdict {
-        let name = &partition.dir_name;
-        let committed = self.progress.committed;
-        if end < committed {
-            return Verdict::Incomplete(format!(
-                "the log ends at offset {end}, but another replica shows that the records \
-                 below offset {committed} are committed"
-            ));
+/// The size of the batches to append, and whether the next one has a doubtful base offset.
+fn placed_prefix(
+    part: &Fetched,
+    from: Offset,
+    source_end: Offset,
+    committed: Offset,
+    fx: &ShardEffects,
+) -> (usize, bool) {
+    let batches = Batches::new(&part.records).map_while(Result::ok);
+    let mut expected = from;
+    let mut len = 0;
+    for batch in batches.take(limits::FETCHED_BATCHES.of(fx.switch())) {
+        let follows_gap = expected.0 < batch.header().base_offset;
+        expected = Offset(batch.header().next_offset());
+        if follows_gap && source_end <= expected && committed < expected {
+            return (len, true);
         }
-        if self.progress.fetched > 0 {
-            sometimes!(fx, "an elected replica completed its log from another");
-            let text =
-                format!("{name}: fetched the records up to offset {end} from other replicas");
-            fx.note(Level::Info, text);
-        }
-        let has_cut = partition
-            .replica()
-            .is_some_and(|it| it.log().discarded_tail());
-        if let Some(node) = self.silent_peers().next()
-            && has_cut
-            && self.progress.fetched == 0
-        {
-            let text = format!(
-                "{name}: leading from offset {end}, where recovery found a torn write, although \
-                 node {node} has not responded and may have more records"
-            );
-            fx.note(Level::Warn, text);
-        }
-        Verdict::Complete
+        len += batch.bytes().len();
+    }
+    (len, false)
+}
+
+fn waiver(partition: &Partition, log: &Log) -> Waiver {
+    // Such a topic has promised nothing beyond its last sync.
+    let is_relaxed = partition.settings.durability.records == Promise::Written
+        && log.unconfirmed_end() <= Some(log.assigned());
+    let is_accepted = partition.waived_in == Some(partition.metadata.leader_epoch);
+    if partition.settings.allows_unclean_elections {
+        Waiver::All
+    } else if is_accepted || is_relaxed && log.unconfirmed_end().is_some() {
+        Waiver::SilentPeers
+    } else {
+        Waiver::None
     }
 }

@@ -1,16 +1,14 @@
-//! Compares a replica's log with those of the other replicas, in the three cases in which its own disk
+//! Compares a replica's log with those of the other replicas, in the two cases in which its own disk
 //! cannot show what is committed:
 //!
-//! - `completion`: it is elected before it has caught up with any leader since its node started.
-//! - `nomination`: it is lost, and was the last leader of a partition that has none now.
+//! - `completion`: it is elected before it has caught up with any leader since it opened its log.
 //! - `replacement`: it is lost, and its files may still be the best copy.
 //!
-//! All probe the other replicas for the ends of their logs, with a Fetch that any replica serves
+//! Both probe the other replicas for the ends of their logs, with a Fetch that any replica serves
 //! ([`LOG_END_PROBE`]). This file sends those fetches, one at a time to each node. A comparison
 //! advances when its partition settles, and starts again in each leader epoch.
 
 mod completion;
-mod nomination;
 mod peer;
 mod replacement;
 
@@ -19,8 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Spend, Time};
 use ottla_metadata::Image;
 
-use self::peer::PeerLog;
+use self::peer::{ProbedPeer, Response};
 use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
 use crate::state::operations::Operations;
 use crate::state::timers::{ShardTimer, ShardTimers};
@@ -46,23 +45,18 @@ struct Request {
     /// The number of its comparison, which may have ended since.
     comparison: u64,
     position: FetchPosition,
-    /// The broker epoch of the other node when the request was queued.
-    broker_epoch: i64,
 }
 
 /// The case for which a comparison runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     Completion,
-    Nomination,
     Replacement,
 }
 
 impl Purpose {
     fn of(view: &ComparisonView<'_>) -> Option<Purpose> {
-        if nomination::is_needed(view) {
-            Some(Purpose::Nomination)
-        } else if replacement::is_needed(view) {
+        if replacement::is_needed(view) {
             Some(Purpose::Replacement)
         } else {
             completion::is_needed(view).then_some(Purpose::Completion)
@@ -78,9 +72,9 @@ struct Comparison {
     leader_epoch: LeaderEpoch,
     purpose: Purpose,
     since: Time,
-    /// The end of the backoff after a request that has failed.
-    retry_at: Time,
-    peers: BTreeMap<NodeId, PeerLog>,
+    /// Whether only a change in another replica can end it, so that all are probed repeatedly.
+    is_stuck: bool,
+    peers: BTreeMap<NodeId, ProbedPeer>,
     progress: completion::Progress,
 }
 
@@ -94,10 +88,16 @@ pub(crate) struct ComparisonView<'a> {
     pub image: &'a Image,
 }
 
-/// The result of a comparison.
+/// The result of a comparison, or of one of its steps.
 pub(crate) enum Verdict {
-    /// No replica that responded has more, so it may lead.
+    /// The replica may lead.
     Complete,
+    /// Its log has new holes. The comparison continues.
+    FoundHoles,
+    /// Its repair must try the replicas that have responded. The comparison continues.
+    Search,
+    /// Its log must change in this way, and is then compared again.
+    Reopen(TruncationTarget),
     /// It lacks committed records that it cannot fetch, as this message explains.
     Incomplete(String),
     /// It is lost, and the leader has a log from which it can be fetched again.
@@ -119,35 +119,27 @@ impl Comparisons {
         };
         let mut comparison = self.take_current(&view, purpose);
         let mut requests = Vec::new();
-        comparison.probe(&view, &mut requests);
         let verdict = match purpose {
             Purpose::Completion => comparison.complete(&mut view, &mut requests, fx),
             Purpose::Replacement => comparison.check_leader(&view),
-            Purpose::Nomination => {
-                comparison.nominate(&view, fx);
-                None
-            }
         };
-        if verdict.is_some() {
+        if !matches!(verdict, None | Some(Verdict::FoundHoles | Verdict::Search)) {
             self.end(slot, timers);
             return verdict;
         }
+        comparison.probe(&view, &mut requests);
         for (node, position) in requests {
             let request = Request {
                 comparison: comparison.number,
                 position,
-                broker_epoch: view.image.broker(node).map_or(-1, |it| it.epoch),
             };
             self.queued.entry(node).or_default().insert(slot, request);
         }
         // No event tells a partition that a broker is unfenced, so the comparison polls.
         let next = view.now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
-        timers.set(
-            ShardTimer::Comparison(slot),
-            Some(next.max(comparison.retry_at)),
-        );
+        timers.set(ShardTimer::Comparison(slot), Some(next));
         self.by_slot.insert(slot, comparison);
-        None
+        verdict
     }
 
     /// Takes the replica's comparison, or starts one if its log or its leader epoch has changed.
@@ -163,20 +155,20 @@ impl Comparisons {
             let metadata = &view.partition.metadata;
             let is_probed = |node: &NodeId| match purpose {
                 Purpose::Replacement => *node == metadata.leader,
-                Purpose::Completion | Purpose::Nomination => *node != view.partition.node,
+                Purpose::Completion => *node != view.partition.node,
             };
             let others = metadata.replicas.iter().copied().filter(is_probed);
             let mut peers = BTreeMap::new();
-            peers.extend(others.map(|node| (node, PeerLog::Unknown)));
+            peers.extend(others.map(|node| (node, ProbedPeer::default())));
             Comparison {
                 number: self.started,
                 generation: view.generation,
                 leader_epoch,
                 purpose,
                 since: view.now.mono,
-                retry_at: Time::ZERO,
+                is_stuck: purpose == Purpose::Replacement,
                 peers,
-                progress: completion::Progress::new(view.now.mono),
+                progress: completion::Progress::default(),
             }
         })
     }
@@ -253,18 +245,22 @@ impl Comparisons {
             let Some(comparison) = comparison else {
                 continue;
             };
-            let mut parts = fetched.iter().flatten();
-            let part = parts.find(|it| it.partition == request.position.partition);
-            let partition = &mut partitions[slot];
-            let peer = match request.position.last_epoch {
-                LOG_END_PROBE => PeerLog::of(part, request.broker_epoch),
-                _ => comparison.on_records(now, node, &request.position, part, partition, fx),
-            };
-            if peer == PeerLog::Unknown {
-                let retry_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
-                comparison.retry_at = comparison.retry_at.max(retry_at);
+            let FetchPosition {
+                from,
+                partition,
+                last_epoch,
+                ..
+            } = request.position;
+            let peer = comparison.peers.get_mut(&node).expect("the peer was asked");
+            peer.is_busy = false;
+            peer.probe_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
+            if last_epoch == LOG_END_PROBE {
+                let mut parts = fetched.iter().flatten();
+                peer.response = Response::of(parts.find(|it| it.partition == partition));
+            } else {
+                let partition = &mut partitions[slot];
+                comparison.on_records(now, node, from, fetched.as_deref(), partition, fx);
             }
-            comparison.peers.insert(node, peer);
             partitions.mark_dirty(slot);
         }
     }
@@ -273,9 +269,6 @@ impl Comparisons {
 impl Comparison {
     /// Requests the log ends that are unknown from the brokers that can respond.
     fn probe(&mut self, view: &ComparisonView<'_>, requests: &mut Vec<(NodeId, FetchPosition)>) {
-        if view.now.mono < self.retry_at {
-            return;
-        }
         let position = FetchPosition {
             partition: view.partition.id,
             leader_epoch: self.leader_epoch,
@@ -285,8 +278,11 @@ impl Comparison {
         };
         for (node, peer) in &mut self.peers {
             let is_running = view.image.broker(*node).is_some_and(|it| !it.fenced);
-            if *peer == PeerLog::Unknown && is_running {
-                *peer = PeerLog::Probing;
+            let is_known = matches!(peer.response, Response::Log(_)) && !self.is_stuck;
+            if !is_running {
+                peer.response = Response::None;
+            } else if !is_known && !peer.is_busy && peer.probe_at <= view.now.mono {
+                peer.is_busy = true;
                 requests.push((*node, position));
             }
         }

@@ -1,65 +1,105 @@
-//! The state of another replica's log, as far as a comparison knows it.
+//! What a comparison knows about another replica, and when it asks again.
 
-use ottla_machine::{LeaderEpoch, Offset};
+use ottla_machine::{NodeId, Offset, Time};
+use ottla_metadata::Partition as Metadata;
 use ottla_protocol::ErrorCode;
+use ottla_replica::succession::{PeerLog, PeerState, Supply};
 
-use crate::Fetched;
+use super::ComparisonView;
+use crate::partition::placement::assigned_dir;
+use crate::{Fetched, limits};
 
-/// The knowledge about one other replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PeerLog {
-    /// It has to be probed.
-    Unknown,
-    /// A probe is in flight.
-    Probing,
-    /// It has reported this end.
-    Ends(LogEnd),
-    /// A fetch of its records is in flight.
-    Reading(LogEnd),
-    /// It has shown no open log. A follower that does not support comparisons never does.
+/// The feature of the brokers that support comparisons, which are those of Ottla 0.3.0 and later.
+const COMPARING_FEATURE: &str = "ottla.topic.durability";
+
+/// One other replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ProbedPeer {
+    /// Its last response.
+    pub response: Response,
+    /// Whether a request is in flight.
+    pub is_busy: bool,
+    /// The earliest time of the next probe.
+    pub probe_at: Time,
+}
+
+/// The meaning of a response to a probe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Response {
+    /// There was none, or one of the two nodes has older metadata.
+    #[default]
+    None,
+    /// It has no open log, or is a follower that does not support comparisons.
     Unavailable,
-    /// It has a log that has diverged, or is a leader that does not support comparisons.
-    Useless,
+    /// It is a leader with an open log that does not support comparisons.
+    Unsupported,
+    Log(PeerLog),
 }
 
-/// The result of a probe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LogEnd {
-    /// The leader epoch of the last record, or `NONE`.
-    pub epoch: LeaderEpoch,
-    pub offset: Offset,
-    pub high_watermark: Offset,
-    /// The broker epoch of the process that was probed.
-    pub broker_epoch: i64,
-}
-
-impl PeerLog {
-    /// Interprets the response to a probe, or `None` if there was none.
-    pub fn of(part: Option<&Fetched>, broker_epoch: i64) -> PeerLog {
+impl Response {
+    pub fn of(part: Option<&Fetched>) -> Response {
         let Some(part) = part else {
-            return PeerLog::Unknown;
+            return Response::None;
         };
         match (part.error, part.diverging) {
-            (None, Some((epoch, offset))) => PeerLog::Ends(LogEnd {
+            (None, Some((epoch, end))) => Response::Log(PeerLog {
+                start: part.log_start,
+                end,
                 epoch,
-                offset,
                 high_watermark: part.high_watermark,
-                broker_epoch,
+                is_certain: !part.has_unconfirmed_end,
+                supply: Supply::Possible,
             }),
-            (error, _) => PeerLog::after(error),
+            (Some(ErrorCode::UnknownLeaderEpoch | ErrorCode::FencedLeaderEpoch), _) => {
+                Response::None
+            }
+            (None | Some(ErrorCode::OffsetOutOfRange), _) => Response::Unsupported,
+            (Some(_), _) => Response::Unavailable,
+        }
+    }
+}
+
+impl ProbedPeer {
+    /// The state of the replica on `node`, in a comparison that has started at `since`.
+    pub fn state(&self, node: NodeId, since: Time, view: &ComparisonView<'_>) -> PeerState {
+        let partition = &*view.partition;
+        let Some(broker) = view.image.broker(node) else {
+            return PeerState::Absent;
+        };
+        let is_lost = assigned_dir(&partition.metadata, node) == Some(Metadata::LOST);
+        let can_compare = broker
+            .features
+            .iter()
+            .any(|it| it.name == COMPARING_FEATURE);
+        let grace_ms = match broker.fenced {
+            true if view.dirs.was_clean() => 0,
+            true => limits::FENCED_REPLICA_WAIT_MS,
+            false => limits::REPLICA_WAIT_MS,
+        };
+        match self.response {
+            Response::Log(mut log) => {
+                let is_voided = log.epoch < partition.metadata.unclean_epoch;
+                if is_voided || partition.settings.allows_unclean_elections {
+                    log.high_watermark = Offset(0);
+                }
+                PeerState::Log(log)
+            }
+            Response::None if view.now.mono < since.after_ms(grace_ms) => PeerState::Expected,
+            _ if is_lost || !can_compare => PeerState::Absent,
+            _ => PeerState::Silent,
         }
     }
 
-    /// The state after a response without a result.
-    pub fn after(error: Option<ErrorCode>) -> PeerLog {
-        match error {
-            // One of the two nodes has older metadata.
-            Some(ErrorCode::UnknownLeaderEpoch | ErrorCode::FencedLeaderEpoch) => PeerLog::Unknown,
-            // Only a replica with an open log can compare an offset with it.
-            None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
-                PeerLog::Useless
-            }
-            Some(_) => PeerLog::Unavailable,
+    /// Lets the replica be tried again, because the candidate's end has moved.
+    pub fn unblock(&mut self) {
+        if matches!(self.response, Response::Log(it) if it.supply == Supply::Blocked) {
+            self.set_supply(Supply::Possible);
+        }
+    }
+
+    pub fn set_supply(&mut self, supply: Supply) {
+        if let Response::Log(log) = &mut self.response {
+            log.supply = supply;
         }
     }
 }

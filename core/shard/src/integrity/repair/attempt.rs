@@ -1,13 +1,12 @@
-//! One attempt to repair an open log. For each corrupt range it tries the other replicas in turn,
-//! until one returns batches that fit. If that leaves corruption, it may audit an in-sync replica.
+//! One attempt to fill the holes of an open log, segment by segment. The last source of a hole is its
+//! own bytes, whose header may be all that is corrupt.
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | Fetching | batches that fit | Writing, then Fetching the rest or the next range |
-//! | Fetching | no such batches | Fetching from the next replica, or the next range |
-//! | Fetching | the segment has no more ranges | Filling if any was repaired, or else the next segment |
-//! | Filling | the copy is complete | Swapping (when the log allows it), then Replacing |
-//! | Replacing | the log has finished | the next segment |
+//! | Searching | a response, or a finished write | Searching, in this hole or the next |
+//! | Searching | no replica has any batch of a readable hole | Restoring, then Searching |
+//! | Searching | the segment has no more holes | Swapping if any has changed, or else the next segment |
+//! | Swapping | the file is durable, and the log allows it | Replacing, then the next segment |
 //! | (the last segment) | an in-sync replica has had different batches | Auditing it |
 //! | Auditing | all its committed batches are intact | (this replica may be replaced) |
 //!
@@ -16,14 +15,15 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use bytes::Bytes;
-use ottla_log::{CorruptRange, Log, RemoteBatches, Unusable};
+use ottla_log::limits::REPAIR_BYTES;
+use ottla_log::{Audit, CorruptRange, FillPart, Log, Unusable};
 use ottla_machine::{DiskOp, DiskOutput, Fault, NodeId, Offset};
 use ottla_protocol::ErrorCode;
 
 use super::copy::{CopyFailure, SegmentCopy};
+use super::search::Search;
 use crate::state::operations::{OpKind, Operations};
-use crate::{PartitionId, RepairFetch, ShardEffects, ShardReply};
+use crate::{PartitionId, RepairFetch, RepairResponse, ShardEffects, ShardReply};
 
 /// How an attempt has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,24 +36,18 @@ pub(super) enum AttemptEnd {
     DiskFailed,
 }
 
-/// The fetch of a range of offsets from one replica.
-#[derive(Clone, Debug)]
-struct Transfer {
-    /// The index in [`Attempt::peers`].
-    peer: usize,
-    batches: RemoteBatches,
-    /// The position in the segment of the next batch.
-    position: u64,
-}
-
 #[derive(Clone, Debug)]
 enum AttemptStage {
-    Fetching(Transfer),
-    Writing(Transfer),
-    Filling,
+    /// The first of [`Attempt::holes`] has no search yet.
+    BetweenHoles,
+    Searching(Box<Search>),
+    Restoring(Box<Search>),
+    /// Waiting for the operations that complete the file.
+    Finishing,
     Swapping,
     Replacing,
-    Auditing(Transfer),
+    /// The index in [`Attempt::peers`], and the progress.
+    Auditing(usize, Audit),
 }
 
 /// What an attempt borrows for one event.
@@ -68,40 +62,41 @@ pub(super) struct Attempt {
     partition: PartitionId,
     dir: usize,
     /// The replicas to fetch from.
-    peers: Vec<NodeId>,
+    pub peers: Vec<NodeId>,
     /// The replicas that may be audited.
-    auditable: Vec<NodeId>,
+    pub auditable: Vec<NodeId>,
+    /// Whether an operator has given up the records that no replica has.
+    pub accepts_loss: bool,
     /// The replicas whose batches were intact but did not fit.
     different: BTreeSet<NodeId>,
     /// The replicas that did not tell whether they have the batches.
     pub silent: BTreeSet<NodeId>,
+    /// Whether a local obstacle has kept it from trying some hole.
+    pub is_incomplete: bool,
     pub has_replaced_segment: bool,
     /// The base offset from which segments have not been tried.
     next_base: Offset,
     copy: Option<SegmentCopy>,
-    /// The segment's corrupt ranges that have not been tried completely.
-    ranges: VecDeque<CorruptRange>,
+    /// The segment's holes that have not been started.
+    holes: VecDeque<CorruptRange>,
     stage: AttemptStage,
 }
 
 impl Attempt {
-    pub fn new(
-        partition: PartitionId,
-        dir: usize,
-        peers: Vec<NodeId>,
-        auditable: Vec<NodeId>,
-    ) -> Attempt {
+    pub fn new(partition: PartitionId, dir: usize, peers: Vec<NodeId>) -> Attempt {
         Attempt {
             partition,
             dir,
             peers,
-            auditable,
+            auditable: Vec::new(),
+            accepts_loss: false,
             different: BTreeSet::new(),
             silent: BTreeSet::new(),
+            is_incomplete: false,
             has_replaced_segment: false,
             next_base: Offset(0),
             copy: None,
-            ranges: VecDeque::new(),
+            holes: VecDeque::new(),
             stage: AttemptStage::Replacing,
         }
     }
@@ -112,72 +107,188 @@ impl Attempt {
     }
 
     pub fn is_auditing(&self) -> bool {
-        matches!(self.stage, AttemptStage::Auditing(_))
+        matches!(self.stage, AttemptStage::Auditing(..))
     }
 
     /// Starts the attempt, or continues it after a wait for the log.
     pub fn poll(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
         match (&self.stage, &self.copy) {
             (AttemptStage::Swapping, Some(copy)) if cx.log.is_current(&copy.segment) => {
-                if cx.log.replace_segment(copy.segment, &copy.repaired, cx.fx) {
+                if cx.log.replace_segment(copy.segment, &copy.patched, cx.fx) {
                     self.has_replaced_segment = true;
                     self.stage = AttemptStage::Replacing;
                 }
                 None
             }
+            (AttemptStage::Swapping, _) => self.skip_segment(cx),
             _ if cx.log.is_replacing() => None,
             _ => self.next_segment(cx),
         }
     }
 
+    fn skip_segment(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
+        self.is_incomplete = true;
+        self.next_segment(cx)
+    }
+
     fn next_segment(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
         self.discard_copy(true, cx.operations, cx.fx);
-        let mut segments = cx.log.corrupt_ranges().map(|(segment, _)| segment);
-        let next = segments.find(|it| self.next_base <= it.base && cx.log.is_settled(it));
-        drop(segments);
+        let segments = cx.log.corrupt_ranges().map(|(segment, _)| segment);
+        let mut untried = segments.filter(|it| self.next_base <= it.base);
+        let next = untried.find(|it| {
+            self.is_incomplete |= !cx.log.is_settled(it);
+            cx.log.is_settled(it)
+        });
+        drop(untried);
         let Some(segment) = next else {
             return self.audit(0, cx);
         };
-        let ranges = cx.log.corrupt_ranges().filter(|(it, _)| *it == segment);
-        self.ranges = ranges.map(|(_, range)| range.clone()).collect();
+        self.holes = cx.log.corrupt_ranges_in(&segment).iter().cloned().collect();
         self.next_base = segment.base.plus(1);
         self.copy = Some(SegmentCopy::new(segment));
-        self.try_peer(0, cx)
+        self.stage = AttemptStage::BetweenHoles;
+        self.proceed(cx)
     }
 
-    /// Fetches the first range from a replica, or gives it up if none is left.
-    fn try_peer(&mut self, mut peer: usize, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
-        while let Some(range) = self.ranges.front() {
-            let transfer = Transfer {
-                peer,
-                batches: cx.log.expect_replacement(range),
-                position: range.bytes.start,
-            };
-            if self.fetch(&transfer, cx) {
-                self.stage = AttemptStage::Fetching(transfer);
+    /// Continues in the current segment until the attempt has to wait.
+    fn proceed(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
+        loop {
+            let copy = self.copy.as_mut().expect("a segment is being repaired");
+            if let Some(op) = copy.next_op(&mut cx.operations.names) {
+                cx.operations.disk(OpKind::Repair(self.dir), op, cx.fx);
                 return None;
             }
-            self.ranges.pop_front();
-            peer = 0;
-        }
-        match self.copy.as_ref().is_some_and(|it| !it.repaired.is_empty()) {
-            true => self.fill(cx),
-            false => self.next_segment(cx),
+            match std::mem::replace(&mut self.stage, AttemptStage::BetweenHoles) {
+                AttemptStage::BetweenHoles => match self.holes.pop_front() {
+                    Some(hole) => {
+                        copy.begin_hole(&hole);
+                        let fill = cx.log.begin_fill(&hole, self.accepts_loss);
+                        let search = Search::new(fill, self.peers.len());
+                        self.stage = AttemptStage::Searching(search.into());
+                    }
+                    None if copy.has_changed => {
+                        copy.finish();
+                        self.stage = AttemptStage::Finishing;
+                    }
+                    None => return self.next_segment(cx),
+                },
+                AttemptStage::Searching(mut search) => match search.next_request() {
+                    Some((peer, from)) => {
+                        self.stage = AttemptStage::Searching(search);
+                        self.fetch(peer, from, cx);
+                        return None;
+                    }
+                    None => self.on_searched(search),
+                },
+                AttemptStage::Restoring(search) => self.on_inspected(search),
+                AttemptStage::Finishing => {
+                    self.stage = AttemptStage::Swapping;
+                    return self.poll(cx);
+                }
+                stage => unreachable!("{stage:?} has no file operations"),
+            }
         }
     }
 
-    /// Requests the next batches of a transfer. Returns `false` if there is nothing to request.
-    fn fetch(&self, transfer: &Transfer, cx: &mut AttemptContext<'_>) -> bool {
-        let peer = self.peers.get(transfer.peer);
-        let Some((&node, from)) = peer.zip(transfer.batches.next_offset()) else {
-            return false;
-        };
+    fn fetch(&self, peer: usize, from: Offset, cx: &mut AttemptContext<'_>) {
         cx.fx.reply(ShardReply::RepairFetch(RepairFetch {
-            node,
+            node: self.peers[peer],
             partition: self.partition,
             from,
         }));
-        true
+    }
+
+    /// Handles a hole for which no replica has more.
+    fn on_searched(&mut self, search: Box<Search>) {
+        let hole = search.fill.hole();
+        let may_be_one_batch = hole.is_readable() && hole.size() <= REPAIR_BYTES;
+        if may_be_one_batch && !search.fill.has_batches() && search.fill.next_offset().is_some() {
+            self.copy_mut().inspect(hole);
+            self.stage = AttemptStage::Restoring(search);
+        } else {
+            self.finish_hole(search);
+        }
+    }
+
+    fn on_inspected(&mut self, mut search: Box<Search>) {
+        let bytes = self.copy_mut().take_read();
+        if let Some(batch) = bytes.and_then(|it| search.fill.restore(&it)) {
+            search.restart();
+            let parts = search.fill.accept(&batch).unwrap_or_default();
+            if self.add(&search, parts) {
+                return;
+            }
+        }
+        self.finish_hole(search);
+    }
+
+    /// Writes the next contents of a hole. Returns whether they have filled it in place.
+    fn add(&mut self, search: &Search, parts: Vec<FillPart>) -> bool {
+        let (fill, copy) = (&search.fill, self.copy_mut());
+        let is_whole = fill.next_offset().is_none() && copy.overwrite(fill.hole(), &parts);
+        if !is_whole && !parts.is_empty() {
+            copy.append(fill.hole(), parts);
+        }
+        is_whole
+    }
+
+    fn finish_hole(&mut self, mut search: Box<Search>) {
+        let hole = search.fill.hole().clone();
+        let parts = match search.fill.overflows() {
+            true => Err(Unusable::Different),
+            false => search.fill.finish(),
+        };
+        let copy = self.copy.as_mut().expect("a segment is being repaired");
+        match parts {
+            Ok(parts) => {
+                copy.append(&hole, parts);
+                copy.replace_hole(&hole);
+            }
+            Err(Unusable::Different) if let Some(peer) = search.exclude_contributor() => {
+                copy.rewind();
+                self.different.insert(self.peers[peer]);
+                self.stage = AttemptStage::Searching(search);
+            }
+            Err(_) => copy.keep_hole(&hole),
+        }
+    }
+
+    /// Handles a replica's response.
+    pub fn on_fetched(
+        &mut self,
+        response: RepairResponse,
+        cx: &mut AttemptContext<'_>,
+    ) -> Option<AttemptEnd> {
+        let mut search = match std::mem::replace(&mut self.stage, AttemptStage::BetweenHoles) {
+            AttemptStage::Searching(search) => search,
+            AttemptStage::Auditing(peer, mut audit) => {
+                return match response {
+                    RepairResponse::Records(it) if audit.accept(&it) => {
+                        self.continue_audit(peer, audit, cx)
+                    }
+                    _ => {
+                        self.stage = AttemptStage::Auditing(peer, audit);
+                        self.audit(peer + 1, cx)
+                    }
+                };
+            }
+            stage => unreachable!("{stage:?} awaits no response"),
+        };
+        if !cx.log.is_current(&self.copy_mut().segment) {
+            return self.skip_segment(cx);
+        }
+        let node = self.peers[search.asked()];
+        if matches!(response, RepairResponse::Error(it) if it != ErrorCode::OffsetOutOfRange) {
+            self.silent.insert(node);
+        }
+        let parts = search.on_response(response);
+        if parts == Err(Unusable::Different) {
+            self.different.insert(node);
+        }
+        if !self.add(&search, parts.unwrap_or_default()) {
+            self.stage = AttemptStage::Searching(search);
+        }
+        self.proceed(cx)
     }
 
     /// Audits the first suitable replica from this index on.
@@ -185,124 +296,48 @@ impl Attempt {
         let is_suitable =
             |node: &NodeId| self.different.contains(node) && self.auditable.contains(node);
         let peer = (from..self.peers.len()).find(|it| is_suitable(&self.peers[*it]));
-        let is_corrupt = cx.log.corrupt_ranges().next().is_some();
-        let (Some(peer), true) = (peer, is_corrupt) else {
-            return Some(AttemptEnd::Done);
-        };
-        let transfer = Transfer {
-            peer,
-            batches: cx.log.expect_committed(),
-            position: 0,
-        };
-        self.continue_audit(transfer, cx)
+        match peer.filter(|_| cx.log.holes().next().is_some()) {
+            Some(peer) => self.continue_audit(peer, cx.log.begin_audit(), cx),
+            None => Some(AttemptEnd::Done),
+        }
     }
 
-    fn continue_audit(&mut self, it: Transfer, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
-        let node = self.peers[it.peer];
-        let is_complete = !self.fetch(&it, cx);
-        self.stage = AttemptStage::Auditing(it);
-        is_complete.then_some(AttemptEnd::Audited(node))
-    }
-
-    /// Handles a replica's response.
-    pub fn on_fetched(
+    fn continue_audit(
         &mut self,
-        records: Result<Bytes, ErrorCode>,
+        peer: usize,
+        audit: Audit,
         cx: &mut AttemptContext<'_>,
     ) -> Option<AttemptEnd> {
-        let (AttemptStage::Fetching(transfer) | AttemptStage::Auditing(transfer)) = &self.stage
-        else {
-            unreachable!("a response follows a fetch");
+        let next = audit.next_offset();
+        self.stage = AttemptStage::Auditing(peer, audit);
+        let Some(from) = next else {
+            return Some(AttemptEnd::Audited(self.peers[peer]));
         };
-        let mut transfer = transfer.clone();
-        let node = self.peers[transfer.peer];
-        let accepted = match records {
-            Ok(records) => transfer.batches.accept(&records),
-            Err(ErrorCode::OffsetOutOfRange) => Err(Unusable::Different),
-            Err(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => Err(Unusable::Corrupt),
-            Err(_) => {
-                self.silent.insert(node);
-                Err(Unusable::Corrupt)
-            }
-        };
-        if accepted == Err(Unusable::Different) {
-            self.different.insert(node);
-        }
-        let copy = self.copy.as_mut();
-        match (accepted, copy) {
-            (Ok(_), None) => self.continue_audit(transfer, cx),
-            (Err(_), None) => self.audit(transfer.peer + 1, cx),
-            (_, Some(copy)) if !cx.log.is_current(&copy.segment) => self.next_segment(cx),
-            (Err(_), Some(_)) => self.try_peer(transfer.peer + 1, cx),
-            (Ok(bytes), Some(_)) if bytes.is_empty() => self.on_written(transfer, cx),
-            (Ok(bytes), Some(copy)) => {
-                let at = transfer.position;
-                transfer.position += bytes.len() as u64;
-                let op = copy.write(at, bytes, &mut cx.operations.names);
-                self.stage = AttemptStage::Writing(transfer);
-                self.issue(op, cx)
-            }
-        }
-    }
-
-    fn on_written(
-        &mut self,
-        transfer: Transfer,
-        cx: &mut AttemptContext<'_>,
-    ) -> Option<AttemptEnd> {
-        if self.fetch(&transfer, cx) {
-            self.stage = AttemptStage::Fetching(transfer);
-            return None;
-        }
-        let range = self.ranges.pop_front().expect("a transfer has a range");
-        assert_eq!(
-            transfer.position, range.bytes.end,
-            "the batches fill the range"
-        );
-        self.copy_mut().repaired.push(range.bytes);
-        self.try_peer(0, cx)
-    }
-
-    fn fill(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
-        match self.copy_mut().fill(&mut cx.operations.names) {
-            Some(op) => {
-                self.stage = AttemptStage::Filling;
-                self.issue(op, cx)
-            }
-            None => {
-                self.stage = AttemptStage::Swapping;
-                self.poll(cx)
-            }
-        }
+        self.fetch(peer, from, cx);
+        None
     }
 
     /// Passes the result of a disk operation to the copy, which must know its open files even if the
     /// attempt is abandoned.
-    pub fn complete(
-        &mut self,
-        result: Result<DiskOutput, Fault>,
-    ) -> Result<Option<DiskOp>, CopyFailure> {
+    pub fn complete(&mut self, result: Result<DiskOutput, Fault>) -> Result<(), CopyFailure> {
         self.copy_mut().on_done(result)
     }
 
     /// Continues after [`Attempt::complete`].
     pub fn on_copy_step(
         &mut self,
-        step: Result<Option<DiskOp>, CopyFailure>,
+        step: Result<(), CopyFailure>,
         cx: &mut AttemptContext<'_>,
     ) -> Option<AttemptEnd> {
         let segment = self.copy_mut().segment;
-        match (step, &self.stage) {
-            (Err(CopyFailure::Fault(Fault::Broken)), _) => Some(AttemptEnd::DiskFailed),
-            (Err(CopyFailure::Unreadable), _) => {
+        match step {
+            Err(CopyFailure::Fault(Fault::Broken)) => Some(AttemptEnd::DiskFailed),
+            Err(CopyFailure::Unreadable | CopyFailure::Fault(Fault::Gone)) => {
                 cx.log.suspect(segment.base);
-                self.next_segment(cx)
+                self.skip_segment(cx)
             }
-            (Err(CopyFailure::Fault(_)), _) => self.next_segment(cx),
-            _ if !cx.log.is_current(&segment) => self.next_segment(cx),
-            (Ok(Some(op)), _) => self.issue(op, cx),
-            (Ok(None), AttemptStage::Writing(transfer)) => self.on_written(transfer.clone(), cx),
-            (Ok(None), _) => self.fill(cx),
+            Ok(()) if cx.log.is_current(&segment) => self.proceed(cx),
+            _ => self.skip_segment(cx),
         }
     }
 
@@ -324,11 +359,6 @@ impl Attempt {
             let name = copy.segment.copy_name();
             operations.disk(OpKind::Close, DiskOp::Remove { dir, name }, fx);
         }
-    }
-
-    fn issue(&self, op: DiskOp, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
-        cx.operations.disk(OpKind::Repair(self.dir), op, cx.fx);
-        None
     }
 
     fn copy_mut(&mut self) -> &mut SegmentCopy {

@@ -24,6 +24,9 @@ pub(super) struct Incident {
     /// Whether it was taken out of service, so that all its records are fetched again.
     pub is_lost: bool,
     pub has_replaced_segment: bool,
+    /// Whether an operator has given up some of its records.
+    pub has_lost_records: bool,
+    pub findings: u64,
     /// The consecutive attempts that have left corruption.
     pub failures: u32,
     pub retry_at: Time,
@@ -54,15 +57,18 @@ impl Incidents {
             Incident {
                 name: partition.dir_name.clone(),
                 why: why[..why.floor_char_boundary(limits::REPORTED_REASON_BYTES)].to_owned(),
-                needs_operator: !partition.is_replicated(),
+                needs_operator: partition.is_damaged() && !partition.is_replicated(),
                 is_lost: false,
                 has_replaced_segment: false,
+                has_lost_records: false,
+                findings: 0,
                 failures: 0,
                 retry_at: Time::ZERO,
             }
         });
         incident.is_lost |= partition.is_damaged();
         incident.retry_at = Time::ZERO;
+        incident.findings += 1;
     }
 
     /// Ends the incident of a replica that is intact again.
@@ -72,10 +78,12 @@ impl Incidents {
         let how = if incident.is_lost {
             self.replaced += 1;
             "the replica was fetched again and is in sync"
+        } else if incident.has_lost_records {
+            "the records that no replica had were given up"
         } else if incident.has_replaced_segment {
             sometimes!(fx, "a replica was repaired with another replica's batches");
             self.patched += 1;
-            "the corrupt batches were fetched from another replica"
+            "the holes were filled"
         } else {
             let text = format!("{name}: the corrupt records are deleted or readable again");
             return fx.note(Level::Info, text);

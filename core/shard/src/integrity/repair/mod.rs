@@ -1,24 +1,24 @@
-//! Repairs corrupt replicas from the other replicas, one at a time.
+//! Fills the holes of open logs, one log at a time.
 //!
-//! An open log keeps its role and serves its intact records, while `attempt` fetches the corrupt
-//! batches again and `copy` writes the repaired segment. If the batches do not fit, the replica is
+//! A log keeps its role and serves its intact records, while `attempt` finds the missing batches
+//! (`search`) and writes them (`copy`). If the batches of a compacted log do not fit, the replica is
 //! given up as lost (`opener::lost`). `incidents` records all of this, and `strays` removes the old
 //! directories.
 //!
 //! Invariants
 //! - An open replica is given up only if an in-sync replica has just shown that it has intact
 //!   batches for all committed offsets.
-//! - Attempts never stop while corruption remains, because another replica may return.
+//! - Attempts never stop while a replicated log has holes, because another replica may return.
+//! - A loss is accepted only after [`limits::REPAIR_ATTEMPTS`], and only on an operator's request.
 
 mod attempt;
 mod copy;
 mod incidents;
+mod search;
 mod strays;
 
-use bytes::Bytes;
 use ottla_machine::{DiskOutput, Emit, Fault, Inspect, Level, NodeId, Now, Time};
 use ottla_metadata::Image;
-use ottla_protocol::ErrorCode;
 
 pub(crate) use strays::Strays;
 
@@ -26,7 +26,7 @@ use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::{FailedRepair, Partition, Partitions};
 use crate::state::operations::Operations;
 use crate::state::timers::{ShardTimer, ShardTimers};
-use crate::{PartitionId, ShardEffects, limits};
+use crate::{PartitionId, RepairResponse, ShardEffects, limits};
 use attempt::{Attempt, AttemptContext, AttemptEnd};
 use incidents::Incidents;
 
@@ -47,6 +47,8 @@ struct Running {
     generation: u32,
     dir: usize,
     started: Time,
+    /// The incident's number of findings at that time.
+    findings: u64,
     attempt: Attempt,
 }
 
@@ -68,6 +70,22 @@ impl Repairs {
     ) {
         self.incidents.on_found(partition, why);
         timers.set(ShardTimer::Repair, Some(now.mono));
+    }
+
+    /// Brings a replica's next attempt forward, because a candidate or an operator waits for it.
+    pub fn hurry(&mut self, now: Now, id: PartitionId, timers: &mut ShardTimers) {
+        let soon = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
+        if let Some(incident) = self.incidents.open.get_mut(&id)
+            && soon < incident.retry_at
+        {
+            incident.retry_at = soon;
+            timers.set(ShardTimer::Repair, Some(now.mono));
+        }
+    }
+
+    /// Whether an attempt is using this replica's log.
+    pub fn is_running(&self, id: PartitionId) -> bool {
+        self.running.as_ref().is_some_and(|it| it.id == id)
     }
 
     pub fn inspect(&self, out: &mut dyn Inspect) {
@@ -132,17 +150,25 @@ impl Repairer<'_> {
             return None;
         }
         let log = partition.open_log()?;
-        if log.corrupt_ranges().next().is_some() {
-            incident.needs_operator |= !partition.is_replicated();
-            let can_start = partition.is_replicated() && self.moving != Some(slot);
-            return (can_start && !self.dirs[partition.dir].stalled)
-                .then_some((incident.retry_at, slot));
+        if log.holes().next().is_some() {
+            // The only replica has nothing more to try.
+            let is_final = !partition.is_replicated() && partition.searched.is_some();
+            let has_work = !is_final || partition.accepts_loss;
+            let can_start = self.moving != Some(slot) && !self.dirs[partition.dir].stalled;
+            return (has_work && can_start).then_some((incident.retry_at, slot));
         }
-        incident.needs_operator = false;
+        incident.needs_operator = partition.awaits_replicas;
+        let is_restored = !incident.is_lost || partition.metadata.isr.contains(&partition.node);
         let is_running = self.state.running.as_ref().is_some_and(|it| it.id == id);
-        if !is_running && (!incident.is_lost || partition.metadata.isr.contains(&partition.node)) {
+        if !is_running && is_restored && !partition.awaits_replicas {
             incidents.on_intact(id, fx);
-            self.partitions[slot].failed_repair = None;
+        }
+        let partition = &mut self.partitions[slot];
+        partition.failed_repair = None;
+        partition.accepts_loss = false;
+        if std::mem::take(&mut partition.has_holes) {
+            // A follower may join the ISR now.
+            self.partitions.mark_dirty(slot);
         }
         None
     }
@@ -156,14 +182,13 @@ impl Repairer<'_> {
         };
         let mut peers = Vec::from_iter(metadata.replicas.iter().copied().filter(is_up));
         peers.sort_by_key(|it| !metadata.isr.contains(it));
-        // A follower's high watermark lags a little, so its first responses may lack the batches.
-        let failures = self.state.incidents.open[&partition.id].failures;
-        let auditable = match failures + 1 < limits::REPAIR_ATTEMPTS {
-            true => Vec::new(),
-            false => metadata.isr.clone(),
-        };
         let silent = metadata.replicas.iter().filter(|it| !is_up(it));
-        let mut attempt = Attempt::new(partition.id, partition.dir, peers, auditable);
+        let mut attempt = Attempt::new(partition.id, partition.dir, peers);
+        // The first responses may lack the batches, because a follower lags or is being repaired.
+        if limits::REPAIR_ATTEMPTS <= self.state.incidents.open[&partition.id].failures + 1 {
+            attempt.auditable.clone_from(&metadata.isr);
+        }
+        attempt.accepts_loss = partition.accepts_loss && partition.failed_repair.is_some();
         attempt.silent.extend(silent);
         self.state.running = Some(Running {
             id: partition.id,
@@ -171,6 +196,7 @@ impl Repairer<'_> {
             generation: self.partitions.generation(slot),
             dir: partition.dir,
             started: now.mono,
+            findings: self.state.incidents.open[&partition.id].findings,
             attempt,
         });
         // Only a durable segment is replaced.
@@ -185,10 +211,10 @@ impl Repairer<'_> {
     pub fn on_fetched(
         &mut self,
         now: Now,
-        records: Result<Bytes, ErrorCode>,
+        response: RepairResponse,
         fx: &mut ShardEffects,
     ) -> Option<RepairAction> {
-        self.step(now, fx, |attempt, cx| attempt.on_fetched(records, cx))
+        self.step(now, fx, |attempt, cx| attempt.on_fetched(response, cx))
     }
 
     /// Handles the completion of the attempt's disk operation.
@@ -260,7 +286,17 @@ impl Repairer<'_> {
         let attempt = &running.attempt;
         let incident = self.state.incidents.open.get_mut(&running.id)?;
         incident.has_replaced_segment |= attempt.has_replaced_segment;
-        if partition.open_log()?.corrupt_ranges().next().is_none() {
+        incident.has_lost_records |= attempt.has_replaced_segment && attempt.accepts_loss;
+        // A hole that was found during the attempt has not been tried.
+        if !attempt.is_incomplete && incident.findings == running.findings {
+            let responded = attempt
+                .peers
+                .iter()
+                .filter(|it| !attempt.silent.contains(it));
+            partition.searched = Some(responded.copied().collect());
+            partition.accepts_loss &= !attempt.accepts_loss;
+        }
+        if partition.open_log()?.holes().next().is_none() {
             incident.failures = 0;
             self.review(running.id, fx);
         } else {
@@ -272,7 +308,8 @@ impl Repairer<'_> {
                 incident.retry_at = incident.retry_at.after(pause);
             }
             incident.failures += 1;
-            if limits::REPAIR_ATTEMPTS <= incident.failures {
+            let is_final = !partition.is_replicated() && partition.searched.is_some();
+            if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
                 let may_return = other_candidates(partition).any(|it| attempt.silent.contains(it));
                 partition.failed_repair = Some(match may_return {
                     true => FailedRepair::ReplicaUnreachable,
@@ -296,12 +333,17 @@ fn other_candidates(partition: &Partition) -> impl Iterator<Item = &NodeId> {
 }
 
 fn report_unrepairable(partition: &Partition, fx: &mut ShardEffects) {
+    let remedy = match partition.is_replicated() {
+        true => {
+            "no reachable replica has those records intact, or the disk is full. The node keeps \
+                 trying, so start the other replicas"
+        }
+        false => "the partition has no other replica. Restore its directory from a backup",
+    };
     let text = format!(
-        "{}: cannot repair the corruption: no reachable replica has the batches intact, or the disk \
-         has no space for a copy of the segment. The files are left unchanged, the other records \
-         are served, and the node keeps trying. Start the other replicas, restore the segment from \
-         a backup, or delete the records (ottla topic trim)",
-        partition.dir_name
+        "{}: cannot fill the holes in the log, and serves only the other records: {remedy}, or \
+         give the records up with ottla topic repair {} --accept-loss",
+        partition.dir_name, partition.topic
     );
     fx.note(Level::Error, text);
 }

@@ -1,4 +1,4 @@
-//! Replaces an unusable replica of a replicated partition: its durable data is corrupt, or its disk
+//! Replaces an unusable replica of a replicated partition: its log cannot be used, or its disk
 //! is gone. Its earlier promises must stop counting first. Then it restarts empty and fetches
 //! everything from the leader.
 //!
@@ -28,7 +28,7 @@ impl Partition {
         }
         let text = format!(
             "{}: this replica is lost and no other replica is eligible to lead, so its files \
-             are left unchanged. Restore its directory from a backup and restart the node, or \
+             are left unchanged. Restart the node to try again, or \
              elect a replica that may lack records (ottla cluster elect --unclean)",
             self.dir_name
         );
@@ -71,6 +71,7 @@ impl Opener {
         partition.last_report.clear();
         partition.failed_openings = 0;
         partition.failed_repair = None;
+        partition.was_removed = false;
         let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
         dir.checkpoints.forget(&partition.key());
         if has_files {

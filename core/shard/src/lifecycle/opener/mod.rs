@@ -78,7 +78,7 @@ impl DirOpenings {
 
 /// The reason why a replica's log is not being opened.
 pub(crate) enum OpenFailure {
-    /// Its directory is missing or cannot be trusted.
+    /// Its directory is missing, and may be on a disk that is absent.
     Unusable(String),
     /// It is in a log directory that this node does not have now.
     Elsewhere,

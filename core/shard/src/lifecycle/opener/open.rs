@@ -9,7 +9,7 @@ use super::{OpenFailure, Opener};
 use crate::log_dirs::checkpoints::CheckpointedOffsets;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::directory::{CheckOutcome, DirectoryCheck};
-use crate::partition::{PartitionStage, Partitions};
+use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::{ShardEffects, limits};
 
 impl Opener {
@@ -52,25 +52,15 @@ impl Opener {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         } else if self.found.contains_key(&name) && partition.may_be_outdated_copy(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
-        } else if self.found.contains_key(&name) {
+        } else if self.found.contains_key(&name) || self.has_lost_directory(partition, dirs) {
+            // The check creates a missing directory, and the log then finds its holes.
+            self.found.insert(name.clone(), partition.dir);
             let topic_id = partition.id.topic_id.0;
             let check =
                 DirectoryCheck::begin(owner, dir.dir, name, topic_id, &mut partition.names, fx);
             partition.stage = PartitionStage::Checking(check);
         } else if self.is_missing(partition, dirs) {
-            let mut why = format!(
-                "{name} is missing, but the log directory's checkpoints show that it had records"
-            );
-            if !partition.is_replicated() {
-                why += match partition.settings.log.tiered {
-                    // Deleting the topic would delete the surviving copy.
-                    true => {
-                        "; restore the directory from a backup, or continue after the records in \
-                         the object store (docs/tiered-storage.md)"
-                    }
-                    false => "; restore the directory from a backup, or delete the topic",
-                };
-            }
+            let why = format!("{name} is missing, and may be in a log directory that is absent");
             return Err((slot, OpenFailure::Unusable(why)));
         } else if partition.is_elsewhere(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
@@ -94,25 +84,7 @@ impl Opener {
         let (dir, name, key) = (partition.dir, partition.dir_name.clone(), partition.key());
         match outcome {
             CheckOutcome::Pending => {}
-            CheckOutcome::Ours => {
-                self.found.remove(&name);
-                let offsets = dirs[dir].checkpoints.offsets_of(&key);
-                let (log_start, end) = (offsets.log_start, offsets.recovery_point);
-                // A directory that an operator moved here may come from an unclean shutdown.
-                let is_clean = dirs.was_clean()
-                    && !partition.was_moved(dirs)
-                    && partition.truncation.is_none();
-                let start = if std::mem::take(&mut partition.relocating) || is_clean {
-                    Start::Clean { log_start, end }
-                } else {
-                    Start::Recover {
-                        from: end,
-                        log_start,
-                        show: false,
-                    }
-                };
-                self.open_log(now, slot, start, partitions, dirs, fx);
-            }
+            CheckOutcome::Ours => self.open_checked(now, slot, partitions, dirs, fx),
             CheckOutcome::SetAside(stray) => {
                 partition.stage = PartitionStage::AwaitingName;
                 self.found.remove(&name);
@@ -130,18 +102,13 @@ impl Opener {
                 }
                 self.claim_name(slot, partitions, dirs);
             }
-            CheckOutcome::Untrusted(why) => {
-                return Err(OpenFailure::Unusable(format!(
-                    "{name}/partition.metadata is unusable ({why}); restore the file, or move the \
-                     directory away"
-                )));
-            }
+            CheckOutcome::Unnamed(why) => self.on_unnamed(now, slot, why, partitions, dirs, fx),
             CheckOutcome::Unreadable if partition.count_failed_opening() => {
                 return Err(OpenFailure::Transient(Fault::Broken));
             }
             CheckOutcome::Unreadable => {
-                let why = format!("cannot read {name}/partition.metadata: {}", Fault::Broken);
-                return Err(OpenFailure::Unusable(why));
+                let why = Some(Fault::Broken.to_string());
+                self.on_unnamed(now, slot, why, partitions, dirs, fx);
             }
             CheckOutcome::Failed(Fault::Broken) => {
                 return Err(OpenFailure::DiskFailed(dir, format!("cannot read {name}")));
@@ -149,6 +116,67 @@ impl Opener {
             CheckOutcome::Failed(fault) => return Err(OpenFailure::Transient(fault)),
         }
         Ok(())
+    }
+
+    /// Whether the replica had records in its log directory, and cannot be in another one.
+    fn has_lost_directory(&self, partition: &Partition, dirs: &LogDirs) -> bool {
+        let is_listed = partition.inventory_entry(dirs).is_some();
+        let belongs_here = !partition.is_elsewhere(dirs) && (is_listed || !dirs.has_failed());
+        belongs_here && self.is_missing(partition, dirs)
+    }
+
+    /// Adopts a directory without a usable topic id, unless the inventory shows another topic.
+    fn on_unnamed(
+        &mut self,
+        now: Now,
+        slot: u32,
+        why: Option<String>,
+        partitions: &mut Partitions,
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        sometimes!(fx, "a partition directory did not name its topic");
+        let partition = &mut partitions[slot];
+        let checkpoints = &dirs[partition.dir].checkpoints;
+        if checkpoints.lists_other_topic(&partition.key(), partition.id)
+            && let PartitionStage::Checking(check) = &mut partition.stage
+        {
+            check.rename(fx);
+            return;
+        }
+        if let Some(why) = why {
+            let name = &partition.dir_name;
+            let text = format!("{name}/partition.metadata is corrupt ({why}); rewriting it");
+            fx.note(Level::Warn, text);
+        }
+        self.open_checked(now, slot, partitions, dirs, fx);
+        let replica = partitions[slot].replica_mut();
+        (replica.expect("the log is opening").log_mut()).replace_partition_metadata();
+    }
+
+    fn open_checked(
+        &mut self,
+        now: Now,
+        slot: u32,
+        partitions: &mut Partitions,
+        dirs: &LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &mut partitions[slot];
+        self.found.remove(&partition.dir_name);
+        let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
+        let (log_start, end) = (offsets.log_start, offsets.recovery_point);
+        // A directory that an operator moved here may come from an unclean shutdown.
+        let is_clean = dirs.was_clean() && !partition.was_moved(dirs) && !partition.has_opened;
+        let start = match std::mem::take(&mut partition.relocating) || is_clean {
+            true => Start::Clean { log_start, end },
+            false => Start::Recover {
+                from: end,
+                log_start,
+                show: false,
+            },
+        };
+        self.open_log(now, slot, start, partitions, dirs, fx);
     }
 
     fn open_log(
@@ -176,7 +204,7 @@ impl Opener {
         };
         sometimes!(fx, "a log started to recover after a crash", if matches!(start, Start::Recover { .. }) && partition.truncation.is_none());
         partition.is_replacement = false;
-        let config = partition.log_config();
+        let config = partition.settings.log_config(partition.id);
         let mut log = match &mut partition.truncation {
             Some(truncation) => {
                 truncation.started = true;
@@ -191,8 +219,8 @@ impl Opener {
         if let Some(entry) = entry {
             log.check_against(entry.log.clone());
         }
-        if partition.distrusts_final_gap(dirs) {
-            log.distrust_final_gap();
+        if let Some(peers) = partition.peers(dirs) {
+            log.rely_on(peers);
         }
         log.set_cleaned(offsets.cleaned);
         if limits::OPEN_ATTEMPTS <= partition.failed_openings + 1 {

@@ -1,0 +1,122 @@
+//! A replica's holes and doubts, as its role and an operator see them.
+//!
+//! Invariants
+//! - A follower does not join the ISR with a hole that it may still fill, or that is not committed.
+//! - An operator's acceptance of a loss applies to one attempt and one leader epoch.
+
+use std::ops::Range;
+
+use ottla_log::Log;
+use ottla_machine::{LeaderEpoch, Level, NodeId, Offset};
+use ottla_protocol::{HoleQuery, RepairStatus};
+use ottla_replica::succession::Waiver;
+
+use super::Partition;
+use crate::{Answer, Follower, IsrProposal, ShardEffects};
+
+impl Partition {
+    /// The uncommitted offsets of its holes. A leader's followers cannot fetch them.
+    pub fn uncommitted_holes(&self) -> impl Iterator<Item = Range<Offset>> {
+        let holes = self.replica().into_iter().flat_map(|replica| {
+            let holes = replica.log().holes();
+            holes.map(|it| it.start.max(replica.high_watermark())..it.end)
+        });
+        holes.filter(|it| !it.is_empty())
+    }
+
+    /// Whether the replica could not serve all that it would promise as a member of the ISR.
+    pub fn is_unfit_for_isr(&self, log: &Log) -> bool {
+        let may_fill = self.failed_repair.is_none() || self.uncommitted_holes().next().is_some();
+        log.needs_replay() || self.has_holes && may_fill
+    }
+
+    /// The ISR with which a leader makes way for a follower that cannot pass its hole. An eligible
+    /// follower has all committed records, so the records from that hole on are not committed.
+    pub fn isr_without_blocked_leader(&self) -> Option<Vec<NodeId>> {
+        self.failed_repair?;
+        let leader = self.replica()?.leader()?;
+        let is_blocked = |node: &NodeId| {
+            let from = leader.fetch_offset(*node);
+            from.is_some_and(|from| self.uncommitted_holes().any(|it| it.contains(&from)))
+        };
+        let mut others = self.metadata.isr.clone();
+        others.retain(|it| *it != self.node);
+        match others.is_empty() {
+            true => Some(vec![self.metadata.elr.iter().copied().find(is_blocked)?]),
+            false => others.iter().any(is_blocked).then_some(others),
+        }
+    }
+
+    /// A proposal in which no member joins, so that the request's own broker epoch suffices.
+    pub fn proposal(&self, isr: impl IntoIterator<Item = NodeId>) -> IsrProposal {
+        let members = isr.into_iter().map(|node| Follower { node, epoch: -1 });
+        IsrProposal {
+            partition: self.id,
+            leader_epoch: self.metadata.leader_epoch,
+            partition_epoch: self.metadata.partition_epoch,
+            isr: members.collect(),
+        }
+    }
+
+    /// Ends the doubt of a follower that has caught up with its leader's high watermark.
+    pub fn confirm_end_at(&mut self, high_watermark: Offset) {
+        let is_in_sync = self.metadata.isr.contains(&self.node);
+        if let Some(replica) = self.replica_mut()
+            && replica.log().unconfirmed_end().is_some()
+            && is_in_sync
+            && (Offset(0)..=replica.promised()).contains(&high_watermark)
+        {
+            replica.log_mut().confirm_end();
+            self.is_unconfirmed = false;
+        }
+    }
+
+    /// Whether a candidate stops waiting for replicas that respond to probes, but not to its repair.
+    pub fn has_given_up_search(&self, waiver: Waiver) -> bool {
+        waiver != Waiver::None && self.failed_repair.is_some()
+    }
+
+    /// Whether the log should be opened again to learn the producer state of its filled holes. A new
+    /// leader state would know neither a proposal nor a handover.
+    pub fn can_replay(&self) -> bool {
+        let Some(replica) = self.replica().filter(|it| it.log().needs_replay()) else {
+            return false;
+        };
+        let is_changing = replica.leader().is_some_and(|leader| {
+            leader.has_proposal() || leader.awaits_outcome() || leader.handover_limit().is_some()
+        });
+        self.is_open() && !is_changing
+    }
+
+    /// Gives up the records that no reachable replica has.
+    pub fn accept_loss(&mut self, fx: &mut ShardEffects) {
+        self.accepts_loss |= self.has_holes;
+        if self.awaits_replicas {
+            self.waived_in = Some(self.metadata.leader_epoch);
+        }
+        if self.accepts_loss || self.awaits_replicas {
+            let name = &self.dir_name;
+            let text = format!("{name}: giving up the records that no reachable replica has");
+            self.report_once(Level::Warn, text, fx);
+        }
+    }
+
+    /// The response to a query for its holes.
+    pub fn list_hole(&self, log: &Log, HoleQuery(after): HoleQuery) -> Answer {
+        let is_candidate = self.is_unconfirmed && self.metadata.leader == self.node;
+        let is_waived = is_candidate && self.waived_in == Some(self.metadata.leader_epoch);
+        let status = RepairStatus {
+            has_failed: self.failed_repair.is_some(),
+            awaits_replicas: is_candidate && self.awaits_replicas,
+            has_unconfirmed_end: log.unconfirmed_end().is_some(),
+            accepts_loss: self.accepts_loss || is_waived && !self.has_holes,
+        };
+        let hole = log.holes().find(|it| after < it.end.0 && !it.is_empty());
+        let hole = hole.unwrap_or(Offset(-1)..Offset(-1));
+        Answer::Offset {
+            timestamp: hole.end.0,
+            offset: hole.start,
+            leader_epoch: LeaderEpoch(status.bits()),
+        }
+    }
+}
