@@ -117,6 +117,9 @@ pub const BATCH_RETRY_MS: i64 = 10_000;
 /// that long for their results.
 pub const BATCH_OUTAGE_RETRY_MS: i64 = 1_000;
 
+/// The bytes that one scan of a replica's batches fetches. It is a consumer's default.
+pub const SCAN_BYTES: i32 = 1 << 20;
+
 /// How often unchanged offsets are committed again, so that they do not expire.
 pub const OFFSET_RENEWAL_MS: i64 = 3_600_000;
 

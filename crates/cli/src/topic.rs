@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::error::{Error, Failures, Result};
 use crate::flags::{Confirm, parse_pair, parse_position};
 use crate::output::Table;
-use crate::{restore, topic_views};
+use crate::{restore, topic_repair, topic_views};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -69,6 +69,8 @@ pub(crate) enum Command {
     },
     /// Delete the oldest records of a topic, or empty it
     Trim(Trim),
+    /// Show corrupt or missing records, and give up those that no replica has
+    Repair(topic_repair::Repair),
     /// Recreate tiered topics from an object store, after the loss of their cluster
     Restore(restore::Restore),
 }
@@ -170,6 +172,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
             confirm,
         } => delete(topics, if_exists, confirm, cx),
         Command::Trim(arguments) => trim(arguments, cx),
+        Command::Repair(arguments) => topic_repair::run(arguments, cx),
         Command::Restore(arguments) => restore::run(&arguments, cx),
     }
 }

@@ -14,6 +14,7 @@ pub mod offload;
 pub mod offsets_file;
 pub mod readiness;
 pub mod records;
+pub mod repair;
 pub mod reset;
 pub mod schemas;
 pub mod selection;

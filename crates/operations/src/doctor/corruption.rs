@@ -13,9 +13,8 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
                 "is corrupt and cannot be repaired",
                 "are corrupt and cannot be repaired",
             ],
-            "Start the other replicas' brokers if they are down. Otherwise restore the files from a \
-             backup, or give up the records as the brokers' logs describe; see \
-             docs/durability.md.",
+            "Start the other replicas' brokers if they are down. To see which records are affected, \
+             and how to give up only those:",
         ),
         (
             "repairing",
@@ -24,7 +23,8 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
                 "is corrupt and being repaired",
                 "are corrupt and being repaired",
             ],
-            "The brokers fetch the records from other replicas. Check their disks and kernel logs.",
+            "The brokers fetch the records from other replicas. Check their disks and kernel logs. \
+             To see the remaining holes:",
         ),
         (
             "repaired",
@@ -41,7 +41,10 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
         if !replicas.is_empty() {
             let title = subject(replicas.len(), "replica", singular, plural);
             let finding = Finding::new(severity, name, title).because_of(replicas);
-            findings.push(finding.advise(advice));
+            findings.push(match severity {
+                Info => finding.advise(advice),
+                _ => finding.advise(advice).fix("topic repair"),
+            });
         }
     }
 }

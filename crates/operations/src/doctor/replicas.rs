@@ -98,7 +98,10 @@ fn offline(now: &Snapshot, replicas: &[i32], partitions: &[TopicPartition]) -> F
             brokers(replicas)
         ));
     let repair = match &down(now, replicas)[..] {
-        [] => format!("Check the log and the disks of {}.", brokers(replicas)),
+        [] => format!(
+            "Check the log and the disks of {}. `ottla topic repair` shows corrupt or lost replicas.",
+            brokers(replicas)
+        ),
         down => format!("Start {}.", brokers(down)),
     };
     let has_candidate = |id: &TopicPartition| {

@@ -298,6 +298,9 @@ fn corrupt_replicas_are_reported_by_their_state() {
     );
     let evidence = &diagnose(&now, &now).findings[0].evidence;
     assert_eq!(evidence, &["b-1 on broker 2: the file is missing"]);
+    let fixes = diagnose(&now, &now).findings.into_iter();
+    let fixes = Vec::from_iter(fixes.map(|it| it.fix.map(|words| words.join(" "))));
+    assert_eq!(fixes, [Some("topic repair".into()), None]);
 }
 
 #[test]

@@ -1,0 +1,203 @@
+//! Gives up the records that no reachable replica has, and determines which ones those were.
+//!
+//! One request is not enough: an elected replica that stops waiting can turn its lost end into a
+//! hole, and a repair can expose a hole in the replica that it reads. The caller therefore repeats
+//! [`Acceptance::step`] until it returns true.
+//!
+//! A replica makes a last attempt to fill its holes, and does not report the outcome. The losses
+//! are therefore read back from the log, where empty batches have replaced them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use ottla_client::admin::{AcceptLoss, ListReplicaOffsets, ReplicaId, ScanBatches};
+use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Recovery, TopicPartition};
+
+use super::offsets::Offsets;
+use super::state::{Partition, ReplicaState};
+use super::survey::{Survey, replica};
+
+/// What a partition has given up.
+#[derive(Clone, Debug, Default)]
+pub struct Loss {
+    /// The offsets whose records were given up.
+    pub offsets: Offsets,
+    /// Why the log could not be read back. `offsets` then follows from the replicas' holes alone.
+    pub unverified: Option<Error>,
+    /// Whether the elected replica has stopped waiting for silent ones. No offsets are known for the
+    /// records beyond its own that only they have.
+    pub stopped_waiting: bool,
+}
+
+/// What the surveys have shown of a partition.
+#[derive(Clone, Debug, Default)]
+struct History {
+    holes: Offsets,
+    lost: Offsets,
+    /// The replicas that were told to accept the loss.
+    accepting: BTreeSet<i32>,
+    has_waited: bool,
+    /// The log end offset of the elected replica while it waited.
+    waited_at: Option<i64>,
+}
+
+/// The progress of accepting the losses of some partitions.
+#[derive(Clone, Debug, Default)]
+pub struct Acceptance {
+    partitions: BTreeMap<TopicPartition, History>,
+    was_settled: bool,
+}
+
+impl Acceptance {
+    /// Acts on a new survey, and returns whether nothing is left to give up.
+    pub async fn step(&mut self, admin: &Admin, survey: &Survey) -> Result<bool, Error> {
+        let replicas = self.on_survey(survey);
+        if !replicas.is_empty() {
+            let results = admin.run(AcceptLoss { replicas }).await?;
+            let mut errors = results.into_iter().filter_map(|it| it.1.err());
+            if let Some(error) = errors.find(|it| !is_temporary(it)) {
+                return Err(error);
+            }
+        }
+        Ok(self.is_complete(survey))
+    }
+
+    /// Returns the replicas that have to be told to accept the loss.
+    pub(super) fn on_survey(&mut self, survey: &Survey) -> Vec<ReplicaId> {
+        let mut replicas = Vec::new();
+        for (id, partition) in survey.iter().filter(|it| it.1.is_unsettled()) {
+            let history = self.partitions.entry(id.clone()).or_default();
+            history.holes = history.holes.with(&partition.holes());
+            history.lost = history.lost.with(&partition.lost());
+            for it in &partition.replicas {
+                if it.status.awaits_replicas {
+                    history.has_waited = true;
+                    history.waited_at = history.waited_at.or(it.log.as_ref().map(|it| it.end));
+                }
+                if it.needs_acceptance() {
+                    history.accepting.insert(it.broker);
+                    replicas.push(replica(id, it.broker));
+                }
+            }
+        }
+        replicas
+    }
+
+    /// A survey is not atomic: one replica can expose a hole in another that has already responded.
+    /// After any change, two surveys in a row must therefore be settled.
+    pub(super) fn is_complete(&mut self, survey: &Survey) -> bool {
+        let is_settled = self.pending(survey).next().is_none();
+        let was_settled = std::mem::replace(&mut self.was_settled, is_settled);
+        is_settled && (was_settled || self.partitions.is_empty())
+    }
+
+    /// The partitions that have not finished. A replica that has accepted a loss must confirm that.
+    pub fn pending<'a>(&'a self, survey: &'a Survey) -> impl Iterator<Item = &'a TopicPartition> {
+        let is_pending = |id: &TopicPartition, partition: &Partition| {
+            let accepting = self.partitions.get(id).map(|it| &it.accepting);
+            let mut silent = partition.replicas.iter().filter(|it| it.error.is_some());
+            partition.is_unsettled()
+                || silent.any(|it| accepting.is_some_and(|all| all.contains(&it.broker)))
+        };
+        let pending = survey.iter().filter(move |(id, it)| is_pending(id, it));
+        pending.map(|it| it.0)
+    }
+
+    /// What each partition that needed a repair has given up, as of the last survey.
+    pub async fn losses(&self, admin: &Admin, survey: &Survey) -> BTreeMap<TopicPartition, Loss> {
+        let mut losses = BTreeMap::new();
+        for (id, history) in self.partitions.iter() {
+            let Some(partition) = survey.get(id).filter(|_| !history.accepting.is_empty()) else {
+                continue;
+            };
+            let responding = || partition.replicas.iter().filter(|it| it.error.is_none());
+            let leader = responding().find(|it| Some(it.broker) == partition.leader);
+            let Some(source) = leader.or(responding().next()) else {
+                continue;
+            };
+            let mut scan = Scan::default();
+            let id_there = replica(id, source.broker);
+            let result = scan.run(admin, &id_there, history, &source.holes).await;
+            let silent = partition.brokers(&[ReplicaState::Offline, ReplicaState::NoResponse]);
+            // Retention or compaction may have removed the empty batches already.
+            let absent = history.lost.without(&scan.kept).without(&source.holes);
+            let loss = Loss {
+                offsets: scan.given_up.with(&absent),
+                unverified: result.err(),
+                stopped_waiting: history.has_waited
+                    && !silent.is_empty()
+                    && !source.status.awaits_replicas,
+            };
+            losses.insert(id.clone(), loss);
+        }
+        losses
+    }
+}
+
+/// Whether the next survey shows what to do. The client rejects a stopped broker as invalid.
+fn is_temporary(error: &Error) -> bool {
+    error.recovery() == Recovery::Retry
+        || error.is(ErrorCode::UnknownTopicOrPartition)
+        || matches!(
+            error.kind(),
+            ErrorKind::Network | ErrorKind::TimedOut | ErrorKind::Invalid
+        )
+}
+
+/// What a replica has in the former holes.
+#[derive(Default)]
+struct Scan {
+    kept: Offsets,
+    given_up: Offsets,
+}
+
+impl Scan {
+    async fn run(
+        &mut self,
+        admin: &Admin,
+        id: &ReplicaId,
+        history: &History,
+        remaining_holes: &Offsets,
+    ) -> Result<(), Error> {
+        let offset = async |end| {
+            let replicas = vec![id.clone()];
+            let found = admin.run(ListReplicaOffsets { replicas, end }).await?;
+            Ok::<_, Error>(found.all()?[id])
+        };
+        let log = offset(false).await?..offset(true).await?;
+        // The lost end may have become a hole and been given up between two surveys.
+        let extension = Offsets::of(history.waited_at.unwrap_or(log.end)..log.end);
+        let wanted = history.holes.with(&extension).within(&Offsets::of(log));
+        for range in wanted.without(remaining_holes).ranges() {
+            self.read(admin, id, range).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(
+        &mut self,
+        admin: &Admin,
+        id: &ReplicaId,
+        range: &Range<i64>,
+    ) -> Result<(), Error> {
+        let mut from = range.start;
+        while from < range.end {
+            let replica = id.clone();
+            let found = admin.run(ScanBatches { replica, from }).await?.all()?;
+            let batches = &found[id];
+            let offsets = |is_given_up| {
+                let matching = batches.iter().filter(|it| it.is_given_up == is_given_up);
+                Offsets::from_iter(matching.map(|it| it.offsets.clone()))
+            };
+            let given_up = offsets(true).within(&Offsets::of(range.clone()));
+            self.given_up = self.given_up.with(&given_up);
+            self.kept = self.kept.with(&offsets(false));
+            let next = batches.last().map(|it| it.offsets.end);
+            from = next.filter(|it| from < *it).ok_or_else(|| {
+                let why = format!("offset {from} of {} is not committed yet", id.partition);
+                Error::new(ErrorKind::TimedOut, why)
+            })?;
+        }
+        Ok(())
+    }
+}
