@@ -1,17 +1,21 @@
-"""Corrupts the files of one node, and tells when the node has repaired them.
+"""Corrupts the files of up to two nodes, and tells when the nodes have repaired them.
 
 A full ISR does not prove a repair, because a replica stays in it until the corruption is noticed.
-This module therefore compares the replica's files with those of the other replicas.
+This module therefore compares the replica's files with those of the replicas that it has spared.
+
+Invariant: every record that may be committed keeps an intact copy. See "Corruption" in README.md.
 """
 
 import contextlib
+import math
 import os
 import random
 import re
 import shutil
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from .disks import sync
@@ -25,8 +29,13 @@ SPARED = ("meta.properties", "bootstrap.checkpoint", ".lock")
 # These make a short run have sealed segments, indexes and snapshots.
 SETTINGS = {"log.roll.ms": "5000", "metadata.log.max.snapshot.interval.ms": "10000"}
 
-# A node may not notice corruption that nothing reads until its scrubber's next pass.
+# A node may not notice corruption that nothing reads until its scrubber's next pass. With this
+# setting, every log is due whenever the scrubber checks, which it does once a minute.
+OTTLA_SETTINGS = {"log.scrub.interval.ms": "1000"}
 SCRUB_INTERVAL_SECONDS = 60
+
+# A partition with records is chosen this many times as often as an empty one, of which a run has 100.
+RECORDS_WEIGHT = 50
 
 # A batch starts with its base offset and the length of the rest.
 BATCH_PREFIX = struct.Struct(">qi")
@@ -47,6 +56,12 @@ class Corruption:
     contents: bytes = b""
     # The batches that were stored in `path`, as returned by `batches`.
     batches: set[tuple[int, int]] = field(default_factory=set)
+    # The highest offset that the node may have lost, as returned by `reach`.
+    reach: float = -1
+
+    @property
+    def partition(self) -> str:
+        return self.path.relative_to(self.data).parts[0]
 
     def __str__(self) -> str:
         name = self.path.relative_to(self.data)
@@ -61,7 +76,7 @@ class Corruption:
         return f"removed {name}"
 
     def is_repaired(self, others: list[Path]) -> bool:
-        """`others` are the data directories of the other nodes."""
+        """`others` are the data directories of the nodes without corruption."""
         if self.action in ("flip", "zero") and self._has_contents():
             return False
         if self.batches:
@@ -79,27 +94,45 @@ class Corruption:
             return False
 
     def _missing_batches(self, others: list[Path]) -> set[tuple[int, int]]:
-        partition = self.path.relative_to(self.data).parts[0]
+        partition = self.partition
         start = _compacted_up_to(self.data, partition)
         missing = {batch for batch in self.batches - batches(self.data / partition) if batch[0] >= start}
-        # A batch that another replica lacks too was never committed, or has been compacted.
+        # A batch that an intact replica lacks too was never committed, or has been compacted.
         for other in others:
             if missing and (other / partition).exists():
                 missing &= batches(other / partition)
         return missing
 
 
-def corrupt(data: Path, target: str, seed: int) -> list[Corruption]:
-    """Corrupts up to four files or directories of a data directory. The node may be running."""
-    rng = random.Random(seed)
+def corrupt(data: Path, target: str, seed: int, node: int = 0, is_running: bool = False,
+            may_lose: Callable[[str, float], bool] = lambda partition, offset: True) -> list[Corruption]:
+    """Corrupts up to four files or directories. One seed gives all nodes the same partitions, but other changes.
+
+    `may_lose` tells whether the node may lose a partition's records up to an offset.
+    """
+    rng = random.Random(f"{seed} {node}")
     done = []
-    for path in _choose(data, target, rng):
+    for entry in _choose_entries(data, target, seed):
+        path = _choose_file(entry, rng)
         action = "remove" if path.is_dir() else rng.choice(("flip", "flip", "zero", "shorten", "remove"))
+        offset = reach(entry, path, action, is_running)
         # A running node may delete or rename the file at any time.
         with contextlib.suppress(FileNotFoundError):
-            if corruption := apply(data, path, action, rng):
+            if may_lose(entry.name, offset) and (corruption := apply(data, path, action, rng)):
+                corruption.reach = offset
                 done.append(corruption)
     return done
+
+
+def reach(partition: Path, path: Path, action: str, is_running: bool) -> float:
+    """The highest base offset that a change can cost the node: -1 for none, and infinity if it includes future writes."""
+    if partition.name == METADATA_LOG:
+        # A node replaces a corrupt metadata log as a whole, with all that it has appended until then.
+        return math.inf if is_running else last_offset(partition)
+    is_active = path in (partition, max(partition.glob("*.log"), default=None)) and partition.is_dir()
+    if is_running and is_active and action in ("shorten", "remove"):
+        return math.inf
+    return last_offset(path)
 
 
 def apply(data: Path, path: Path, action: str, rng: random.Random) -> Corruption | None:
@@ -137,20 +170,31 @@ def apply(data: Path, path: Path, action: str, rng: random.Random) -> Corruption
     return corruption
 
 
-def _choose(data: Path, target: str, rng: random.Random) -> Iterator[Path]:
-    """Yields at most one path in each partition, so that no corruption hides another."""
-    entries = sorted(data.iterdir())
+def _choose_entries(data: Path, target: str, seed: int) -> list[Path]:
+    """Up to four partition directories or checkpoints. Each gets one change, so that no corruption hides another."""
     if target == "checkpoints":
-        candidates = [path for path in entries if path.is_file() and path.name not in SPARED]
+        candidates = [path for path in data.iterdir() if path.is_file() and path.name not in SPARED]
     else:
-        candidates = [path for path in entries if re.fullmatch(DIRECTORIES[target], path.name) and path.is_dir()]
-    for candidate in rng.sample(candidates, min(len(candidates), rng.randint(1, 4))):
-        files = sorted(path for path in candidate.glob("*") if path.is_file())
-        segments = [path for path in files if path.suffix == ".log"]
-        # Choosing the suffix first keeps many indexes from crowding out the single files.
-        suffix = rng.choice(sorted({path.suffix for path in files}) or [""])
-        groups = (segments[-1:], segments, [path for path in files if path.suffix == suffix], [candidate])
-        yield rng.choice(rng.choices(groups, weights=(3, 3, 4, 1))[0] or [candidate])
+        candidates = [path for path in data.iterdir() if re.fullmatch(DIRECTORIES[target], path.name) and path.is_dir()]
+
+    def rank(path: Path) -> float:
+        return random.Random(f"{seed} {path.name}").expovariate(RECORDS_WEIGHT if batches(path) else 1)
+
+    return sorted(candidates, key=rank)[:random.Random(seed).randint(1, 4)]
+
+
+def _choose_file(entry: Path, rng: random.Random) -> Path:
+    files = sorted(path for path in entry.glob("*") if path.is_file())
+    segments = [path for path in files if path.suffix == ".log"]
+    # Choosing the suffix first keeps many indexes from crowding out the single files.
+    suffix = rng.choice(sorted({path.suffix for path in files}) or [""])
+    groups = (segments[-1:], segments, [path for path in files if path.suffix == suffix], [entry])
+    return rng.choice(rng.choices(groups, weights=(3, 3, 4, 1))[0] or [entry])
+
+
+def last_offset(path: Path) -> int:
+    """The base offset of the last batch in a segment or a partition directory, or -1."""
+    return max((offset for offset, _ in batches(path)), default=-1)
 
 
 def batches(path: Path) -> set[tuple[int, int]]:
@@ -188,27 +232,47 @@ def _compacted_up_to(data: Path, partition: str) -> int:
 
 
 class Corruptions:
-    """The corruptions of a run. Only one node at a time has unrepaired ones."""
+    """The corruptions of a run. At most two nodes at a time have unrepaired ones."""
 
     def __init__(self, directories: dict[int, Path]) -> None:
         self.directories = directories
-        self.node = 0
         self.pending: list[Corruption] = []
 
-    def victim(self, planned: int) -> int:
-        """The node that may lose data next: the planned one, unless another still has corrupt files."""
-        return self.node if self.unrepaired() else planned
+    def node_of(self, corruption: Corruption) -> int:
+        return next(node for node, data in self.directories.items() if data == corruption.data)
 
-    def inject(self, node: int, target: str, seed: int) -> list[Corruption]:
-        assert not self.pending or node == self.node, "only a minority of the replicas is corrupt"
-        self.node = node
-        done = corrupt(self.directories[node], target, seed)
-        self.pending += done
-        return done
+    def victims(self, planned: tuple[int, ...]) -> tuple[int, ...]:
+        """The nodes that may lose data next. Those that still have corrupt files replace planned ones."""
+        self.unrepaired()
+        # A wipe has one victim, which must be the node with corrupt records if there is one.
+        corrupt_nodes = [self.node_of(it) for it in sorted(self.pending, key=lambda it: -it.reach)]
+        return tuple(sorted(list(dict.fromkeys([*corrupt_nodes, *planned]))[:len(planned)]))
+
+    def may_wipe(self, node: int) -> bool:
+        """Whether no other node has corrupt records."""
+        return all(self.node_of(it) == node or it.reach < 0 for it in self.unrepaired())
+
+    def inject(self, nodes: tuple[int, ...], target: str, seed: int, is_running: bool = False) -> list[Corruption]:
+        spared = self._spared(nodes)
+        assert len(self.directories) - len(spared) <= 2, "one of three replicas is intact"
+        known = len(self.pending)
+        for node in nodes:
+            data = self.directories[node]
+            self.pending += corrupt(data, target, seed, node, is_running, partial(self._may_lose, data, spared))
+        return self.pending[known:]
+
+    def _may_lose(self, data: Path, spared: list[Path], partition: str, offset: float) -> bool:
+        """Only one node may lose records that no spared node has. Two replicas can commit those."""
+        copied = max(last_offset(other / partition) for other in spared)
+        return offset <= copied or all(it.reach <= copied for it in self.pending if it.partition == partition and it.data != data)
+
+    def _spared(self, victims: tuple[int, ...] = ()) -> list[Path]:
+        corrupt_data = {corruption.data for corruption in self.pending}
+        return [data for node, data in self.directories.items() if node not in victims and data not in corrupt_data]
 
     def unrepaired(self) -> list[Corruption]:
-        others = [directory for node, directory in self.directories.items() if node != self.node]
-        self.pending = [corruption for corruption in self.pending if not corruption.is_repaired(others)]
+        spared = self._spared()
+        self.pending = [corruption for corruption in self.pending if not corruption.is_repaired(spared)]
         return self.pending
 
     def unrepaired_records(self) -> list[Corruption]:
@@ -216,5 +280,4 @@ class Corruptions:
         return [corruption for corruption in self.unrepaired() if corruption.batches]
 
     def on_wiped(self, node: int) -> None:
-        if node == self.node:
-            self.pending.clear()
+        self.pending = [corruption for corruption in self.pending if self.node_of(corruption) != node]

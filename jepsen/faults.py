@@ -49,7 +49,7 @@ PROCESSES = {
     "rolling": "a rolling restart",
     **COORDINATORS,
     "wipe": "restart one node of a healthy cluster on an empty disk",
-    "corrupt": "flip bits in, zero, shorten or remove files of one node",
+    "corrupt": "flip bits in, zero, shorten or remove files of two nodes",
     "power": "cut the power of nodes, whose disks lose unflushed writes",
 }
 WAYS = {
@@ -79,8 +79,8 @@ CALM_SECONDS = (0.5, 4.0)
 FAULT_SECONDS = (0.5, 6.0)
 
 
-def plan(seed: int, seconds: float, nodes: int, kinds: tuple[str, ...]) -> list[Planned]:
-    """One fault after the other with some calm between them."""
+def plan(seed: int, seconds: float, nodes: int, kinds: tuple[str, ...], corrupt_nodes: int = 2) -> list[Planned]:
+    """One fault after the other with some calm between them. Each `corrupt` has `corrupt_nodes` victims."""
     faults: list[Planned] = []
     at = 1.0
     while kinds:
@@ -98,6 +98,9 @@ def plan(seed: int, seconds: float, nodes: int, kinds: tuple[str, ...]) -> list[
         by = draw.choice(WAYS[kind]) if kind in WAYS else ""
         target = draw.choices(list(TARGETS), list(TARGETS.values()))[0] if kind == "corrupt" else ""
         choices = draw.randrange(10**6) if kind in ("corrupt", "power") else 0
+        if kind == "corrupt":
+            others = [node for node in range(1, nodes + 1) if node not in chosen]
+            chosen = tuple(sorted((*chosen, *draw.sample(others, corrupt_nodes - 1))))
         faults.append(Planned(round(at, 1), round(length, 1), kind, chosen, ahead, by, target, choices))
         at += length
     return faults
@@ -120,7 +123,7 @@ def _nodes(draw: random.Random, kind: str, count: int) -> tuple[int, ...]:
     everyone = range(1, count + 1)
     if kind in COORDINATORS:
         return ()
-    # Even among five nodes, two can hold the majority of a partition's replicas.
+    # `plan` adds the second victim of a corruption.
     if kind in ("wipe", "corrupt"):
         return (draw.choice(everyone),)
     if kind == "rolling":

@@ -175,27 +175,31 @@ class Run:
         self.inject(fault._replace(nodes=(found[key],)))
 
     def destroy_data(self, fault: Planned) -> None:
-        """Wipes or corrupts one node. The cluster is healthy before, and recovers before the next fault."""
+        """Wipes one node, or corrupts up to two. The cluster is healthy before, and recovers before the next fault."""
         with self.environment_fault:
             if not self.nodes.await_replicas(CATCH_UP_SECONDS):
                 self.say(f"skipped {fault.kind}: a node is down or a partition is under-replicated")
                 return
-            victim = self.corruptions.victim(fault.nodes[0])
-            if victim != fault.nodes[0]:
-                self.say(f"node {victim} takes the next {fault.kind}, because it has not repaired this: {self.corruptions.pending[0]}")
-            self.inject(fault._replace(nodes=(victim,)))
-            node = self.nodes.by_id[victim]
+            victims = self.corruptions.victims(fault.nodes)
+            if fault.kind == "wipe" and not self.corruptions.may_wipe(victims[0]):
+                self.say("skipped wipe: two nodes have corrupt records")
+                return
+            for number in sorted(set(victims) - set(fault.nodes)):
+                pending = next(it for it in self.corruptions.pending if self.corruptions.node_of(it) == number)
+                self.say(f"node {number} takes the next {fault.kind}, because it has not repaired this: {pending}")
+            self.inject(fault._replace(nodes=victims))
+            nodes = [self.nodes.by_id[number] for number in victims]
             # `look` reports a node that has exited.
-            if not waited(lambda: not node.running() or self.nodes.cluster.fully_replicated(), PATIENCE_SECONDS):
-                self.surprise(node.name, f"has not caught up {PATIENCE_SECONDS} seconds after the fault {fault.kind}")
+            if not waited(lambda: not all(node.running() for node in nodes) or self.nodes.cluster.fully_replicated(), PATIENCE_SECONDS):
+                self.surprise("cluster", f"a partition is under-replicated {PATIENCE_SECONDS} seconds after the fault {fault._replace(nodes=victims)}")
 
     def change_files(self, fault: Planned) -> None:
         if fault.kind == "wipe":
             self.nodes.by_id[fault.nodes[0]].wipe()
             self.corruptions.on_wiped(fault.nodes[0])
         elif fault.kind == "corrupt":
-            for corruption in self.corruptions.inject(fault.nodes[0], fault.target, fault.seed):
-                self.say(f"  {corruption}")
+            for corruption in self.corruptions.inject(fault.nodes, fault.target, fault.seed, fault.by == "running"):
+                self.say(f"  node {self.corruptions.node_of(corruption)}: {corruption}")
 
     def inject(self, fault: Planned) -> None:
         self.say(f"{fault} for {fault.seconds} s" if fault.seconds else str(fault))
@@ -215,7 +219,7 @@ class Run:
         limit = SCRUB_INTERVAL_SECONDS + PATIENCE_SECONDS
         if not waited(lambda: not self.corruptions.unrepaired_records(), limit, pause=1):
             for corruption in self.corruptions.unrepaired_records():
-                self.surprise(f"node-{self.corruptions.node}", f"has not repaired this within {limit} seconds: {corruption}")
+                self.surprise(f"node-{self.corruptions.node_of(corruption)}", f"has not repaired this within {limit} seconds: {corruption}")
 
 
 def line_up(kinds: tuple[str, ...], run: Shared, topics: list[str], directory: Path) -> tuple[list[Client], list[Client]]:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from jepsen.block_device import BLOCK_BYTES, Medium
-from jepsen.corruption import SPARED, Corruptions, apply, corrupt
+from jepsen.corruption import METADATA_LOG, SPARED, Corruptions, apply, batches, corrupt
 from jepsen.disks import missing_for_block_disks
 from jepsen.faults import TARGETS, WAYS, plan
 from jepsen.surroundings import UNSHARE
@@ -45,10 +45,11 @@ def nodes(tmp_path):
     return {number: create(tmp_path / str(number)) for number in (1, 2, 3)}
 
 
-def test_plans_corrupt_one_node_in_every_way_and_cut_power_of_any_number():
+def test_plans_corrupt_two_nodes_in_every_way_and_cut_power_of_any_number():
     faults = plan(1, 3000, 5, ("corrupt", "power"))
     corruptions = [fault for fault in faults if fault.kind == "corrupt"]
-    assert {len(fault.nodes) for fault in corruptions} == {1}
+    assert {len(set(fault.nodes)) for fault in corruptions} == {2}
+    assert {len(fault.nodes) for fault in plan(1, 300, 5, ("corrupt",), corrupt_nodes=1)} == {1}
     assert {(fault.by, fault.target) for fault in corruptions} == {(way, target) for way in WAYS["corrupt"] for target in TARGETS}
     assert {len(fault.nodes) for fault in faults if fault.kind == "power"} == {1, 2, 3, 5}
 
@@ -95,12 +96,58 @@ def test_uncommitted_and_compacted_batches_need_no_repair(nodes):
         assert corruption.is_repaired(others) == is_repaired
 
 
-def test_next_node_is_spared_until_the_last_is_repaired(nodes):
+def test_third_node_is_spared_until_another_is_repaired(nodes):
     corruptions = Corruptions(nodes)
-    assert corruptions.inject(1, "records", seed=1)
-    assert corruptions.victim(2) == 1
-    shutil.copytree(nodes[2], nodes[1], dirs_exist_ok=True)
-    assert corruptions.victim(2) == 2
+    assert {corruptions.node_of(it) for it in corruptions.inject((1, 2), "records", seed=1)} == {1, 2}
+    assert corruptions.victims((2, 3)) == (1, 2)
+    with pytest.raises(AssertionError, match="intact"):
+        corruptions.inject((2, 3), "records", seed=1)
+    shutil.copytree(nodes[3], nodes[2], dirs_exist_ok=True)
+    assert corruptions.victims((2, 3)) == (1, 2) and corruptions.victims((1, 3)) == (1, 3)
+    shutil.copytree(nodes[3], nodes[1], dirs_exist_ok=True)
+    assert corruptions.victims((2, 3)) == (2, 3)
+
+
+def test_wipe_waits_until_only_its_victim_has_corrupt_records(nodes):
+    corruptions = Corruptions(nodes)
+    corruptions.inject((1, 2), "metadata", seed=1)
+    assert not any(map(corruptions.may_wipe, nodes))
+    shutil.copytree(nodes[3], nodes[1], dirs_exist_ok=True)
+    assert corruptions.victims((3,)) == (2,) and corruptions.may_wipe(2)
+    corruptions.on_wiped(2)
+    assert corruptions.victims((3,)) == (3,)
+
+
+def test_batch_that_both_victims_lack_is_not_repaired(nodes):
+    corruptions = Corruptions(nodes)
+    corruptions.pending = [apply(nodes[node], nodes[node] / SEGMENT, "remove", random.Random(1)) for node in (1, 2)]
+    assert len(corruptions.unrepaired_records()) == 2
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_every_batch_keeps_an_intact_copy(tmp_path, is_behind):
+    """Batches that the spared node has can be lost twice, but its missing tail only once."""
+    lost_twice = set()
+    for seed in range(60):
+        nodes = {number: create(tmp_path / f"{seed}-{number}") for number in (1, 2, 3)}
+        written = batches(nodes[3] / "letters-0")
+        if is_behind:
+            (nodes[3] / "letters-0" / f"{10:020}.log").write_bytes(segment(range(10, 12)))
+        Corruptions(nodes).inject((1, 2), "records", seed)
+        first, second, spared = (batches(data / "letters-0") for data in nodes.values())
+        assert written <= first | second | spared, seed
+        lost_twice |= {offset for offset, _ in written - first - second}
+    assert lost_twice and (max(lost_twice) == 19) != is_behind
+
+
+def test_only_one_running_node_loses_its_future_writes(tmp_path):
+    for seed in range(60):
+        nodes = {number: create(tmp_path / f"{seed}-{number}") for number in (1, 2, 3)}
+        corruptions = Corruptions(nodes)
+        corruptions.inject((1, 2), "records", seed, is_running=True)
+        assert any((nodes[node] / "letters-0" / f"{10:020}.log").exists() for node in (1, 2)), seed
+        corruptions.inject((1, 2), "metadata", seed, is_running=True)
+        assert sum(it.partition == METADATA_LOG for it in corruptions.pending) == 1, seed
 
 
 def test_power_cut_drops_only_unflushed_blocks(tmp_path):
