@@ -77,12 +77,14 @@ use ottla_protocol::Uuid;
 
 pub use committed::CommittedBatch;
 pub use leader::{AppendError, Replica, View};
+pub use promise::Promised;
 pub use quorum_state::QuorumState;
 pub use raft::{
     ListenerFallback, OTHER_HISTORY, Peer, PeerRequest, PeerResponse, QuorumSettings, ReplicaKey,
     ResponseBody, Unreachable,
 };
-pub use snapshot::{Snapshot, SnapshotId};
+pub use snapshot::{RECEIVED, Snapshot, SnapshotId};
+pub use verifier::{EpochOrder, expectations, is_log_file};
 pub use voter_set::{KRAFT_VERSION, Voter, VoterEndpoint, VoterSet};
 
 use promise::PromiseFile;
@@ -91,8 +93,8 @@ use repair::Repair;
 use scrub::Scrub;
 use snapshot_loader::SnapshotFiles;
 use snapshot_writer::SnapshotWriter;
-use startup::{QuorumStage, ReopenReason};
-use verifier::Verifier;
+use startup::{QuorumStage, REPAIR, ReopenReason};
+use verifier::DirectoryVerifier;
 
 /// The file in the log directory in which a controller records its epoch and its durable log end.
 pub const PROMISE_FILE: &str = "ottla-quorum-promise";
@@ -224,7 +226,7 @@ pub struct Quorum {
     repair: Repair,
     scrub: Scrub,
     /// The verification in progress, and the sequence number of its operation.
-    verification: Option<(u64, Box<Verifier>)>,
+    verification: Option<(u64, Box<DirectoryVerifier>)>,
     /// How often the file that startup is loading has failed to be read.
     failed_reads: u32,
     /// The offset after the last batch that recovery has delivered.
@@ -485,7 +487,9 @@ impl Quorum {
                         out,
                     );
                 }
-                LogEvent::Corrupt(why) | LogEvent::Offline(_, why) => self.offline(why, out),
+                LogEvent::Corrupt(why) if self.repair.has_peers => self.offline(why, out),
+                LogEvent::Corrupt(why) => self.offline(format!("{why}: {REPAIR}"), out),
+                LogEvent::Offline(_, why) => self.offline(why, out),
                 LogEvent::Closed => match self.stage {
                     QuorumStage::Reopening(ReopenReason::Truncate(_))
                         if !self.is_promise_durable() =>

@@ -13,6 +13,10 @@ pub const BATCH_DECOMPRESSED_BYTES: usize = 40 << 20;
 /// The maximum snapshot size, ten times that of 100,000 partitions.
 pub const SNAPSHOT_BYTES: u32 = 256 << 20;
 
+/// The record bytes after which a snapshot that is encoded at once starts a new batch. It leaves
+/// ample space below [`BATCH_BYTES`] for the framing of small records.
+pub const PRINTED_BATCH_BYTES: usize = 1 << 20;
+
 /// Snapshot bytes read per slice, plus the rest of a batch.
 pub const SLICE_BYTES: Limit = Limit::new("bytes of a metadata snapshot", STEP_BYTES, 1);
 

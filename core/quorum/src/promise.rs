@@ -94,6 +94,36 @@ impl Promise {
     }
 }
 
+/// What a stopped controller has promised, for offline tools.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Promised {
+    /// The controller has not voted in a later epoch.
+    pub epoch: LeaderEpoch,
+    /// The epoch of its last durable record, and the offset after it.
+    pub tail: (LeaderEpoch, Offset),
+    /// Whether the quorum has other voters.
+    pub has_peers: bool,
+}
+
+impl Promised {
+    /// Parses [`PROMISE_FILE`] as startup does. `state` is the contents of `quorum-state`. Returns
+    /// `None` if the promise is corrupt, is outdated, or belongs to another directory.
+    pub fn parse(bytes: Bytes, directory: Uuid, state: &[u8]) -> Option<Promised> {
+        let mut file = PromiseFile::default();
+        file.load(&Loading::Done(bytes), directory);
+        if let Ok(parsed) = QuorumState::parse(state)
+            && !QuorumState::has_checksum(state)
+        {
+            file.discard_if_outdated(&parsed);
+        }
+        file.stored.map(|promise| Promised {
+            epoch: promise.epoch,
+            tail: promise.tail,
+            has_peers: promise.other_voters != OtherVoters::None,
+        })
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PromiseStep {
     Opening(File),

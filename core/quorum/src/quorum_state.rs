@@ -122,7 +122,7 @@ impl QuorumState {
         let corrupt = |why: &dyn std::fmt::Display| {
             format!(
                 "cannot parse quorum-state ({why}), and without it this node could vote twice in \
-                 one epoch: restore it from a backup, or remove it if this is the only voter"
+                 one epoch"
             )
         };
         let file: AnyVersion = serde_json::from_slice(bytes).map_err(|why| corrupt(&why))?;

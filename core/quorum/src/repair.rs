@@ -26,7 +26,7 @@ use ottla_protocol::ErrorCode;
 use crate::promise::{OtherVoters, Tail};
 use crate::raft::role::RaftRole;
 use crate::startup::{DIR, QuorumStage, name};
-use crate::verifier::{Report, Scope, is_log_file};
+use crate::verifier::{EpochOrder, Report, Scope, is_log_file};
 use crate::{
     PROMISE_FILE, PeerResponse, Quorum, QuorumEvent, QuorumState, ResponseBody, SnapshotId, limits,
 };
@@ -134,13 +134,13 @@ impl Quorum {
             return self.open_log(now, None, fx);
         }
         // Without a promise, `quorum-state` may be outdated or new.
-        let latest_epoch = self.promise.stored.map(|_| self.state.epoch);
+        let promise = self.promise.stored;
+        let latest_epoch = promise.map_or(LeaderEpoch(i32::MAX), |_| self.state.epoch);
         let scope = Scope {
             snapshot: None,
             from: Offset(0),
             until: Offset(i64::MAX),
-            latest_epoch: latest_epoch.unwrap_or(LeaderEpoch(i32::MAX)),
-            known_batch: self.promise.stored.map(|it| it.tail),
+            epochs: EpochOrder::new(latest_epoch, promise.map(|it| it.tail)),
             reads_indexes: true,
         };
         self.stage = QuorumStage::Verifying;
@@ -329,7 +329,7 @@ impl Quorum {
         let subdirectory = format!("corrupt-{}", now.wall.0);
         let text = format!(
             "moving the corrupt metadata log to {DIR}/{subdirectory}, and fetching it from the \
-             leader. Check the disk, and remove that directory when you no longer need it"
+             leader. Check the disk"
         );
         fx.note(Level::Warn, text);
         let create = DiskOp::MakeDir {

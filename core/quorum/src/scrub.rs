@@ -13,13 +13,16 @@
 //!   and only a snapshot that has just been verified (`raft::fetch_snapshot`).
 //! - Superseded before deleted: a corrupt file is deleted only once a new snapshot covers it.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
+use ottla_log::Verifier;
 use ottla_machine::{DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Time, sometimes};
-use ottla_record::Batches;
+use ottla_record::{Batches, Header};
 
 use crate::raft::role::FetchParams;
 use crate::startup::{DIR, QuorumStage};
-use crate::verifier::{Report, Scope, Verifier};
+use crate::verifier::{DirectoryVerifier, EpochOrder, Report, Scope, expectations};
 use crate::{Quorum, QuorumEvent, SnapshotId, limits};
 
 /// Corruption that no snapshot has superseded yet.
@@ -95,19 +98,19 @@ impl Quorum {
         self.scrub.until = self.high_watermark;
         let start = self.log().start_offset();
         let anchor = self.raft.anchor;
+        let known_batch = anchor.map(|it| (it.epoch, it.last_offset.plus(1)));
         let scope = Scope {
             snapshot: self.snapshots.newest.map(Quorum::file_of),
             from: self.log().segment_base(start).unwrap_or(start),
             until: self.high_watermark,
-            latest_epoch: self.state.epoch,
-            known_batch: anchor.map(|it| (it.epoch, it.last_offset.plus(1))),
+            epochs: EpochOrder::new(self.state.epoch, known_batch),
             reads_indexes: false,
         };
         self.verify(scope, fx);
     }
 
     pub(crate) fn verify(&mut self, scope: Scope, fx: &mut impl Emit) {
-        let (verifier, op) = Verifier::begin(self.dir, scope, fx);
+        let (verifier, op) = DirectoryVerifier::begin(self.dir, scope, fx);
         self.verification = Some((self.disk(fx, op), Box::new(verifier)));
     }
 
@@ -236,20 +239,26 @@ impl Quorum {
     /// The leading batches of `records` that are intact and continue the log at the fetch offset.
     /// The size limit of the read may have cut the last one, but not the first.
     pub(crate) fn intact_prefix(&self, records: &Bytes, fetch: &FetchParams) -> Bytes {
-        let mut next = fetch.offset.0;
+        let complete = Batches::new(records).map_while(Result::ok);
+        let size: usize = complete.map(|it| it.bytes().len()).sum();
+        // The offset of a comparison may come from a diverged log, so it can be within a batch.
+        let is_within = |it: &Header| (it.base_offset..it.next_offset()).contains(&fetch.offset.0);
+        let first = Header::parse(records).ok();
+        let first = first.filter(|it| fetch.is_comparison() && is_within(it));
+        let base = first.map_or(fetch.offset, |it| Offset(it.base_offset));
+        let mut verifier = Verifier::new(expectations(base, size as u64), size);
         let mut len = 0;
-        for batch in Batches::new(records).map_while(Result::ok) {
-            let header = batch.header();
-            // The offset of a comparison may come from a diverged log, so it can be within a batch.
-            let is_within = (header.base_offset..header.next_offset()).contains(&next);
-            let follows =
-                header.base_offset == next || len == 0 && is_within && fetch.is_comparison();
-            let epoch = LeaderEpoch(header.partition_leader_epoch);
-            if !batch.crc_is_right() || !follows || epoch != self.log().epoch_at(Offset(next)) {
-                break;
-            }
-            next = header.next_offset();
-            len += batch.bytes().len();
+        if 0 < size {
+            verifier.on_read(&records[..size], |intact| {
+                let header = intact.batch.header();
+                let offset = Offset(header.base_offset).max(fetch.offset);
+                let epoch = LeaderEpoch(header.partition_leader_epoch);
+                if intact.after.is_some() || epoch != self.log().epoch_at(offset) {
+                    return ControlFlow::Break(());
+                }
+                len += header.size();
+                ControlFlow::Continue(())
+            });
         }
         records.slice(..len)
     }

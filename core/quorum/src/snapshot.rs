@@ -15,13 +15,13 @@ use ottla_record::{
     self as record, Batch, Builder, BuilderSettings, Header, control_batch, control_kind,
 };
 
-use crate::limits;
+use crate::limits::{self, PRINTED_BATCH_BYTES};
 use crate::voter_set::{VoterSet, bytes};
 
 /// The suffix of a snapshot that is being written.
 pub(crate) const PART: &str = ".part";
 /// The suffix of a snapshot from the leader that has yet to replace the log.
-pub(crate) const RECEIVED: &str = ".received";
+pub const RECEIVED: &str = ".received";
 /// The suffix of a snapshot that Kafka was about to delete.
 pub(crate) const DELETED: &str = ".deleted";
 
@@ -88,7 +88,14 @@ impl Snapshot {
     pub fn print(&self, epoch: LeaderEpoch, at: i64, last: i64) -> Bytes {
         let mut frame = SnapshotEncoder::new(epoch, at);
         let mut file = frame.header(&self.voters, last).to_vec();
-        file.extend_from_slice(&frame.data(&self.values));
+        let mut bytes = 0;
+        let ends_batch = |value: &Bytes| {
+            bytes = bytes % PRINTED_BATCH_BYTES + value.len();
+            PRINTED_BATCH_BYTES <= bytes
+        };
+        for values in self.values.split_inclusive(ends_batch) {
+            file.extend_from_slice(&frame.data(values));
+        }
         file.extend_from_slice(&frame.footer());
         Bytes::from(file)
     }

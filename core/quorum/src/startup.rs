@@ -84,6 +84,9 @@ pub(crate) enum ReopenReason {
 
 pub(crate) const DIR: &str = "__cluster_metadata-0";
 const STATE: &str = QuorumState::FILE;
+/// The end of every error about metadata that no other voter can restore.
+pub(crate) const REPAIR: &str = "run `ottla log repair` on the data directory, which shows what \
+                                 would be lost, or restore the directory from a backup";
 
 impl Quorum {
     /// Starts reading the directory.
@@ -221,7 +224,9 @@ impl Quorum {
             (Loading::Failed(Fault::Busy | Fault::Full), Err(why)) => {
                 return self.offline(why, out);
             }
-            (_, Err(why)) if !self.repair.has_peers => return self.offline(why, out),
+            (_, Err(why)) if !self.repair.has_peers => {
+                return self.offline(format!("{why}: {REPAIR}"), out);
+            }
             _ => return self.replace_corrupt_state(fx),
         }
         self.restore_epoch();
@@ -321,9 +326,7 @@ impl Quorum {
             Ok(batch) if batch.next_offset == below => self.raft.anchor = Anchor::of(&batch),
             Ok(batch) => self.pending.push_back(batch),
             Err(why) => self.offline(
-                format!(
-                    "{DIR} contains a corrupt batch ({why}): restore the directory from a backup"
-                ),
+                format!("{DIR} contains a corrupt batch ({why}): {REPAIR}"),
                 out,
             ),
         }
@@ -380,8 +383,7 @@ impl Quorum {
         if end < durable {
             let why = format!(
                 "{DIR} ends at offset {end}, but its recovery point in {file} is {durable}, so \
-                 segments are missing or truncated: restore the directory from a backup, or topics \
-                 may be lost"
+                 segments are missing or truncated: {REPAIR}"
             );
             return self.offline(why, out);
         }
@@ -440,8 +442,7 @@ impl Quorum {
         };
         if let Some(entry) = entries.iter().find(partition) {
             let why = format!(
-                "{DIR} is empty, but the log directory contains partitions such as {}: restore \
-                 {DIR} from a backup, or all topics would be lost",
+                "{DIR} is empty, but the log directory contains partitions such as {}: {REPAIR}",
                 entry.name
             );
             return self.offline(why, out);
@@ -483,18 +484,18 @@ impl Quorum {
             return Err(match &self.snapshots.corrupt {
                 Some(corrupt) => format!(
                     "{corrupt}, and no older snapshot reaches the start of {DIR} at offset \
-                     {start}: restore that file from a backup, or topics would be lost"
+                     {start}: {REPAIR}"
                 ),
                 None => format!(
                     "{DIR} starts at offset {start}, but its newest snapshot ends at {known}, so \
-                     the records in between are missing: restore the directory from a backup"
+                     the records in between are missing: {REPAIR}"
                 ),
             });
         }
         if end < claimed {
             return Err(format!(
                 "{DIR} ends at offset {end}, before its newest snapshot at {claimed}, so segments \
-                 are missing: restore the directory from a backup"
+                 are missing: {REPAIR}"
             ));
         }
         Ok(log.latest_epoch())
@@ -515,13 +516,9 @@ impl Quorum {
         match self.voters.voters.as_slice() {
             [] => match &self.snapshots.corrupt {
                 // The corrupt snapshot may have listed the voters.
-                Some(corrupt) => Err(format!(
-                    "{corrupt}: restore that file from a backup, or topics would be lost"
-                )),
+                Some(corrupt) => Err(format!("{corrupt}: {REPAIR}")),
                 None if self.voters.kraft_version == 0 => Ok(()),
-                None => Err(format!(
-                    "{DIR} lists no voters: restore the directory from a backup"
-                )),
+                None => Err(format!("{DIR} lists no voters: {REPAIR}")),
             },
             [only] if only.id == me.node && only.directory_id == me.directory_id => Ok(()),
             [only] => Err(format!(

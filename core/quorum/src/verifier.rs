@@ -2,20 +2,60 @@
 //! `repair` runs it before the log opens, and `scrub` while the node runs. The caller performs one
 //! disk operation at a time, and supplies its result.
 //!
-//! No checksum covers a batch's offset and epoch. But the metadata log has no gaps, and each epoch
-//! starts with a control batch, so the neighbors of a batch reveal corruption of those fields. The
-//! exception is an epoch that has only one batch, which may still be between its neighbors.
+//! The log's [`Verifier`] validates the batches. This module adds what only the metadata log
+//! guarantees: its segments have no gaps, a snapshot has a footer, and epochs follow [`EpochOrder`].
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 
-use ottla_log::{Scan, Scanned};
+use ottla_log::limits::SLICE_BYTES;
+use ottla_log::{Expectations, Verifier};
 use ottla_machine::{
     Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, File, LeaderEpoch, Mode, Name, Names, Offset,
     Spend,
 };
-use ottla_record::{Batch, Header};
+use ottla_record::Header;
 
 use crate::limits;
+
+/// What a file of the metadata log must contain: consecutive batches from `base` on.
+pub fn expectations(base: Offset, size: u64) -> Expectations {
+    Expectations {
+        allows_gaps: false,
+        ..Expectations::of_file(base, size)
+    }
+}
+
+/// Finds corrupt leader epochs, which no checksum covers. Each epoch starts with a control batch, so
+/// only an epoch that has one batch can be wrong unnoticed.
+#[derive(Clone, Copy, Debug)]
+pub struct EpochOrder {
+    latest: LeaderEpoch,
+    known_batch: Option<(LeaderEpoch, Offset)>,
+    previous: Option<LeaderEpoch>,
+}
+
+impl EpochOrder {
+    /// No batch has an epoch after `latest`. `known_batch` is the epoch and the end offset of a
+    /// batch, if they are recorded elsewhere.
+    pub fn new(latest: LeaderEpoch, known_batch: Option<(LeaderEpoch, Offset)>) -> EpochOrder {
+        EpochOrder {
+            latest,
+            known_batch,
+            previous: None,
+        }
+    }
+
+    /// Whether the log's next batch has a possible epoch.
+    pub fn accepts(&mut self, header: &Header) -> bool {
+        let epoch = LeaderEpoch(header.partition_leader_epoch);
+        let previous = self.previous.replace(epoch).unwrap_or(epoch);
+        let follows = epoch == previous || previous < epoch && header.is_control();
+        let differs = |(known, end)| end == Offset(header.next_offset()) && known != epoch;
+        let is_in_range = (LeaderEpoch(0)..=self.latest).contains(&epoch);
+        follows && is_in_range && !self.known_batch.is_some_and(differs)
+    }
+}
 
 /// The part of the directory to verify.
 #[derive(Clone, Debug)]
@@ -26,10 +66,7 @@ pub(crate) struct Scope {
     pub(crate) from: Offset,
     /// Batches from this offset on are skipped.
     pub(crate) until: Offset,
-    /// No batch has a later epoch.
-    pub(crate) latest_epoch: LeaderEpoch,
-    /// The epoch and the end offset of a batch, if they are recorded elsewhere.
-    pub(crate) known_batch: Option<(LeaderEpoch, Offset)>,
+    pub(crate) epochs: EpochOrder,
     /// Whether the log's other files are read too. Only a failed read is a flaw of those.
     pub(crate) reads_indexes: bool,
 }
@@ -41,8 +78,7 @@ impl Scope {
             snapshot: Some(name),
             from: Offset(0),
             until: Offset(0),
-            latest_epoch: LeaderEpoch(0),
-            known_batch: None,
+            epochs: EpochOrder::new(LeaderEpoch(0), None),
             reads_indexes: false,
         }
     }
@@ -80,41 +116,38 @@ struct OpenFile {
     kind: FileKind,
     file: File,
     /// `None` while the file is being opened.
-    scan: Option<Scan>,
+    size: Option<u64>,
+    /// `None` unless the file is open and has batches.
+    batches: Option<Verifier>,
     /// The position and length of the outstanding read.
     read: (u64, u32),
-    /// The offset that the next batch must have.
-    expected: Offset,
     /// Whether the last batch was a control batch other than the first.
     has_footer: bool,
 }
 
 /// A verification in progress.
 #[derive(Clone, Debug)]
-pub(crate) struct Verifier {
+pub(crate) struct DirectoryVerifier {
     dir: Dir,
     scope: Scope,
     is_listing: bool,
     files: VecDeque<(Name, FileKind)>,
     current: Option<OpenFile>,
-    /// The epoch of the log's previous batch.
-    epoch: Option<LeaderEpoch>,
     /// The number of consecutive failures of the outstanding operation.
     failures: u32,
     pub(crate) report: Report,
 }
 
-impl Verifier {
+impl DirectoryVerifier {
     /// Returns the verifier and its first operation.
-    pub(crate) fn begin(dir: Dir, scope: Scope, fx: &impl Emit) -> (Verifier, DiskOp) {
+    pub(crate) fn begin(dir: Dir, scope: Scope, fx: &impl Emit) -> (DirectoryVerifier, DiskOp) {
         let snapshot = scope.snapshot.iter().cloned();
-        let verifier = Verifier {
+        let verifier = DirectoryVerifier {
             dir,
             files: snapshot.map(|name| (name, FileKind::Snapshot)).collect(),
             scope,
             is_listing: true,
             current: None,
-            epoch: None,
             failures: 0,
             report: Report::default(),
         };
@@ -145,28 +178,31 @@ impl Verifier {
                 _ => self.open_next(names),
             };
         };
-        match (result, &mut current.scan) {
-            (Ok(DiskOutput::Opened { len }), scan) => {
-                *scan = Some(Scan::new(current.file, 0, len, fx.switch()));
+        match result {
+            Ok(DiskOutput::Opened { len }) => {
+                let base = match current.kind {
+                    FileKind::Segment(base) => Some(base),
+                    FileKind::Snapshot => Some(Offset(0)),
+                    FileKind::Other => None,
+                };
+                let chunk_bytes = SLICE_BYTES.of(fx.switch());
+                current.batches = base.map(|it| Verifier::new(expectations(it, len), chunk_bytes));
+                current.size = Some(len);
             }
-            (Ok(DiskOutput::Read(bytes)), Some(scan)) => {
+            Ok(DiskOutput::Read(bytes)) => {
                 fx.spend(Spend::Bytes, bytes.len());
                 self.report.bytes += bytes.len() as u64;
-                if current.kind == FileKind::Other {
-                    let (at, len) = current.read;
-                    let next = at + u64::from(len);
-                    *scan = Scan::new(current.file, next, scan.end(), fx.switch());
-                } else {
-                    scan.feed(bytes);
+                if !self.is_over() {
+                    self.verify_batches(&mut current, &bytes);
                 }
             }
-            (result, _) => {
+            result => {
                 let fault = result.err().unwrap_or(Fault::Broken);
                 return self.on_fault(current, fault, names);
             }
         }
         self.failures = 0;
-        Some(self.continue_file(current))
+        Some(self.continue_file(current, fx))
     }
 
     fn list(&self, after: Option<Name>, fx: &impl Emit) -> DiskOp {
@@ -211,7 +247,6 @@ impl Verifier {
             return None;
         }
         let (name, kind) = self.files.pop_front()?;
-        let mut expected = Offset(0);
         if let FileKind::Segment(base) = kind {
             if self.report.start.is_none() {
                 self.report.start = Some(base);
@@ -222,16 +257,15 @@ impl Verifier {
                 self.report.flaw = Some(format!("{name} follows a segment that ends at {end}"));
                 return None;
             }
-            expected = base;
         }
         let file = names.file();
         self.current = Some(OpenFile {
             name: name.clone(),
             kind,
             file,
-            scan: None,
+            size: None,
+            batches: None,
             read: (0, 0),
-            expected,
             has_footer: false,
         });
         Some(DiskOp::Open {
@@ -252,7 +286,7 @@ impl Verifier {
             self.report.flaw = Some(format!("{name} cannot be read at position {at} ({fault})"));
             self.report.is_unreadable = true;
         }
-        if current.scan.is_none() {
+        if current.size.is_none() {
             self.files.push_front((current.name, current.kind));
             return self.open_next(names);
         }
@@ -265,79 +299,65 @@ impl Verifier {
         Some(DiskOp::Read { file, at, len })
     }
 
-    /// Verifies the batches that have been read. Then reads on, or closes the file.
-    fn continue_file(&mut self, mut current: OpenFile) -> DiskOp {
+    /// Reads on, or closes the file.
+    fn continue_file(&mut self, mut current: OpenFile, fx: &impl Emit) -> DiskOp {
         let file = current.file;
-        let mut scan = current.scan.take().expect("the file is open");
-        let needs_more = match current.kind {
-            _ if self.is_over() => false,
-            FileKind::Other => true,
-            _ => self
-                .verify_batches(&mut current, &mut scan)
-                .unwrap_or_else(|why| {
-                    self.report.flaw = Some(format!("{} {why}", current.name));
-                    false
-                }),
+        let is_segment = matches!(current.kind, FileKind::Segment(_));
+        if self.is_over() || is_segment && self.scope.until <= self.report.end {
+            return DiskOp::Close(file);
+        }
+        let read = match &current.batches {
+            Some(batches) => batches.next_read(),
+            None => {
+                let at = current.read.0 + u64::from(current.read.1);
+                let left = current.size.expect("the file is open") - at;
+                let len = left.min(SLICE_BYTES.of(fx.switch()) as u64) as u32;
+                (0 < len).then_some((at, len))
+            }
         };
-        if needs_more && let Some((at, len)) = scan.ask() {
-            current.scan = Some(scan);
-            current.read = (at, len);
-            self.current = Some(current);
-            return DiskOp::Read { file, at, len };
-        }
-        DiskOp::Close(file)
+        let Some((at, len)) = read else {
+            if current.kind == FileKind::Snapshot && !current.has_footer {
+                let name = current.name;
+                self.report.flaw = Some(format!("{name} is truncated: it has no footer"));
+            }
+            return DiskOp::Close(file);
+        };
+        current.read = (at, len);
+        self.current = Some(current);
+        DiskOp::Read { file, at, len }
     }
 
-    /// Returns whether the file has more batches to verify.
-    fn verify_batches(&mut self, current: &mut OpenFile, scan: &mut Scan) -> Result<bool, String> {
-        let is_snapshot = current.kind == FileKind::Snapshot;
-        while is_snapshot || current.expected < self.scope.until {
-            let (position, verdict) = match scan.advance() {
-                Scanned::Wait => return Ok(true),
-                Scanned::End if is_snapshot && !current.has_footer => {
-                    return Err("is truncated: it has no footer".to_owned());
-                }
-                Scanned::End => break,
-                Scanned::Torn { position, why } => (position, Err(why.to_string())),
-                Scanned::Batch {
-                    position,
-                    header,
-                    bytes,
-                } => (position, self.verify_batch(current, &header, &bytes)),
-            };
-            verdict.map_err(|why| format!("is corrupt at position {position} ({why})"))?;
+    fn verify_batches(&mut self, current: &mut OpenFile, bytes: &[u8]) {
+        let Some(batches) = &mut current.batches else {
+            return;
+        };
+        let mut wrong_epoch = None;
+        batches.on_read(bytes, |intact| {
+            let header = intact.batch.header();
+            if intact.after.is_some() {
+                return ControlFlow::Break(());
+            }
+            current.has_footer = header.is_control() && 0 < header.base_offset;
+            if current.kind == FileKind::Snapshot {
+                return ControlFlow::Continue(());
+            }
+            if !self.scope.epochs.accepts(header) {
+                let why = format!("unexpected epoch {}", header.partition_leader_epoch);
+                wrong_epoch = Some((intact.position, why));
+                return ControlFlow::Break(());
+            }
+            self.report.end = Offset(header.next_offset());
+            match self.report.end < self.scope.until {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        });
+        let corrupt = batches.corruption();
+        let corrupt = corrupt.map(|why| (batches.intact_to(), why.to_owned()));
+        if let Some((at, why)) = wrong_epoch.or(corrupt) {
+            let name = &current.name;
+            self.report.flaw = Some(format!("{name} is corrupt at position {at} ({why})"));
         }
-        Ok(false)
-    }
-
-    fn verify_batch(
-        &mut self,
-        current: &mut OpenFile,
-        header: &Header,
-        bytes: &[u8],
-    ) -> Result<(), String> {
-        if !Batch::parse(bytes).is_ok_and(|batch| batch.crc_is_right()) {
-            return Err("checksum mismatch".to_owned());
-        }
-        if header.base_offset != current.expected.0 {
-            let (found, expected) = (header.base_offset, current.expected);
-            return Err(format!("offset {found} instead of {expected}"));
-        }
-        current.has_footer = header.is_control() && header.base_offset > 0;
-        current.expected = Offset(header.next_offset());
-        if current.kind == FileKind::Snapshot {
-            return Ok(());
-        }
-        let epoch = LeaderEpoch(header.partition_leader_epoch);
-        let previous = self.epoch.replace(epoch).unwrap_or(epoch);
-        let follows = epoch == previous || epoch > previous && header.is_control();
-        let known = self.scope.known_batch;
-        let differs = known.is_some_and(|(known, end)| end == current.expected && known != epoch);
-        if !follows || differs || epoch > self.scope.latest_epoch || epoch < LeaderEpoch(0) {
-            return Err(format!("unexpected epoch {epoch}"));
-        }
-        self.report.end = current.expected;
-        Ok(())
     }
 }
 
@@ -347,8 +367,8 @@ fn segment_base(name: &str) -> Option<Offset> {
     digits.parse().ok().map(Offset)
 }
 
-/// Whether a file in the directory belongs to the log, and not to the quorum.
-pub(crate) fn is_log_file(name: &str) -> bool {
+/// Whether a file in the metadata log's directory belongs to the log, and not to the quorum.
+pub fn is_log_file(name: &str) -> bool {
     let suffixes = [".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
     name == "leader-epoch-checkpoint" || suffixes.iter().any(|suffix| name.ends_with(suffix))
 }

@@ -94,7 +94,7 @@ def test_a_damaged_snapshot_is_passed_over_or_refused(own):
     assert ottla.process.wait(30) != 0
     ottla.process = None
     said = ottla.stderr()
-    assert ".checkpoint is corrupt" in said and "restore that file from a backup" in said and "panicked" not in said, said
+    assert ".checkpoint is corrupt" in said and "`ottla log repair`" in said and "panicked" not in said, said
 
 
 @pytest.mark.nightly

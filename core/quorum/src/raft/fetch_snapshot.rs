@@ -11,7 +11,7 @@ use ottla_protocol::ErrorCode;
 
 use crate::raft::role::RaftRole;
 use crate::raft::state::{ChunkRead, RequestPurpose, SnapshotCheck, SnapshotChunk};
-use crate::verifier::{Scope, Verifier};
+use crate::verifier::{DirectoryVerifier, Scope};
 use crate::{
     Peer, PeerRequest, PeerResponse, Quorum, QuorumEvent, ReplicaKey, ResponseBody, SnapshotId,
     limits,
@@ -42,7 +42,7 @@ impl Quorum {
         }
         // Kafka discards its log for a snapshot before it checks it, and then cannot start.
         let scope = Scope::of_snapshot(Quorum::file_of(chunk.id));
-        let (verifier, op) = Verifier::begin(self.dir, scope, fx);
+        let (verifier, op) = DirectoryVerifier::begin(self.dir, scope, fx);
         let check = SnapshotCheck {
             ticket,
             chunk,

@@ -9,7 +9,7 @@ use ottla_protocol::Uuid;
 
 use crate::committed::Anchor;
 use crate::raft::role::{FetchParams, RaftRole};
-use crate::verifier::Verifier;
+use crate::verifier::DirectoryVerifier;
 use crate::{
     Peer, Quorum, QuorumEvent, QuorumSettings, QuorumState, ReplicaKey, SnapshotId, Voter,
     VoterEndpoint, VoterSet, limits,
@@ -82,7 +82,7 @@ pub(crate) struct ChunkRead {
 pub(crate) struct SnapshotCheck {
     pub(crate) ticket: Ticket,
     pub(crate) chunk: SnapshotChunk,
-    pub(crate) verifier: Box<Verifier>,
+    pub(crate) verifier: Box<DirectoryVerifier>,
 }
 
 /// A fetch whose records are being read.

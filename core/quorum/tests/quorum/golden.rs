@@ -177,7 +177,7 @@ fn corruption_below_a_later_epoch_is_rejected_without_truncation() {
         world.run();
         let why = world.offline.clone().expect("it cannot lead");
         assert!(
-            why.contains("a later epoch starts at") && why.contains("Restore"),
+            why.contains("The data was durable") && why.contains("`ottla log repair`"),
             "{why}"
         );
         assert_eq!(world.disk.bytes(&path).expect("there"), damaged);

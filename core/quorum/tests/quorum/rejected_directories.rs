@@ -123,7 +123,7 @@ fn malformed_quorum_state_stops_the_start() {
         judge(
             disk.media.clone(),
             identity(),
-            &["quorum-state", "restore", "remove"],
+            &["quorum-state", "`ottla log repair`"],
         );
         // The remedy in the message works.
         disk.media.unlink(STATE).expect("a file");
@@ -241,11 +241,20 @@ fn only_voter_that_has_lost_its_last_batch_does_not_start_after_a_crash() {
         bytes[start + at] ^= 4;
         bytes
     };
-    for bytes in [flipped(65), flipped(6), intact[..start].to_vec()] {
+    for bytes in [flipped(65), intact[..start].to_vec()] {
         disk.put(DIR, &name, &bytes);
         let mut world = World::over(disk.media.clone(), identity());
         world.run();
-        assert!(world.offline.is_some_and(|why| why.contains("backup")));
+        assert!(
+            world
+                .offline
+                .is_some_and(|why| why.contains("`ottla log repair`"))
+        );
         assert_eq!(world.disk.bytes(&log), Some(bytes.into()));
     }
+    // The CRC does not cover the base offset, and the known end shows the right one.
+    disk.put(DIR, &name, &flipped(6));
+    let world = World::over(disk.media.clone(), identity()).up();
+    let repaired = world.disk.bytes(&log).expect("a log");
+    assert!(repaired.starts_with(&intact));
 }

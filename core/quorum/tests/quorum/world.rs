@@ -308,7 +308,8 @@ impl World {
                     "vote is not durable: {next:?} replaces {kept:?}"
                 );
             }
-        } else if name.ends_with(".log") {
+        } else if name.ends_with(".log") && bytes.len() != ottla_record::HEADER_LEN {
+            // A write of only a header is a repair, not an append.
             let kept = durable_state(&self.disk.media)
                 .expect("the vote is durable before the first batch");
             for batch in Batches::new(bytes) {
