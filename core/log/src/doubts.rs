@@ -56,9 +56,24 @@ impl Log {
         self.doubts.durable_end
     }
 
+    /// Puts the end in doubt, because another replica shows committed records that the log lacks.
+    pub fn doubt_end(&mut self) {
+        assert!(self.doubts.durable_end.is_none(), "the end is confirmed");
+        self.doubts.durable_end = Some(self.flushed);
+        if self.directory().is_some() {
+            self.write_marker(name(self.flushed.0, UNCONFIRMED));
+        }
+    }
+
+    /// Whether a marker file is not durable yet.
+    pub fn is_marking(&self) -> bool {
+        self.rewrites.has_marker()
+    }
+
     /// Ends that doubt, because other replicas have shown that the log lacks no committed offset.
     pub fn confirm_end(&mut self) {
         let marker = self.doubts.durable_end.take();
+        let marker = marker.filter(|_| self.directory().is_some());
         let marker = marker.map(|it| name(it.0, UNCONFIRMED));
         self.doubts.stale_markers.extend(marker);
     }
@@ -139,10 +154,13 @@ impl Log {
 
     pub(crate) fn write_unreplayed_marker(&mut self) {
         if let Some(unreplayed) = self.doubts.unreplayed {
-            let marker = name(unreplayed.from.0, UNREPLAYED);
-            self.doubts.stale_markers.retain(|it| *it != marker);
-            self.rewrites.push(Purpose::Marker, marker, Vec::new());
+            self.write_marker(name(unreplayed.from.0, UNREPLAYED));
         }
+    }
+
+    fn write_marker(&mut self, marker: Name) {
+        self.doubts.stale_markers.retain(|it| *it != marker);
+        self.rewrites.push(Purpose::Marker, marker, Vec::new());
     }
 
     /// A marker stays until the indexes that its recovery has rebuilt are durable.

@@ -85,8 +85,11 @@ pub struct PeerLog {
     pub epoch: LeaderEpoch,
     /// The high watermark, or 0 if an unclean election has voided it.
     pub high_watermark: Offset,
-    /// Whether its end is not in doubt.
-    pub is_certain: bool,
+    /// Its own [`Candidate::unconfirmed_end`].
+    pub unconfirmed_end: Option<Offset>,
+    /// An offset at which both logs have a record or a hole, and from which their leader epochs
+    /// are known to differ.
+    pub diverges_at: Option<Offset>,
     /// The result of the last fetch at the candidate's end.
     pub supply: Supply,
 }
@@ -96,7 +99,9 @@ pub struct PeerLog {
 pub enum Supply {
     /// No fetch has failed.
     Possible,
-    /// It has a hole there, or the records cannot be stored now.
+    /// It has a hole there.
+    Hole,
+    /// It cannot check that its log continues the candidate's, or the records cannot be stored now.
     Blocked,
     /// It has other records before that offset.
     Diverged,
@@ -111,6 +116,9 @@ pub enum Step {
     WaitForSilent,
     /// Wait until this replica can supply such records.
     WaitForBlocked(NodeId),
+    /// Put the end in doubt, with the log end offset as [`Candidate::unconfirmed_end`]. The log
+    /// lacks committed records, so it may also lack some that no high watermark shows yet.
+    Doubt,
     /// Try to fill the holes.
     Search,
     /// Truncate the log to this offset, at which a hole starts.
@@ -130,6 +138,9 @@ pub enum Step {
 impl Candidate<'_> {
     /// The next step. The caller performs it, updates its knowledge and calls this again.
     pub fn next_step(&self) -> Step {
+        if self.end < self.committed && self.unconfirmed_end.is_none() {
+            return Step::Doubt;
+        }
         if self.has_peer(PeerState::Expected) {
             return Step::Wait;
         }
@@ -174,14 +185,24 @@ impl Candidate<'_> {
             // The doubt outlasts the truncation, so the witness supplies the hole's own records.
             (Some(end), Some(_)) => end <= hole.end,
             (Some(end), None) => end <= hole.start,
-            // A hole that was never durable here, and that no intact log reaches, is a torn write.
-            (None, Some(durable_end)) => {
-                let certain = self.logs().filter(|(_, log)| log.is_certain);
-                let ends = certain.map(|(_, log)| log.end);
-                ends.fold(durable_end.max(self.committed), Offset::max) <= hole.start
-            }
-            (None, None) => false,
+            (None, _) => self.is_torn(hole.start),
         }
+    }
+
+    /// Whether a missing record looks like a torn write, because no replica knows that it was
+    /// durable. A power loss would otherwise leave a hole that only an operator can remove.
+    fn is_torn(&self, offset: Offset) -> bool {
+        // A log that may supply this offset has not lost it.
+        let may_supply = |log: &PeerLog| {
+            offset == self.end && offset < log.end && log.supply == Supply::Possible
+        };
+        let logs = self.logs().filter(|(_, log)| !may_supply(log));
+        let durable_ends = logs.map(|(_, log)| {
+            let end = log.unconfirmed_end.unwrap_or(log.end);
+            log.diverges_at.map_or(end, |it| it.min(end))
+        });
+        let own = self.unconfirmed_end.unwrap_or(self.end);
+        durable_ends.fold(own.max(self.committed), Offset::max) <= offset
     }
 
     /// Fetches from the most trustworthy longer log. An outdated replica could otherwise continue a
@@ -190,12 +211,13 @@ impl Candidate<'_> {
         let longer = self.logs().filter(|(_, log)| self.end < log.end);
         let usable = longer.filter(|(peer, log)| match log.supply {
             Supply::Possible => true,
-            Supply::Blocked => self.needs(peer, log),
+            Supply::Hole | Supply::Blocked => self.needs(peer, log),
             Supply::Diverged => false,
         });
         let (peer, log) = usable.max_by_key(|(peer, log)| {
             let is_possible = log.supply == Supply::Possible;
-            (peer.is_eligible, log.epoch, is_possible, log.end)
+            let is_committed = self.end < log.high_watermark;
+            (is_committed, peer.is_eligible, log.epoch, is_possible, log.end)
         })?;
         Some(match log.supply {
             Supply::Possible if self.end < log.start => Step::Restart(log.start),
@@ -210,13 +232,15 @@ impl Candidate<'_> {
         let may_lack = match is_covered {
             _ if self.unconfirmed_end.is_none() => false,
             Some(is_covered) => !is_covered && peer.is_eligible,
-            None => true,
+            None => log.supply == Supply::Blocked || !self.is_torn(self.end),
         };
         self.waiver != Waiver::All && (self.end < log.high_watermark || may_lack)
     }
 
     fn conclude(&self) -> Step {
-        if let Some((peer, _)) = self.logs().find(|(_, it)| self.end < it.high_watermark) {
+        // A stored high watermark may exceed a log that has lost its end too.
+        let has_more = |log: &PeerLog| self.end < log.high_watermark.min(log.end);
+        if let Some((peer, _)) = self.logs().find(|(_, log)| has_more(log)) {
             return Step::GiveUp(peer.node);
         }
         let is_short = self.end < self.committed;
@@ -233,12 +257,17 @@ impl Candidate<'_> {
     /// Whether the other replicas show that the records after the end were never committed. With a
     /// minimum of two, one of them has every record that was.
     fn has_all_commits(&self) -> bool {
-        let certain = self.logs().filter(|(_, log)| log.is_certain).count();
+        let certain = self.logs().filter(|(_, log)| is_complete(log)).count();
         let are_certain = 2 <= self.min_isr && certain == self.peers.len();
         self.committed <= self.end && (self.witness_end().is_some() || are_certain)
     }
 }
 
 fn is_witness(peer: &Peer, log: &PeerLog) -> bool {
-    peer.is_eligible && log.is_certain
+    peer.is_eligible && is_complete(log)
+}
+
+/// Whether nothing suggests that the log has lost its end.
+fn is_complete(log: &PeerLog) -> bool {
+    log.unconfirmed_end.is_none() && log.high_watermark <= log.end
 }

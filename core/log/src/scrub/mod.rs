@@ -165,7 +165,7 @@ impl Log {
     }
 
     /// Starts verifying the bytes that a read at the offset `from` has returned. Unless `always`
-    /// or `log.verify.on.fetch` is set, returns `None` if this process has written or verified them.
+    /// or `log.verify.on.fetch` is set, returns `None` for recent writes to the active segment.
     pub fn verify_read(
         &self,
         file: File,
@@ -174,11 +174,19 @@ impl Log {
         always: bool,
     ) -> Option<Verification> {
         let segment = self.open_segment(file)?;
-        let always = always || self.config.verify_on_fetch;
+        let is_sealed = segment.base < self.written_position().0.0;
+        let always = always || is_sealed || self.config.verify_on_fetch;
         (always || bytes.start < segment.unverified).then(|| Verification {
             verifier: self.verifier(segment).within(bytes, from),
             transactions: None,
         })
+    }
+
+    /// Makes later reads verify all that has been written so far, because it may leave the page cache.
+    pub fn distrust_written(&mut self) {
+        if let Some(active) = self.active_mut() {
+            active.unverified = active.size;
+        }
     }
 
     fn file_of(&self, segment: &Segment) -> SegmentFile {
@@ -227,7 +235,6 @@ impl Log {
             Some(tail) if !is_active => segment.size = tail.bytes.start,
             _ => {}
         }
-        segment.unverified = 0;
         // The file may be missing, and only a sealed one can be replaced.
         self.writer.roll_wanted |= is_active && !segment.corrupt.is_empty();
         let is_known = |it: &CorruptRange| known.iter().any(|old| old.offsets == it.offsets);

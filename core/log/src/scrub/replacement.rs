@@ -142,7 +142,6 @@ impl Log {
         segment.corrupt.clone_from(&replacement.patched.holes);
         segment.size = replacement.patched.size;
         segment.allocated = segment.size;
-        segment.unverified = segment.size;
         segment.certainty = segment.certainty.min(Certainty::Indexed);
         if let Some(opened) = segment.opened.take() {
             self.writer.unsynced.retain(|it| it.file != opened.file);

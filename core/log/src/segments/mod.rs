@@ -80,7 +80,7 @@ pub(crate) struct Segment {
     /// The file position up to which disk space is preallocated.
     pub(crate) allocated: u64,
     pub(crate) opened: Option<Opened>,
-    /// The size of the prefix that this process has neither written nor verified.
+    /// The size of the prefix that this process has not written or verified recently.
     pub(crate) unverified: u64,
     /// The corrupt ranges that the last verification found, in order.
     pub(crate) corrupt: Vec<CorruptRange>,

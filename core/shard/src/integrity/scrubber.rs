@@ -1,6 +1,7 @@
 //! The scrubber verifies the segments of open logs, reading them from the disk itself. Each log
 //! directory has two lanes. The periodic one verifies each log once per `log.scrub.interval.ms`, at
-//! `log.scrub.bytes.per.second`. The urgent one verifies, at full speed, the segments in which a read has failed.
+//! `log.scrub.bytes.per.second`. The urgent one verifies, at full speed, the segments in which a
+//! read has failed.
 //!
 //! | a lane | event | next |
 //! |---|---|---|
@@ -308,7 +309,9 @@ impl Scrubber<'_> {
         }
         pass.cursor = next.map(|base| (generation, base.plus(1)));
         pass.has_verified |= next.is_some();
-        self.partitions[pass.slot].is_scrubbed |= has_finished;
+        let partition = &mut self.partitions[pass.slot];
+        partition.is_scrubbed |= has_finished;
+        partition.open_log_mut()?.distrust_written();
         found
     }
 

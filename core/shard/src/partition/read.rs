@@ -5,9 +5,10 @@
 //! So a client sees a record that was acknowledged with acks=1.
 //!
 //! Returned data is below the high watermark at the time of the response (the last stable offset
-//! for `read_committed`, the log end offset for followers).
+//! for `read_committed`, the log end offset for followers and repairs). A read in a hole fails,
+//! except that a repair learns where the hole ends.
 //!
-//! A file range is verified first if this process has neither written nor scrubbed it. It is always
+//! A file range is verified first unless it is a recent write to the active segment. It is always
 //! verified for the broker's own readers and for followers that catch up, which would spread
 //! corruption.
 
@@ -426,7 +427,8 @@ impl QueryEvaluator<'_> {
     }
 }
 
-/// The replicas that may serve a read. A follower also serves the comparisons and repairs of others.
+/// The replicas that may serve a read. A follower also serves the comparisons and repairs of
+/// others.
 fn source_for(partition: &Partition, read: &Read) -> Source {
     let metadata = &partition.metadata;
     let is_by_leader =

@@ -334,8 +334,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The memory for recently appended batches of all partitions. The default is lower in a \
             small container. Kafka does not have this setting.";
     "log.verify.on.fetch" Boolean "false" any Low readonly
-        => "Verifies all records that the node serves from its segment files, instead of only \
-            those that it has neither written nor scrubbed since its start. Kafka does not have \
+        => "Verifies all records that the node serves from its segment files, even those \
+            that it has written to an active segment in the last minute. Kafka does not have \
             this setting.";
     "max.connection.creation.rate" Int "2147483647" [0..] Medium cluster
         => "New connections per second, for the broker or with a listener prefix. Further \

@@ -1,10 +1,10 @@
-//! Performs the steps that [`ottla_replica::succession`] decides for an elected replica, until it may
-//! lead.
+//! Performs the steps that [`ottla_replica::succession`] decides for an elected replica, until it
+//! may lead.
 //!
 //! Invariants
-//! - A step is decided only once the fetched records are promised.
-//! - Another log's last batch is ignored if it follows a gap and is not committed. Compaction leaves
-//!   gaps only between committed batches, so its base offset may be corrupt.
+//! - A step is decided only once the fetched records are promised, and the markers are durable.
+//! - Another log's last batch is ignored if it follows a gap and is not committed. Compaction
+//!   leaves gaps only between committed batches, so its base offset may be corrupt.
 
 use ottla_log::Log;
 use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, sometimes};
@@ -56,6 +56,9 @@ impl Comparison {
         let replica = replica.expect("an open partition has a log");
         let log = replica.log();
         let end = log.assigned();
+        if log.is_marking() {
+            return None;
+        }
         if self.progress.is_fetching || replica.promised() < self.progress.appended.min(end) {
             return None;
         }
@@ -133,6 +136,11 @@ impl Comparison {
         let name = &partition.dir_name;
         let reason = match step {
             Step::Wait | Step::Fetch(_) => return None,
+            Step::Doubt => {
+                let log = partition.open_log_mut();
+                log.expect("a candidate's log is open").doubt_end();
+                return None;
+            }
             Step::Search => return Some(Verdict::Search),
             Step::Truncate(end) => return Some(Verdict::Reopen(TruncationTarget::EndAt(end))),
             Step::Restart(at) => return Some(Verdict::Reopen(TruncationTarget::RestartAt(at))),
