@@ -8,13 +8,13 @@
 //! | `limits`, `messages` | Bounds and backoffs, and the messages between a shard and its owner. | nothing |
 //! | `state` | Metadata, tickets, operations in flight, timers and throttles. | `limits` |
 //! | `log_dirs` | Log directories: checkpoints, inventories, journals and disk space. | `limits`, `state` |
-//! | `partition` | One replica: its role, appends, syncs, reads and coordinator. | `limits`, `state`, `log_dirs` |
+//! | `partition` | One replica: its role, appends, syncs, reads, holes and coordinator. | `limits`, `state`, `log_dirs` |
 //! | `reads` | Reads that wait for the disk or a job, and the budget for recent batches. | `limits`, `state`, `partition` |
 //! | `coordinator_host` | Loads the coordinators, and delivers their requests. | `limits`, `state`, `partition` |
 //! | `replication` | Replica fetchers, ISR changes and truncations. | `limits`, `state`, `log_dirs`, `partition` |
 //! | `lifecycle` | Opens replicas, and closes them at shutdown. | `limits`, `state`, `log_dirs`, `partition` |
 //! | `maintenance` | Retention, compaction, checkpointing and moves between directories. | `limits`, `state`, `log_dirs`, `partition` |
-//! | `integrity` | Scrubs replicas, compares them with others, and repairs them. | `limits`, `state`, `log_dirs`, `partition`, `lifecycle` |
+//! | `integrity` | Scrubs replicas, fills their holes, and compares their logs before they lead. | `limits`, `state`, `log_dirs`, `partition`, `lifecycle` |
 //! | `monitoring` | Metrics, memory use and read-only views. | `limits`, `state`, `log_dirs`, `partition` |
 //! | `tiered` | Uploads segments to the object store, and deletes them. | `limits`, `state`, `log_dirs`, `partition`, `monitoring` |
 //! | `routing` | With this file, passes each event to the subsystems that it concerns, in order. | all above |
@@ -400,6 +400,7 @@ impl Shard {
             OpKind::Repair(_) => {
                 let action = self.repairer().on_done(now, result, fx);
                 self.on_repair_action(now, action, fx);
+                self.reopen_truncated();
             }
             OpKind::Tiering => self.on_upload_read(op.seq, result, fx),
             OpKind::Close => {}

@@ -32,8 +32,8 @@ pub const REMOVING: Limit = Limit::new("directories removed at once", 2, 1);
 /// `queued.max.request.bytes` bounds their bytes; this bounds the number of small ones.
 pub const APPENDS: usize = 4096;
 
-/// The syncs in flight for one file. The journal and the driver merge them, so this only bounds their
-/// memory while a disk is stalled.
+/// The syncs in flight for one file. The journal and the driver merge them, so this only bounds
+/// their memory while a disk is stalled.
 pub const SYNCS: usize = 32;
 
 /// The latest rejected batches that are certainly remembered, so that their successors do not pass
@@ -156,7 +156,8 @@ pub const RETRY_PAUSE_FACTOR: u32 = 10;
 /// The file ranges of a log directory that are verified concurrently. Each holds a chunk.
 pub const VERIFIED_READS: usize = 8;
 
-/// The backoff after the first attempt of a repair, and the interval at which incidents are checked.
+/// The backoff after the first attempt of a repair, and the interval at which incidents are
+/// checked.
 pub const REPAIR_BACKOFF_MS: i64 = 1000;
 
 /// How often that backoff doubles. A replica that returns is tried within half a minute.
@@ -269,8 +270,8 @@ pub const REMOTE_ENTRY_OVERHEAD: usize = 512;
 /// The batches that one remote read of a share group examines.
 pub const REMOTE_RANGE_BATCHES: usize = STEP_RECORDS / 2;
 
-/// The time from a change of a log to the save of the inventory. It bounds the records at the end of
-/// a log whose loss in a crash only other replicas can reveal. Each save takes two syncs.
+/// The time from a change of a log to the save of the inventory. It bounds the records at the end
+/// of a log whose loss in a crash only other replicas can reveal. Each save takes two syncs.
 pub const INVENTORY_DELAY_MS: i64 = 500;
 
 /// The average rate at which a large inventory is rewritten. 500 ms suffice for 1,000 short logs.
@@ -280,6 +281,6 @@ pub const INVENTORY_BYTES_PER_MS: usize = 256;
 /// Nodes that start together register within this time.
 pub const FENCED_REPLICA_WAIT_MS: i64 = 3_000;
 
-/// How long it waits for a replica that is running. Both limits apply only to a leader that has found
-/// no sign of a loss; any other waits for evidence.
+/// How long it waits for a replica that is running. Both limits apply only to a leader that has
+/// found no sign of a loss; any other waits for evidence.
 pub const REPLICA_WAIT_MS: i64 = 15_000;

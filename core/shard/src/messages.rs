@@ -42,8 +42,8 @@ pub enum ShardCommand {
     Image(Arc<Image>),
     /// Appends one client's batch.
     Append(Ticket, Append),
-    /// Rejects a batch whose partition is not in the metadata, or without a ticket, reports one that
-    /// an injected fault has rejected. The producer's next batch must not pass it.
+    /// Rejects a batch whose partition is not in the metadata, or without a ticket, reports one
+    /// that an injected fault has rejected. The producer's next batch must not pass it.
     Reject(Option<Ticket>, crate::SequencedBatch, ErrorCode),
     /// Reads from an offset.
     Read(Ticket, Read),
@@ -231,8 +231,8 @@ pub struct FetcherId {
     pub catches_up: bool,
     /// Below `num.replica.fetchers`.
     pub index: u32,
-    /// Whether it reads from replicas that do not lead, to compare logs. Its fetches have no session,
-    /// and do not wait for records.
+    /// Whether it reads from replicas that do not lead, to compare logs. Its fetches have no
+    /// session, and do not wait for records.
     pub compares: bool,
 }
 

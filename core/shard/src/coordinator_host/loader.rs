@@ -14,9 +14,9 @@
 //! | Unreadable | otherwise | Ready, after a backoff or a repair |
 //! | Replaying | its turns, until the bytes are replayed | Ready |
 //!
-//! No intact batch is skipped: the bytes of a read start at the first batch that was not replayed yet, and
-//! a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known to be
-//! the work of compaction.
+//! No intact batch is skipped: the bytes of a read start at the first batch that was not replayed
+//! yet, and a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known
+//! to be the work of compaction.
 
 use ottla_machine::{
     DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, sometimes,

@@ -1,6 +1,7 @@
 //! A log directory's checkpoints: Kafka's `recovery-point-`, `replication-`, `log-start-` and
-//! `cleaner-offset-checkpoint`, and Ottla's inventory and scrubber positions. They are read once at startup. They are
-//! rewritten (`.tmp`, sync, rename) when due if an offset has changed, and at shutdown.
+//! `cleaner-offset-checkpoint`, and Ottla's inventory and scrubber positions. They are read once at
+//! startup. They are rewritten (`.tmp`, sync, rename) when due if an offset has changed, and at
+//! shutdown.
 //!
 //! | state | event | next |
 //! |---|---|---|
@@ -193,6 +194,13 @@ impl Checkpoints {
         match self.offsets[SCRUB].get(key).copied().unwrap_or(0) {
             offset @ 0.. => ScrubPosition::At(Offset(offset)),
             negated => ScrubPosition::Finished(WallMs(negated.saturating_neg())),
+        }
+    }
+
+    /// Makes the next process verify the segment with this offset, in which there is a hole.
+    pub fn rewind_scrub_position(&mut self, key: &CheckpointKey, hole: Offset) {
+        if !matches!(self.scrub_position(key), ScrubPosition::At(it) if it <= hole) {
+            self.set_scrub_position(key, ScrubPosition::At(hole));
         }
     }
 

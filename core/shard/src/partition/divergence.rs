@@ -2,7 +2,8 @@
 //!
 //! Invariants
 //! - A follower removes records below its high watermark only after an unclean election. Otherwise
-//!   the leader has lost them, and this replica may have the last copy.
+//!   the leader has lost them, and this replica may have the last copy. If it is eligible, it
+//!   proposes itself as the leader.
 //! - After an unclean election, the removed records are set aside. A follower learns of commits
 //!   late, so those above its high watermark may be committed too.
 
@@ -75,8 +76,8 @@ impl Partition {
         }
         let own = log.latest_epoch();
         let current = self.metadata.leader_epoch;
-        // The setting also covers an election that a snapshot has forgotten. An epoch that no leader
-        // has had is corrupt, or shows that the controllers have lost elections.
+        // The setting also covers an election that a snapshot has forgotten. An epoch that no
+        // leader has had is corrupt, or shows that the controllers have lost elections.
         own < self.metadata.unclean_epoch
             || own < current && self.settings.allows_unclean_elections
             || current < own
@@ -92,8 +93,8 @@ fn leaders_end(
 ) -> Offset {
     let end = target.next_offset();
     match part.diverging {
-        // Compaction can hide where an epoch ends. A follower then truncates further than necessary,
-        // and fetches the same records again.
+        // Compaction can hide where an epoch ends. A follower then truncates further than
+        // necessary, and fetches the same records again.
         Some((_, epoch_end)) if is_compacted => {
             let is_in_first_gap = epoch_end <= part.log_start;
             match is_in_first_gap && high_watermark <= part.high_watermark {

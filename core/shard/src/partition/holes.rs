@@ -71,13 +71,14 @@ impl Partition {
         }
     }
 
-    /// Whether a candidate stops waiting for replicas that respond to probes, but not to its repair.
+    /// Whether a candidate stops waiting for replicas that respond to probes, but not to its
+    /// repair.
     pub fn has_given_up_search(&self, waiver: Waiver) -> bool {
         waiver != Waiver::None && self.failed_repair.is_some()
     }
 
-    /// Whether the log should be opened again to learn the producer state of its filled holes. A new
-    /// leader state would know neither a proposal nor a handover.
+    /// Whether the log should be opened again to learn the producer state of its filled holes. A
+    /// new leader state would know neither a proposal nor a handover.
     pub fn can_replay(&self) -> bool {
         let Some(replica) = self.replica().filter(|it| it.log().needs_replay()) else {
             return false;

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | following | the leader's log diverges from this one | closing |
 //! | closing | closed | saving (the recovery point is lowered: otherwise the log would look corrupt after a crash) |
-//! | saving | saved, and no pending response uses its files | queued for opening, with its new end |
+//! | saving | saved, and no pending response or repair uses its files | queued for opening, with its new end |
 //! | queued | its turn | opening: from here on its files are in an intermediate state |
 //! | opening | open | following again |
 //!

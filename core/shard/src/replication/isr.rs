@@ -6,6 +6,7 @@
 //! - Each proposal is sent to the shard's owner once and gets one
 //!   [`ShardCommand::Altered`](crate::ShardCommand).
 //! - A follower's promise counts only for the prefix that it shares with this log.
+//! - A leader with an uncommitted hole removes no follower. If it cannot fill the hole, it resigns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

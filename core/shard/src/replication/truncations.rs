@@ -76,12 +76,14 @@ impl Truncations {
         !self.waiting.is_empty()
     }
 
-    /// Takes the slots that can be reopened now.
+    /// Takes the slots that can be reopened now. The one that is `repairing` has to wait, because a
+    /// late write would put truncated batches back.
     pub fn take_ready(
         &mut self,
         partitions: &Partitions,
         dirs: &LogDirs,
         files: &FilesToClose,
+        repairing: Option<u32>,
     ) -> Vec<u32> {
         let mut ready = Vec::new();
         for slot in std::mem::take(&mut self.waiting) {
@@ -92,7 +94,9 @@ impl Truncations {
             if let Some(partition) = partition.filter(|_| !ready.contains(&slot))
                 && let Some(truncation) = partition.truncation
             {
-                match is_saved(partition, dirs) && !files.has_released_by(truncation.closed_at) {
+                let is_used =
+                    repairing == Some(slot) || files.has_released_by(truncation.closed_at);
+                match is_saved(partition, dirs) && !is_used {
                     true => ready.push(slot),
                     false => self.waiting.push(slot),
                 }

@@ -1,5 +1,5 @@
-//! Routes corruption in an open log: from the read that meets it, through the scrubber that confirms
-//! it, to its repair. None of this affects another partition.
+//! Routes corruption in an open log: from the read that meets it, through the scrubber that
+//! confirms it, to its repair. None of this affects another partition.
 
 use ottla_log::{CorruptRange, Verification};
 use ottla_machine::{DiskOutput, Emit, Fault, File, Level, Now, Offset, Op, sometimes};
@@ -201,6 +201,8 @@ impl Shard {
         partition.has_holes = true;
         partition.searched = None;
         partition.accepts_loss = false;
+        let checkpoints = &mut self.dirs[partition.dir].checkpoints;
+        checkpoints.rewind_scrub_position(&partition.key(), first.offsets.start);
         let mut why = format!(
             "{:020}.log is corrupt at position {}, offsets {} to {}: {}",
             base.0,

@@ -154,11 +154,9 @@ impl Shard {
     }
 
     /// Reopens the logs that are ready for their truncation.
-    pub(super) fn reopen_truncated(&mut self) {
-        for slot in self
-            .truncations
-            .take_ready(&self.partitions, &self.dirs, &self.files_to_close)
-        {
+    pub(crate) fn reopen_truncated(&mut self) {
+        let (files, repairing) = (&self.files_to_close, self.repairs.busy_slot());
+        for slot in (self.truncations).take_ready(&self.partitions, &self.dirs, files, repairing) {
             self.opener.reopen(slot, &mut self.partitions);
         }
     }

@@ -1,5 +1,5 @@
-//! Compares a replica's log with those of the other replicas, in the two cases in which its own disk
-//! cannot show what is committed:
+//! Compares a replica's log with those of the other replicas, in the two cases in which its own
+//! disk cannot show what is committed:
 //!
 //! - `completion`: it is elected before it has caught up with any leader since it opened its log.
 //! - `replacement`: it is lost, and its files may still be the best copy.

@@ -1,5 +1,5 @@
-//! One attempt to fill the holes of an open log, segment by segment. The last source of a hole is its
-//! own bytes, whose header may be all that is corrupt.
+//! One attempt to fill the holes of an open log, segment by segment. The last source of a hole is
+//! its own bytes, whose header may be all that is corrupt.
 //!
 //! | stage | event | next |
 //! |---|---|---|
@@ -104,6 +104,11 @@ impl Attempt {
     /// Whether it waits for its log, and not for an operation or a response.
     pub fn needs_polling(&self) -> bool {
         matches!(self.stage, AttemptStage::Swapping | AttemptStage::Replacing)
+    }
+
+    /// Whether a disk operation is in flight.
+    pub fn uses_files(&self) -> bool {
+        self.copy.as_ref().is_some_and(SegmentCopy::is_busy)
     }
 
     pub fn is_auditing(&self) -> bool {
@@ -317,8 +322,8 @@ impl Attempt {
         None
     }
 
-    /// Passes the result of a disk operation to the copy, which must know its open files even if the
-    /// attempt is abandoned.
+    /// Passes the result of a disk operation to the copy, which must know its open files even if
+    /// the attempt is abandoned.
     pub fn complete(&mut self, result: Result<DiskOutput, Fault>) -> Result<(), CopyFailure> {
         self.copy_mut().on_done(result)
     }

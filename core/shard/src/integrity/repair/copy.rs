@@ -90,6 +90,11 @@ impl SegmentCopy {
         self.files[Side::Copy as usize].is_some()
     }
 
+    /// Whether an operation is in flight.
+    pub fn is_busy(&self) -> bool {
+        !self.tasks.is_empty()
+    }
+
     pub fn open_files(&self) -> impl Iterator<Item = File> {
         self.files.into_iter().flatten()
     }

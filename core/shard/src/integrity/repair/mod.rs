@@ -1,15 +1,15 @@
 //! Fills the holes of open logs, one log at a time.
 //!
 //! A log keeps its role and serves its intact records, while `attempt` finds the missing batches
-//! (`search`) and writes them (`copy`). If the batches of a compacted log do not fit, the replica is
-//! given up as lost (`opener::lost`). `incidents` records all of this, and `strays` removes the old
-//! directories.
+//! (`search`) and writes them (`copy`). If the batches of a compacted log do not fit, the replica
+//! is given up as lost (`opener::lost`). `incidents` records all of this, and `strays` removes the
+//! old directories.
 //!
 //! Invariants
 //! - An open replica is given up only if an in-sync replica has just shown that it has intact
 //!   batches for all committed offsets.
 //! - Attempts never stop while a replicated log has holes, because another replica may return.
-//! - A loss is accepted only after [`limits::REPAIR_ATTEMPTS`], and only on an operator's request.
+//! - A loss is accepted only after the repair has failed, and only on an operator's request.
 
 mod attempt;
 mod copy;
@@ -86,6 +86,12 @@ impl Repairs {
     /// Whether an attempt is using this replica's log.
     pub fn is_running(&self, id: PartitionId) -> bool {
         self.running.as_ref().is_some_and(|it| it.id == id)
+    }
+
+    /// The slot in whose directory an attempt has a disk operation in flight.
+    pub fn busy_slot(&self) -> Option<u32> {
+        let running = self.running.as_ref().filter(|it| it.attempt.uses_files());
+        running.map(|it| it.slot)
     }
 
     pub fn inspect(&self, out: &mut dyn Inspect) {
