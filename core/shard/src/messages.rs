@@ -315,9 +315,9 @@ pub struct Fetched {
     pub log_start: Offset,
     /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,
-    /// After a [`LOG_END_PROBE`], whether the other log's end is in doubt. It sends that as a last
-    /// stable offset of -1.
-    pub has_unconfirmed_end: bool,
+    /// After a [`LOG_END_PROBE`], the other log's [`ottla_log::Log::unconfirmed_end`]. It sends
+    /// that as a last stable offset of -1 minus that offset.
+    pub unconfirmed_end: Option<Offset>,
     /// Record batches. The last one may be incomplete.
     pub records: Bytes,
 }

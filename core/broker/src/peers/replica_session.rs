@@ -201,7 +201,7 @@ mod tests {
                 high_watermark: Offset(0),
                 log_start: Offset(0),
                 log_end: Offset(-1),
-                has_unconfirmed_end: false,
+                unconfirmed_end: None,
                 records: Bytes::from_static(b"all that fits"),
             };
             firsts.push(first.partition.index);

@@ -119,7 +119,8 @@ pub(super) fn read_response(
                 high_watermark: Offset(part.high_watermark),
                 log_start: Offset(part.log_start_offset),
                 log_end: Offset(-1),
-                has_unconfirmed_end: part.last_stable_offset < 0,
+                unconfirmed_end: (part.last_stable_offset < 0)
+                    .then(|| Offset(-1 - part.last_stable_offset)),
                 records: match part.records {
                     Some(Records::Bytes(bytes)) => body.slice_ref(bytes),
                     _ => Bytes::new(),

@@ -92,8 +92,8 @@ impl QueryEvaluator<'_> {
         if is_probe(read) {
             let end = log.written();
             answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
-            if log.unconfirmed_end().is_some() {
-                answer.last_stable_offset = Offset(-1);
+            if let Some(durable_end) = log.unconfirmed_end() {
+                answer.last_stable_offset = Offset(-1 - durable_end.0);
             }
             return Ok(Answer::Read(answer));
         }

@@ -47,7 +47,8 @@ impl Response {
                 end,
                 epoch,
                 high_watermark: part.high_watermark,
-                is_certain: !part.has_unconfirmed_end,
+                unconfirmed_end: part.unconfirmed_end,
+                diverges_at: None,
                 supply: Supply::Possible,
             }),
             (Some(ErrorCode::UnknownLeaderEpoch | ErrorCode::FencedLeaderEpoch), _) => {

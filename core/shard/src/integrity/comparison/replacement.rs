@@ -18,7 +18,7 @@ impl Comparison {
     /// Returns the verdict if the leader has such a log.
     pub(super) fn check_leader(&self, view: &ComparisonView<'_>) -> Option<Verdict> {
         let has_log = match self.peers.get(&view.partition.metadata.leader)?.response {
-            Response::Log(log) => log.is_certain,
+            Response::Log(log) => log.unconfirmed_end.is_none(),
             Response::Unsupported => true,
             Response::None | Response::Unavailable => false,
         };
