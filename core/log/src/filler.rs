@@ -10,8 +10,9 @@ use ottla_record::{
     Batch, HEADER_LEN, Header, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, crc32c,
 };
 
-/// The position of the first byte that a batch's CRC covers, and the bytes that its length excludes.
-const CRC_END: usize = 21;
+use crate::verifier::CRC_END;
+
+/// The bytes that a batch's length excludes.
 const LENGTH_END: usize = 12;
 
 /// An empty batch for these offsets, which must be fewer than 2^31.

@@ -6,10 +6,11 @@ use std::ops::Range;
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::{HEADER_LEN, Header, crc32c};
 
-/// The positions of a batch's length and magic, and of the first byte that its CRC covers.
+use crate::verifier::CRC_END;
+
+/// The positions of a batch's length and magic.
 const LENGTH: Range<usize> = 8..12;
 const MAGIC_AT: usize = 16;
-const CRC_END: usize = 21;
 
 /// The right header for the `bytes` of a hole with these `offsets`, if they are one batch with a
 /// right CRC and a wrong header. `epoch` replaces the batch's own, unless it is `NONE`.

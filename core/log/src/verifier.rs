@@ -21,7 +21,7 @@
 use std::ops::{ControlFlow, Range};
 
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_record::{Batch, Batches, HEADER_LEN, Header};
+use ottla_record::{Batch, Batches, HEADER_LEN, Header, crc32c};
 
 use crate::leader_epochs::LeaderEpochs;
 use crate::limits::{BATCH_BYTES, CORRUPT_RANGES, PAGE_BYTES, UNREADABLE_SKIP_BYTES};
@@ -36,6 +36,9 @@ const UNREADABLE: &str = "the disk cannot read it";
 
 /// The position of the magic byte in a batch, and its value.
 const MAGIC: (usize, u8) = (16, 2);
+
+/// The position of the first byte that a batch's CRC covers.
+pub(crate) const CRC_END: usize = 21;
 
 /// Consecutive batches of a segment that are corrupt, unreadable or missing: a hole.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -400,7 +403,7 @@ impl Verifier {
         if !has_right_crc {
             // A plausible length keeps the search out of the records, which may contain batches.
             return match !is_searching && (is_last || next.is_some()) {
-                true => Verdict::CorruptBatch(CRC_MISMATCH, header),
+                true => Verdict::CorruptBatch(CRC_MISMATCH, with_right_length(header, rest)),
                 false => Verdict::Corrupt(CRC_MISMATCH, 1),
             };
         }
@@ -450,7 +453,7 @@ impl Verifier {
         }
         let known = epochs.at(Offset(header.base_offset));
         let is_outlier = next_epoch.is_some() && next_epoch == self.previous_epoch;
-        is_outlier || ![LeaderEpoch::NONE, LeaderEpoch(epoch)].contains(&known)
+        known != LeaderEpoch(epoch) && (is_outlier || known != LeaderEpoch::NONE)
     }
 
     /// Returns whether the batch ends a corrupt range.
@@ -514,6 +517,20 @@ impl Verifier {
             }
         }
     }
+}
+
+/// Undoes a flipped bit that makes the batch at the start of `bytes` cover its successors.
+fn with_right_length(header: Header, bytes: &[u8]) -> Header {
+    let without = |bit: u32| Header {
+        batch_length: header.batch_length & !(1 << bit),
+        ..header
+    };
+    let is_right = |it: &Header| {
+        (HEADER_LEN..header.size()).contains(&it.size())
+            && Header::parse(&bytes[it.size()..]).is_ok()
+            && crc32c(&bytes[CRC_END..it.size()]) == it.crc
+    };
+    (0..31).map(without).find(is_right).unwrap_or(header)
 }
 
 /// The distance to the next position in `bytes` at which a batch may start.

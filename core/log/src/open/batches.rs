@@ -23,13 +23,17 @@ impl Opening {
         out: &mut Vec<LogEvent>,
     ) {
         let epoch = LeaderEpoch(header.partition_leader_epoch);
-        scanning.epoch = epoch;
+        let previous = std::mem::replace(&mut scanning.epoch, epoch);
         if scanning.validated {
             if let Some(segment) = self.log.segments.get_mut(&scanning.base) {
                 segment.add(header, self.log.config.index_interval_bytes);
             }
             let base = Offset(header.base_offset);
-            if self.epochs_known_to() <= base {
+            // No predecessor confirms the first batch, but a clean shutdown has saved its epoch.
+            let is_saved = scanning.resumed
+                && previous == LeaderEpoch::NONE
+                && self.log.epoch_at(base) != LeaderEpoch::NONE;
+            if self.epochs_known_to() <= base && !is_saved {
                 self.log.epochs.found(epoch, base);
             } else if self.marked_hole.is_some_and(|it| it <= base) {
                 self.log.epochs.found_in_filled_hole(epoch, base);

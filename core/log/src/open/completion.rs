@@ -148,17 +148,18 @@ impl Opening {
     /// The files with records that were accepted beyond the recovery point. They are synced before
     /// the log serves reads, for two reasons. A consumer may have read the records before the
     /// crash. Also, another crash could restore truncated data after them, which would look like
-    /// corruption.
+    /// corruption. A repaired header is synced too.
     fn validated_files(&self) -> impl Iterator<Item = ottla_machine::File> {
         let durable = match self.start {
             Start::Recover { from, .. } => from,
             _ => Offset(i64::MAX),
         };
         let last = self.log.active().map(|active| active.base);
+        let has_changed = move |base: &i64| Some(*base) == last || self.repaired.contains(base);
         self.log
             .segments
             .range(self.first..)
-            .filter(move |(base, segment)| segment.end > durable || Some(**base) == last)
+            .filter(move |(base, segment)| segment.end > durable || has_changed(base))
             .filter(move |_| durable < Offset(i64::MAX))
             .filter_map(|(_, segment)| segment.file())
     }

@@ -44,7 +44,7 @@ impl Opening {
         let is_gap = offsets.start.max(self.log_start()) < offsets.end;
         // The gap may date from a time when the topic was compacted.
         let is_compacted = self.log.config.compact || offsets.start < self.log.compaction.cleaned;
-        let is_loss = scanning.validated && is_gap && from <= offsets.start && !is_compacted;
+        let is_loss = scanning.validated && is_gap && from < offsets.end && !is_compacted;
         is_loss.then(|| Finding {
             hole: CorruptRange {
                 bytes: segment.size..segment.size + 1,
@@ -98,6 +98,9 @@ impl Opening {
             offsets.end = self.known_end;
         }
         let epoch = match finding.hole.why {
+            WRONG_EPOCH if offsets.start < self.epochs_known_to() => {
+                self.log.epoch_at(offsets.start)
+            }
             WRONG_EPOCH => scanning.epoch,
             _ => LeaderEpoch::NONE,
         };
@@ -118,6 +121,7 @@ impl Opening {
         };
         self.log.ops.issue(PendingOp::Opening, op, fx);
         scanning.repaired_at = Some(at);
+        self.repaired.push(scanning.base);
         scanning.step = ScanStep::Repairing(finding);
         self.stage = OpeningStage::Scanning(Box::new(scanning));
     }
@@ -361,8 +365,10 @@ impl Opening {
             offsets: active.end..self.known_end,
             why: self.lost_end.unwrap_or(TRUNCATED),
         };
-        // The file keeps its length.
-        self.found.insert(FileName::Segment(base), size);
+        // The file keeps its length, unless it needs invalid bytes to tell the hole from a gap.
+        let len = self.len_of(base);
+        let len = if len <= hole.bytes.start { len } else { size };
+        self.found.insert(FileName::Segment(base), len);
         self.skip_hole(hole.offsets.clone());
         self.segment(base).add_hole(hole);
     }

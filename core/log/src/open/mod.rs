@@ -122,6 +122,8 @@ pub(crate) struct Opening {
     lost: BTreeMap<i64, Option<u64>>,
     /// The base offsets of the segments that the scan has excluded.
     removed: Vec<i64>,
+    /// The base offsets of the segments in which the scan has repaired a header.
+    repaired: Vec<i64>,
     pub(crate) orphans: Vec<Name>,
     after: Option<Name>,
     /// The base offsets of compacted segments that were being swapped in. Each may overlap the
@@ -185,6 +187,7 @@ impl Opening {
             found: BTreeMap::new(),
             lost: BTreeMap::new(),
             removed: Vec::new(),
+            repaired: Vec::new(),
             orphans: Vec::new(),
             after: None,
             swapped: Vec::new(),

@@ -1,7 +1,8 @@
 //! Saves the records that a truncation removes, as segments in a directory beside the log's.
 //!
 //! ```text
-//! Creating -> Opening -> (Reading -> Writing)* -> Syncing -> Closing -> Moving* -> Naming*
+//! Creating -> NamingDirectory -> Opening -> (Reading -> Writing)* -> Syncing -> Closing
+//!   -> Moving* -> NamingFiles
 //! ```
 //!
 //! The end of the truncated segment is copied, and later segments are moved.
@@ -60,6 +61,7 @@ impl Tail {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Creating,
+    NamingDirectory,
     Opening,
     Reading,
     Writing,
@@ -67,7 +69,6 @@ enum Step {
     Closing,
     Moving,
     NamingFiles,
-    NamingDirectory,
 }
 
 impl SetAside {
@@ -93,7 +94,9 @@ impl SetAside {
     fn next(&mut self, output: DiskOutput, log: &Log) -> Result<Option<(Step, DiskOp)>, Fault> {
         let dir = self.dir;
         let next = match (self.step, &mut self.tail, output) {
-            (Step::Creating, Some(tail), _) => {
+            // A power loss could otherwise take the moved segments away with their directory.
+            (Step::Creating, ..) => (Step::NamingDirectory, DiskOp::SyncDir(log.directory.parent)),
+            (Step::NamingDirectory, Some(tail), _) => {
                 let open = DiskOp::Open {
                     dir,
                     name: name(tail.base, "log"),
@@ -123,10 +126,7 @@ impl SetAside {
             (Step::Reading, ..) => return Err(Fault::Broken),
             (Step::Writing, Some(tail), _) => (Step::Syncing, DiskOp::Sync(tail.copy)),
             (Step::Syncing, Some(tail), _) => (Step::Closing, DiskOp::Close(tail.copy)),
-            (Step::NamingFiles, ..) => {
-                (Step::NamingDirectory, DiskOp::SyncDir(log.directory.parent))
-            }
-            (Step::NamingDirectory, ..) => return Ok(None),
+            (Step::NamingFiles, ..) => return Ok(None),
             // The newest segment moves first, so that a crash leaves no gap in the log.
             _ => match self.segments.pop() {
                 Some(base) => {

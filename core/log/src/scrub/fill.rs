@@ -193,11 +193,19 @@ impl Fill {
 
     /// The hole's own `bytes` as an intact batch, if only its header is corrupt.
     pub fn restore(&self, bytes: &[u8]) -> Option<Bytes> {
+        let offsets = &self.hole.offsets;
+        let repaired = repair_header(bytes, offsets, LeaderEpoch::NONE);
+        let found = repaired.or_else(|| Header::parse(bytes).ok())?;
+        // The offsets that the batch does not cover would turn into a gap, and hide their loss.
+        let covers_hole = *offsets == (Offset(found.base_offset)..Offset(found.next_offset()));
+        if !covers_hole && !self.may_be_compacted {
+            return None;
+        }
         let epoch = match self.anchor {
             Some(_) => LeaderEpoch::NONE,
-            None => self.epochs.at(self.hole.offsets.end.plus(-1)),
+            None => self.epochs.at(Offset(found.last_offset())),
         };
-        let header = repair_header(bytes, &self.hole.offsets, epoch)?.to_bytes();
+        let header = repair_header(bytes, offsets, epoch)?.to_bytes();
         Some([&header[..], &bytes[header.len()..]].concat().into())
     }
 

@@ -398,6 +398,8 @@ impl World {
         while at < end {
             match self.read(at, end, 1) {
                 Err(Absent::Corrupt(..)) if self.log.hole_at(Offset(at)).is_some() => at += 1,
+                // A read in a gap continues in the next segment, which may start with a hole.
+                Err(Absent::Corrupt(base, _)) if at < base.0 => at = base.0,
                 Ok((bytes, next)) if at < next => {
                     assert_eq!(self.log.hole_at(Offset(at)), None, "offset {at} was served");
                     let batch = Batch::parse(&bytes).expect("a whole batch");

@@ -1,15 +1,19 @@
 //! Tests of one log on a disk that may do anything that the driver contract allows.
 
 mod harness;
+mod history;
 
 mod batch_ranges;
 mod clocks;
 mod compaction;
+mod corruption;
 mod crash;
 mod cursor;
 mod epochs;
+mod fill;
 mod follower;
 mod golden;
+mod holes;
 mod large_files;
 mod memory;
 mod orphans;
