@@ -92,7 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has corrupt replicas that it cannot repair."
-          description: "`ottla doctor` names them. Start the other replicas' brokers, restore the files from a backup, or give up the records."
+          description: "`ottla topic repair` names the records. Start the other replicas' brokers, or give the records up with that command."
       - alert: OttlaTruncationRefused
         expr: ottla_replicas_refusing_truncation > 0
         for: 1m
