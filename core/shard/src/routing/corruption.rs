@@ -171,6 +171,8 @@ impl Shard {
         let partition = self.partitions.get(slot).filter(|it| it.can_replay());
         if partition.is_some_and(|it| self.is_running() && !self.repairs.is_running(it.id)) {
             sometimes!(fx, "a log was reopened after its repair");
+            // A repaired segment may be shorter than the inventory lists it.
+            self.partitions[slot].record_offsets(&mut self.dirs, fx);
             self.truncate(now, slot, TruncationTarget::Replay, fx);
         }
     }
@@ -245,6 +247,8 @@ impl Shard {
     ) {
         match action {
             Some(RepairAction::ResumeCoordinator(slot)) => {
+                // The inventory has the sizes of the segments.
+                self.partitions.mark_offsets_changed(slot);
                 self.coordinator_host().on_corruption_changed(slot, fx);
             }
             Some(RepairAction::Replace(slot, node)) => {
