@@ -1,4 +1,4 @@
-"""Copies of a cluster of three: what is damaged, lost or behind is fetched anew, and consumers read the nearest one."""
+"""Copies of a cluster of three: what is corrupt, lost or behind is fetched again, and consumers read the nearest one."""
 
 import json
 import shutil
@@ -44,24 +44,32 @@ def agree(cluster: Cluster) -> None:
     for broker in cluster.nodes.values():
         assert broker.stop() == broker.CLEAN_EXIT, broker.log()
     for index in range(PARTITIONS):
-        copies = {(broker.data / f"letters-{index}" / f"{0:020}.log").read_bytes() for broker in cluster.nodes.values()}
+        # A repair rolls the active segment, so the files may differ.
+        segments = (sorted(broker.data.glob(f"letters-{index}/*.log")) for broker in cluster.nodes.values())
+        copies = {b"".join(map(Path.read_bytes, files)) for files in segments}
         assert len(copies) == 1, index
 
 
-def test_what_is_damaged_or_gone_is_fetched_anew(cluster: Cluster, writer: Writer) -> None:
+def test_corrupt_batch_is_repaired_in_place_and_an_empty_disk_is_refilled(cluster: Cluster, writer: Writer) -> None:
+    # A corrupt last batch would be truncated instead, so another one follows the first.
+    writer.end()
+    writer.write(100)
+    writer.end()
     leader, _ = cluster.partitions("letters")[0]
     wait_until(lambda: is_durable(cluster, leader), "a checkpoint")
     broker = cluster.nodes[leader]
     broker.kill()
     segment = broker.data / "letters-0" / f"{0:020}.log"
-    damaged = bytearray(segment.read_bytes())
-    damaged[100] ^= 1
+    intact = segment.read_bytes()
+    damaged = bytearray(intact)
+    damaged[62] ^= 1  # in the first record
     segment.write_bytes(damaged)
     writer.write(100)
     cluster.start(leader)
     wait_until(lambda: cluster.whole("letters"), "the damaged copy to be whole", seconds=60)
-    assert "letters-0: segment 0 is corrupt" in broker.log(1000)
-    assert len(list(broker.data.glob("letters-0.*-stray"))) == 1
+    wait_until(lambda: segment.read_bytes().startswith(intact), "the repair", seconds=60)
+    assert f"letters-0/{segment.name} is corrupt at position 0" in broker.log(1000)
+    assert not list(broker.data.glob("*-stray"))
     # Another one comes back with a new disk.
     other = cluster.nodes[leader % 3 + 1]
     other.kill()

@@ -431,6 +431,25 @@ def test_a_new_replica_copies_the_leaders_local_records(pair: Cluster, tmp_path:
     assert 1_000_000 <= local_bytes(second) < 2_500_000
 
 
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_replica_without_its_directory_copies_only_the_local_records(pair: Cluster, tmp_path: Path, role: str) -> None:
+    first, second = pair.nodes[1], pair.nodes[2]
+    produce(first.address, range(1000))
+    await_remote(first, 1000)
+    Cli(tmp_path, pair.address)("topic", "alter", "t", "--yes", "-c", "remote.log.upload.max.wait.ms=3600000", "-c", "local.retention.bytes=-2")
+    produce(first.address, range(1000, 1010))
+    # The replica that stops last is the only one that can be elected.
+    victim, other = (second, first) if role == "leader" else (first, second)
+    first.stop()
+    second.stop()
+    shutil.rmtree(victim.data / "t-0")
+    pair.start(1, 2)
+    wait_until(pair.fully_replicated, "the replica to catch up", 60, 0.1)
+    assert local_bytes(victim) < 100_000
+    other.stop()
+    assert consume(victim.address) == [value(it) for it in range(1010)]
+
+
 def test_a_topic_that_is_deleted_while_its_replicas_are_down_is_purged(pair: Cluster, store: Path, tmp_path: Path) -> None:
     cli = Cli(tmp_path, pair.nodes[3].address)
     cli("topic", "create", "u", "--assignment", "2", *(f"-c{name}={it}" for name, it in TIERED.items()))
