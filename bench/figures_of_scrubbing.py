@@ -1,7 +1,7 @@
 """Measures what the scrubber costs: throughput at full speed, and the CPU time of an idle node.
 
-Two nodes with default settings take turns, and one of them has the scrubber turned off. The other has
-too much old data to finish a pass between two rounds, so it reads at its full rate all the time.
+Two nodes take turns, and one of them has the scrubber turned off. The other repeats its passes without an
+interval, and has too much old data to finish one between two rounds, so it reads at its full rate.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ from measuring import RECORD, processor_ns, show
 from wire import Connection
 
 SETTING = "log.scrub.bytes.per.second"
-# A pass takes over a minute at the default rate, and the next one follows immediately.
+# A pass takes over a minute at the default rate, and the next one follows within two seconds.
 OLD_MIB = 768
 FIRST_PASS_SECONDS = 10
 IDLE_SECONDS = 5
@@ -56,7 +56,7 @@ def idle_percent(node: Broker) -> float:
 
 
 def measure(directory: Path, rounds: int, seconds: float) -> None:
-    off, on = Ottla(directory / "off", {SETTING: "0"}), Ottla(directory / "on")
+    off, on = Ottla(directory / "off", {SETTING: "0"}), Ottla(directory / "on", {"log.scrub.interval.ms": "0"})
     with contextlib.ExitStack() as stack:
         for node in off, on:
             stack.callback(node.start().kill)

@@ -29,9 +29,10 @@ SPARED = ("meta.properties", "bootstrap.checkpoint", ".lock")
 # These make a short run have sealed segments, indexes and snapshots.
 SETTINGS = {"log.roll.ms": "5000", "metadata.log.max.snapshot.interval.ms": "10000"}
 
-# A node may not notice corruption that nothing reads until its scrubber's next pass. With this
-# setting, every log is due whenever the scrubber checks, which it does once a minute.
-OTTLA_SETTINGS = {"log.scrub.interval.ms": "1000"}
+# A node may not notice corruption that nothing reads until its scrubber's next pass. This interval
+# lets some corruption last until the next fault.
+OTTLA_SETTINGS = {"log.scrub.interval.ms": "15000"}
+# The metadata log has a scrubber of its own, with this interval.
 SCRUB_INTERVAL_SECONDS = 60
 
 # A partition with records is chosen this many times as often as an empty one, of which a run has 100.

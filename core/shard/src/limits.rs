@@ -141,6 +141,9 @@ pub const SCRUB_DELAY_MS: Limit = Limit::new("ms before the first scrub", 10_000
 /// The time between the scrubber's searches for logs that are due. A search reads no file.
 pub const SCRUB_CHECK_MS: Limit = Limit::new("ms between scrubs", 60_000, 2_000);
 
+/// A shorter `log.scrub.interval.ms` shortens that time, but only to this: a search visits all logs.
+pub const SCRUB_MIN_CHECK_MS: i64 = 2_000;
+
 /// The least that one read counts towards the scrubber's rate, because small files cost seeks.
 pub const SCRUB_OPERATION_BYTES: u64 = 64 << 10;
 

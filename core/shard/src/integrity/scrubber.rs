@@ -259,7 +259,8 @@ impl Scrubber<'_> {
         for _ in 0..limits::SLICE.of(fx.switch()) {
             if self.partitions.bound() <= pass.slot {
                 self.state.passes += u64::from(pass.has_verified);
-                let pause_ms = limits::SCRUB_CHECK_MS.of(fx.switch()) as i64;
+                let check_ms = limits::SCRUB_CHECK_MS.of(fx.switch()) as i64;
+                let pause_ms = check_ms.min(self.state.interval_ms.max(limits::SCRUB_MIN_CHECK_MS));
                 self.state.lanes[at].resume_at = now.mono.after_ms(pause_ms);
                 pass = Pass::default();
                 break;
