@@ -686,6 +686,9 @@ impl Harness {
                 future: Some((DIRS[1].0, 7)),
             }),
             Query::Relocate(_) => Answer::Relocating,
+            Query::AcceptLoss => Answer::Deleted {
+                low_watermark: Offset(0),
+            },
             Query::DeleteRecords { before } => Answer::Deleted {
                 low_watermark: Offset(before),
             },

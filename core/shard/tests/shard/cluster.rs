@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_metadata::{Image, ImageBuilder, Partition};
 use ottla_protocol::Uuid;
+use ottla_protocol::messages::register_broker_record::BrokerFeature;
 use ottla_protocol::messages::{
     BrokerRegistrationChangeRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
     PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
@@ -129,10 +130,24 @@ impl Cluster {
 
     /// An active broker in a rack.
     pub fn broker(&mut self, id: i32, rack: &str) {
+        let feature = BrokerFeature {
+            name: "ottla.topic.durability".into(),
+            ..BrokerFeature::default()
+        };
+        self.register(id, rack, vec![feature]);
+    }
+
+    /// An active broker that supports no comparisons.
+    pub fn kafka_broker(&mut self, id: i32) {
+        self.register(id, "rack", Vec::new());
+    }
+
+    fn register(&mut self, id: i32, rack: &str, features: Vec<BrokerFeature<'_>>) {
         self.apply(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: id,
             broker_epoch: self.offset,
             rack: Some(rack.into()),
+            features,
             fenced: false,
             ..RegisterBrokerRecord::default()
         }));

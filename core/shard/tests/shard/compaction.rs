@@ -55,6 +55,7 @@ fn replicate(world: &mut World, batches: &[Bytes], end: i64) {
         high_watermark: Offset(end),
         log_start: Offset(0),
         log_end: Offset(-1),
+        unconfirmed_end: None,
         records: batches.concat().into(),
     };
     let fetched = Some(vec![fetched]);

@@ -1,10 +1,11 @@
-//! A restarted replica compares its log with the others' before it leads, and a lost one nominates a
-//! successor.
+//! A restarted replica compares its log with the others' before it leads, and a lost one keeps its
+//! files until its leader has shown a log.
 
-use ottla_machine::{LeaderEpoch, NodeId, Offset};
+use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::ErrorCode;
 use ottla_shard::{Fetched, LOG_END_PROBE, Read, limits};
 
+use crate::cluster::DIR_ID;
 use crate::inventory::{edit, end, flip_last_bit, save_inventory, segment, start};
 use crate::replication::{following, give, led, replicating};
 use crate::world::{Setting, World};
@@ -29,11 +30,6 @@ fn elected_after_a_loss(is_peer_fenced: bool) -> World {
     World::over(disk.media, cluster, Setting::seed(1)).up()
 }
 
-fn leads(world: &World) -> bool {
-    let replica = world.shard.logs().next().expect("a replica");
-    replica.leader_epoch.is_some()
-}
-
 fn ends_at(offset: i64) -> impl FnOnce(&mut Fetched) {
     move |it| it.diverging = Some((LeaderEpoch(1), Offset(offset)))
 }
@@ -47,15 +43,15 @@ pub fn show_open_log(world: &mut World) {
 #[test]
 fn elected_replica_fetches_its_lost_tail_before_it_leads() {
     let mut world = elected_after_a_loss(false);
-    assert!(!leads(&world));
+    assert!(!world.leads());
     assert_eq!(world.rounds[0].wanted[0].last_epoch, LOG_END_PROBE);
     give(&mut world, 0, ends_at(2));
-    assert!(!leads(&world));
+    assert!(!world.leads());
     give(&mut world, 1, |it| {
         it.records = led(1, 1, &["b"]);
         it.high_watermark = Offset(2);
     });
-    assert!(leads(&world));
+    assert!(world.leads());
     assert_eq!(world.all(1, 0), [(0, "a".to_owned()), (1, "b".to_owned())]);
 }
 
@@ -64,7 +60,7 @@ fn elected_replica_ignores_a_log_that_diverges_from_its_own() {
     let mut world = elected_after_a_loss(false);
     give(&mut world, 0, ends_at(9));
     give(&mut world, 1, ends_at(0));
-    assert!(leads(&world));
+    assert!(world.leads());
     assert_eq!(
         world.shard.logs().next().expect("a replica").assigned,
         Offset(1)
@@ -80,7 +76,7 @@ fn elected_replica_copies_a_final_gap_only_if_it_is_committed() {
             it.records = [led(1, 1, &["b"]), led(64, 1, &["c"])].concat().into();
             it.high_watermark = Offset(high_watermark);
         });
-        assert!(leads(&world));
+        assert!(world.leads());
         let replica = world.shard.logs().next().expect("a replica");
         assert_eq!(replica.assigned, Offset(expected_end));
     }
@@ -89,23 +85,37 @@ fn elected_replica_copies_a_final_gap_only_if_it_is_committed() {
 #[test]
 fn replica_of_kafka_does_not_delay_the_leader() {
     let mut world = elected_after_a_loss(false);
+    world.cluster.kafka_broker(2);
+    world.follow();
     give(&mut world, 0, |it| {
         it.error = Some(ErrorCode::NotLeaderOrFollower)
     });
-    assert!(leads(&world));
+    assert!(world.leads());
 }
 
 #[test]
-fn wait_for_a_replica_that_is_down_is_bounded() {
+fn wait_for_a_replica_that_is_down_is_bounded_only_without_a_sign_of_loss() {
     let mut world = elected_after_a_loss(true);
-    world.pass(limits::REPLICA_WAIT_MS - 1_000);
-    assert!(!leads(&world) && world.rounds.is_empty());
-    world.pass(1_000);
-    assert!(leads(&world));
+    world.pass(86_400_000);
+    assert!(!world.leads() && world.rounds.is_empty());
+
+    for (is_clean, wait_ms) in [(true, 0), (false, limits::FENCED_REPLICA_WAIT_MS)] {
+        let (disk, mut cluster) = end(with_records(), is_clean);
+        cluster.elect(1, 0, 1);
+        cluster.fence(2);
+        let setting = Setting {
+            clean: is_clean,
+            ..Setting::seed(1)
+        };
+        let mut world = World::over(disk.media, cluster, setting).up();
+        assert_eq!(world.leads(), is_clean);
+        world.pass(wait_ms);
+        assert!(world.leads() && world.rounds.is_empty());
+    }
 }
 
-#[test]
-fn elected_replica_that_cannot_fetch_committed_records_is_lost() {
+/// An elected replica whose log does not continue with the other one's committed records.
+fn unable_to_fetch_committed_records() -> World {
     let mut world = elected_after_a_loss(false);
     give(&mut world, 0, |it| {
         ends_at(9)(it);
@@ -114,7 +124,13 @@ fn elected_replica_that_cannot_fetch_committed_records_is_lost() {
     give(&mut world, 1, |it| {
         it.error = Some(ErrorCode::OffsetOutOfRange)
     });
-    assert!(world.shard.logs().next().expect("a replica").damaged);
+    world
+}
+
+#[test]
+fn elected_replica_that_cannot_fetch_committed_records_is_lost() {
+    let world = unable_to_fetch_committed_records();
+    assert!(world.replica().damaged);
     assert_eq!(
         world.placed.last().map(|it| it.1),
         Some(ottla_metadata::Partition::LOST)
@@ -139,49 +155,25 @@ fn follower_serves_its_uncommitted_records_only_to_its_leader() {
     assert_eq!(end, Ok(Some((LeaderEpoch(1), Offset(2)))));
 }
 
-/// The last eligible replica, which has committed two records with this ISR, restarts corrupt.
-fn lost_last_leader(isr: &[i32], is_clean: bool) -> World {
-    let mut world = with_records();
-    give(&mut world, 2, |it| it.high_watermark = Offset(2));
-    world.cluster.isr(1, 0, isr);
-    world.follow();
-    save_inventory(&mut world);
-    let (mut disk, mut cluster) = end(world, is_clean);
-    edit(&mut disk, "t-0", &segment(0), Vec::clear);
-    cluster.lose(1, 0);
-    cluster.lose_leader(1, 0);
-    start(disk, cluster, is_clean)
-}
-
 #[test]
-fn lost_replica_nominates_only_a_replica_with_all_committed_records() {
-    // The ISR, whether the shutdown was clean, the other log's end, and whether it is nominated.
-    let cases: [(&[i32], bool, i64, bool); 5] = [
-        (&[1, 2], false, 2, true),
-        (&[1, 2], false, 1, false),
-        (&[1], true, 2, true),
-        (&[1], true, 1, false),
-        (&[1], false, 2, false),
-    ];
-    for (isr, is_clean, other_end, is_nominated) in cases {
-        let mut world = lost_last_leader(isr, is_clean);
-        give(&mut world, 0, ends_at(other_end));
-        let nominees = world.wishes.iter().flat_map(|it| &it.isr);
-        let nominees: Vec<NodeId> = nominees.map(|it| it.node).collect();
-        let expected = Vec::from_iter(is_nominated.then_some(NodeId(2)));
-        assert_eq!(nominees, expected, "{isr:?}, {is_clean}, {other_end}");
-    }
-}
-
-#[test]
-fn lost_replica_nominates_only_once_the_elr_is_empty() {
-    let mut world = lost_last_leader(&[1, 2], false);
-    for (elr, nominations) in [(&[2][..], 0), (&[], 1)] {
-        world.cluster.elr(1, 0, elr);
+fn last_leader_that_was_marked_lost_opens_and_completes_its_own_log() {
+    for is_clean in [false, true] {
+        let mut world = with_records();
+        give(&mut world, 2, |it| it.high_watermark = Offset(2));
+        save_inventory(&mut world);
+        let (mut disk, mut cluster) = end(world, is_clean);
+        edit(&mut disk, "t-0", &segment(0), Vec::clear);
+        cluster.lose(1, 0);
+        cluster.lose_leader(1, 0);
+        let mut world = start(disk, cluster, is_clean);
+        assert_eq!(world.wishes, [], "it names no successor");
+        assert_eq!(world.placed.last().map(|it| it.1), Some(DIR_ID));
+        world.cluster.place_first(1, 0, DIR_ID);
+        world.cluster.elect_uncleanly(1, 0, 1);
         world.follow();
-        world.run();
-        give(&mut world, 0, ends_at(2));
-        assert_eq!(world.wishes.len(), nominations);
+        let other = [(0, led(0, 1, &["a"])), (1, led(1, 1, &["b"]))].into();
+        world.serve(2, &[(2, &other)]);
+        assert_eq!(world.all(1, 0), [(0, "a".to_owned()), (1, "b".to_owned())]);
     }
 }
 
@@ -193,13 +185,12 @@ fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
         |it| it.error = Some(ErrorCode::OffsetOutOfRange),
     ];
     for respond in responses {
-        let mut world = with_records();
-        save_inventory(&mut world);
-        let (mut disk, mut cluster) = end(world, true);
-        edit(&mut disk, "t-0", &segment(0), Vec::clear);
-        cluster.lose(1, 0);
-        cluster.isr(1, 0, &[2]);
-        let mut world = start(disk, cluster, true);
+        let mut world = unable_to_fetch_committed_records();
+        world.cluster.lose(1, 0);
+        world.cluster.isr(1, 0, &[2]);
+        world.cluster.elect(1, 0, 2);
+        world.follow();
+        world.run();
         let is_set_aside = |world: &World| {
             let names = world.disk.names("");
             names.iter().any(|it| it.ends_with("-stray"))
@@ -213,6 +204,12 @@ fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
             world.pass(limits::REPLICATION_BACKOFF_MS);
             assert!(!is_set_aside(&world), "{error:?}");
         }
+        give(&mut world, 0, |it| {
+            ends_at(2)(it);
+            it.unconfirmed_end = Some(Offset(2));
+        });
+        world.pass(limits::REPLICATION_BACKOFF_MS);
+        assert!(!is_set_aside(&world), "the leader's own end is in doubt");
         give(&mut world, 0, respond);
         assert!(is_set_aside(&world));
     }

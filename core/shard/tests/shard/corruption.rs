@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::{Machine, Part};
+use ottla_machine::{Machine, Offset, Part};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
-use ottla_shard::ShardCommand;
+use ottla_shard::{RepairResponse, ShardCommand};
 
 use crate::cluster::Cluster;
 use crate::comparisons::show_open_log;
@@ -20,7 +20,7 @@ const RECORDS: i64 = 25;
 const VALUE_BYTES: usize = 100_000;
 
 /// The batches of a replica, by offset.
-type Replica = BTreeMap<i64, Bytes>;
+pub type Replica = BTreeMap<i64, Bytes>;
 
 fn path(offset: i64) -> String {
     format!("t-0/{:020}.log", offset / 10 * 10)
@@ -53,6 +53,16 @@ fn restart(mut world: World) -> World {
     world.up()
 }
 
+/// The response of a node to a repair. It has one batch, so larger holes take several.
+pub fn respond(replica: Option<&Replica>, from: i64) -> RepairResponse {
+    match replica.map(|it| it.range(from..).next()) {
+        None => RepairResponse::Error(ErrorCode::NetworkException),
+        Some(None) => RepairResponse::Records(Bytes::new()),
+        Some(Some((next, _))) if from < *next => RepairResponse::HoleUntil(Offset(*next)),
+        Some(Some((_, batch))) => RepairResponse::Records(batch.clone()),
+    }
+}
+
 impl World {
     /// The batches in the segments of the partition directory `dir`.
     pub fn batches(&self, dir: &str) -> Replica {
@@ -78,13 +88,8 @@ impl World {
             self.pass(100);
             while let Some(fetch) = self.repair_fetches.pop() {
                 let replica = replicas.iter().find(|(node, _)| *node == fetch.node.0);
-                let records = replica
-                    .ok_or(ErrorCode::NetworkException)
-                    .and_then(|(_, it)| {
-                        let batch = it.get(&fetch.from.0);
-                        batch.cloned().ok_or(ErrorCode::KafkaStorageError)
-                    });
-                self.ask(ShardCommand::RepairFetched(records));
+                let response = respond(replica.map(|it| it.1), fetch.from.0);
+                self.ask(ShardCommand::RepairFetched(response));
                 self.run();
             }
         }
@@ -125,6 +130,8 @@ impl World {
 
     /// The offset at which a consumer that starts at `from` gets an error, or the end offset.
     fn consume(&mut self, mut from: i64) -> i64 {
+        // A repair must not close the file of a response.
+        self.reads_since = self.now.mono;
         while let (true, Ok(answer)) = (from < RECORDS, self.answer_read(read_at(1, 0, from))) {
             for batch in Batches::new(&self.bytes(&answer.records)) {
                 let batch = batch.expect("a complete batch");
@@ -134,10 +141,11 @@ impl World {
                 from += 1;
             }
         }
+        self.reads_since = ottla_machine::Time::NEVER;
         from
     }
 
-    fn metric(&self, name: &str) -> i64 {
+    pub fn metric(&self, name: &str) -> i64 {
         let mut shown = Shown::default();
         self.shard.inspect(&mut shown);
         shown.0[name]
@@ -229,7 +237,8 @@ fn verify_on_fetch_finds_corruption_between_two_passes_of_the_scrubber() {
 
 #[test]
 fn single_node_serves_everything_but_the_corrupt_batch() {
-    for (kind, corrupt) in IN_ONE_BATCH {
+    // A corrupt header needs no other replica.
+    for (kind, corrupt) in [IN_ONE_BATCH[0], IN_ONE_BATCH[7]] {
         for offset in [10, 14, 15, 19] {
             let mut world = world(&[1], 1);
             corrupt(&mut world, offset);
@@ -247,6 +256,28 @@ fn single_node_serves_everything_but_the_corrupt_batch() {
             assert_eq!(world.metric("ottla_replicas_unrepairable"), 1);
             assert!(world.disk.bytes(&path(offset)) == before);
             world.assert_other_topic_works();
+        }
+    }
+}
+
+#[test]
+fn single_node_restores_a_corrupt_header() {
+    for (kind, corrupt) in &IN_ONE_BATCH[1..7] {
+        for offset in [10, 14, 15, 19] {
+            let mut world = world(&[1], 1);
+            let intact = world.batches("t-0");
+            corrupt(&mut world, offset);
+            let mut world = restart(world);
+            assert!([offset, RECORDS].contains(&world.consume(0)), "{kind}");
+            world.serve_repairs(2, &[]);
+            // A batch whose offset is too low may be a misplaced old copy.
+            if *kind == "base offset, by one" && offset % 2 == 1 {
+                assert_eq!(world.holes(), [(offset, offset + 1)]);
+                assert_eq!(world.consume(0), offset);
+                continue;
+            }
+            assert_eq!(world.consume(0), RECORDS, "{kind} at {offset}");
+            assert!(world.batches("t-0") == intact, "{kind} at {offset}");
         }
     }
 }
@@ -276,8 +307,13 @@ fn each_corrupt_batch_comes_from_any_replica_that_has_it() {
 }
 
 #[test]
-fn replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
+fn compacted_replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
     let mut world = world(&[1, 2], 1);
+    world.cluster.config("t", "cleanup.policy", "compact");
+    world
+        .cluster
+        .config("t", "min.compaction.lag.ms", "1000000000");
+    world.follow();
     // The other replica's batch has another size, as after a compaction.
     let mut other = world.batches("t-0");
     let settings = ottla_record::BuilderSettings {
@@ -366,7 +402,7 @@ fn failed_read_while_opening_affects_only_its_partition() {
         world.disk.unreadable = vec![(file.node, 0), (file.node, file.len.saturating_sub(1))];
         let mut world = world.up();
         world.pass(1_000);
-        let is_needed = path.ends_with("20.log") || path.ends_with(".metadata");
+        let is_needed = path.ends_with("20.log");
         assert_eq!(world.consume(20) == RECORDS, !is_needed, "{path}");
         assert_eq!(
             world.metric("ottla_replicas_unrepairable"),
@@ -391,7 +427,8 @@ fn failed_opening_keeps_the_snapshots_that_it_could_not_read() {
     let mut world = World::over(media.clone(), cluster, Setting::clean(1));
     for (path, file) in media.paths() {
         if path.starts_with("t-0/0") {
-            world.disk.unreadable.push((file.node, 0));
+            let ends = [0, file.len.saturating_sub(1)];
+            world.disk.unreadable.extend(ends.map(|at| (file.node, at)));
         }
     }
     let mut world = world.up();
@@ -418,32 +455,33 @@ fn with_corrupt_uncommitted_batch() -> (World, Replica) {
 }
 
 #[test]
-fn leader_keeps_the_follower_that_cannot_fetch_its_corrupt_uncommitted_batch() {
+fn leader_keeps_the_follower_that_cannot_pass_its_uncommitted_hole_and_resigns() {
     let (mut world, follower) = with_corrupt_uncommitted_batch();
     // The repair takes longer than the follower may lag.
     for _ in 0..500 {
         world.pass(100);
     }
-    assert_eq!(world.wishes, []);
     let answer = world.answer_read(replicating(2, RECORDS));
-    let answer = answer.expect("the follower learns the high watermark");
-    assert_eq!(answer.high_watermark.0, RECORDS);
-    assert!(answer.records.is_empty());
-    let mut count = replicating(2, RECORDS);
-    count.counts_only = true;
-    assert_eq!(world.answer_read(count).expect("a count").available, 0);
+    assert_eq!(answer.err(), Some(ErrorCode::KafkaStorageError));
+    assert_eq!(world.wishes, []);
     world.serve_repairs(10, &[(2, &follower)]);
-    assert_eq!(world.placed[0].1, ottla_metadata::Partition::LOST);
+    world.answer_read(replicating(2, RECORDS)).ok();
+    assert_eq!(world.proposed(), [2]);
+    assert_eq!(world.placed, [], "it keeps its other records");
 }
 
 #[test]
-fn follower_that_cannot_replace_a_corrupt_leader_leaves_the_isr() {
-    for is_reachable in [true, false] {
-        let (mut world, mut follower) = with_corrupt_uncommitted_batch();
-        follower.remove(&3);
-        world.serve_repairs(50, is_reachable.then_some((2, &follower)).as_slice());
-        assert_eq!(world.placed, []);
-        assert_eq!(world.wishes[0].isr.len(), 1);
+fn only_member_of_the_isr_resigns_only_for_an_eligible_follower() {
+    // Any other follower has to join the ISR first.
+    for (elr, proposed) in [(&[2][..], &[2][..]), (&[], &[1, 2])] {
+        let (mut world, follower) = with_corrupt_uncommitted_batch();
+        world.cluster.config("t", "min.insync.replicas", "2");
+        world.cluster.isr(1, 0, &[1]);
+        world.cluster.elr(1, 0, elr);
+        world.follow();
+        world.serve_repairs(30, &[(2, &follower)]);
+        world.answer_read(replicating(2, RECORDS)).ok();
+        assert_eq!(world.proposed(), proposed);
     }
 }
 
@@ -492,7 +530,7 @@ fn assert_replica_is_fetched_again(mut world: World) {
 }
 
 #[test]
-fn scrubber_keeps_its_rate_and_rests_between_passes() {
+fn scrubber_keeps_its_rate_and_repeats_a_log_only_after_the_interval() {
     let mut world = world(&[1], 1);
     let size = world.batches("t-0").values().map(Bytes::len).sum::<usize>() as i64;
     let mut scrub = |rate: &str, seconds| {
@@ -507,5 +545,56 @@ fn scrubber_keeps_its_rate_and_rests_between_passes() {
     assert_eq!(scrub("0", 70), 0);
     assert!((1..=2 * 1_048_576).contains(&scrub("100000", 10)));
     scrub("8388608", 20);
-    assert_eq!(scrub("8388608", 120), 2 * size);
+    assert_eq!(scrub("8388608", 120), 0);
+    world
+        .cluster
+        .broker_config("log.scrub.interval.ms", "3600000");
+    let mut world = restart(world);
+    for expected in [0, size] {
+        world.serve_repairs(70, &[]);
+        assert_eq!(world.metric("ottla_scrubbed_bytes_total"), expected);
+        world.pass(3_600_000);
+    }
+}
+
+#[test]
+fn scrubber_continues_at_its_position_after_a_restart() {
+    let mut world = world(&[1], 1);
+    let size = world.batches("t-0").values().map(Bytes::len).sum::<usize>() as i64;
+    while world.metric("ottla_scrubbed_bytes_total") <= size / 25 * 10 {
+        world.pass(10);
+    }
+    let mut world = restart(world);
+    world.serve_repairs(15, &[]);
+    assert_eq!(world.metric("ottla_scrubbed_bytes_total"), size / 25 * 15);
+}
+
+#[test]
+fn scrubber_finds_a_known_hole_again_after_a_restart() {
+    let mut world = world(&[1], 1);
+    world.serve_repairs(15, &[]);
+    world.flip(14, 5_000);
+    world.cluster.config("t", "retention.ms", "-1");
+    world.follow();
+    world.run();
+    world.pass(15 * 86_400_000);
+    for _ in 0..3 {
+        world.serve_repairs(15, &[]);
+        assert_eq!(world.holes(), [(14, 15)]);
+        world = restart(world);
+    }
+}
+
+#[test]
+fn hole_that_a_read_has_found_is_found_again_after_a_restart() {
+    let mut world = world(&[1], 1);
+    world.serve_repairs(15, &[]);
+    world.flip(14, 5_000);
+    let mut world = restart(world);
+    assert_eq!(world.consume(0), 14);
+    world.pass(1);
+    assert_eq!(world.holes(), [(14, 15)]);
+    let mut world = restart(world);
+    world.serve_repairs(15, &[]);
+    assert_eq!(world.holes(), [(14, 15)]);
 }

@@ -112,34 +112,21 @@ fn full_disk_rejects_appends_stays_readable_and_recovers() {
 }
 
 #[test]
-fn unreadable_log_directory_goes_offline_at_startup() {
+fn corrupt_partition_metadata_is_rewritten_without_an_inventory() {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 1);
     let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
     world.disk.put("t-0", "partition.metadata", b"junk");
     world.run();
     world.follow();
-    let ticket = world.produce(1, 0, -1, "nowhere to go");
-    let read = world.read(read_at(1, 0, 0));
+    let ticket = world.produce(1, 0, -1, "first");
     world.run();
-    assert_eq!(
-        world.produce_result(ticket),
-        Some(Err(ErrorCode::KafkaStorageError))
-    );
-    assert!(
-        matches!(&world.answers[&read], Answer::Refused(refused) if refused.error == ErrorCode::KafkaStorageError)
-    );
-    assert_eq!(
-        world.disk.bytes("t-0/partition.metadata").as_deref(),
-        Some(&b"junk"[..]),
-        "it is left as it was"
-    );
-    assert!(
-        world
-            .notes
-            .iter()
-            .any(|(_, text)| text.contains("partition.metadata"))
-    );
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
+    let bytes = world.disk.bytes("t-0/partition.metadata").expect("a file");
+    let topic_id = ottla_log::checkpoint::parse_partition_metadata(&bytes);
+    assert_eq!(topic_id.ok(), Some([1; 16]));
+    let mut notes = world.notes.iter();
+    assert!(notes.any(|(_, text)| text.contains("partition.metadata is corrupt")));
 }
 
 #[test]

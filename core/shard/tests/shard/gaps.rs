@@ -35,10 +35,6 @@ fn log_end(world: &World) -> i64 {
     replica.assigned.0
 }
 
-fn is_corrupt(world: &World) -> bool {
-    world.shard.logs().next().expect("a replica").damaged
-}
-
 fn move_batch(segment: &mut [u8], nth: usize, to: i64) {
     let at = nth * led(0, 1, &["a"]).len();
     segment[at..at + 8].copy_from_slice(&to.to_be_bytes());
@@ -82,20 +78,29 @@ fn torn_batch_does_not_confirm_a_raised_offset() {
 }
 
 #[test]
-fn raised_offset_before_an_intact_batch_is_corruption() {
-    let mut world = following(1);
-    replicate(&mut world, &[0, 1, 2]);
-    assert!(is_corrupt(&crash(world, |it| move_batch(it, 1, FAR))));
+fn raised_offset_before_an_intact_batch_is_a_hole_unless_one_bit_restores_it() {
+    for (to, holes) in [(FAR, &[(1, 2)][..]), (FAR + 1, &[])] {
+        let mut world = following(1);
+        replicate(&mut world, &[0, 1, 2]);
+        let before = world.batches("t-0");
+        let world = crash(world, |it| move_batch(it, 1, to));
+        assert_eq!((log_end(&world), &world.holes()[..]), (3, holes));
+        assert_eq!(world.batches("t-0") == before, holes.is_empty());
+    }
 }
 
 #[test]
-fn listed_last_batch_with_a_raised_offset_is_corruption() {
+fn listed_last_batch_with_a_raised_offset_is_a_lost_end_unless_one_bit_restores_it() {
     for policy in POLICIES {
-        let mut world = follower("cleanup.policy", policy);
-        replicate(&mut world, &[0, 1]);
-        save_inventory(&mut world);
-        let world = crash(world, |it| move_batch(it, 1, FAR));
-        assert!(is_corrupt(&world), "{policy}");
+        for (to, end) in [(FAR, 1), (FAR + 1, 2)] {
+            let mut world = follower("cleanup.policy", policy);
+            replicate(&mut world, &[0, 1]);
+            save_inventory(&mut world);
+            let world = crash(world, |it| move_batch(it, 1, to));
+            assert_eq!(log_end(&world), end, "{policy}");
+            let log = world.replica().replica().expect("a log").log();
+            assert_eq!(log.unconfirmed_end(), (end < 2).then_some(Offset(2)));
+        }
     }
 }
 

@@ -278,6 +278,8 @@ fn corrupt_commit_loses_only_itself() {
         disk.put("__consumer_offsets-0", "00000000000000000000.log", &bytes);
         for setting in [Setting::clean(1), Setting::seed(1)] {
             let mut again = World::over(disk.media.clone(), cluster.clone(), setting).up();
+            // The repair tries to restore the batch first.
+            again.serve(2, &[]);
             let mut left = vec![7; 4];
             left[damaged] = -1;
             assert_eq!(again.committed("g"), Ok(left), "{:?}", again.notes);
@@ -298,7 +300,9 @@ fn corrupt_commit_is_fetched_again_if_another_replica_has_it() {
     world.commit("g", 1, 7);
     world.run();
     assert!(world.stop());
+    let intact = world.batches("__consumer_offsets-0");
     let (media, mut cluster) = world.killed();
+    cluster.broker(2, "rack");
     let mut disk = Disk::over(media);
     let mut bytes = disk.bytes(path).expect("it is there").to_vec();
     bytes[first_end - 1] ^= 1;
@@ -308,16 +312,12 @@ fn corrupt_commit_is_fetched_again_if_another_replica_has_it() {
 
     let mut world = World::over(disk.media, cluster, Setting::seed(2)).up();
     world.run();
-    let lost = [partition(OFFSETS, 0)];
-    assert_eq!(world.moved(), lost, "the controller is notified");
-    world.cluster.isr(OFFSETS, 0, &[2]);
-    world.cluster.lose(OFFSETS, 0);
-    world.cluster.broker(2, "rack");
+    world.serve(3, &[(2, &intact)]);
+    assert_eq!(world.moved(), [], "the replica keeps its other records");
+    world.cluster.elect(OFFSETS, 0, 1);
     world.follow();
-    world.run();
-    crate::comparisons::show_open_log(&mut world);
-    let round = world.rounds.last().expect("it fetches");
-    assert_eq!(round.wanted[0].from.0, 0);
+    world.serve(1, &[(2, &intact)]);
+    assert_eq!(world.committed("g"), Ok(vec![7, 7, -1, -1]));
 }
 
 /// Compaction removed the last records of a sealed segment, and the next segment is empty.

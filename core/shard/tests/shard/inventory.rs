@@ -1,7 +1,6 @@
 //! The inventory reveals the loss of durable data that Kafka's files cannot show, and never mistakes
 //! a deletion for a loss.
 
-use bytes::Bytes;
 use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_log::inventory::FILE;
 use ottla_machine::{LeaderEpoch, Level, Offset};
@@ -73,7 +72,7 @@ pub fn flip_last_bit(bytes: &mut [u8]) {
 }
 
 /// Removes a segment with its indexes and its snapshot.
-fn remove_segment(disk: &mut Disk, base: i64) {
+pub fn remove_segment(disk: &mut Disk, base: i64) {
     for name in disk.names("t-0") {
         if name.starts_with(&format!("{base:020}")) {
             disk.media.unlink(&format!("t-0/{name}")).expect("a file");
@@ -81,14 +80,8 @@ fn remove_segment(disk: &mut Disk, base: i64) {
     }
 }
 
-fn is_rejected(world: &World) -> bool {
-    world.shard.logs().next().expect("a replica").damaged
-}
-
-fn files(disk: &Disk) -> Vec<(String, Option<Bytes>)> {
-    let names = disk.names("t-0").into_iter();
-    let with_bytes = |name: String| (name.clone(), disk.bytes(&format!("t-0/{name}")));
-    names.map(with_bytes).collect()
+fn has_loss(world: &World) -> bool {
+    !world.holes().is_empty()
 }
 
 fn segments(disk: &Disk) -> usize {
@@ -109,10 +102,10 @@ fn missing_or_shortened_segment_is_detected_anywhere_in_the_log() {
                 true => remove_segment(&mut disk, base),
                 false => edit(&mut disk, "t-0", &segment(base), Vec::clear),
             }
-            let before = files(&disk);
-            let world = start(disk, cluster, is_clean);
-            assert!(is_rejected(&world), "{policy}, {is_clean}, {base}");
-            assert_eq!(files(&world.disk), before);
+            let mut world = start(disk, cluster, is_clean);
+            assert_eq!(world.holes(), [(base, base + 1)], "{policy}, {is_clean}");
+            assert_eq!(world.unserved(5), [base]);
+            assert_eq!(world.replica().assigned, Offset(5));
             let names_it = |(level, text): &(Level, String)| {
                 *level == Level::Error && text.contains(&segment(base))
             };
@@ -125,31 +118,83 @@ fn missing_or_shortened_segment_is_detected_anywhere_in_the_log() {
 fn missing_directory_is_detected_after_a_crash() {
     let (mut disk, cluster) = end(five_segments("delete"), false);
     disk.empty("t-0", true);
-    assert!(is_rejected(&start(disk, cluster, false)));
+    let mut world = start(disk, cluster, false);
+    assert_eq!(world.unserved(5), [0, 1, 2, 3, 4]);
+    assert_eq!(world.replica().assigned, Offset(5));
 }
 
 #[test]
 fn corrupt_batch_beyond_the_recovery_point_is_not_taken_for_a_torn_write() {
-    let flips: [fn(&mut Vec<u8>); 2] = [|it| flip_last_bit(it), |it| it[6] ^= 1];
-    for flip in flips {
-        let (mut disk, cluster) = end(five_segments("delete"), false);
-        edit(&mut disk, "t-0", &segment(4), flip);
-        let before = disk.bytes(&format!("t-0/{}", segment(4)));
-        let world = start(disk, cluster, false);
-        assert!(is_rejected(&world));
-        assert_eq!(world.disk.bytes(&format!("t-0/{}", segment(4))), before);
+    let (mut disk, cluster) = end(five_segments("delete"), false);
+    edit(&mut disk, "t-0", &segment(4), |it| flip_last_bit(it));
+    let before = disk.bytes(&format!("t-0/{}", segment(4)));
+    let world = start(disk, cluster, false);
+    assert_eq!(world.holes(), [(4, 5)]);
+    assert_eq!(world.disk.bytes(&format!("t-0/{}", segment(4))), before);
+}
+
+#[test]
+fn corrupt_base_offset_beyond_the_recovery_point_is_restored() {
+    let (mut disk, cluster) = end(five_segments("delete"), false);
+    let before = disk.bytes(&format!("t-0/{}", segment(4)));
+    edit(&mut disk, "t-0", &segment(4), |it| it[6] ^= 1);
+    let mut world = start(disk, cluster, false);
+    assert_eq!(world.unserved(5), []);
+    assert_eq!(world.disk.bytes(&format!("t-0/{}", segment(4))), before);
+}
+
+#[test]
+fn corrupt_recovery_point_is_no_loss() {
+    let changes: [fn(&mut Vec<u8>); 3] = [
+        |it| *it = b"0\n2\n__cluster_metadata 0 0\nt 0 7\n".to_vec(),
+        |it| it[0] = b'x',
+        Vec::clear,
+    ];
+    for (change, is_clean) in changes.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let mut world = five_segments("delete");
+        world.pass(60_000);
+        let (mut disk, cluster) = end(world, is_clean);
+        edit(&mut disk, "", RECOVERY_POINTS, change);
+        let mut world = start(disk, cluster, is_clean);
+        assert_eq!(world.holes(), []);
+        assert_eq!(world.replica().assigned, Offset(5));
+        assert_eq!(world.all(1, 0).len(), 5);
     }
 }
 
 #[test]
-fn operator_accepts_a_loss_by_editing_the_recovery_points() {
+fn unparsable_recovery_points_hide_no_loss() {
+    let (mut disk, cluster) = end(five_segments("delete"), true);
+    edit(&mut disk, "", RECOVERY_POINTS, |it| it[0] = b'x');
+    remove_segment(&mut disk, 4);
+    assert_eq!(start(disk, cluster, true).holes(), [(4, 5)]);
+}
+
+#[test]
+fn corrupt_partition_metadata_is_rewritten_unless_the_inventory_names_another_topic() {
+    let (mut disk, mut cluster) = end(five_segments("delete"), true);
+    let before = disk.bytes("t-0/partition.metadata");
+    disk.put("t-0", "partition.metadata", b"junk");
+    let mut world = start(disk.clone(), cluster.clone(), true);
+    assert_eq!(world.all(1, 0).len(), 5);
+    assert_eq!(world.disk.bytes("t-0/partition.metadata"), before);
+
+    cluster.remove(1);
+    cluster.topic("t", 2, 1);
+    let mut world = start(disk, cluster, true);
+    assert_eq!(world.all(2, 0), []);
+    assert!(world.disk.names("").iter().any(|it| it.ends_with("-stray")));
+}
+
+#[test]
+fn inventory_is_outdated_once_another_program_has_written_the_recovery_points() {
     let (mut disk, cluster) = end(five_segments("delete"), true);
     remove_segment(&mut disk, 0);
     disk.put("", RECOVERY_POINTS, b"0\n1\n__cluster_metadata 0 1\n");
     let mut world = start(disk, cluster, false);
     assert_eq!(world.all(1, 0).len(), 4);
     let (disk, cluster) = end(world, false);
-    assert!(!is_rejected(&start(disk, cluster, false)));
+    assert!(!has_loss(&start(disk, cluster, false)));
 }
 
 #[test]
@@ -260,7 +305,7 @@ fn run_with_power_cuts(world: &mut World) {
             let mut media = world.disk.media.clone();
             media.power_cut(|_| fate);
             let restarted = World::over(media, world.cluster.clone(), Setting::seed(1)).up();
-            assert!(!is_rejected(&restarted), "{:?}", restarted.notes);
+            assert!(!has_loss(&restarted), "{:?}", restarted.notes);
         }
     }
 }
@@ -294,5 +339,5 @@ fn retention_frees_a_disk_that_is_too_full_for_the_inventory() {
     world.run();
     assert_eq!(segments(&world.disk), 1);
     let (disk, cluster) = end(world, false);
-    assert!(!is_rejected(&start(disk, cluster, false)));
+    assert!(!has_loss(&start(disk, cluster, false)));
 }

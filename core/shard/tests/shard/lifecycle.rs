@@ -437,10 +437,9 @@ fn left_cleanly(partitions: i32) -> (Media, Cluster) {
     world.killed()
 }
 
-/// A partition whose durable data is corrupt goes offline, and its files are unchanged until its
-/// topic is deleted.
+/// The corrupt bytes are unchanged until the topic is deleted, and their offset is not reused.
 #[test]
-fn corrupt_log_goes_offline_and_others_are_served() {
+fn log_with_a_corrupt_last_batch_continues_after_the_hole() {
     let (media, cluster) = left_cleanly(2);
     let mut disk = Disk::over(media);
     let path = "t-0/00000000000000000000.log";
@@ -449,7 +448,7 @@ fn corrupt_log_goes_offline_and_others_are_served() {
     bytes[last] ^= 1;
     disk.put("t-0", "00000000000000000000.log", &bytes);
     let mut media = disk.media;
-    for clean in [true, true, false] {
+    for (next, clean) in (1..).zip([true, true, false]) {
         let setting = Setting {
             clean,
             ..Setting::default()
@@ -458,14 +457,13 @@ fn corrupt_log_goes_offline_and_others_are_served() {
         assert_eq!(world.offline, Vec::<String>::new());
         let refused = world.answer_read(read_at(1, 0, 0));
         assert_eq!(refused.err(), Some(ErrorCode::KafkaStorageError));
-        let ticket = world.produce(1, 0, -1, "not taken");
+        let ticket = world.produce(1, 0, -1, "after the hole");
         world.run();
-        let told = world.produce_result(ticket);
-        assert_eq!(told, Some(Err(ErrorCode::KafkaStorageError)));
+        assert_eq!(world.produce_result(ticket), Some(Ok(next)));
+        assert_eq!(world.unserved(next + 1), [0]);
         assert_eq!(world.all(1, 1).len(), 1);
         assert_eq!(world.disk.bytes(path).as_deref(), Some(&bytes[..]));
-        let stopped = world.stop();
-        assert!(!stopped, "Apache Kafka would append behind the damage");
+        assert!(world.stop());
         media = world.killed().0;
     }
     let mut world = World::over(media, cluster, Setting::default()).up();
@@ -498,7 +496,7 @@ fn jitter_above_segment_ms_does_not_roll_every_batch() {
 
 /// A partition that had records is not recreated empty when its directory or files are missing.
 #[test]
-fn missing_directory_with_checkpointed_records_goes_offline() {
+fn missing_directory_with_checkpointed_records_becomes_a_hole() {
     let (media, cluster) = left_cleanly(3);
     for whole in [true, false] {
         let mut disk = Disk::over(media.clone());
@@ -506,6 +504,9 @@ fn missing_directory_with_checkpointed_records_goes_offline() {
         let mut world = World::over(disk.media, cluster.clone(), Setting::clean(1)).up();
         let refused = world.answer_read(read_at(1, 0, 0));
         assert_eq!(refused.err(), Some(ErrorCode::KafkaStorageError));
+        let ticket = world.produce(1, 0, -1, "after the hole");
+        world.run();
+        assert_eq!(world.produce_result(ticket), Some(Ok(1)));
         assert_eq!(world.all(1, 1).len(), 1);
         let ticket = world.produce(1, 2, -1, "the first");
         world.run();

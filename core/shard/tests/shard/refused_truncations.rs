@@ -6,7 +6,9 @@ use ottla_protocol::ErrorCode;
 use ottla_shard::{Fetched, limits};
 
 use crate::inventory::{end, save_inventory, start};
-use crate::replication::{following, following_in_small_segments, give, led};
+use crate::replication::{
+    follow_in_new_fetcher, following, following_in_small_segments, give, led,
+};
 use crate::world::World;
 
 fn batches() -> Vec<Bytes> {
@@ -116,4 +118,21 @@ fn uncommitted_records_are_truncated_without_a_copy() {
     });
     assert_eq!(log_end(&world), 3);
     assert_eq!(set_aside(&world), []);
+}
+
+#[test]
+fn follower_that_keeps_committed_records_proposes_itself_only_if_it_is_eligible() {
+    let cases: [(&[i32], &[i32], &[i32]); 3] =
+        [(&[1, 2], &[], &[1]), (&[2], &[1], &[1]), (&[2], &[], &[])];
+    for (isr, elr, proposed) in cases {
+        let mut world = with_records(following(1));
+        world.cluster.elect(1, 0, 2);
+        world.cluster.isr(1, 0, isr);
+        world.cluster.elr(1, 0, elr);
+        follow_in_new_fetcher(&mut world);
+        give(&mut world, 4, |_| {});
+        give(&mut world, 4, diverging);
+        assert_eq!(log_end(&world), 4);
+        assert_eq!(world.proposed(), proposed);
+    }
 }

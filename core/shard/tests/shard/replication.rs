@@ -119,11 +119,24 @@ pub(crate) fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetc
         high_watermark: Offset(0),
         log_start: Offset(0),
         log_end: Offset(-1),
+        unconfirmed_end: None,
         records: Bytes::new(),
     };
     change(&mut fetched);
     let fetched = Some(vec![fetched]);
     world.ask(ShardCommand::Fetched(round.leader, round.number, fetched));
+}
+
+/// Applies the image, and completes the fetch of the previous fetcher if the replica has left it.
+pub fn follow_in_new_fetcher(world: &mut World) {
+    world.follow();
+    world.run();
+    if 1 < world.rounds.len() {
+        let old = world.rounds.remove(0);
+        world.ask(ShardCommand::Fetched(old.leader, old.number, Some(vec![])));
+        world.run();
+        world.rounds.retain(|it| it.fetcher != old.fetcher);
+    }
 }
 
 /// A follower of node 2, in its epoch 1.
@@ -405,13 +418,12 @@ fn directory_removed_during_truncation_loses_only_that_replica() {
         // If the truncation is already over, the scrubber finds the loss.
         world.serve_repairs(15, &[]);
         assert_eq!(world.offline, [""; 0], "{turns} turns");
-        let placed = world.placed.last().map(|it| it.1);
-        assert_eq!(
-            placed,
-            Some(ottla_metadata::Partition::LOST),
-            "{turns} turns: {:?}",
-            world.notes
-        );
+        if world.placed.last().map(|it| it.1) != Some(ottla_metadata::Partition::LOST) {
+            // The log has noticed the loss while it reopened.
+            let log = world.replica().replica().expect("a log").log();
+            assert_eq!(log.unconfirmed_end(), Some(Offset(2)), "{turns} turns");
+            assert_eq!(world.rounds[0].wanted[0].from, Offset(0), "{turns} turns");
+        }
     }
 }
 
@@ -891,7 +903,7 @@ fn follower_ahead_of_its_leader_truncates() {
 }
 
 #[test]
-fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
+fn emptied_follower_doubts_its_end_until_it_has_caught_up_in_the_isr() {
     let mut world = World::new(Setting::clean(11));
     world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
     let mut world = world.up();
@@ -904,23 +916,28 @@ fn corrupt_replica_restarts_empty_after_leaving_the_isr() {
     cluster.elect(1, 0, 2);
     let mut world = World::over(disk.media, cluster, Setting::clean(12)).up();
     world.run();
-    assert_eq!(
-        world.moved(),
-        [partition(1, 0)],
-        "the controller is notified"
-    );
-    assert!(world.rounds.is_empty(), "it is in sync for others still");
+    let doubts_end = |world: &mut World| {
+        let probe = Read {
+            last_fetched_epoch: ottla_shard::LOG_END_PROBE,
+            ..replicating(2, 0)
+        };
+        let answer = world.answer_read(probe).expect("a response");
+        answer.last_stable_offset < Offset(0)
+    };
+    give(&mut world, 0, |it| it.high_watermark = Offset(1));
+    assert!(doubts_end(&mut world), "the metadata is no evidence");
     world.cluster.isr(1, 0, &[2]);
-    world.cluster.lose(1, 0);
-    world.cluster.broker(2, "rack");
-    world.follow();
-    world.run();
-    crate::comparisons::show_open_log(&mut world);
+    follow_in_new_fetcher(&mut world);
     give(&mut world, 0, |it| {
-        it.records = led(0, 1, &["kept by the other one"])
+        it.records = led(0, 0, &["kept by the other one"])
     });
     give(&mut world, 1, |it| it.high_watermark = Offset(1));
-    assert_eq!(world.moved().len(), 2, "it is there again");
+    assert!(doubts_end(&mut world));
+    world.cluster.isr(1, 0, &[1, 2]);
+    follow_in_new_fetcher(&mut world);
+    give(&mut world, 1, |it| it.high_watermark = Offset(1));
+    assert!(!doubts_end(&mut world));
+    assert_eq!(world.moved(), [], "the replica is not replaced");
 }
 
 #[test]

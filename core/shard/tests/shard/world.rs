@@ -217,6 +217,12 @@ impl World {
         self.placed.iter().map(|(id, _)| *id).collect()
     }
 
+    /// The members of the last proposed ISR.
+    pub fn proposed(&self) -> Vec<i32> {
+        let members = self.wishes.last().into_iter().flat_map(|it| &it.isr);
+        members.map(|it| it.node.0).collect()
+    }
+
     /// The disk after a process crash.
     pub fn killed(self) -> (Media, Cluster) {
         let mut media = self.disk.media;

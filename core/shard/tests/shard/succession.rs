@@ -1,0 +1,78 @@
+//! An elected replica whose end is in doubt leads only on evidence, or on an operator's request.
+
+use ottla_machine::Offset;
+use ottla_shard::Query;
+
+use crate::holes::{END, flip, intact, stopped, without};
+use crate::inventory::{end, start};
+use crate::world::World;
+
+/// A replica that has lost its last committed record, and is elected with these eligible replicas.
+fn in_doubt(elr: &[i32]) -> World {
+    let (mut disk, mut cluster) = stopped(false);
+    flip(&mut disk, END - 1);
+    cluster.elect(1, 0, 1);
+    cluster.isr(1, 0, &[1]);
+    cluster.elr(1, 0, elr);
+    start(disk, cluster, false)
+}
+
+#[test]
+fn replica_in_doubt_waits_for_a_witness_through_days_and_restarts() {
+    let mut world = in_doubt(&[2]);
+    let outdated = without(&[END - 1]);
+    for is_clean in [false, true] {
+        world.serve(1, &[(3, &outdated)]);
+        world.pass(86_400_000);
+        world.serve(1, &[(3, &outdated)]);
+        assert!(!world.leads() && world.repair_status().awaits_replicas);
+        assert!(world.corruption.starts_with("unrepairable t-0 "));
+        let is_clean = is_clean && world.stop();
+        let (disk, cluster) = end(world, false);
+        world = start(disk, cluster, is_clean);
+    }
+    // The witness suffices.
+    world.serve(20, &[(2, &intact())]);
+    world.assert_repaired();
+    assert_eq!(world.metric("ottla_replicas_unrepairable"), 0);
+}
+
+#[test]
+fn replica_in_doubt_without_a_witness_waits_for_all_replicas() {
+    let mut world = in_doubt(&[]);
+    world.serve(20, &[(2, &intact())]);
+    assert!(!world.leads());
+    world.serve(2, &[(2, &intact()), (3, &without(&[END - 1]))]);
+    world.assert_repaired();
+}
+
+#[test]
+fn lost_end_that_no_replica_has_becomes_a_hole() {
+    let mut world = in_doubt(&[]);
+    let outdated = without(&[END - 1]);
+    world.serve(3, &[(2, &outdated), (3, &outdated)]);
+    assert_eq!(world.holes(), [(END - 1, END)]);
+    assert_eq!(world.unserved(END), [END - 1]);
+    let ticket = world.produce(1, 0, -1, "next");
+    world.run();
+    assert_eq!(world.produce_result(ticket), Some(Ok(END)));
+    let (disk, cluster) = end(world, false);
+    let mut world = start(disk, cluster, false);
+    world.serve(3, &[(2, &outdated), (3, &outdated)]);
+    assert_eq!(world.unserved(END + 1), [END - 1]);
+}
+
+#[test]
+fn accepted_loss_ends_the_wait_without_reusing_offsets() {
+    let mut world = in_doubt(&[2]);
+    world.serve(20, &[]);
+    world.query(1, 0, Query::AcceptLoss);
+    world.serve(20, &[]);
+    assert!(world.leads());
+    assert_eq!(world.replica().assigned, Offset(END));
+    // The operator has not seen this hole yet.
+    assert_eq!(world.holes(), [(END - 1, END)]);
+    world.query(1, 0, Query::AcceptLoss);
+    world.serve(5, &[]);
+    assert_eq!(world.all(1, 0).len() as i64, END - 1);
+}
