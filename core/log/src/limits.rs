@@ -26,7 +26,7 @@ pub const UNREADABLE_SKIP_BYTES: u64 = 16 << 20;
 /// The corrupt ranges of a segment after which all the rest counts as one more.
 pub const CORRUPT_RANGES: usize = 256;
 
-/// How far repair searches past a corrupt batch: several times the default maximum batch size.
+/// The largest hole that header repair reads: several times the default maximum batch size.
 pub const REPAIR_BYTES: u64 = 4 << 20;
 
 /// The size of a cached segment block: large enough to span several index intervals, and small

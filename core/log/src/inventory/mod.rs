@@ -101,24 +101,6 @@ impl Inventory {
             last.aborted_checksum = 0;
         }
     }
-
-    /// Describes the first listed segment that is missing or too short. `len_of` returns the size
-    /// of the segment file with a base offset, if it exists.
-    pub fn first_loss(&self, len_of: impl Fn(Offset) -> Option<u64>) -> Option<String> {
-        self.segments.iter().find_map(|listed| {
-            let name = format!("{:020}.log", listed.base.0);
-            match len_of(listed.base) {
-                None => Some(format!(
-                    "{name} is missing, but {FILE} shows that it was never deleted"
-                )),
-                Some(len) if len < listed.bytes => Some(format!(
-                    "{name} has {len} bytes, but {FILE} shows that at least {} were durable",
-                    listed.bytes
-                )),
-                Some(_) => None,
-            }
-        })
-    }
 }
 
 impl Log {

@@ -87,8 +87,8 @@ pub(crate) enum OpeningStage {
 /// What the owner of a log with other replicas knows about its files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
-    /// Whether a last batch that follows a gap counts as torn, unless it is known to be durable. Its
-    /// base offset may be corrupt. The owner must never have promised such a batch to a leader.
+    /// Whether a last batch that follows a gap counts as torn, unless it is known to be durable.
+    /// Its base offset may be corrupt. The owner must never have promised such a batch to a leader.
     pub distrusts_final_gap: bool,
     /// Whether the owner stores the log start offset before the log deletes a segment.
     pub has_recorded_start: bool,

@@ -14,7 +14,7 @@ pub(crate) struct SegmentScan {
     pub(super) base: i64,
     pub(super) file: File,
     pub(super) step: ScanStep,
-    /// Whether this segment's metadata is rebuilt. Otherwise it is read only for the producer state.
+    /// Whether this segment's metadata is rebuilt. Otherwise only the producer state is.
     pub(super) validated: bool,
     /// The expected last offset of the first batch, from the index entry at which the scan started.
     pub(super) promised: Option<i64>,

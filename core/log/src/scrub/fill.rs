@@ -175,7 +175,7 @@ impl Fill {
         self.may_be_compacted && !self.accepts_loss && self.hole.size() < self.size
     }
 
-    /// Returns the last parts, once there is no next offset. Fails if the hole has to stay as it is.
+    /// Returns the last parts, once there is no next offset. Fails if the hole has to stay.
     pub fn finish(&mut self) -> Result<Vec<FillPart>, Unusable> {
         let mut parts = Vec::new();
         self.add_unfilled(self.hole.offsets.end, &mut parts);

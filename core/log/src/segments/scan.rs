@@ -1,4 +1,4 @@
-//! A sequential cursor over a segment's batches, shared by recovery, loading and compaction. It
+//! A sequential cursor over a segment's batches, shared by loading and compaction. It
 //! requests chunks of the file, reading at most one chunk ahead, and yields complete batches.
 //!
 //! Invariants:
@@ -121,11 +121,6 @@ impl Scan {
     /// Whether `advance` can make progress without another chunk.
     pub fn is_ready(&self) -> bool {
         !self.waiting
-    }
-
-    /// Whether a read is outstanding.
-    pub fn is_reading(&self) -> bool {
-        self.reading
     }
 
     /// Advances to the next batch.

@@ -1,4 +1,4 @@
-//! Opens logs with a doubtful start or end, with unreadable pages, and for a truncation near a hole.
+//! Opens logs with a doubtful start or end or with unreadable pages, and truncates near holes.
 
 use ottla_log::{LogConfig, LogPhase};
 use ottla_machine::{Fault, Offset};
