@@ -60,10 +60,10 @@ impl Log {
         if from >= upto {
             return Ok(nothing);
         }
-        let is_open = |batch: &Cached| self.is_open(batch) && !self.is_in_corrupt_segment(batch);
+        let is_recent = |batch: &Cached| self.is_recent(batch);
         let recent = self
             .cache
-            .read(from, upto, max_bytes, at_least_one, is_open);
+            .read(from, upto, max_bytes, at_least_one, is_recent);
         if let Some(slice) = recent {
             return Ok(slice);
         }
@@ -192,9 +192,12 @@ impl Log {
         segment.and_then(|(_, segment)| segment.file()) == Some(batch.file)
     }
 
-    fn is_in_corrupt_segment(&self, batch: &Cached) -> bool {
-        let segment = self.segments.range(..=batch.base.0).next_back();
-        segment.is_some_and(|(_, segment)| !segment.corrupt.is_empty())
+    /// Whether a cached batch needs no verification. A large response sends it from its file.
+    fn is_recent(&self, batch: &Cached) -> bool {
+        self.active().is_some_and(|active| {
+            let is_trusted = active.unverified <= batch.position && active.corrupt.is_empty();
+            is_trusted && active.file() == Some(batch.file)
+        })
     }
 
     pub(crate) fn readable(&self) -> Result<(), Absent> {
