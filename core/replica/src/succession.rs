@@ -12,7 +12,9 @@
 //! - It first appends the records with which other logs continue its own. That is safe even if
 //!   they were never committed.
 //! - It truncates only at a hole, and only if no record after the hole is known to be committed.
-//! - It reuses no offset that may be committed: a lost end that no replica has becomes a hole.
+//! - It reuses no offset that may be committed and is known to have been durable: a lost end that
+//!   no replica has becomes a hole.
+//! - Torn writes alone never make it wait once every replica has responded.
 
 use std::ops::Range;
 
@@ -87,8 +89,8 @@ pub struct PeerLog {
     pub high_watermark: Offset,
     /// Its own [`Candidate::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
-    /// An offset at which both logs have a record or a hole, and from which their leader epochs
-    /// are known to differ.
+    /// The first offset in a hole of the candidate at which the search has found a record of
+    /// another leader epoch in this log. A guessed epoch does not count.
     pub diverges_at: Option<Offset>,
     /// The result of the last fetch at the candidate's end.
     pub supply: Supply,
@@ -192,11 +194,12 @@ impl Candidate<'_> {
     /// Whether a missing record looks like a torn write, because no replica knows that it was
     /// durable. A power loss would otherwise leave a hole that only an operator can remove.
     fn is_torn(&self, offset: Offset) -> bool {
-        // A log that may supply this offset has not lost it.
-        let may_supply = |log: &PeerLog| {
-            offset == self.end && offset < log.end && log.supply == Supply::Possible
+        // A longer log that may supply this offset, or has diverged before it, has not lost it.
+        let is_unaffected = |log: &PeerLog| {
+            let is_readable = matches!(log.supply, Supply::Possible | Supply::Diverged);
+            offset == self.end && offset < log.end && is_readable
         };
-        let logs = self.logs().filter(|(_, log)| !may_supply(log));
+        let logs = self.logs().filter(|(_, log)| !is_unaffected(log));
         let durable_ends = logs.map(|(_, log)| {
             let end = log.unconfirmed_end.unwrap_or(log.end);
             log.diverges_at.map_or(end, |it| it.min(end))
@@ -217,7 +220,8 @@ impl Candidate<'_> {
         let (peer, log) = usable.max_by_key(|(peer, log)| {
             let is_possible = log.supply == Supply::Possible;
             let is_committed = self.end < log.high_watermark;
-            (is_committed, peer.is_eligible, log.epoch, is_possible, log.end)
+            let trust = (is_committed, peer.is_eligible, log.epoch);
+            (trust, is_possible, log.end)
         })?;
         Some(match log.supply {
             Supply::Possible if self.end < log.start => Step::Restart(log.start),
@@ -270,4 +274,121 @@ fn is_witness(peer: &Peer, log: &PeerLog) -> bool {
 /// Whether nothing suggests that the log has lost its end.
 fn is_complete(log: &PeerLog) -> bool {
     log.unconfirmed_end.is_none() && log.high_watermark <= log.end
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: NodeId = NodeId(1);
+    const B: NodeId = NodeId(2);
+
+    fn log(end: i64) -> PeerLog {
+        PeerLog {
+            start: Offset(0),
+            end: Offset(end),
+            epoch: LeaderEpoch(1),
+            high_watermark: Offset(0),
+            unconfirmed_end: None,
+            diverges_at: None,
+            supply: Supply::Possible,
+        }
+    }
+
+    /// Two replicas outside the ISR and the ELR.
+    fn outdated(a: PeerLog, b: PeerLog) -> [Peer; 2] {
+        [(A, a), (B, b)].map(|(node, log)| Peer {
+            node,
+            is_eligible: false,
+            state: PeerState::Log(log),
+        })
+    }
+
+    /// A candidate that has truncated a bad tail at offset 5, beyond its inventory.
+    fn in_doubt(peers: &[Peer]) -> Candidate<'_> {
+        Candidate {
+            end: Offset(5),
+            committed: Offset(0),
+            unconfirmed_end: Some(Offset(2)),
+            holes: &[],
+            has_searched: true,
+            min_isr: 1,
+            waiver: Waiver::None,
+            peers,
+        }
+    }
+
+    #[test]
+    fn log_that_ends_before_a_high_watermark_is_in_doubt() {
+        let peers = outdated(log(9), log(0));
+        let mut candidate = in_doubt(&peers);
+        candidate.unconfirmed_end = None;
+        assert_eq!(candidate.next_step(), Step::Fetch(A));
+        candidate.committed = Offset(6);
+        assert_eq!(candidate.next_step(), Step::Doubt);
+    }
+
+    #[test]
+    fn replica_that_ends_before_its_high_watermark_is_no_witness() {
+        let mut peers = outdated(log(3), log(0));
+        peers[0].is_eligible = true;
+        peers[1].state = PeerState::Silent;
+        assert_eq!(in_doubt(&peers).next_step(), Step::Lead);
+        let mut short = log(3);
+        short.high_watermark = Offset(4);
+        peers[0].state = PeerState::Log(short);
+        assert_eq!(in_doubt(&peers).next_step(), Step::WaitForSilent);
+    }
+
+    #[test]
+    fn candidate_does_not_give_up_for_a_high_watermark_without_records() {
+        let mut short = log(5);
+        short.high_watermark = Offset(7);
+        let peers = outdated(short, log(0));
+        let mut candidate = in_doubt(&peers);
+        candidate.committed = Offset(7);
+        assert_eq!(candidate.next_step(), Step::Lead);
+    }
+
+    #[test]
+    fn committed_records_take_precedence_over_a_later_epoch() {
+        let (mut committed, mut later) = (log(6), log(6));
+        later.epoch = LeaderEpoch(2);
+        let peers = outdated(committed, later);
+        assert_eq!(in_doubt(&peers).next_step(), Step::Fetch(B));
+        committed.high_watermark = Offset(6);
+        let peers = outdated(committed, later);
+        assert_eq!(in_doubt(&peers).next_step(), Step::Fetch(A));
+    }
+
+    #[test]
+    fn candidate_waits_for_a_durable_hole_but_not_for_a_torn_write() {
+        let step = |supply, durable_end| {
+            let mut longer = log(9);
+            (longer.supply, longer.unconfirmed_end) = (supply, Some(Offset(durable_end)));
+            in_doubt(&outdated(longer, log(0))).next_step()
+        };
+        assert_eq!(step(Supply::Hole, 5), Step::Lead);
+        assert_eq!(step(Supply::Hole, 6), Step::WaitForBlocked(A));
+        assert_eq!(step(Supply::Blocked, 5), Step::WaitForBlocked(A));
+    }
+
+    #[test]
+    fn hole_is_a_torn_write_unless_another_replica_had_its_record() {
+        let step = |other| {
+            let peers = outdated(other, log(0));
+            let holes = [Offset(3)..Offset(4)];
+            let mut candidate = in_doubt(&peers);
+            candidate.holes = &holes;
+            candidate.next_step()
+        };
+        assert_eq!(step(log(3)), Step::Truncate(Offset(3)));
+        assert_eq!(step(log(4)), Step::Lead);
+        let mut diverged = log(4);
+        diverged.diverges_at = Some(Offset(3));
+        assert_eq!(step(diverged), Step::Truncate(Offset(3)));
+        let mut shortened = log(3);
+        shortened.unconfirmed_end = Some(Offset(4));
+        assert_eq!(step(shortened), Step::Lead);
+    }
 }
