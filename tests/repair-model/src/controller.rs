@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use ottla_controller::{
-    Controller, ControllerView, FRESH_FEATURES, Heartbeat, IsrChange, NewTopic, Registration,
-    Request, Response, feature_values,
+    Controller, ControllerView, ElectionType, FRESH_FEATURES, Heartbeat, IsrChange, NewTopic,
+    Registration, Request, Response, feature_values,
 };
 use ottla_machine::{Cause, NodeId, Now, NullEmit, Offset, ProducerId, Rng, Ticket, Time, WallMs};
 use ottla_metadata::config::StaticConfig;
@@ -29,7 +29,7 @@ pub struct Metadata {
     pub isr: Nodes,
     pub elr: Nodes,
     pub last_known: Nodes,
-    pub fenced: Nodes,
+    fenced: Nodes,
     pub lost: Nodes,
 }
 
@@ -51,6 +51,8 @@ pub enum Event {
     Unfence(Node),
     /// AlterPartition from this node.
     Propose(Node, Nodes),
+    /// An operator requests an unclean election.
+    ElectUncleanly,
     Lose(Node),
     /// A lost replica has a directory again.
     Place(Node),
@@ -65,7 +67,7 @@ pub struct Decisions {
 #[derive(Default)]
 struct Known {
     controllers: HashMap<Metadata, Controller>,
-    results: HashMap<(Metadata, Event), Metadata>,
+    results: HashMap<(Metadata, Event), Metadata, ahash::RandomState>,
 }
 
 impl Decisions {
@@ -127,6 +129,11 @@ fn broker_epoch(controller: &Controller, node: Node) -> i64 {
     broker.expect("the broker is registered").epoch
 }
 
+fn leader_of(controller: &Controller) -> Option<Node> {
+    let topic = controller.image().topic_named(TOPIC)?;
+    Node::try_from(topic.partitions[0].leader.0).ok()
+}
+
 fn metadata(controller: &Controller) -> Metadata {
     let partition = &topic(controller).partitions[0];
     let set = |ids: &[NodeId]| ids.iter().map(|it| it.0 as Node).collect();
@@ -180,6 +187,10 @@ fn request(controller: &Controller, event: Event) -> Request {
     match event {
         Event::Fence(node) => heartbeat(controller, node, true),
         Event::Unfence(node) => heartbeat(controller, node, false),
+        Event::ElectUncleanly => Request::ElectLeaders {
+            election: ElectionType::Unclean,
+            partitions: Some(vec![(TOPIC.to_owned(), 0)]),
+        },
         Event::Lose(node) => assign(node, Partition::LOST),
         Event::Place(node) => assign(node, directory(node)),
         Event::Propose(node, isr) => {
@@ -236,6 +247,12 @@ fn send(controller: &Controller, request: Request) -> Controller {
         // A new controller rejects every other request first.
         let records = Ok(feature_values(FRESH_FEATURES));
         let cause = Cause::Request(ticket(0), Request::Bootstrap { records });
+        let outcome = runtime.step(now, &view, cause, &mut log, &mut NullEmit);
+        replies.extend(outcome.replies);
+    }
+    if let (Request::AlterPartition { .. }, Some(leader)) = (&request, leader_of(controller)) {
+        // The controller accepts a follower's proposal only while the leader is alive.
+        let cause = Cause::Request(ticket(2), heartbeat(controller, leader, false));
         let outcome = runtime.step(now, &view, cause, &mut log, &mut NullEmit);
         replies.extend(outcome.replies);
     }

@@ -1,31 +1,43 @@
-//! Which startup rules keep every committed record that still has an intact copy? The simulator
-//! only samples that question. This model visits every order of appends, fetches, commits, ISR
-//! changes, fencing, crashes, restarts and corruption for three replicas, within [`Bounds`].
+//! Checks that three replicas keep every committed record that still has an intact copy, and that
+//! they recover. The simulator only samples such histories. This model visits every order of
+//! appends, fetches, commits, ISR changes, elections, restarts, torn writes and corruption, within
+//! [`Bounds`].
 //!
-//! [`released`] transcribes the broker's rules, which lose records. [`draft`] has rules that could
-//! replace them. **The broker does not follow those, and they have open problems.** Both run with
-//! the real controller, which decides the leader, the ISR and the ELR.
+//! The real controller decides the leader, the ISR and the ELR, and
+//! [`ottla_replica::succession`] decides the steps of an elected replica. `recovery` and
+//! `replication` transcribe the rules around them, which the log and the shard must follow.
+//! [`released`] transcribes the rules of release 0.3.0, which lose records.
+//!
+//! [`Loss`] and [`Stall`] mark the histories that no protocol can get right. A guessed leader epoch
+//! causes other losses and stalls, so the proofs assume that recovery knows the epochs of a hole.
 //!
 //! The model leaves out:
-//! - leader epochs, delayed metadata and delayed requests;
-//! - the replicas' high watermarks, and so the broker's refusal to truncate below them;
-//! - corruption that a running node has yet to notice, and brokers that only the controller can
-//!   reach;
+//! - delayed metadata, and requests and responses that are outdated when they arrive;
+//! - unclean elections, waivers and an operator's repair;
 //! - unclean registrations, replaced disks, and rollbacks that restore truncated records;
-//! - compaction, retention, reassignments and `flush.on.ack=false`.
+//! - log start offsets, compaction, reassignments, full disks and `flush.on.ack=false`;
+//! - progress once corruption has destroyed every copy of a committed record.
 //!
-//! `cargo test -- --nocapture` prints the numbers of states and the counterexamples.
+//! `cargo test -- --nocapture` prints the numbers of states and the counterexamples. `--ignored`
+//! selects the larger bounds.
 
+mod action;
+mod candidate;
 mod cluster;
 mod controller;
-pub mod draft;
 mod log;
 mod model;
 mod nodes;
+mod progress;
+mod recovery;
 pub mod released;
+mod replication;
+mod safety;
 
-pub use cluster::{Action, Damage, Loss};
+pub use action::{Action, Disk, Fault};
+pub use cluster::{Loss, Omission};
 pub use model::{Bounds, Protocol, Report, Violation, check};
+pub use progress::Stall;
 
 #[cfg(test)]
 mod tests;

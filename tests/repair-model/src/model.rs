@@ -2,43 +2,51 @@
 //!
 //! - **Safety:** no committed record is deleted, and no leader lacks one, while it has an intact
 //!   copy.
-//! - **Progress:** when all nodes run and the protocol has no step left, the leader has committed
-//!   all of its records on all replicas. The exception is a hole before intact records that no
-//!   replica can fill, which an operator has to give up. The check finds no cycle of steps.
+//! - **Progress:** if all nodes run and every committed record has an intact copy, the protocol's
+//!   steps end with a leader that has committed all of its records on all replicas.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use crate::cluster::{Action, Cluster, Damage, Loss};
-use crate::controller::{Decisions, Event};
-use crate::draft::{self, Clause};
+use crate::action::{Action, Disk, Fault};
+use crate::candidate;
+use crate::cluster::{Cluster, Loss, Omission};
+use crate::controller::{Decisions, Event, Metadata};
 use crate::log::MAX_RECORDS;
-use crate::nodes::{NODES, Nodes};
-use crate::released;
+use crate::nodes::{NODES, Node, Nodes};
+use crate::progress::{self, Stall};
+use crate::replication::{self, Unfillable};
+use crate::{recovery, released, safety};
+
+/// Every other step of the protocol brings the replicas closer, so only these can form a cycle.
+const MAX_HANDOVERS: u8 = 3;
 
 /// The rules under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// See [`released`].
     Released,
-    /// See [`draft`]. A clause may be omitted.
-    Draft(Option<Clause>),
+    /// The rules of [`ottla_replica::succession`]. A clause may be omitted.
+    Current(Option<Omission>),
 }
 
-/// The limits of a search. Fencing and ISR changes have none.
+/// The limits of a search. Crashes, fencing and ISR changes have none.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// `min.insync.replicas`.
     pub min_isr: usize,
     /// The records that all leaders append together.
     pub records: u8,
-    /// The crashes, each of any set of nodes.
-    pub crashes: u8,
     /// The disk faults, each on any replica.
     pub damages: u8,
-    /// Whether damage includes [`Damage::RollBack`].
+    /// The logs that a power loss tears, or `None` for any number.
+    pub tears: Option<u8>,
+    /// Whether damage includes [`Fault::RollBack`].
     pub has_rollbacks: bool,
+    /// Whether recovery has to guess the leader epochs of a hole beyond the inventory.
+    pub has_guesses: bool,
 }
 
 /// A broken promise.
@@ -47,7 +55,7 @@ pub enum Violation {
     /// Safety.
     Lost(Loss),
     /// Progress.
-    Stuck,
+    Stalled(Stall),
 }
 
 /// The result of a search.
@@ -55,7 +63,7 @@ pub enum Violation {
 pub struct Report {
     /// The distinct states that it has visited.
     pub states: usize,
-    /// A history for each violation that it has found. A search that stops early finds a short one.
+    /// A shortest history for each violation that it has found.
     pub found: Vec<(Violation, Vec<Action>)>,
 }
 
@@ -67,25 +75,30 @@ impl fmt::Display for Report {
     }
 }
 
-type Holds = fn(&Repair, &Cluster) -> bool;
-
-const PROPERTIES: [(&str, Violation, Holds); 5] = [
-    ("deleted", Violation::Lost(Loss::Deleted), |_, it| {
-        it.loss != Some(Loss::Deleted)
-    }),
-    ("overlooked", Violation::Lost(Loss::Overlooked), |_, it| {
-        it.loss != Some(Loss::Overlooked)
-    }),
-    ("condemned", Violation::Lost(Loss::Condemned), |_, it| {
-        it.loss != Some(Loss::Condemned)
-    }),
-    (
-        "undetectable",
-        Violation::Lost(Loss::Undetectable),
-        |_, it| it.loss != Some(Loss::Undetectable),
-    ),
-    ("stuck", Violation::Stuck, |model, it| !model.is_stuck(it)),
+/// Everything that a search checks.
+const VIOLATIONS: [(&str, Violation); 10] = [
+    ("deleted", Violation::Lost(Loss::Deleted)),
+    ("overlooked", Violation::Lost(Loss::Overlooked)),
+    ("condemned", Violation::Lost(Loss::Condemned)),
+    ("undetectable", Violation::Lost(Loss::Undetectable)),
+    ("looks torn", Violation::Lost(Loss::LooksTorn)),
+    ("ambiguous", Violation::Lost(Loss::Ambiguous)),
+    ("stuck", Violation::Stalled(Stall::Stuck)),
+    ("cycle", Violation::Stalled(Stall::Cycle)),
+    ("guessed", Violation::Stalled(Stall::Guessed)),
+    ("unprovable", Violation::Stalled(Stall::Unprovable)),
 ];
+
+/// The property that `VIOLATIONS[INDEX]` never happens. It fails only once, because stateright
+/// keeps the last history that it finds, which is the longest.
+fn never<const INDEX: usize>() -> Property<Repair> {
+    Property::always(VIOLATIONS[INDEX].0, |model: &Repair, cluster| {
+        let is_found = &model.is_found[INDEX];
+        is_found.load(Relaxed)
+            || !model.has(cluster, VIOLATIONS[INDEX].1)
+            || is_found.swap(true, Relaxed)
+    })
+}
 
 /// Visits every state within the bounds. If `wanted` is not empty, it stops once it has found
 /// those.
@@ -96,17 +109,18 @@ pub fn check(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) -> Report
         protocol,
         bounds,
         decisions,
+        is_found: Default::default(),
     }
     .checker();
     if !wanted.is_empty() {
-        let names = PROPERTIES.iter().filter(|(_, it, _)| wanted.contains(it));
+        let names = VIOLATIONS.iter().filter(|(_, it)| wanted.contains(it));
         checker = checker.finish_when(HasDiscoveries::AllOf(
             names.map(|(name, ..)| *name).collect(),
         ));
     }
     let checker = checker.spawn_bfs().join();
     let mut found = Vec::new();
-    for (name, violation, _) in PROPERTIES {
+    for (name, violation) in VIOLATIONS {
         found.extend(
             checker
                 .discovery(name)
@@ -121,140 +135,174 @@ struct Repair {
     protocol: Protocol,
     bounds: Bounds,
     decisions: Decisions,
+    is_found: [AtomicBool; VIOLATIONS.len()],
 }
 
 impl Repair {
-    /// Adds the steps that happen by themselves, sooner or later. Each brings the replicas closer.
-    fn healing(&self, cluster: &Cluster, actions: &mut Vec<Action>) {
-        for node in NODES {
-            if cluster.replicas[node].is_down {
-                actions.push(Action::Start(node));
-            } else if cluster.metadata.fenced.contains(node) {
-                actions.push(Action::Unfence(node));
-            }
-        }
+    /// Adds the steps that the replicas take by themselves, sooner or later.
+    fn healing(&self, cluster: &Cluster, unfillable: Unfillable, actions: &mut Vec<Action>) {
         let min_isr = self.bounds.min_isr;
-        cluster.replication(min_isr, actions);
+        replication::actions(cluster, min_isr, unfillable, actions);
         match self.protocol {
             Protocol::Released => released::actions(cluster, actions),
-            Protocol::Draft(omitted) => actions.extend(draft::next_step(cluster, min_isr, omitted)),
+            Protocol::Current(_) => replication::handovers(cluster, min_isr, unfillable, actions),
+        }
+        if let Some(node) = cluster.candidate() {
+            actions.extend(self.succession(cluster, cluster.responding().without(node)));
         }
     }
 
-    /// Adds the steps of producers and faults.
+    fn succession(&self, cluster: &Cluster, peers: Nodes) -> Option<Action> {
+        let step = match self.protocol {
+            Protocol::Released => released::next_step(cluster, peers),
+            Protocol::Current(_) => candidate::next_step(cluster, peers, self.bounds.min_isr),
+        };
+        candidate::has_effect(step).then_some(Action::Succeed(step, peers))
+    }
+
+    /// Adds the steps of producers, faults and timeouts.
     fn disturbances(&self, cluster: &Cluster, actions: &mut Vec<Action>) {
+        let Metadata { isr, elr, .. } = cluster.metadata;
         if let Some(leader) = cluster.leader() {
             if cluster.appended < self.bounds.records {
                 actions.push(Action::Append);
             }
-            actions.extend(
-                cluster
-                    .metadata
-                    .isr
-                    .without(leader)
-                    .iter()
-                    .map(Action::Shrink),
-            );
+            let mut holes = replication::blocking_holes(cluster, leader, Unfillable::WithoutSource);
+            if holes.next().is_none() || self.protocol == Protocol::Released {
+                actions.extend(isr.without(leader).subsets().skip(1).map(Action::Shrink));
+            }
         }
-        let unfenced = NODES
-            .into_iter()
-            .filter(|it| !cluster.metadata.fenced.contains(*it));
-        actions.extend(unfenced.map(Action::Fence));
-        if cluster.crashes < self.bounds.crashes {
-            actions.extend(cluster.running().subsets().map(Action::Crash));
+        if let Some(node) = cluster.candidate() {
+            let peers = cluster.responding().without(node);
+            let fewer = peers.subsets().filter(|it| *it != peers);
+            actions.extend(fewer.filter_map(|it| self.succession(cluster, it)));
+        }
+        let eligible: Nodes = isr.iter().chain(elr.iter()).collect();
+        // An outage of two brokers differs from two outages only in the ELR member that it elects.
+        let is_distinct = |it: &Nodes| it.len() == 1 || it.len() == 2 && elr.len() == 2;
+        actions.extend(eligible.subsets().filter(is_distinct).map(Action::Outage));
+        if let Some(elected) = cluster.metadata.leader() {
+            actions.extend(isr.without(elected).iter().map(Action::Elect));
+        }
+        for node in NODES {
+            self.restarts(cluster, node, actions);
+            if cluster.damages < self.bounds.damages {
+                let log = cluster.log(node);
+                let intact = (0..log.end()).filter(|it| !log.is_hole(*it));
+                actions.extend(intact.map(|it| Action::Corrupt(node, it)));
+            }
+        }
+    }
+
+    fn restarts(&self, cluster: &Cluster, node: Node, actions: &mut Vec<Action>) {
+        let replica = &cluster.replicas[node];
+        let mut add = |fault| match self.protocol {
+            // These rules save their inventory in a step of its own.
+            Protocol::Released => actions.push(Action::Restart(
+                node,
+                Disk {
+                    fault,
+                    inventory: replica.inventory.end,
+                    high_watermark: replica.inventory.high_watermark,
+                },
+            )),
+            Protocol::Current(_) => actions
+                .extend(recovery::disks(cluster, node, fault).map(|it| Action::Restart(node, it))),
+        };
+        add(Fault::None);
+        if Some(cluster.tears) != self.bounds.tears {
+            recovery::tears(cluster, node).for_each(&mut add);
         }
         if cluster.damages == self.bounds.damages {
             return;
         }
-        for node in NODES {
-            let is_down = cluster.replicas[node].is_down;
-            for offset in 0..cluster.log(node).end() {
-                actions.push(Action::Damage(node, Damage::Corrupt(offset)));
-                if is_down {
-                    actions.push(Action::Damage(node, Damage::LoseTail(offset)));
-                }
-                if is_down && self.bounds.has_rollbacks {
-                    actions.push(Action::Damage(node, Damage::RollBack(offset)));
-                }
+        for offset in 0..replica.log.end() {
+            add(Fault::CorruptTail(offset));
+            if offset + 1 < replica.log.end() {
+                add(Fault::Corrupt(offset));
+            }
+            if self.bounds.has_rollbacks {
+                add(Fault::RollBack(offset));
             }
         }
     }
 
-    fn is_stuck(&self, cluster: &Cluster) -> bool {
-        // Otherwise a node has yet to start or to be unfenced.
-        let is_complete = cluster.running() == Nodes::ALL && cluster.metadata.fenced.len() == 0;
-        if cluster.loss.is_some() || !is_complete {
-            return false;
-        }
-        let mut actions = Vec::new();
-        self.healing(cluster, &mut actions);
-        if !actions.is_empty() {
-            return false;
-        }
-        let Some(leader) = cluster.leader() else {
-            return cluster.surviving().count() == cluster.committed.end();
+    fn has(&self, cluster: &Cluster, violation: Violation) -> bool {
+        let stall = match violation {
+            Violation::Lost(loss) => return cluster.loss == Some(loss),
+            Violation::Stalled(_) if cluster.loss.is_some() => return false,
+            Violation::Stalled(stall) => stall,
         };
-        let log = cluster.log(leader);
-        // The draft must drop a hole at the end, which may be a torn write. The released rules do
-        // that only at startup.
-        let may_stay = |it: &usize| *it < log.intact_end() || self.protocol == Protocol::Released;
-        let mut holes = log.holes().filter(may_stay);
-        let needs_operator = holes.any(|it| cluster.holders(log, it).len() == 0);
-        let has_converged = NODES
-            .iter()
-            .all(|it| *cluster.log(*it) == cluster.committed);
-        !(needs_operator || has_converged && cluster.metadata.isr == Nodes::ALL)
+        if self.protocol == Protocol::Released && cluster.metadata.leader().is_some() {
+            // These rules leave every hole of a running leader to an operator.
+            return false;
+        }
+        let is_cycle = MAX_HANDOVERS < cluster.handovers;
+        let found = progress::check(cluster, is_cycle, self.bounds.has_guesses);
+        found == Some(stall)
+            && (is_cycle || {
+                let mut actions = Vec::new();
+                self.healing(cluster, Unfillable::WithoutSource, &mut actions);
+                actions.is_empty()
+            })
     }
 
     fn apply(&self, cluster: &mut Cluster, action: Action) {
         let decisions = &self.decisions;
-        let is_draft = self.protocol != Protocol::Released;
         let isr = cluster.metadata.isr;
         let elected = cluster.metadata.leader();
-        let elected = || elected.expect("this step needs an elected replica");
+        let leader = || elected.expect("this step needs an elected replica");
+        let propose = |cluster: &mut Cluster, node, isr| {
+            cluster.request(decisions, Event::Propose(node, isr));
+        };
         match action {
-            Action::Append => {
-                cluster.appended += 1;
-                cluster.replicas[elected()].log.append(cluster.appended);
-            }
-            Action::Fetch(node) => cluster.fetch(node),
-            Action::Commit => {
-                let record = cluster.log(elected()).record(cluster.committed.end());
-                cluster.committed.append(record);
-            }
-            Action::Shrink(node) => {
-                cluster.request(decisions, Event::Propose(elected(), isr.without(node)))
+            Action::Append => replication::append(cluster, leader()),
+            Action::Fetch(node) => replication::fetch(cluster, leader(), node),
+            Action::Commit => replication::commit(cluster, leader()),
+            Action::Learn(node) => replication::learn(cluster, leader(), node),
+            Action::Shrink(nodes) => {
+                propose(cluster, leader(), isr.filter(|it| !nodes.contains(it)))
             }
             Action::Expand(node) => {
-                cluster.request(decisions, Event::Propose(elected(), isr.with(node)));
-                cluster.confirm(node);
+                propose(cluster, leader(), isr.with(node));
+                cluster.rolled_back = cluster.rolled_back.without(node);
             }
-            Action::Fence(node) => cluster.request(decisions, Event::Fence(node)),
-            Action::Unfence(node) => cluster.request(decisions, Event::Unfence(node)),
-            Action::Crash(nodes) => cluster.crash(nodes),
-            Action::Damage(node, damage) => {
-                cluster.damage(node, damage);
-                if is_draft {
-                    draft::on_corruption(cluster, node);
-                }
+            Action::Confirm(node) => cluster.confirm(node),
+            Action::Resign => propose(cluster, leader(), isr.without(leader())),
+            Action::TakeOver(node) => propose(cluster, node, Nodes::default().with(node)),
+            Action::Elect(node) => {
+                propose(
+                    cluster,
+                    leader(),
+                    Nodes::default().with(leader()).with(node),
+                );
+                propose(cluster, leader(), Nodes::default().with(node));
+                propose(cluster, node, isr);
             }
-            Action::Start(node) => {
+            Action::Outage(nodes) => {
+                let events = nodes.iter().map(Event::Fence);
+                let events = events.chain(nodes.iter().map(Event::Unfence));
+                events.for_each(|it| cluster.request(decisions, it));
+            }
+            Action::Corrupt(..) => {}
+            Action::Restart(node, disk) => {
                 // A broker that has synced its promises registers as after a clean shutdown.
                 cluster.request(decisions, Event::Fence(node));
-                cluster.replicas[node].is_down = false;
-                match is_draft {
-                    true => draft::recover(cluster, node),
-                    false => released::recover(cluster, decisions, node),
+                match self.protocol {
+                    Protocol::Released => released::recover(cluster, decisions, node),
+                    Protocol::Current(_) => recovery::recover(
+                        &mut cluster.replicas[node],
+                        disk,
+                        self.bounds.has_guesses,
+                    ),
                 }
+                cluster.request(decisions, Event::Unfence(node));
             }
-            Action::Fill(node, offset) => cluster.replicas[node].log.fill(offset),
-            Action::Complete(source) => cluster.complete(elected(), source),
-            Action::Lead => {
-                if is_draft {
-                    draft::drop_final_holes(cluster, elected());
-                }
-                cluster.lead(elected());
+            Action::Fill(node, offset, source) => {
+                let source = *cluster.log(source);
+                cluster.replicas[node].log.fill(offset, &source);
             }
+            Action::Succeed(step, peers) => candidate::perform(cluster, decisions, step, peers),
             Action::SaveInventory(node) => released::save_inventory(cluster, node),
             Action::Nominate(node) => released::nominate(cluster, decisions, node),
             Action::Replace(node) => released::replace(cluster, decisions, node),
@@ -267,32 +315,66 @@ impl Model for Repair {
     type Action = Action;
 
     fn init_states(&self) -> Vec<Cluster> {
-        vec![Cluster::new(self.decisions.first)]
+        let omission = match self.protocol {
+            Protocol::Released => None,
+            Protocol::Current(omission) => omission,
+        };
+        vec![Cluster::new(self.decisions.first, omission)]
     }
 
     fn actions(&self, cluster: &Cluster, actions: &mut Vec<Action>) {
-        if cluster.loss.is_none() {
-            self.healing(cluster, actions);
+        if cluster.loss.is_none() && cluster.handovers <= MAX_HANDOVERS {
+            self.healing(cluster, Unfillable::Always, actions);
             self.disturbances(cluster, actions);
         }
     }
 
-    fn next_state(&self, before: &Cluster, action: Action) -> Option<Cluster> {
-        let mut after = *before;
-        self.apply(&mut after, action);
-        // Only these steps remove intact records.
-        if let Action::Fetch(_) | Action::Start(_) | Action::Lead | Action::Replace(_) = action
-            && after.loss.is_none()
-            && after.surviving().count() < before.surviving().count()
-        {
-            after.loss = Some(Loss::Deleted);
+    fn next_state(&self, state: &Cluster, action: Action) -> Option<Cluster> {
+        let mut before = *state;
+        match action {
+            Action::Corrupt(node, offset) => before.damage(node, Fault::Corrupt(offset)),
+            Action::Restart(node, disk) => before.damage(node, disk.fault),
+            _ => {}
         }
-        Some(after)
+        let mut after = before;
+        if let Action::Restart(_, disk) = action
+            && let Fault::Tear(_) | Fault::TearOff(_) = disk.fault
+        {
+            after.tears += u8::from(self.bounds.tears.is_some());
+        }
+        self.apply(&mut after, action);
+        match action {
+            // Progress does not apply once a committed record is destroyed.
+            _ if after.is_destroyed => after.handovers = 0,
+            // A hole that has a source blocks the followers only while that source is down.
+            Action::Resign | Action::TakeOver(_) if replication::can_fill(&before) => {
+                after.handovers = 0
+            }
+            Action::Resign | Action::TakeOver(_) => after.handovers += 1,
+            Action::Append
+            | Action::Shrink(_)
+            | Action::Elect(_)
+            | Action::Outage(_)
+            | Action::Corrupt(..)
+            | Action::Restart(..) => after.handovers = 0,
+            _ => {}
+        }
+        safety::check(&before, action, &mut after);
+        (after != *state).then_some(after)
     }
 
     fn properties(&self) -> Vec<Property<Repair>> {
-        let each = PROPERTIES.into_iter();
-        each.map(|(name, _, holds)| Property::always(name, holds))
-            .collect()
+        vec![
+            never::<0>(),
+            never::<1>(),
+            never::<2>(),
+            never::<3>(),
+            never::<4>(),
+            never::<5>(),
+            never::<6>(),
+            never::<7>(),
+            never::<8>(),
+            never::<9>(),
+        ]
     }
 }

@@ -31,13 +31,24 @@ impl Nodes {
         self.0.count_ones() as usize
     }
 
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub fn overlaps(self, other: Nodes) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    pub fn filter(self, keeps: impl Fn(Node) -> bool) -> Nodes {
+        self.iter().filter(|it| keeps(*it)).collect()
+    }
+
     pub fn iter(self) -> impl Iterator<Item = Node> {
         NODES.into_iter().filter(move |node| self.contains(*node))
     }
 
-    /// The subsets that are not empty.
     pub fn subsets(self) -> impl Iterator<Item = Nodes> {
-        (1..=self.0).filter(move |it| it & !self.0 == 0).map(Nodes)
+        (0..=self.0).filter(move |it| it & !self.0 == 0).map(Nodes)
     }
 }
 

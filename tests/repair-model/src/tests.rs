@@ -1,25 +1,54 @@
-//! The searches. With `OTTLA_TEST_ALL`, the draft is checked with two records.
+//! The searches: the losses of release 0.3.0, the proofs, the histories that no protocol can get
+//! right, and the need for each rule.
 
-use crate::draft::Clause;
-use crate::{Bounds, Loss, Protocol, Violation, check};
+use crate::{Bounds, Loss, Omission, Protocol, Stall, Violation, check};
+
+const CURRENT: Protocol = Protocol::Current(None);
 
 const ONE_FAULT: Bounds = Bounds {
     min_isr: 2,
     records: 1,
-    crashes: 1,
     damages: 1,
+    tears: Some(0),
     has_rollbacks: false,
+    has_guesses: false,
 };
 const TWO_FAULTS: Bounds = Bounds {
     damages: 2,
     ..ONE_FAULT
 };
-const WITH_ROLLBACK: Bounds = Bounds {
-    has_rollbacks: true,
+const TWO_RECORDS: Bounds = Bounds {
+    records: 2,
     ..ONE_FAULT
 };
+const MIN_ISR_1: Bounds = Bounds {
+    min_isr: 1,
+    ..TWO_RECORDS
+};
+const ALL_FAULTS: Bounds = Bounds {
+    records: 2,
+    has_rollbacks: true,
+    ..TWO_FAULTS
+};
+const POWER_LOSSES: Bounds = Bounds {
+    damages: 0,
+    tears: None,
+    ..TWO_RECORDS
+};
+const GUESSES: Bounds = Bounds {
+    has_guesses: true,
+    ..TWO_RECORDS
+};
+
+const DELETED: Violation = Violation::Lost(Loss::Deleted);
 const OVERLOOKED: Violation = Violation::Lost(Loss::Overlooked);
-const UNDETECTABLE: Violation = Violation::Lost(Loss::Undetectable);
+const STUCK: Violation = Violation::Stalled(Stall::Stuck);
+const UNAVOIDABLE: [Violation; 4] = [
+    Violation::Lost(Loss::Undetectable),
+    Violation::Lost(Loss::LooksTorn),
+    Violation::Lost(Loss::Ambiguous),
+    Violation::Stalled(Stall::Unprovable),
+];
 
 /// Returns the violations that a search finds.
 fn search(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) -> Vec<Violation> {
@@ -28,66 +57,155 @@ fn search(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) -> Vec<Viola
     report.found.into_iter().map(|(it, _)| it).collect()
 }
 
-fn assert_finds(protocol: Protocol, bounds: Bounds, violation: Violation) {
-    assert!(search(protocol, bounds, &[violation]).contains(&violation));
+fn assert_finds(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) {
+    let found = search(protocol, bounds, wanted);
+    assert!(
+        wanted.iter().all(|it| found.contains(it)),
+        "{protocol:?}: {found:?}"
+    );
+}
+
+/// Visits every state, for both values of `min.insync.replicas`.
+fn assert_finds_only(bounds: Bounds, allowed: &[Violation]) {
+    let mut found = Vec::new();
+    for min_isr in [1, 2] {
+        found.extend(search(CURRENT, Bounds { min_isr, ..bounds }, &[]));
+    }
+    found.retain(|it| !allowed.contains(it));
+    assert_eq!(found, []);
 }
 
 #[test]
 fn released_replica_leads_after_a_timeout_without_a_committed_record() {
-    assert_finds(Protocol::Released, ONE_FAULT, OVERLOOKED);
+    assert_finds(Protocol::Released, ONE_FAULT, &[OVERLOOKED]);
 }
 
 #[test]
-fn released_rules_fail_in_every_way_with_one_crash_and_one_corrupt_record() {
+fn released_rules_fail_in_every_way_with_one_corrupt_record() {
+    let all = [DELETED, OVERLOOKED, Violation::Lost(Loss::Condemned), STUCK];
+    assert_finds(Protocol::Released, MIN_ISR_1, &all);
+}
+
+#[test]
+fn power_losses_lose_nothing_and_need_no_operator() {
+    assert_finds_only(POWER_LOSSES, &[]);
+}
+
+#[test]
+fn two_faults_cause_only_unavoidable_violations() {
+    assert_finds_only(ALL_FAULTS, &UNAVOIDABLE);
+}
+
+#[test]
+fn two_faults_and_power_losses_cause_only_unavoidable_violations_with_one_record() {
+    let bounds = Bounds {
+        records: 1,
+        tears: None,
+        ..ALL_FAULTS
+    };
+    assert_finds_only(bounds, &UNAVOIDABLE);
+}
+
+#[test]
+#[ignore = "visits millions of states"]
+fn two_faults_and_a_torn_write_cause_only_unavoidable_violations() {
+    let bounds = Bounds {
+        tears: Some(1),
+        ..ALL_FAULTS
+    };
+    assert_finds_only(bounds, &UNAVOIDABLE);
+}
+
+/// A diverged replica, a torn record and an intact one after it take three records.
+#[test]
+#[ignore = "visits millions of states"]
+fn torn_write_needs_no_operator_next_to_a_diverged_replica() {
     let bounds = Bounds {
         min_isr: 1,
-        records: 2,
-        ..ONE_FAULT
+        records: 3,
+        tears: Some(1),
+        ..POWER_LOSSES
     };
-    let all = [
-        Violation::Lost(Loss::Deleted),
-        OVERLOOKED,
-        Violation::Lost(Loss::Condemned),
-        Violation::Stuck,
-    ];
-    assert_eq!(search(Protocol::Released, bounds, &all), all);
+    assert_finds(
+        Protocol::Current(Some(Omission::Divergence)),
+        bounds,
+        &[STUCK],
+    );
+    assert_eq!(search(CURRENT, bounds, &[]), []);
 }
 
-#[test]
-fn draft_rules_lose_nothing_unless_a_rollback_leaves_no_trace() {
-    let is_thorough = std::env::var_os("OTTLA_TEST_ALL").is_some();
-    for min_isr in [1, 2] {
-        let bounds = Bounds {
-            min_isr,
-            records: if is_thorough { 2 } else { 1 },
-            crashes: 2,
-            damages: 2,
-            has_rollbacks: true,
-        };
-        assert_eq!(search(Protocol::Draft(None), bounds, &[]), [UNDETECTABLE]);
-    }
-}
-
-/// The new leader and the replica that responds have the same files, and see the same metadata, as
-/// if the record had never been appended. Waiting for a witness here too would save the record, but
-/// a healthy restart would then wait for a node that is down.
+/// The candidate sees the files and the metadata of a healthy restart. Waiting for a witness would
+/// save the record, but a healthy restart would then wait for a node that is down.
 #[test]
 fn rollback_without_a_trace_loses_a_record_whose_other_copy_is_down() {
-    assert_finds(Protocol::Draft(None), WITH_ROLLBACK, UNDETECTABLE);
+    let bounds = Bounds {
+        has_rollbacks: true,
+        ..ONE_FAULT
+    };
+    assert_finds(CURRENT, bounds, &[Violation::Lost(Loss::Undetectable)]);
+}
+
+/// The only copy of a record is corrupt, and neither the inventory nor the stored high watermark
+/// covers it yet. Keeping the records after it would make a power loss need an operator.
+#[test]
+fn corruption_that_looks_like_a_torn_write_loses_the_records_after_it() {
+    assert_finds(CURRENT, MIN_ISR_1, &[Violation::Lost(Loss::LooksTorn)]);
+}
+
+/// The only ISR member has lost its end. Two outdated replicas continue its log with different
+/// records, and the one from the earlier epoch was committed.
+#[test]
+fn lost_end_is_completed_from_the_wrong_one_of_two_diverged_replicas() {
+    assert_finds(CURRENT, MIN_ISR_1, &[Violation::Lost(Loss::Ambiguous)]);
+}
+
+/// Leading without the record would silently reuse its offset if it had been committed.
+#[test]
+fn destroyed_record_that_may_be_committed_needs_an_operator() {
+    assert_finds(
+        CURRENT,
+        TWO_FAULTS,
+        &[Violation::Stalled(Stall::Unprovable)],
+    );
 }
 
 #[test]
-fn draft_loses_records_without_any_of_these_clauses() {
-    let alone = Bounds {
+fn guessed_epoch_loses_nothing_with_one_fault() {
+    let mut allowed = UNAVOIDABLE.to_vec();
+    allowed.push(Violation::Stalled(Stall::Guessed));
+    assert_finds_only(GUESSES, &allowed);
+}
+
+/// Both are avoidable: a replica has to save an epoch's start before it promises a record of it.
+#[test]
+fn guessed_epoch_stalls_a_partition_and_loses_a_record_with_two_faults() {
+    let bounds = Bounds {
         min_isr: 1,
-        ..WITH_ROLLBACK
+        damages: 2,
+        ..GUESSES
     };
-    for (clause, bounds) in [
-        (Clause::WaitForUnfenced, alone),
-        (Clause::WaitForWitness, ONE_FAULT),
-        (Clause::WitnessIsEligible, ONE_FAULT),
-        (Clause::WitnessIsCertain, TWO_FAULTS),
+    assert_finds(
+        CURRENT,
+        bounds,
+        &[Violation::Stalled(Stall::Guessed), DELETED],
+    );
+}
+
+#[test]
+fn each_rule_is_needed() {
+    let torn = Bounds {
+        tears: None,
+        ..TWO_FAULTS
+    };
+    for (rule, bounds, violation) in [
+        (Omission::Waiting, ONE_FAULT, OVERLOOKED),
+        (Omission::Eligibility, ONE_FAULT, OVERLOOKED),
+        (Omission::Certainty, TWO_FAULTS, OVERLOOKED),
+        (Omission::InventoryLimit, POWER_LOSSES, STUCK),
+        (Omission::EpochStart, torn, OVERLOOKED),
+        (Omission::GuessCheck, GUESSES, DELETED),
+        (Omission::Handover, ONE_FAULT, STUCK),
     ] {
-        assert_finds(Protocol::Draft(Some(clause)), bounds, OVERLOOKED);
+        assert_finds(Protocol::Current(Some(rule)), bounds, &[violation]);
     }
 }

@@ -1,0 +1,74 @@
+//! The steps of which a history consists.
+
+use ottla_replica::succession::Step;
+
+use crate::nodes::{Node, Nodes};
+
+/// What has happened to the log of a node that was down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Fault {
+    /// Nothing.
+    None,
+    /// The record at this offset is corrupt.
+    Corrupt(u8),
+    /// The records from this offset on are corrupt.
+    CorruptTail(u8),
+    /// The log ends at this offset, and no inventory or marker shows that it was longer.
+    RollBack(u8),
+    /// A power loss has torn the write at this offset, which was not synced.
+    Tear(u8),
+    /// A power loss has removed the writes from this offset on, which were not synced.
+    TearOff(u8),
+}
+
+/// What a starting node finds on its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Disk {
+    /// The change of its log.
+    pub fault: Fault,
+    /// The end offset in its inventory, which lags by any amount.
+    pub inventory: u8,
+    /// Its stored high watermark, which lags by any amount.
+    pub high_watermark: u8,
+}
+
+/// One step of a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Action {
+    /// The leader appends a new record.
+    Append,
+    /// A follower truncates where it diverges, or else fetches one record.
+    Fetch(Node),
+    /// The leader raises its high watermark.
+    Commit,
+    /// A follower adopts the leader's high watermark.
+    Learn(Node),
+    /// The leader removes these followers from the ISR.
+    Shrink(Nodes),
+    /// The leader adds a follower to the ISR.
+    Expand(Node),
+    /// A follower in the ISR ends its doubt.
+    Confirm(Node),
+    /// The leader leaves the ISR, so that another member leads.
+    Resign,
+    /// A follower replaces the leader.
+    TakeOver(Node),
+    /// The controller moves the leadership to another member of the ISR.
+    Elect(Node),
+    /// The controller fences these brokers, and they return.
+    Outage(Nodes),
+    /// A running node finds that the record at this offset is corrupt.
+    Corrupt(Node, u8),
+    /// A node crashes or stops, starts again and recovers its log.
+    Restart(Node, Disk),
+    /// The first replica fills its hole at this offset from the second.
+    Fill(Node, u8, Node),
+    /// An elected replica takes this step, after responses from these replicas.
+    Succeed(Step, Nodes),
+    /// Only released: a node saves its inventory.
+    SaveInventory(Node),
+    /// Only released: the last leader, whose replica is lost, nominates this one.
+    Nominate(Node),
+    /// Only released: a lost replica starts again with an empty log.
+    Replace(Node),
+}
