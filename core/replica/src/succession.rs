@@ -238,7 +238,7 @@ impl Candidate<'_> {
             Some(is_covered) => !is_covered && peer.is_eligible,
             None => log.supply == Supply::Blocked || !self.is_torn(self.end),
         };
-        self.waiver != Waiver::All && (self.end < log.high_watermark || may_lack)
+        self.waiver != Waiver::All && (self.end < self.committed || may_lack)
     }
 
     fn conclude(&self) -> Step {
@@ -371,6 +371,18 @@ mod tests {
         assert_eq!(step(Supply::Hole, 5), Step::Lead);
         assert_eq!(step(Supply::Hole, 6), Step::WaitForBlocked(A));
         assert_eq!(step(Supply::Blocked, 5), Step::WaitForBlocked(A));
+    }
+
+    #[test]
+    fn candidate_that_lacks_committed_records_waits_for_any_longer_log() {
+        let mut longer = log(9);
+        longer.supply = Supply::Hole;
+        let mut peers = outdated(longer, log(0));
+        peers[1].is_eligible = true;
+        let mut candidate = in_doubt(&peers);
+        assert_eq!(candidate.next_step(), Step::Lead);
+        candidate.committed = Offset(9);
+        assert_eq!(candidate.next_step(), Step::WaitForBlocked(A));
     }
 
     #[test]
