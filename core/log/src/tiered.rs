@@ -23,6 +23,8 @@ pub(crate) struct Tiered {
     pub(crate) start: Option<Offset>,
     /// The store has this log's records below this offset.
     pub(crate) uploaded: Offset,
+    /// The offset up to which the store can stand in for holes, once a manifest has shown it.
+    pub(crate) covered: Option<Offset>,
     /// Whether the last retention check retained a segment only because it is not uploaded.
     pub(crate) awaits_upload: bool,
 }
@@ -48,6 +50,25 @@ impl Log {
         self.tiered.uploaded = end;
     }
 
+    /// Notes how far a manifest covers the holes, whose leader epochs may be lost too.
+    pub fn cover_holes(&mut self, manifest: &Manifest) {
+        self.tiered.covered = Some(self.shared_end(manifest, true));
+    }
+
+    /// Whether the store may have the records of a hole, because no manifest has been read yet.
+    pub fn awaits_cover(&self) -> bool {
+        self.offloads() && self.tiered.covered.is_none()
+    }
+
+    /// The offset below which the store has the records of the holes.
+    pub(crate) fn covered(&self) -> Offset {
+        let covered = self.tiered.covered.unwrap_or_default();
+        match self.offloads() {
+            true => covered.max(self.tiered.uploaded),
+            false => Offset(0),
+        }
+    }
+
     /// Whether local retention waits for [`Log::set_uploaded`].
     pub fn awaits_upload(&self) -> bool {
         self.tiered.awaits_upload
@@ -66,7 +87,7 @@ impl Log {
             return Offset(0);
         }
         let uploaded = self.segments.values();
-        let uploaded = uploaded.take_while(|it| it.end <= self.tiered.uploaded);
+        let uploaded = uploaded.take_while(|it| it.end <= self.covered());
         let last = uploaded.filter(|it| !it.corrupt.is_empty()).last();
         last.map_or(Offset(0), |it| it.end)
     }

@@ -177,7 +177,6 @@ def test_loss_needs_delete_and_is_estimated_without_read(own: Callable[..., Brok
     assert "gave up offsets 10-19" in result.stdout and "is an estimate" in result.stderr
 
 
-@pytest.mark.xfail(strict=True, reason="the broker gives up uploaded records if the leader epochs of their hole are lost")
 def test_uploaded_records_of_a_deleted_partition_are_not_given_up(own: Callable[..., Broker], tmp_path: Path) -> None:
     (tmp_path / "store").mkdir()
     node = own(kind=Ottla, settings={**QUICK, "remote.log.storage.url": (tmp_path / "store").as_uri()}).start()

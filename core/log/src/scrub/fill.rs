@@ -54,6 +54,8 @@ pub struct Fill {
     is_partial: bool,
     /// Whether an operator has given up the records that no replica has.
     accepts_loss: bool,
+    /// The records below this offset are in the object store, and are never given up.
+    covered: Offset,
 }
 
 impl Log {
@@ -63,7 +65,7 @@ impl Log {
         let known_to = self.doubts.unreplayed.map(|it| it.epochs_known_to);
         let starts_epoch = self.epoch_at(end.plus(-1)) != self.epoch_at(end);
         let is_guess = known_to.is_some_and(|it| it < end) && starts_epoch;
-        let is_in_store = self.offloads() && end <= self.tiered.uploaded;
+        let covered = self.covered();
         Fill {
             hole: hole.clone(),
             filled_to: start,
@@ -73,7 +75,8 @@ impl Log {
             anchor: is_guess.then(|| self.epoch_at(end)),
             may_be_compacted: self.config.compact || start < self.compaction.cleaned,
             is_partial: false,
-            accepts_loss: accepts_loss && !is_in_store,
+            accepts_loss: accepts_loss && covered < end,
+            covered,
         }
     }
 }
@@ -211,9 +214,14 @@ impl Fill {
 
     fn add_unfilled(&mut self, end: Offset, parts: &mut Vec<FillPart>) {
         let mut rest = self.filled_to..end;
-        if !rest.is_empty() && !self.accepts_loss {
+        let kept_end = match self.accepts_loss {
+            true => self.covered.min(end),
+            false => end,
+        };
+        if rest.start < kept_end {
             self.is_partial = true;
-            return parts.push(FillPart::Hole(rest));
+            parts.push(FillPart::Hole(rest.start..kept_end));
+            rest.start = kept_end;
         }
         // An index cannot refer to an offset that is further from its segment's base offset.
         rest.end = rest.end.min(rest.start.plus(i32::MAX.into()));

@@ -194,7 +194,10 @@ impl Repairer<'_> {
         if limits::REPAIR_ATTEMPTS <= self.state.incidents.open[&partition.id].failures + 1 {
             attempt.auditable.clone_from(&metadata.isr);
         }
-        attempt.accepts_loss = partition.accepts_loss && partition.failed_repair.is_some();
+        let awaits_store = partition.may_write_manifest()
+            && partition.open_log().is_some_and(|it| it.awaits_cover());
+        let has_tried_all = partition.failed_repair.is_some() && !awaits_store;
+        attempt.accepts_loss = partition.accepts_loss && has_tried_all;
         attempt.silent.extend(silent);
         self.state.running = Some(Running {
             id: partition.id,
@@ -290,6 +293,7 @@ impl Repairer<'_> {
             AttemptEnd::Audited(_) | AttemptEnd::Done => {}
         }
         let attempt = &running.attempt;
+        let is_given_up = partition.accepts_loss || attempt.accepts_loss;
         let incident = self.state.incidents.open.get_mut(&running.id)?;
         incident.has_replaced_segment |= attempt.has_replaced_segment;
         incident.has_lost_records |= attempt.has_replaced_segment && attempt.accepts_loss;
@@ -321,7 +325,7 @@ impl Repairer<'_> {
                     true => FailedRepair::ReplicaUnreachable,
                     false => FailedRepair::Unrepairable,
                 });
-                if !std::mem::replace(&mut incident.needs_operator, true) {
+                if !std::mem::replace(&mut incident.needs_operator, true) && !is_given_up {
                     report_unrepairable(partition, fx);
                 }
             }

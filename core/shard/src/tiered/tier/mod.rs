@@ -375,6 +375,7 @@ impl Tier {
     fn publish(&mut self, manifest: Manifest, v: &mut Visit<'_>) {
         let uploaded = v.log().shared_end(&manifest, false);
         v.log_mut().set_uploaded(uploaded);
+        v.log_mut().cover_holes(&manifest);
         v.actions.push(TierAction::Retain);
         self.show(manifest, v);
     }
