@@ -68,10 +68,7 @@ fn cache_holds_only_the_positions_of_large_batches() {
 
 #[test]
 fn read_beyond_the_allowance_becomes_file_ranges_with_the_same_bytes() {
-    let mut world = World::new(LogConfig {
-        segment_bytes: 12_000,
-        ..LogConfig::default()
-    });
+    let mut world = World::new(LogConfig::default());
     for len in [100, 9_000, 100, 5_000, 100] {
         world.append(plain(1, len, 999_000), 0).expect("appended");
     }
@@ -81,10 +78,7 @@ fn read_beyond_the_allowance_becomes_file_ranges_with_the_same_bytes() {
     let mut admit = || allowance.admit(cached.parts.clone(), cached.ranges.clone());
     assert_eq!(admit(), cached.parts);
     let from_files = admit();
-    assert!(matches!(
-        from_files.0[..],
-        [Part::File { .. }, Part::File { .. }]
-    ));
+    assert!(matches!(from_files.0[..], [Part::File { .. }]));
     assert_eq!(world.bytes_of(&from_files), world.bytes_of(&cached.parts));
 }
 

@@ -9,8 +9,12 @@ use crate::harness::{World, drop_file, plain, put};
 
 /// A log with many segments and its batches. The newest batches are cached.
 fn filled(turns: i64) -> (World, Vec<(i64, Vec<u8>)>) {
+    filled_segments(turns, 3_000)
+}
+
+fn filled_segments(turns: i64, segment_bytes: u64) -> (World, Vec<(i64, Vec<u8>)>) {
     let config = LogConfig {
-        segment_bytes: 3_000,
+        segment_bytes,
         index_interval_bytes: 300,
         ..LogConfig::default()
     };
@@ -104,7 +108,7 @@ fn available_bytes_are_exact_within_a_segment() {
 
 #[test]
 fn newest_batches_need_no_disk_read() {
-    let (world, model) = filled(30);
+    let (world, model) = filled_segments(30, 1 << 20);
     let last = model.last().expect("batches").0;
     let slice = world
         .log
@@ -121,15 +125,8 @@ fn newest_batches_need_no_disk_read() {
         .log
         .read(&world.blocks, Offset(0), world.log.written(), 1 << 20, true)
         .expect("in memory");
-    // The small batches of one write form one part: ten turns, plus one part for each roll in a
-    // turn.
-    let logs = world.disk.names("t-0");
-    let logs = logs.iter().filter(|name| name.ends_with(".log")).count();
-    assert!(
-        all.parts.0.len() < 10 + logs,
-        "{} pieces",
-        all.parts.0.len()
-    );
+    // The small batches of one write form one part.
+    assert!(all.parts.0.len() <= 11, "{} pieces", all.parts.0.len());
 }
 
 #[test]
@@ -187,25 +184,20 @@ fn large(count: i64) -> (World, Vec<(i64, Vec<u8>)>) {
 }
 
 #[test]
-fn large_batches_are_returned_as_file_ranges_without_a_read() {
-    let (world, model) = large(7);
+fn large_batches_of_the_active_segment_are_returned_as_file_ranges_without_a_read() {
+    let (world, model) = large(8);
     let size = model[0].1.len();
     for (at, (base, _)) in model.iter().enumerate() {
-        let slice = world
-            .log
-            .read(
-                &world.blocks,
-                Offset(*base),
-                world.log.written(),
-                size * 2 + size / 2,
-                true,
-            )
-            .expect("remembered");
-        // Each segment has two batches, so a range from the second one ends with its file.
-        let whole = 2.min(model.len() - at);
-        assert_eq!(slice.parts.len(), whole * size);
-        let pieces = slice.parts.0.len();
-        assert_eq!(pieces, if at % 2 == 0 { 1 } else { whole });
+        let (log, max_bytes) = (&world.log, size * 2 + size / 2);
+        let slice = log.read(&world.blocks, Offset(*base), log.written(), max_bytes, true);
+        // Each segment has two batches. The cache does not serve those of sealed segments.
+        if at < 6 {
+            assert!(matches!(slice, Err(Absent::Block(_))));
+            continue;
+        }
+        let slice = slice.expect("remembered");
+        assert_eq!(slice.parts.len(), (model.len() - at) * size);
+        assert_eq!(slice.parts.0.len(), 1);
         let ranges = |part: &Part| matches!(part, Part::File { .. });
         assert!(slice.parts.0.iter().all(ranges));
     }
