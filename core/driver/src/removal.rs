@@ -1,12 +1,13 @@
 //! Removes a file, or a directory recursively, on the bulk lane.
 //!
-//! A file is only unlinked, so open handles and socket buffers keep its data.
+//! A file is only unlinked, so open handles and socket buffers keep its data. A symbolic link is
+//! removed without its target.
 //!
 //! | Stage | Call | Next stage |
 //! |---|---|---|
 //! | `Lookup` | `Lookup` | `Unlink` (file), `List` (directory), done |
 //! | `Unlink` | `Unlinkat` | the next entry |
-//! | `List` | `ListDir` | the next entry, or `RemoveDir` if the directory is empty |
+//! | `List` | `ListDir` | the next entry (`Lookup` for a directory), or `RemoveDir` if the directory is empty |
 //! | `RemoveDir` | `Rmdir` | the next entry |
 
 use std::collections::VecDeque;
@@ -136,6 +137,12 @@ impl Removal {
             return self.list(path);
         };
         self.path = level.path.join(entry.name.as_str());
+        if entry.kind == Kind::Dir {
+            // A listing follows symbolic links, and a lookup does not.
+            self.stage = RemovalStage::Lookup;
+            let path = self.path.clone();
+            return RemovalStep::Call(FileCall::Lookup { path });
+        }
         self.remove(entry.kind)
     }
 }

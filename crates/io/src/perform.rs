@@ -222,13 +222,14 @@ fn kind(file_type: FileType) -> Kind {
     }
 }
 
+/// Does not follow a symbolic link, so that a removal never deletes the link's target.
 fn stat_entry(root: &LogDir, path: &Path) -> Result<Kind, Os> {
     let stat = fs::statat(root, relative(path), AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(kind(FileType::from_raw_mode(stat.st_mode)))
 }
 
 /// Lists the first `most` names after `after` in byte order. Skips names that are not UTF-8, since
-/// Ottla never creates them.
+/// Ottla never creates them. A symbolic link is listed as its target, which is what an open reaches.
 fn list(
     root: &LogDir,
     path: &Path,
@@ -262,9 +263,12 @@ fn list(
             kind: kind(file_type),
             len: 0,
         };
-        if matches!(file_type, FileType::RegularFile | FileType::Unknown) {
-            // An entry that has been removed since the listing keeps its original type.
-            if let Ok(stat) = fs::statat(&dir, &*name, AtFlags::SYMLINK_NOFOLLOW) {
+        if matches!(
+            file_type,
+            FileType::RegularFile | FileType::Symlink | FileType::Unknown
+        ) {
+            // A broken link, or an entry that has been removed since, keeps its original type.
+            if let Ok(stat) = fs::statat(&dir, &*name, AtFlags::empty()) {
                 entry.kind = kind(FileType::from_raw_mode(stat.st_mode));
                 entry.len = if entry.kind == Kind::File {
                     length(&stat)

@@ -214,28 +214,34 @@ fn removed_file_keeps_its_data_and_is_closed_on_the_bulk_lane() {
 }
 
 #[test]
-fn directory_is_removed_recursively() {
+fn directory_is_removed_recursively_without_following_links() {
     play(&format!(
         "{MADE}
         > remove d0/t #2
         < 2 bulk lookup /t
         = 2 dir
         < 3 bulk listdir /t
-        = 3 listed a:10 s:dir
+        = 3 listed a:10 link:dir s:dir
         < 4 bulk unlinkat /t/a
         = 4 ok
-        < 5 bulk listdir /t/s
-        = 5 listed b:99999999
-        < 6 bulk unlinkat /t/s/b
+        < 5 bulk lookup /t/link
+        = 5 file
+        < 6 bulk unlinkat /t/link
         = 6 ok
-        < 7 bulk listdir /t/s
-        = 7 listed
-        < 8 bulk rmdir /t/s
-        = 8 ok
-        < 9 bulk listdir /t
-        = 9 listed
-        < 10 bulk rmdir /t
-        = 10 ok
+        < 7 bulk lookup /t/s
+        = 7 dir
+        < 8 bulk listdir /t/s
+        = 8 listed b:99999999
+        < 9 bulk unlinkat /t/s/b
+        = 9 ok
+        < 10 bulk listdir /t/s
+        = 10 listed
+        < 11 bulk rmdir /t/s
+        = 11 ok
+        < 12 bulk listdir /t
+        = 12 listed
+        < 13 bulk rmdir /t
+        = 13 ok
         ! #2 done
         > list d7 #3
         ! #3 Gone
