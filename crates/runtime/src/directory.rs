@@ -1,7 +1,8 @@
-//! Creates a data directory if it is missing, and locks it while the node runs.
+//! Creates a data directory if it is missing, and locks it while the node runs. It also clears the
+//! hidden files that `rm -rf DIR/*` leaves, and rejects symbolic links whose target is missing.
 
 use std::cell::Cell;
-use std::fs;
+use std::fs::{self, DirEntry};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,9 @@ pub use ottla_settings::permissions;
 
 /// The metadata log's directory within a data directory.
 pub(crate) const METADATA_DIR: &str = "__cluster_metadata-0";
+
+/// The prefixes of the hidden files that a node writes into a log directory.
+const HIDDEN_FILES: [&str; 2] = [".ottla_", ".kafka_cleanshutdown"];
 
 /// Why a directory cannot be claimed, with the error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +65,7 @@ impl Claim {
                 file.display()
             )));
         }
+        path.ancestors().try_for_each(reject_broken_link)?;
         create(&path).map_err(failed)?;
         // A volume may be writable for everyone, while the data in it belongs to another user.
         let metadata = path.join(METADATA_DIR);
@@ -81,7 +86,7 @@ impl Claim {
                 dir.sync_all().map_err(failed)?;
             }
         }
-        match ottla_io::lock(&path) {
+        let claim = match ottla_io::lock(&path) {
             Ok(lock) => Ok(Claim {
                 path,
                 lock: Some(lock),
@@ -94,13 +99,52 @@ impl Claim {
                 dir.display(),
                 LockError::Held(by)
             ))),
-        }
+        }?;
+        let entries: io::Result<Vec<DirEntry>> =
+            fs::read_dir(&claim.path).and_then(Iterator::collect);
+        let entries = entries.map_err(failed)?;
+        let is_link = |it: &&DirEntry| it.file_type().is_ok_and(|it| it.is_symlink());
+        let mut links = entries.iter().filter(is_link);
+        links.try_for_each(|it| reject_broken_link(&it.path()))?;
+        clear_leftovers(&claim.path, &entries).map_err(failed)?;
+        Ok(claim)
     }
 
     /// Marks the directory as used by a node, so that it stays when the claim is dropped.
     pub fn keep(&self) {
         self.kept.set(true);
     }
+}
+
+/// The target may be an unmounted disk. Without it, the node would take its data for lost.
+fn reject_broken_link(path: &Path) -> Result<(), Untaken> {
+    match fs::read_link(path) {
+        Ok(target) if !path.exists() => Err(Untaken::Broken(format!(
+            "{} is a symbolic link to {}, which does not exist: mount or restore it",
+            path.display(),
+            target.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Removes a node's hidden files if nothing else is left. They describe data that was deleted.
+fn clear_leftovers(dir: &Path, entries: &[DirEntry]) -> io::Result<()> {
+    let mut leftovers = Vec::new();
+    for entry in entries {
+        match &*entry.file_name().to_string_lossy() {
+            ".lock" | "lost+found" => {}
+            name if HIDDEN_FILES.iter().any(|it| name.starts_with(it)) => {
+                leftovers.push(entry.path())
+            }
+            _ => return Ok(()),
+        }
+    }
+    if leftovers.is_empty() {
+        return Ok(());
+    }
+    leftovers.iter().try_for_each(fs::remove_file)?;
+    fs::File::open(dir)?.sync_all()
 }
 
 /// The error for a directory that cannot be created or written.
