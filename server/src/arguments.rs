@@ -32,7 +32,7 @@ pub enum Command {
     Demo,
     /// Check an Ottla or Kafka data directory for corruption, without modifying it
     Check(Check),
-    /// Inspect log files
+    /// Inspect log files, and repair the metadata log
     #[command(subcommand)]
     Log(Log),
     /// Set up TLS, passwords and ACLs
@@ -201,6 +201,39 @@ pub struct SecurityInit {
 pub enum Log {
     /// Print the contents of Ottla or Kafka data files
     Dump(Dump),
+    /// Repair the corrupt metadata log of a stopped node that has no other voter to fetch it from
+    Repair(Repair),
+}
+
+const REPAIR_HELP: &str = "\
+Replaces the metadata log with a snapshot of every record that is left, and keeps the previous files
+in __cluster_metadata-0/corrupt-TIME. On a single node, a topic whose records are lost is restored
+from its partition directories. The command can be repeated, also after an interruption.
+
+It does not change partitions: `ottla topic repair` repairs those while the node runs.
+
+Examples:
+  ottla log repair ./ottla-data --dry-run
+  ottla log repair ./ottla-data --accept-loss
+
+Exit codes: 0 if the log is intact or was repaired, 1 if it is still corrupt, 2 if DIR is in use or
+not a data directory.";
+
+/// The arguments of `ottla log repair`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = REPAIR_HELP)]
+pub struct Repair {
+    /// Show what would be lost, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+
+    /// Give up the records that no file has; also required if the node has other voters
+    #[arg(long)]
+    pub accept_loss: bool,
+
+    /// All log directories of one node, which must be stopped
+    #[arg(value_name = "DIR", required = true)]
+    pub dirs: Vec<PathBuf>,
 }
 
 const DUMP_KINDS: &str = "\

@@ -58,6 +58,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             let mut out = io::BufWriter::new(io::stdout().lock());
             dump(&flags.files, flags.json, &mut out)
         }
+        Command::Log(Log::Repair(flags)) => crate::log_repair::repair(&flags, &mut io::stdout()),
         Command::Security(Security::Init(flags)) => init(&flags, &mut io::stdout()).map(|()| true),
         Command::Completion(flags) => {
             // The generator panics if a write fails, so it gets a buffer.

@@ -12,7 +12,8 @@
 //! | A cluster to try things on | `demo`, with the embedded cluster of the crate `ottla` |
 //! | Test a service under faults | `chaos`, with the crate [`ottla_chaos`] |
 //! | SQL, which is a separate program | [`sql`] |
-//! | Offline tools | [`check`], [`dump`], [`segment`], [`security_init`] |
+//! | Offline tools | [`check`], [`dump`], [`log_repair`], [`security_init`] |
+//! | Read the files for them | `data_directory`, `metadata_log`, [`segment`], `segment_scan` |
 //! | Commands for a running cluster | the crate [`ottla_cli`] |
 //!
 //! Only this crate and [`ottla_cli`] use process-wide state: signals, the logger and the environment.
@@ -25,6 +26,7 @@ pub mod check;
 pub mod command_line;
 mod configure;
 pub mod console;
+mod data_directory;
 mod demo;
 mod disk_space;
 pub mod dump;
@@ -32,8 +34,10 @@ pub mod environment;
 mod health;
 mod image;
 mod initial_topics;
+pub mod log_repair;
 mod log_writer;
 pub mod logging;
+mod metadata_log;
 pub mod metrics;
 pub mod metrics_endpoint;
 pub mod metrics_help;
@@ -43,6 +47,7 @@ mod open_files;
 mod optimization;
 pub mod security_init;
 pub mod segment;
+mod segment_scan;
 pub mod serve;
 pub mod settings;
 pub mod sql;

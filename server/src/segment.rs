@@ -1,5 +1,5 @@
-//! Reads the batches of a segment file for `ottla check` and `ottla log dump`, with the same
-//! scanner that log recovery uses. It never writes.
+//! Reads the batches of a segment file for `ottla log dump`, which also shows corrupt ones. It
+//! never writes.
 
 use std::fs::File as RealFile;
 use std::io;
@@ -163,7 +163,7 @@ fn repair(file: &RealFile, at: u64, size: u64) -> io::Result<Option<ScannedBatch
 }
 
 /// Reads `len` bytes, or fewer at the end of the file.
-fn read_at(file: &RealFile, at: u64, len: usize) -> io::Result<Vec<u8>> {
+pub(crate) fn read_at(file: &RealFile, at: u64, len: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; len];
     let mut filled = 0;
     while filled < len {

@@ -7,7 +7,7 @@ use ottla_log::files::{offset_index, time_index, transaction_index};
 use ottla_record::Header;
 
 /// The facts about a segment's batches that its indexes must agree with.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SegmentSummary {
     seen: Vec<BatchSummary>,
     /// The offsets of the abort markers.
@@ -24,15 +24,6 @@ struct BatchSummary {
 }
 
 impl SegmentSummary {
-    /// A summary without batches.
-    pub fn new(is_corrupt: bool) -> SegmentSummary {
-        SegmentSummary {
-            seen: Vec::new(),
-            aborts: Vec::new(),
-            is_corrupt,
-        }
-    }
-
     /// Adds the next batch.
     pub fn add(&mut self, position: u64, header: &Header) {
         self.seen.push(BatchSummary {
@@ -64,7 +55,9 @@ impl SegmentSummary {
             (name, bytes)
         };
         let rebuilt = |what: String| {
-            format!("{what}: Kafka would trust this index; remove the file to have it rebuilt")
+            format!(
+                "{what}: the records are intact, but a lookup that uses this index may fail or miss some"
+            )
         };
         let mut wrong = Vec::new();
         if let (name, Some(bytes)) = read("index")
@@ -80,7 +73,7 @@ impl SegmentSummary {
         let (name, bytes) = read("txnindex");
         if let Err(what) = self.check_transaction_index(&bytes.unwrap_or_default()) {
             let text = format!(
-                "{what}: read_committed consumers would see aborted records; to rebuild the index, remove it and .kafka_cleanshutdown, and set the partition's offset in recovery-point-offset-checkpoint to 0"
+                "{what}: read_committed consumers would see aborted records; a running Ottla node rebuilds the index when it verifies the partition"
             );
             wrong.push((name, text));
         }

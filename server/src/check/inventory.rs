@@ -1,15 +1,73 @@
-//! Compares a partition's segments with the inventory, as the next start does.
+//! Reads what a log directory's checkpoints and inventory record, as the next start does.
 
 use std::fs;
 use std::path::Path;
 
-use ottla_log::inventory::{FILE, InventoryFile};
+use ottla_log::checkpoint::{Offsets, RECOVERY_POINTS, parse_offsets};
+use ottla_log::inventory::{FILE, InventoryEntry, InventoryFile};
+use ottla_machine::Offset;
 
-use super::RECOVERY;
 use super::findings::Findings;
 
-/// Reads a log directory's inventory. It is empty unless it applies to the directory as it is now.
-pub fn read(dir: &Path, findings: &mut Findings) -> InventoryFile {
+const CHECKPOINTS: [&str; 5] = [
+    RECOVERY_POINTS,
+    "log-start-offset-checkpoint",
+    "cleaner-offset-checkpoint",
+    "replication-offset-checkpoint",
+    "remote-deletion-checkpoint",
+];
+
+/// The stored offsets of a log directory's partitions.
+#[derive(Debug)]
+pub struct Recorded {
+    recovery_points: Offsets,
+    log_starts: Offsets,
+    cleaned: Offsets,
+    /// Empty unless it applies to the directory as it is now.
+    inventory: InventoryFile,
+}
+
+impl Recorded {
+    /// Reads the files, and reports the corrupt ones.
+    pub fn read(dir: &Path, findings: &mut Findings) -> Recorded {
+        let [recovery_points, log_starts, cleaned, ..] =
+            CHECKPOINTS.map(|file| read_checkpoint(dir, file, findings));
+        Recorded {
+            recovery_points,
+            log_starts,
+            cleaned,
+            inventory: read_inventory(dir, findings),
+        }
+    }
+
+    /// A partition's recovery point, and its entry. An entry of another topic with the same name
+    /// does not apply; the checkpoints then provide the offsets.
+    pub fn of(&self, key: &(String, i32), topic_id: Option<[u8; 16]>) -> (Offset, InventoryEntry) {
+        let offset = |offsets: &Offsets| Offset(offsets.get(key).copied().unwrap_or(0));
+        let entry = self.inventory.entries.get(key);
+        let entry = entry.filter(|it| Some(it.topic_id) == topic_id).cloned();
+        let entry = entry.unwrap_or_else(|| InventoryEntry {
+            log_start: offset(&self.log_starts),
+            cleaned: offset(&self.cleaned),
+            ..InventoryEntry::default()
+        });
+        (offset(&self.recovery_points), entry)
+    }
+}
+
+fn read_checkpoint(dir: &Path, file: &str, findings: &mut Findings) -> Offsets {
+    let Ok(bytes) = fs::read(dir.join(file)) else {
+        return Offsets::new();
+    };
+    parse_offsets(&bytes).unwrap_or_else(|why| {
+        let text =
+            format!("{why}: Kafka cannot start with this file; Ottla ignores and rewrites it");
+        findings.error(file, None, text);
+        Offsets::new()
+    })
+}
+
+fn read_inventory(dir: &Path, findings: &mut Findings) -> InventoryFile {
     let parsed = match fs::read(dir.join(FILE)) {
         Ok(bytes) => InventoryFile::parse(&bytes).map_err(|why| why.to_string()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(InventoryFile::default()),
@@ -20,31 +78,9 @@ pub fn read(dir: &Path, findings: &mut Findings) -> InventoryFile {
         findings.note(FILE, None, text);
         InventoryFile::default()
     });
-    let recovery_points = fs::read(dir.join(RECOVERY)).unwrap_or_default();
-    // After a power loss, the journal may have the listed bytes that a segment lacks.
-    let has_journal = dir.join(ottla_journal::format::DIRECTORY).exists();
-    match inventory.is_current(&recovery_points) && !has_journal {
+    let recovery_points = fs::read(dir.join(RECOVERY_POINTS)).unwrap_or_default();
+    match inventory.is_current(&recovery_points) {
         true => inventory,
         false => InventoryFile::default(),
-    }
-}
-
-/// Reports the first durable segment of a partition that is missing or too short.
-pub fn check(dir: &Path, key: &(String, i32), inventory: &InventoryFile, findings: &mut Findings) {
-    let name = format!("{}-{}", key.0, key.1);
-    let metadata = fs::read(dir.join(&name).join("partition.metadata")).unwrap_or_default();
-    let topic_id = ottla_log::checkpoint::parse_partition_metadata(&metadata).ok();
-    let entry = inventory.entries.get(key);
-    let Some(entry) = entry.filter(|it| Some(it.topic_id) == topic_id) else {
-        return;
-    };
-    let len_of = |file: String| Some(fs::metadata(dir.join(&name).join(file)).ok()?.len());
-    let loss = entry.log.first_loss(|base| {
-        let segment = len_of(format!("{:020}.log", base.0));
-        segment.or_else(|| len_of(format!("{:020}.log.swap", base.0)))
-    });
-    if let Some(loss) = loss {
-        let remedy = "a node with other replicas fetches the partition again; otherwise restore it";
-        findings.error(&name, None, format!("{loss}; {remedy}"));
     }
 }

@@ -1,5 +1,6 @@
 //! Reports what a replay of a log directory's journal would restore, and what it would drop.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -11,17 +12,18 @@ use super::findings::Findings;
 
 /// Reports the segments that are incomplete until the journal is replayed, and those that it was
 /// not written for. `was_clean` is whether the node's log directories have shutdown markers.
-pub fn check(dir: &Path, was_clean: bool, findings: &mut Findings) {
+/// Returns the runs that complete the former, by the segment's path.
+pub fn check(dir: &Path, was_clean: bool, findings: &mut Findings) -> BTreeMap<String, Vec<Run>> {
     let mut journal = read_journal(dir, findings);
-    let (mut incomplete, mut replaced) = (Vec::new(), Vec::new());
+    let (mut incomplete, mut replaced) = (BTreeMap::new(), Vec::new());
     while let Some((path, runs)) = journal.pop() {
         if was_clean {
             replaced.push((path, Mismatch::CleanShutdown));
             continue;
         }
         match compare(&dir.join(&path), runs) {
-            Ok((is_incomplete, mismatch)) => {
-                incomplete.extend(is_incomplete.then(|| path.clone()));
+            Ok((missing, mismatch)) => {
+                incomplete.extend(missing.map(|runs| (path.clone(), runs)));
                 replaced.extend(mismatch.map(|it| (path, it)));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -39,15 +41,15 @@ pub fn check(dir: &Path, was_clean: bool, findings: &mut Findings) {
         );
         findings.note(DIRECTORY, None, text);
     }
-    if let Some(first) = incomplete.first() {
+    if let Some(first) = incomplete.keys().next() {
         let text = format!(
             "only the journal has the latest records of {} of the segments, such as {first}. Start \
-             and stop Ottla on this directory to replay it, before you repair or copy any file or \
-             start Kafka",
+             and stop Ottla on this directory to replay it, before you copy any file or start Kafka",
             incomplete.len()
         );
         findings.note(DIRECTORY, None, text);
     }
+    incomplete
 }
 
 fn read_journal(dir: &Path, findings: &mut Findings) -> Runs {
@@ -67,8 +69,8 @@ fn read_journal(dir: &Path, findings: &mut Findings) -> Runs {
     runs
 }
 
-/// Returns whether a replay would change the segment, and why it would drop runs.
-fn compare(segment: &Path, runs: Vec<Run>) -> io::Result<(bool, Option<Mismatch>)> {
+/// Returns the runs of a replay if it would change the segment, and why it would drop runs.
+fn compare(segment: &Path, runs: Vec<Run>) -> io::Result<(Option<Vec<Run>>, Option<Mismatch>)> {
     let file = File::open(segment)?;
     let mut comparison = Comparison::new(runs, file.metadata()?.len());
     while let Some((at, len)) = comparison.next_read() {
@@ -76,10 +78,10 @@ fn compare(segment: &Path, runs: Vec<Run>) -> io::Result<(bool, Option<Mismatch>
     }
     let (runs, mismatch) = comparison.finish();
     let mut is_incomplete = false;
-    for run in runs {
+    for run in &runs {
         is_incomplete |= read(&file, run.at, run.data.len() as u64)? != run.data;
     }
-    Ok((is_incomplete, mismatch))
+    Ok((is_incomplete.then_some(runs), mismatch))
 }
 
 fn read(mut file: &File, at: u64, len: u64) -> io::Result<Vec<u8>> {

@@ -9,6 +9,7 @@ use ottla_server::check::check;
 use ottla_testdisk::EXPECTED;
 use rustix::process::Signal;
 
+use crate::data_directory::SingleNode;
 use crate::golden::unpacked;
 use crate::process::{Node, ottla, run};
 
@@ -108,88 +109,88 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "rolled-0/@0.log",
         Harm::Flip(300),
         "dd",
-        "at byte 0: the batch at offset 0 fails its CRC check",
+        "at byte 0: offsets 0 to 6 are lost (CRC mismatch); consumers stop there",
     ),
-    (
-        "txn-0/@0.log",
-        Harm::Flip(-20),
-        "dn",
-        "the batch at offset 1",
-    ),
+    ("txn-0/@0.log", Harm::Flip(-20), "dn", "CRC mismatch"),
     (
         "txn-0/@0.log",
         Harm::Cut(20),
         "dn",
-        "the batch is truncated",
+        "the segment ends inside",
     ),
-    ("txn-0/@0.log", Harm::Add(ZEROS), "dn", "only zeros follow"),
+    (
+        "txn-0/@0.log",
+        Harm::Add(ZEROS),
+        "nn",
+        "length or magic is invalid",
+    ),
     // The CRC does not cover the length and the magic byte, but it can confirm a repair.
     (
         "rolled-0/@0.log",
         Harm::Flip(369 + 10),
         "dd",
-        "at byte 369: the batch length or magic byte is corrupt, but the CRC confirms the rest: write 362 into bytes 8 to 11",
+        "at byte 369: the header of the batch at offset 7 is corrupt",
     ),
     (
         "rolled-0/@0.log",
         Harm::Flip(369 + 16),
         "dd",
-        "and 2 into byte 16",
+        "repairs it without data loss",
     ),
     (
         "txn-0/@0.log",
         Harm::Flip(10),
         "dn",
-        "at byte 0: the batch length or magic byte is corrupt",
+        "at byte 0: the header of the batch at offset 0 is corrupt",
     ),
     // The CRC does not cover base offsets: of the first, a middle and the last batch.
     (
         "rolled-0/@0.log",
         Harm::Flip(0),
         "dd",
-        "at byte 0: the batch has base offset 1152921504606846976, expected 0;",
+        "at byte 0: the header of the batch at offset 0 is corrupt",
     ),
     (
         "rolled-0/@0.log",
         Harm::Flip(369 + 7),
         "dd",
-        "at byte 369: the batch has base offset 23, expected 7;",
+        "at byte 369: the header of the batch at offset 7 is corrupt",
     ),
     (
         "rolled-0/@426.log",
         Harm::Flip(1149),
-        "dd",
-        "at byte 1149: the batch has base offset 1152921504606847423, expected 447;",
+        "dn",
+        "at byte 1149: the header of the batch at offset 447 is corrupt",
     ),
     (
         "txn-0/@0.log",
         Harm::Flip(-78),
-        "dd",
-        "the batch has base offset",
+        "dn",
+        "the header of the batch at offset",
     ),
     (
         "rolled-0/@0.log",
         Harm::Cut(20),
         "dd",
-        "the batch is truncated",
+        "the segment ends inside",
     ),
     (
         "rolled-0/@0.log",
         Harm::Add(ZEROS),
-        "dd",
-        "only zeros follow, but no records are missing; truncate the file",
+        "nn",
+        "but no records are missing",
     ),
     (
         "rolled-0/@0.log",
         Harm::Put(b""),
         "dd",
-        "shorter than its indexes indicate",
+        "offsets 0 to 69 are lost",
     ),
     (
         "compacted-0/@0.log",
         Harm::Cut(562),
         "dd",
-        "shorter than its indexes indicate",
+        "the segment ends before them",
     ),
     (
         "rolled-0/@0.log",
@@ -198,13 +199,8 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "the segment of this index is missing",
     ),
     ("rolled-0/@426.log", Harm::Remove, "dd", "426"),
-    (
-        "rolled-0/@100.log",
-        Harm::Put(b""),
-        "dd",
-        "the previous segment, which ends at offset 140",
-    ),
-    ("rolled-0", Harm::Clear, "dd", "the log ends at offset 0"),
+    ("rolled-0/@100.log", Harm::Put(b""), "dd", "to 139 are lost"),
+    ("rolled-0", Harm::Clear, "dd", "the log ends before them"),
     (
         "rolled-0/@0.index",
         Harm::Flip(7),
@@ -239,14 +235,14 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
     (
         "rolled-0/@426.snapshot",
         Harm::Flip(20),
-        "dd",
+        "nn",
         "incomplete or fails its CRC check",
     ),
     (
         "rolled-0/@140.log",
         Harm::Remove,
         "dd",
-        "offsets 140 to 213 are missing before this segment",
+        "offsets 140 to 212 are lost",
     ),
     (
         "codecs-0",
@@ -294,14 +290,14 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "recovery-point-offset-checkpoint",
         Harm::Put(b"junk"),
         "dd",
-        "recovers all segments",
+        "Ottla ignores and rewrites it",
     ),
     ("recovery-point-offset-checkpoint", Harm::Put(b""), "--", ""),
     (
         "recovery-point-offset-checkpoint",
         Harm::Put(b"0\n1\nrolled 0 5000\n"),
         "dd",
-        "offsets below 5000 had been durable",
+        "to 4999 are lost",
     ),
     (
         "log-start-offset-checkpoint",
@@ -325,19 +321,19 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "__cluster_metadata-0/@0.log",
         Harm::Flip(5000),
         "dd",
-        "had been durable",
+        "`ottla log repair` keeps the other records",
     ),
     (
         "__cluster_metadata-0/@0.log",
         Harm::Flip(8),
         "nn",
-        "at byte 0: the batch length or magic byte is corrupt: the next start repairs it",
+        "the next start repairs it",
     ),
     (
         "__cluster_metadata-0/@0.log",
         Harm::Flip(0),
-        "dd",
-        "at byte 0: the batch has base offset 1152921504606846976, expected 0;",
+        "nn",
+        "the next start repairs it",
     ),
     (
         "__cluster_metadata-0/@0.log",
@@ -348,7 +344,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
     (
         "__cluster_metadata-0/@0.log",
         Harm::Add(ZEROS),
-        "nn",
+        "dn",
         "at byte",
     ),
     (
@@ -373,7 +369,7 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
         "__cluster_metadata-0/@0-0000000000.checkpoint",
         Harm::Cut(20),
         "dd",
-        "or loses topics",
+        "`ottla log repair` repairs this without data loss",
     ),
     (
         "__cluster_metadata-0",
@@ -405,6 +401,7 @@ fn spelled(file: &str) -> String {
 
 #[test]
 fn corruption_is_an_error_and_crash_leftovers_are_notes() {
+    let mut failures = Vec::new();
     for (file, done, weights, needle) in HARMS {
         for (which, weight) in EXPECTED.iter().zip(weights.chars()) {
             let dir = unpacked(which);
@@ -414,17 +411,20 @@ fn corruption_is_an_error_and_crash_leftovers_are_notes() {
                 let mut lines = text.lines().filter(|line| line.starts_with(weight));
                 lines.any(|line| line.contains(needle))
             };
-            let case = format!("{which}, {file}, {needle}: {text}");
-            assert_eq!(sound, weight != 'd', "{case}");
-            match weight {
-                'd' => assert!(found("error: "), "{case}"),
-                'n' => assert!(found("note: "), "{case}"),
-                _ => assert!(!text.contains("note: "), "{case}"),
+            let is_reported = match weight {
+                'd' => found("error: "),
+                'n' => found("note: "),
+                _ => !text.contains("note: "),
+            };
+            let errors = text.lines().filter(|line| line.starts_with("error: "));
+            if sound != (weight != 'd') || !is_reported || 1 < errors.count() {
+                let is_finding = |it: &&str| it.starts_with("error: ") || it.starts_with("note: ");
+                let findings: Vec<&str> = text.lines().filter(is_finding).collect();
+                failures.push(format!("{which}, {file}, {needle}: {findings:#?}"));
             }
-            let damages = text.lines().filter(|line| line.starts_with("error: "));
-            assert!(damages.count() <= 1, "one harm, one sentence: {case}");
         }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
@@ -516,5 +516,29 @@ fn segment_that_only_the_inventory_lists_is_missed() {
         fs::remove_file(file).expect("the file exists");
     }
     let (sound, text) = said(dir.path());
-    assert!(!sound && text.contains("was never deleted"), "{text}");
+    assert!(
+        !sound && text.contains("offsets 0 to 69 are lost (the file is missing)"),
+        "{text}"
+    );
+}
+
+#[test]
+fn missing_segment_is_found_after_a_crash_that_left_a_journal() {
+    let dir = tempfile::TempDir::new().expect("a directory");
+    let node = SingleNode::start(dir.path(), "data");
+    node.must(&["topic", "create", "t", "-p", "1"]);
+    node.produce("t", "a\n");
+    node.stop(Signal::TERM);
+    SingleNode::start(dir.path(), "data").stop(Signal::KILL);
+    let data = dir.path().join("data");
+    fs::create_dir_all(data.join(ottla_journal::format::DIRECTORY)).expect("made");
+    assert!(said(&data).0);
+    harm(&data.join(spelled("t-0/@0.log")), &Harm::Remove);
+    let (sound, text) = said(&data);
+    let expected = "offset 0 is lost (the file is missing)";
+    assert!(!sound && text.contains(expected), "{text}");
+    assert!(
+        text.contains("`ottla topic repair t --accept-loss`"),
+        "{text}"
+    );
 }

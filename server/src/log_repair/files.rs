@@ -1,0 +1,106 @@
+//! Replaces the files of a metadata log with one snapshot and an empty segment.
+//!
+//! | interrupted after | the directory has | the next repair |
+//! |---|---|---|
+//! | the copy | the old files | starts over |
+//! | the snapshot's rename | a snapshot that covers all old files | loses nothing more |
+//! | some removals | that snapshot, and a part of the old files | loses nothing more |
+//!
+//! Invariants:
+//! - Copied before removed: a file is removed or replaced only once its copy is durable.
+//! - No change in place: the copies are hard links where possible, so no old file is written to.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ottla_quorum::{QuorumState, RECEIVED, Snapshot, SnapshotId, is_log_file};
+
+use crate::data_directory::{BOOTSTRAP, METADATA_DIR, names};
+
+/// Renames a corrupt `bootstrap.checkpoint`, with which Kafka cannot start.
+pub fn set_bootstrap_aside(root: &Path) -> io::Result<()> {
+    let aside = root.join(format!("{BOOTSTRAP}.corrupt"));
+    fs::rename(root.join(BOOTSTRAP), aside)?;
+    sync(root)
+}
+
+/// Replaces the metadata log in the log directory `root`, and returns the directory that has the
+/// copies of the old files. `drops_state` also removes `quorum-state`.
+pub fn replace_log(
+    root: &Path,
+    id: SnapshotId,
+    snapshot: &Snapshot,
+    drops_state: bool,
+) -> io::Result<PathBuf> {
+    let dir = root.join(METADATA_DIR);
+    if !dir.exists() {
+        create_dir(&dir)?;
+    }
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now_ms = now_ms.map_or(0, |it| it.as_millis() as i64);
+    let mut old = names(&dir)?;
+    old.retain(|name| {
+        let is_snapshot = SnapshotId::parse(name.trim_end_matches(RECEIVED)).is_some();
+        is_log_file(name) || is_snapshot || drops_state && name == QuorumState::FILE
+    });
+    let copies = dir.join(format!("corrupt-{now_ms}"));
+    create_dir(&copies)?;
+    for name in &old {
+        keep_copy(&dir.join(name), &copies.join(name))?;
+    }
+    sync(&copies)?;
+
+    // The node removes a leftover file of this name.
+    let part = dir.join(format!("{}.part", id.file_name()));
+    create_file(&part, &snapshot.print(id.epoch, now_ms, now_ms))?;
+    fs::rename(part, dir.join(id.file_name()))?;
+    sync(&dir)?;
+
+    for name in old.iter().filter(|name| **name != id.file_name()) {
+        fs::remove_file(dir.join(name))?;
+    }
+    sync(&dir)?;
+    create_file(&dir.join(format!("{:020}.log", id.end.0)), &[])?;
+    sync(&dir)?;
+    Ok(copies)
+}
+
+/// A hard link needs no disk space, and also retains a file that the disk cannot read.
+fn keep_copy(from: &Path, to: &Path) -> io::Result<()> {
+    if from.is_symlink() || fs::hard_link(from, to).is_err() {
+        fs::copy(from, to)?;
+        sync(to)?;
+    }
+    Ok(())
+}
+
+fn create_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o750).create(path)?;
+    inherit_owner(path)?;
+    sync(path.parent().expect("it is in a log directory"))
+}
+
+fn create_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o640);
+    let mut file = options.open(path)?;
+    inherit_owner(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+/// The node must be able to use the new files, also if root runs the repair.
+fn inherit_owner(path: &Path) -> io::Result<()> {
+    let parent = fs::metadata(path.parent().expect("it is in a log directory"))?;
+    match chown(path, Some(parent.uid()), Some(parent.gid())) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+        result => result,
+    }
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
