@@ -14,7 +14,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Name, Offset, shrink};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Name, Offset, shrink};
 
 use crate::disk::file_names::{UNCONFIRMED, UNREPLAYED, name};
 use crate::disk::ops::PendingOp;
@@ -88,6 +88,26 @@ impl Log {
         self.doubts.unreplayed.is_some_and(|unreplayed| {
             let are_gone = self.holes().all(|it| it.end < unreplayed.from);
             (unreplayed.is_outdated || are_gone) && !self.is_replacing()
+        })
+    }
+
+    /// Whether the leader epoch after a hole that ends at `end` may have started inside it.
+    pub(crate) fn has_guessed_epochs_before(&self, end: Offset) -> bool {
+        let known_to = self.doubts.unreplayed.map(|it| it.epochs_known_to);
+        known_to.is_some_and(|it| it < end) && self.epoch_at(end.plus(-1)) != self.epoch_at(end)
+    }
+
+    /// Whether only such a guess could tell if a log that ends at `end`, with a record of `epoch`,
+    /// diverges from this one.
+    pub fn can_only_guess(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        if self.doubts.unreplayed.is_none() {
+            return false;
+        }
+        let (known, epoch_end) = self.epoch_end(epoch);
+        self.holes().any(|hole| {
+            // The epoch is the last one before the hole, or unknown and so possibly inside it.
+            let ends_there = epoch_end == hole.end && (known < epoch || hole.start < end);
+            ends_there && self.has_guessed_epochs_before(hole.end)
         })
     }
 

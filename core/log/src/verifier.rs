@@ -1,9 +1,9 @@
-//! Decides which batches of a segment are intact, and finds the extent of each corruption. Recovery,
-//! the scrubber, repair, the quorum and `ottla check` all use it, and differ only in their
-//! [`Expectations`]. The caller performs the reads.
+//! Decides which batches of a segment are intact, and finds the extent of each corruption.
+//! Recovery, the scrubber, repair, the quorum and `ottla check` all use it, and differ only in
+//! their [`Expectations`]. The caller performs the reads.
 //!
-//! The CRC covers neither the length, the base offset nor the leader epoch. A wrong length fails the
-//! CRC anyway. The other two are compared with the neighboring batches and the expectations.
+//! The CRC covers neither the length, the base offset nor the leader epoch. A wrong length fails
+//! the CRC anyway. The other two are compared with the neighboring batches and the expectations.
 //!
 //! | state | event | next |
 //! |---|---|---|
@@ -81,6 +81,8 @@ pub struct Expectations {
     pub boundary: Option<Offset>,
     /// The leader epochs and their start offsets, or `None` to accept any epoch.
     pub epochs: Option<Vec<(LeaderEpoch, Offset)>>,
+    /// The offset from which `epochs` may be incomplete. Only neighbors contradict a later batch.
+    pub epochs_end: Offset,
 }
 
 impl Expectations {
@@ -94,6 +96,7 @@ impl Expectations {
             distrusts_gaps_from: Offset(i64::MAX),
             boundary: None,
             epochs: None,
+            epochs_end: Offset(i64::MAX),
         }
     }
 }
@@ -441,7 +444,7 @@ impl Verifier {
         !overtakes_next && self.expected < self.expects.distrusts_gaps_from.0
     }
 
-    /// The leader epoch cache has no checksum either, so a neighbor with the same epoch outweighs it.
+    /// The leader epoch cache has no checksum, so a neighbor with the same epoch outweighs it.
     fn has_wrong_epoch(&self, header: &Header, next: Option<Header>) -> bool {
         let Some(epochs) = &self.epochs else {
             return false;
@@ -451,7 +454,10 @@ impl Verifier {
         if [self.previous_epoch, next_epoch].contains(&Some(epoch)) {
             return false;
         }
-        let known = epochs.at(Offset(header.base_offset));
+        let known = match Offset(header.base_offset) {
+            base if base < self.expects.epochs_end => epochs.at(base),
+            _ => LeaderEpoch::NONE,
+        };
         let is_outlier = next_epoch.is_some() && next_epoch == self.previous_epoch;
         known != LeaderEpoch(epoch) && (is_outlier || known != LeaderEpoch::NONE)
     }

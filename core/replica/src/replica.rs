@@ -475,7 +475,7 @@ impl Replica {
 
     /// Finds where a fetcher's log diverges from this one, given the epoch `last` of its last
     /// record before `from`. Fails if `last` is unknown here or `from` is below the log start
-    /// offset.
+    /// offset, or if the answer lies in a hole.
     pub fn divergence(
         &self,
         last: LeaderEpoch,
@@ -484,6 +484,10 @@ impl Replica {
         let (epoch, end) = self.log.epoch_end(last);
         if epoch == LeaderEpoch::NONE || end < Offset(0) || from < self.log.start_offset() {
             return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if self.log.can_only_guess(last, from) {
+            // A wrong guess would truncate the last copy of the hole's records, or accept others.
+            return Err(ErrorCode::KafkaStorageError);
         }
         Ok((epoch < last || end < from).then_some((epoch, end)))
     }

@@ -231,11 +231,14 @@ impl Opening {
 
     fn skip_hole(&mut self, offsets: Range<Offset>) {
         if offsets.start.max(self.log_start()) < offsets.end {
-            // After a marker, the inventory may have epochs that an earlier recovery has guessed.
-            let marked = self.marked_end.into_iter().chain(self.marked_hole);
-            let known_to = marked.fold(self.epochs_known_to(), Offset::min);
-            self.log.skip_hole(offsets.start, known_to);
+            self.log.skip_hole(offsets.start, self.epochs_certain_to());
         }
+    }
+
+    /// After a marker, the inventory may have epochs that an earlier recovery has guessed.
+    pub(super) fn epochs_certain_to(&self) -> Offset {
+        let marked = self.marked_end.into_iter().chain(self.marked_hole);
+        marked.fold(self.epochs_known_to(), Offset::min)
     }
 
     /// Each run of a single-node quorum makes the log durable before it starts its epoch. The run

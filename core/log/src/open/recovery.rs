@@ -50,8 +50,8 @@ impl Opening {
         let mut scanning = SegmentScan::new(rest.collect(), self.first, self.state_from);
         if self.recovers() {
             // The files may describe records that were lost, so rebuild the validated part from its
-            // batches. A compacted log keeps its epochs, because Kafka's cleaner may have removed an
-            // epoch's first batch.
+            // batches. A compacted log keeps its epochs, because Kafka's cleaner may have removed
+            // an epoch's first batch.
             let first = Offset(self.first);
             if !self.log.config.compact {
                 let known_to = self.epochs_known_to();
@@ -138,8 +138,9 @@ impl Opening {
                 true => Some(self.boundary),
                 false => distrusts_gaps.then_some(self.inventory.end),
             },
-            // The scan rebuilds the epochs, so only its neighbors can contradict a batch.
-            epochs: Some(Vec::new()),
+            // The scan rebuilds the epochs that the inventory does not list.
+            epochs: Some(self.inventory.epochs.clone()),
+            epochs_end: self.epochs_certain_to(),
             ..Expectations::of_file(Offset(base), self.found[&FileName::Segment(base)])
         };
         Verifier::new(expects, SLICE_BYTES.of(self.log.switch))

@@ -52,6 +52,7 @@ pub struct Fill {
     anchor: Option<LeaderEpoch>,
     may_be_compacted: bool,
     is_partial: bool,
+    diverges_at: Option<Offset>,
     /// Whether an operator has given up the records that no replica has.
     accepts_loss: bool,
     /// The records below this offset are in the object store, and are never given up.
@@ -62,9 +63,7 @@ impl Log {
     /// Starts filling a hole. With `accepts_loss`, any batches fit, and fillers replace the rest.
     pub fn begin_fill(&self, hole: &CorruptRange, accepts_loss: bool) -> Fill {
         let Range { start, end } = hole.offsets;
-        let known_to = self.doubts.unreplayed.map(|it| it.epochs_known_to);
-        let starts_epoch = self.epoch_at(end.plus(-1)) != self.epoch_at(end);
-        let is_guess = known_to.is_some_and(|it| it < end) && starts_epoch;
+        let is_guess = self.has_guessed_epochs_before(end);
         let covered = self.covered();
         Fill {
             hole: hole.clone(),
@@ -75,6 +74,7 @@ impl Log {
             anchor: is_guess.then(|| self.epoch_at(end)),
             may_be_compacted: self.config.compact || start < self.compaction.cleaned,
             is_partial: false,
+            diverges_at: None,
             accepts_loss: accepts_loss && covered < end,
             covered,
         }
@@ -142,6 +142,7 @@ impl Fill {
         }
         let known = self.epochs.at(offsets.start.max(self.next));
         if self.anchor.is_none() && ![epoch, LeaderEpoch::NONE].contains(&known) {
+            self.diverges_at = Some(self.next);
             return Err(Unusable::Different);
         }
         if is_filler(header) && offsets.start < end {
@@ -161,6 +162,11 @@ impl Fill {
             parts.push(FillPart::Batches(batch));
         }
         Ok(())
+    }
+
+    /// The offset at which the last response had another leader epoch than this log.
+    pub fn take_divergence(&mut self) -> Option<Offset> {
+        self.diverges_at.take()
     }
 
     /// Skips the offsets below `offset`, which no replica has.

@@ -226,6 +226,10 @@ impl Checkpoints {
 
     /// Takes the offsets from the inventory, once all files are loaded.
     pub fn apply_inventory(&mut self) {
+        if !self.has_current_inventory {
+            // Only the scrubber can find a lost transaction index then.
+            self.changed[SCRUB] |= !std::mem::take(&mut self.offsets[SCRUB]).is_empty();
+        }
         let entries = self.inventory.entries();
         let copies = entries.map(|(key, it)| (key.clone(), offsets_in(it)));
         for (key, offsets) in copies.collect::<Vec<_>>() {

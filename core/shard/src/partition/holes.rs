@@ -58,12 +58,15 @@ impl Partition {
         }
     }
 
-    /// Ends the doubt of a follower that has caught up with its leader's high watermark.
-    pub fn confirm_end_at(&mut self, high_watermark: Offset) {
+    /// Ends the doubt of a follower that has caught up with its leader's high watermark. That may
+    /// lag after an election, so it also needs the leader's own epoch, or all that the leader has.
+    pub fn confirm_end_at(&mut self, high_watermark: Offset, is_at_end: bool) {
         let is_in_sync = self.metadata.isr.contains(&self.node);
+        let epoch = self.metadata.leader_epoch;
         if let Some(replica) = self.replica_mut()
             && replica.log().unconfirmed_end().is_some()
             && is_in_sync
+            && (is_at_end || replica.log().latest_epoch() == epoch)
             && (Offset(0)..=replica.promised()).contains(&high_watermark)
         {
             replica.log_mut().confirm_end();

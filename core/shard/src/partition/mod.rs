@@ -180,8 +180,9 @@ pub(crate) struct Partition {
     pub failed_openings: u8,
     /// Whether its log had holes at the last look, which saves a search through its segments.
     pub has_holes: bool,
-    /// The replicas that the last attempt has asked for all of them.
-    pub searched: Option<Vec<NodeId>>,
+    /// The replicas that the last attempt has asked for all of them, each with the first offset
+    /// there at which it has another leader epoch.
+    pub searched: Option<Vec<(NodeId, Option<Offset>)>>,
     /// Set once they have outlasted [`limits::REPAIR_ATTEMPTS`].
     pub failed_repair: Option<FailedRepair>,
     /// Whether an operator has given up those that the next attempt cannot fill.

@@ -427,6 +427,7 @@ impl Fetchers {
         }
         partition.refused_truncation_in = None;
         let fetcher = self.by_key.get_mut(&key)?;
+        let is_at_end = part.records.is_empty();
         let records = fetcher.admit(&mut part.records, limits::FETCHED_BATCHES.of(fx.switch()));
         if is_throttled(partition) {
             self.quota.record(now.mono, records.len());
@@ -444,6 +445,7 @@ impl Fetchers {
             }
         }
         partition.request_promise(end);
+        partition.confirm_end_at(committed.end, is_at_end);
         Some((slot, FetchAction::Advance { committed }))
     }
 

@@ -61,7 +61,6 @@ impl Shard {
                     // the high watermark of the same response.
                     self.advance(now, slot, fx);
                     self.compare_start(now, slot, committed.clone(), true, fx);
-                    self.partitions[slot].confirm_end_at(committed.end);
                     self.partitions[slot].follow_log_start(committed.start, &mut self.dirs, fx);
                     self.partitions.mark_dirty(slot);
                 }

@@ -2,7 +2,8 @@
 //! may lead.
 //!
 //! Invariants
-//! - A step is decided only once the fetched records are promised, and the markers are durable.
+//! - A step is decided only once the fetched records are promised, the markers are durable, and
+//!   the filled holes are replayed.
 //! - Another log's last batch is ignored if it follows a gap and is not committed. Compaction
 //!   leaves gaps only between committed batches, so its base offset may be corrupt.
 
@@ -56,7 +57,7 @@ impl Comparison {
         let replica = replica.expect("an open partition has a log");
         let log = replica.log();
         let end = log.assigned();
-        if log.is_marking() {
+        if log.is_marking() || log.needs_replay() {
             return None;
         }
         if self.progress.is_fetching || replica.promised() < self.progress.appended.min(end) {
@@ -101,7 +102,9 @@ impl Comparison {
             let mut state = probed.state(node, self.since, view);
             if let PeerState::Log(other) = &mut state {
                 self.progress.committed = self.progress.committed.max(other.high_watermark);
-                has_searched &= partition.searched.iter().flatten().any(|it| *it == node);
+                let searched = partition.searched.iter().flatten().find(|it| it.0 == node);
+                has_searched &= searched.is_some();
+                other.diverges_at = searched.and_then(|it| it.1);
                 if !is_checked && !is_eligible {
                     other.supply = Supply::Diverged;
                 }
@@ -215,6 +218,7 @@ impl Comparison {
             None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
                 return peer.set_supply(Supply::Diverged);
             }
+            Some(ErrorCode::KafkaStorageError) => return peer.set_supply(Supply::Hole),
             Some(_) => return peer.set_supply(Supply::Blocked),
         }
         let committed = self.progress.committed.max(part.high_watermark);

@@ -93,7 +93,7 @@ impl ProbedPeer {
 
     /// Lets the replica be tried again, because the candidate's end has moved.
     pub fn unblock(&mut self) {
-        if matches!(self.response, Response::Log(it) if it.supply == Supply::Blocked) {
+        if matches!(self.response, Response::Log(it) if it.supply != Supply::Diverged) {
             self.set_supply(Supply::Possible);
         }
     }

@@ -13,7 +13,7 @@
 //! A replica with corruption fails an audit. Replicas that are corrupt at different offsets
 //! therefore never replace themselves with each other.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_log::limits::REPAIR_BYTES;
 use ottla_log::{Audit, CorruptRange, FillPart, Log, Unusable};
@@ -69,6 +69,8 @@ pub(super) struct Attempt {
     pub accepts_loss: bool,
     /// The replicas whose batches were intact but did not fit.
     different: BTreeSet<NodeId>,
+    /// The replicas that have another leader epoch in a hole, with the first such offset.
+    pub diverged: BTreeMap<NodeId, Offset>,
     /// The replicas that did not tell whether they have the batches.
     pub silent: BTreeSet<NodeId>,
     /// Whether a local obstacle has kept it from trying some hole.
@@ -91,6 +93,7 @@ impl Attempt {
             auditable: Vec::new(),
             accepts_loss: false,
             different: BTreeSet::new(),
+            diverged: BTreeMap::new(),
             silent: BTreeSet::new(),
             is_incomplete: false,
             has_replaced_segment: false,
@@ -287,6 +290,9 @@ impl Attempt {
             self.silent.insert(node);
         }
         let parts = search.on_response(response);
+        if let Some(offset) = search.fill.take_divergence() {
+            self.diverged.entry(node).or_insert(offset);
+        }
         if parts == Err(Unusable::Different) {
             self.different.insert(node);
         }

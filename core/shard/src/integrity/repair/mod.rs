@@ -299,11 +299,12 @@ impl Repairer<'_> {
         incident.has_lost_records |= attempt.has_replaced_segment && attempt.accepts_loss;
         // A hole that was found during the attempt has not been tried.
         if !attempt.is_incomplete && incident.findings == running.findings {
+            let with_divergence = |it: &NodeId| (*it, attempt.diverged.get(it).copied());
             let responded = attempt
                 .peers
                 .iter()
                 .filter(|it| !attempt.silent.contains(it));
-            partition.searched = Some(responded.copied().collect());
+            partition.searched = Some(responded.map(with_divergence).collect());
             partition.accepts_loss &= !attempt.accepts_loss;
         }
         if partition.open_log()?.holes().next().is_none() {
