@@ -83,7 +83,8 @@ class Corruption:
         if self.batches:
             return not self._missing_batches(others)
         if self.action == "remove":
-            return self.path.exists()
+            # A node never writes an old producer snapshot again, so it would stay a victim for the whole run.
+            return self.path.exists() or self.path.suffix == ".snapshot"
         return not (self.action == "shorten" and self._has_contents(to_end=True))
 
     def _has_contents(self, to_end: bool = False) -> bool:
