@@ -155,6 +155,8 @@ pub enum Over {
     SlowReader(u32),
     /// No client had a request in flight.
     Rest,
+    /// The operator waited before the next check for holes.
+    HoleCheck,
 }
 
 #[derive(Clone, Debug)]

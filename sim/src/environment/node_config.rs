@@ -38,6 +38,8 @@ pub fn settings(script: &Script, node: NodeId) -> StaticConfig {
         .chain(secured.iter().map(|(name, value)| (name, value)))
         .map(|(name, value)| (&**name, &**value));
     let mut settings = StaticConfig::new();
+    // With the default of two weeks, the scrubber would verify each log only once in a run.
+    let given = [("log.scrub.interval.ms", "0")].into_iter().chain(given);
     for (name, value) in given.chain([("node.id", &*id), ("process.roles", roles)]) {
         let set = settings.set(name, value);
         set.unwrap_or_else(|why| panic!("{name}={value} in the script: {why:?}"));

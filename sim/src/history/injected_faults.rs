@@ -39,7 +39,8 @@ pub enum Entry {
     ProducerStateLost(Partition),
     /// The disk of the only node was wiped.
     Wiped,
-    /// An unclean election, which the topic allows, may have replaced all of this partition.
+    /// An unclean election, which the topic allows, may have replaced all of this partition. So may
+    /// an operator who has accepted the loss of committed records that no replica has.
     ElectedUncleanly(Partition),
     /// A node of a cluster is down, paused or isolated from all others.
     Away {

@@ -436,6 +436,8 @@ pub enum Seen<'a> {
     DiskLost,
     /// One of the node's metadata files was corrupted or removed.
     MetadataCorrupted,
+    /// An operator is about to give up the holes of the node's replica.
+    LossAccepted(Partition),
     /// The clients have read every partition in full after the last fault. No more reads follow.
     Over,
 }

@@ -34,7 +34,7 @@ const ALARMS: [(&str, Cause); 23] = [
     ("truncating the log there", Cause::Crash),
     ("follow a gap", Cause::Crash),
     ("torn write", Cause::Crash),
-    ("corrupt batch length", Cause::Crash),
+    ("repaired the corrupt batch header", Cause::Crash),
     ("discarding the producer state", Cause::Crash),
     ("rebuilding the indexes", Cause::Crash),
     // The checkpoints may still list a replica that the previous process has deleted.
@@ -64,12 +64,28 @@ pub(super) fn check(scene: &Scene<'_>, note: &Note) -> Verdict {
     if scene.script.aged && note.text.ends_with("is corrupt; rebuilding it") {
         return Ok(());
     }
+    let needed = match is_torn_hole(scene, &note.text) {
+        true => Cause::Crash,
+        false => *needed,
+    };
     let worst = worst_fault(scene);
     require!(
-        *needed <= worst,
+        needed <= worst,
         "the worst fault so far is {worst:?}, but a node reports: {}",
         note.text
     )
+}
+
+/// Whether the message reports a hole that recovery has kept while the log's end is in doubt. Only
+/// another replica can tell a torn write from corruption.
+fn is_torn_hole(scene: &Scene<'_>, text: &str) -> bool {
+    let mut logs = scene.broker.into_iter().flat_map(|it| it.logs());
+    text.ends_with("They are fetched again from another replica")
+        && logs.any(|it| {
+            let log = it.replica().map(|it| it.log());
+            text.starts_with(&format!("{}-{}/", it.topic, it.id.index))
+                && log.is_some_and(|it| it.unconfirmed_end().is_some())
+        })
 }
 
 fn worst_fault(scene: &Scene<'_>) -> Cause {

@@ -4,6 +4,7 @@
 //! Oracles change nothing and use no randomness, so a run is the same with and without them. Every
 //! excuse needs an entry in the [`Atlas`].
 
+mod accepted_loss;
 mod acked_durability;
 mod acks_zero;
 mod alarms;
@@ -458,6 +459,7 @@ impl Oracles {
                 Box::<invariants::Invariants>::default(),
                 Box::<memory::Memory>::default(),
                 Box::<preservation::Preservation>::default(),
+                Box::<accepted_loss::AcceptedLoss>::default(),
             ],
             of_nodes: vec![
                 Box::<quorum::Quorum>::default(),

@@ -8,7 +8,8 @@
 //! Once the faults have not changed for the cluster's recovery time:
 //!
 //! - a voter that is not away is the active controller, and every healthy broker is ready and unfenced;
-//! - a partition with a healthy member of its ISR or ELR has a healthy leader;
+//! - a partition with a healthy member of its ISR or ELR has a healthy leader, unless the elected
+//!   replica's end is in doubt, and only an unhealthy replica can resolve that;
 //! - if its ISR has enough healthy members, what that leader appends is committed, and its coordinator loads;
 //! - a healthy replica outside the ISR catches up;
 //! - a leader whose additional log directory is stalled hands over a partition with waiting
@@ -285,6 +286,25 @@ fn find_missing_handover(
     }
 }
 
+/// Whether the elected replica may have lost its end, and has neither a witness nor all replicas.
+fn lacks_evidence(
+    scene: &Scene<'_>,
+    healthy: &[NodeId],
+    partition: Partition,
+    assignment: &Assignment,
+) -> bool {
+    let is_in_doubt = |id: &NodeId| {
+        let view = healthy
+            .contains(id)
+            .then(|| scene.replica(*id, partition))??;
+        Some(view.replica()?.log().unconfirmed_end().is_some())
+    };
+    let mut eligible = assignment.isr.iter().chain(&assignment.elr);
+    is_in_doubt(&assignment.leader) == Some(true)
+        && !assignment.replicas.iter().all(|id| healthy.contains(id))
+        && !eligible.any(|id| is_in_doubt(id) == Some(false))
+}
+
 fn find_stalled_replicas(
     scene: &Scene<'_>,
     healthy: &[NodeId],
@@ -301,7 +321,9 @@ fn find_stalled_replicas(
         .filter(|id| healthy.contains(id));
     let Some((leader, log)) = leader.and_then(|id| Some((id, replica(id)?))) else {
         let mut candidates = assignment.isr.iter().chain(&assignment.elr);
-        if let Some(candidate) = candidates.find(|id| healthy.contains(id)) {
+        if let Some(candidate) = candidates.find(|id| healthy.contains(id))
+            && !lacks_evidence(scene, healthy, partition, assignment)
+        {
             stall(*candidate, "could lead, and there is no healthy leader", 0);
         }
         return;

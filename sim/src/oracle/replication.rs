@@ -10,13 +10,13 @@
 //! a batch of a leader epoch that has not started. No commit skips offsets within a segment.
 //!
 //! A node that has lost data is exempt until it has registered again. A corrupt replica is exempt
-//! until its node has caught up, unless it leads. It must not open with a gap or a late start that
-//! its inventory reveals.
+//! until its node has caught up, unless it leads. If its inventory reveals a gap or a late start,
+//! it must open with a hole there, or suspect a segment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_broker::ReplicaView;
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, Offset};
 use ottla_metadata::Resource;
 use ottla_record::Header;
 
@@ -196,7 +196,13 @@ impl Replication {
         if !is_listed || is_compacted || !self.gapless.insert(node) {
             return Ok(());
         }
-        if replica.log_start > truth.highest_start {
+        let mut logs = scene.broker.into_iter().flat_map(|it| it.logs());
+        let view = logs.find(|it| Partition::of(it) == partition && it.is_open());
+        let log = view.and_then(|it| it.replica()).map(|it| it.log());
+        let Some(log) = log.filter(|it| !it.has_suspects()) else {
+            return Ok(());
+        };
+        if log.recorded_start().0 > truth.highest_start {
             let why = format!(
                 "this replica starts at offset {}, but no leader has deleted beyond {}",
                 replica.log_start, truth.highest_start
@@ -204,7 +210,9 @@ impl Replication {
             return violation(scene, node, partition, &why);
         }
         let committed = replica.local_start..replica.high_watermark.min(replica.written);
-        match truth.log.first_missing(scene.media, committed) {
+        let is_in_hole = |offset: i64| log.holes().any(|it| it.contains(&Offset(offset)));
+        let missing = truth.log.missing(scene.media, committed);
+        match missing.into_iter().find(|it| !is_in_hole(*it)) {
             Some(offset) => {
                 let why = format!("this replica has opened without the batch at offset {offset}");
                 violation(scene, node, partition, &why)

@@ -9,9 +9,13 @@
 //!
 //! A replica may have begun to copy the log at its log start offset, so it need not know the
 //! batches below that. Both rules are checked whenever all records of a replica are committed.
+//!
+//! A replica that has opened with a hole does not know the batches in it until it opens again. It
+//! must still expose no other batch of an open or aborted transaction.
 
 use std::collections::BTreeMap;
 
+use ottla_broker::ReplicaView;
 use ottla_machine::Offset;
 
 use super::{Oracle, Scene, Verdict, fired};
@@ -91,6 +95,14 @@ impl Oracle for TransactionIndex {
             .iter()
             .filter(|it| it.high_watermark == it.assigned)
         {
+            if let Some(log) = self.logs.get_mut(&replica.partition)
+                && scene.ledger.edited.contains(&scene.node)
+                && let Some(view) = view_of(scene, replica.partition)
+                && (view.replica()).is_some_and(|it| it.log().has_unreplayed_holes())
+            {
+                check_around_holes(scene, &view, &log.spans)?;
+                continue;
+            }
             let state = (scene.life, replica.high_watermark);
             if let Some(log) = self.logs.get_mut(&replica.partition)
                 && std::mem::replace(
@@ -103,6 +115,37 @@ impl Oracle for TransactionIndex {
         }
         Ok(())
     }
+}
+
+/// The node may still be deleting its replica of an earlier assignment.
+fn view_of<'a>(scene: &Scene<'a>, partition: Partition) -> Option<ReplicaView<'a>> {
+    let mut views = scene.broker?.logs();
+    views.find(|it| !it.leaving && Partition::of(it) == partition)
+}
+
+fn check_around_holes(scene: &Scene<'_>, view: &ReplicaView<'_>, spans: &[Span]) -> Verdict {
+    let truth = scene.truth(Partition::of(view));
+    let truth = truth.filter(|it| !it.unclean && !scene.ledger.compacted.contains(&it.topic));
+    let Some((truth, replica)) = truth.zip(view.replica()) else {
+        return Ok(());
+    };
+    let is_exposed = |offset: &i64| {
+        let offset = Offset(*offset);
+        (view.local_start..view.last_stable_offset).contains(&offset)
+            && !replica.log().holes().any(|it| it.contains(&offset))
+    };
+    let is_hidden = |it: &&Span| it.is_aborted || view.high_watermark.0 <= it.end;
+    for span in spans.iter().filter(is_hidden) {
+        let Some(offset) = span.batches.iter().map(|it| it.0).find(is_exposed) else {
+            continue;
+        };
+        let listed = view.aborted(Offset(offset), Offset(offset + 1));
+        if !listed.iter().any(|it| it.0 == span.producer) {
+            let dir = &truth.log.dir;
+            return fired!("{dir}: a replica with a hole exposes offset {offset} of {span:?}");
+        }
+    }
+    Ok(())
 }
 
 fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
@@ -151,11 +194,7 @@ fn check_aborted<'a>(
     spans: impl Iterator<Item = &'a Span>,
 ) -> Result<(), String> {
     let (partition, end) = (replica.partition, replica.high_watermark);
-    // The node may still be deleting its replica of an earlier assignment.
-    let views = scene.broker.iter().flat_map(|it| it.logs());
-    let mut views = views.filter(|it| !it.leaving);
-    let view = views.find(|it| Partition::of(it) == partition);
-    let Some(view) = view else {
+    let Some(view) = view_of(scene, partition) else {
         return Ok(());
     };
     let mut listed = view.aborted(Offset(replica.local_start), Offset(end));

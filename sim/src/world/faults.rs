@@ -243,6 +243,7 @@ impl World {
         match over {
             Over::WallFreeze => self.clock.thaw(self.now),
             Over::Rest => {}
+            Over::HoleCheck => self.accept_losses(),
             Over::DiskFull(id) => {
                 self.around.node(id).full = false;
                 // The failed writes are undone, and have not been retried yet.

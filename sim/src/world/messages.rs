@@ -15,6 +15,7 @@ pub fn say(seen: &Seen<'_>) -> String {
         Seen::Rpc(rpc) => format!("to node {}: {:?}", rpc.to.0, rpc.event),
         Seen::User(it, None) => format!("#{} to {} {:?}", it.id, it.node.0, it.body),
         Seen::User(it, Some(outcome)) => format!("#{} -> {outcome:?}", it.id),
+        Seen::LossAccepted(partition) => format!("an operator gives up the holes of {partition:?}"),
         Seen::MetadataCorrupted => "has corrupt metadata".to_owned(),
         Seen::DiskLost => "has lost data".to_owned(),
         Seen::Cluster(_) | Seen::Tick | Seen::Warned(_) => String::new(),

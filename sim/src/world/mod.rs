@@ -13,6 +13,7 @@ mod disks;
 pub mod export;
 mod faults;
 mod hogs;
+mod holes;
 mod inquiries;
 mod lives;
 mod log_dirs;

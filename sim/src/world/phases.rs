@@ -10,13 +10,14 @@
 
 use std::sync::Arc;
 
+use ottla_broker::ReplicaView;
 use ottla_machine::{Machine, Time};
 
 use super::{Phase, World};
 use crate::client::{Client, Hurt};
 use crate::environment::agenda::{Over, ScheduledEvent};
 use crate::environment::net::NODE;
-use crate::history::{Death, Seen};
+use crate::history::{Death, Partition, Seen};
 use crate::oracle::Rest;
 use crate::oracle::liveness;
 use crate::readers::group_log;
@@ -42,6 +43,7 @@ impl World {
         self.finish_users();
         self.phase = Phase::Healing;
         self.patience = self.now + liveness::HEALING;
+        self.plan_hole_check();
     }
 
     pub(super) fn on_tick(&mut self) {
@@ -49,6 +51,7 @@ impl World {
         if self.is_tolerated() {
             self.forget_repaired_losses();
             self.restore_voters();
+            self.release_candidates();
         }
         if self.phase < Phase::Stopping {
             self.tell(Lane::Oracle, NODE, &Seen::Tick);
@@ -76,7 +79,10 @@ impl World {
             Phase::Healing if is_idle() && self.is_whole() => self.check_if_groups_settled(),
             Phase::Checking if is_idle() => self.start_resting(),
             Phase::Resting
-                if self.now >= self.rest.1 && self.has_opened_all() && self.is_whole() =>
+                if self.now >= self.rest.1
+                    && self.has_opened_all()
+                    && self.is_whole()
+                    && self.hopeless_replicas().is_empty() =>
             {
                 self.start_stopping()
             }
@@ -186,14 +192,16 @@ impl World {
             Phase::Checking if self.is_whole() => liveness::CHECKING,
             _ => return false,
         };
+        // The operator has given up the holes. A transaction whose marker was in one stays open.
+        let is_hurt = |it: &ReplicaView<'_>| {
+            !self.script.is_cluster()
+                && self.atlas.damaged_from(Partition::of(it)).is_some()
+                && (it.damaged || it.last_stable_offset < it.high_watermark)
+        };
+        let logs = Vec::from_iter(self.brokers().flat_map(|it| it.logs()).filter(is_hurt));
         let mut hurt = Hurt {
-            partitions: self
-                .atlas
-                .damaged_partitions()
-                .map(|(of, _)| of)
-                .filter(|_| !self.script.is_cluster())
-                .collect(),
-            groups: self.atlas.has_corrupt_segment(group_log::TOPIC),
+            partitions: logs.iter().map(Partition::of).collect(),
+            groups: logs.iter().any(|it| it.topic == group_log::TOPIC),
         };
         self.judge(NODE, |oracles, stage| {
             hurt.partitions.extend(oracles.hanging_partitions(stage));
@@ -268,6 +276,10 @@ impl World {
         for (partition, topic, it) in partitions.filter(|(.., it)| !is_healthy(it)).take(3) {
             let state = describe_assignment(it);
             pending.push(format!("{}-{} has {state}", topic.name, partition.index));
+        }
+        for (id, partition, topic) in self.hopeless_replicas() {
+            let index = partition.index;
+            pending.push(format!("{topic}-{index} has a hole on node {id}"));
         }
         let busy = self.clients.iter().filter(|client| !client.is_idle());
         pending.extend(busy.map(|client| format!("client {} is busy", client.id())));

@@ -118,8 +118,8 @@ fn corrupt_log_affects_only_its_partition() {
     ];
     let mut world = World::new(script.into(), false);
     world.reach(|world| world.now >= 50 * SECOND);
-    let logs = world.process().broker.logs();
-    assert_eq!(logs.filter(|log| log.damaged).count(), 1);
+    assert!(world.process().broker.logs().all(|log| log.is_open()));
+    assert_eq!(world.hopeless_replicas().len(), 1);
     assert_passes(world);
 }
 

@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    fn send_as_operator(&mut self, id: NodeId, listener: u16, frame: Bytes) {
+    pub(super) fn send_as_operator(&mut self, id: NodeId, listener: u16, frame: Bytes) {
         let (net, mut air) = self.air();
         let link = net.connect(OPERATOR, id, listener, &mut air);
         let mechanism = self.script.security.as_ref().map(|it| it.controllers);

@@ -259,13 +259,13 @@ impl CommittedLog {
         batches
     }
 
-    /// The first committed batch in this range that a replica's files lack. Unlike
+    /// The committed batches in this range that a replica's files lack. Unlike
     /// [`CommittedLog::compare`], it allows no gap.
-    pub fn first_missing(&self, media: &Storage, range: Range<i64>) -> Option<i64> {
+    pub fn missing(&self, media: &Storage, range: Range<i64>) -> Vec<i64> {
         let stored = LogCursor::at(range.start).read(media, &self.dir, range.end);
         let stored = BTreeSet::from_iter(stored.iter().map(|it| it.header.base_offset));
-        let mut committed = self.batches.keys().copied();
-        committed.find(|base| range.contains(base) && !stored.contains(base))
+        let committed = self.batches.keys().copied();
+        Vec::from_iter(committed.filter(|base| range.contains(base) && !stored.contains(base)))
     }
 
     /// Compares a replica's files with the committed batches, from the cursor on. The cursor moves

@@ -1,0 +1,163 @@
+//! An operator who runs `ottla topic repair --accept-loss` after the faults, for the holes that no
+//! replica can fill. The oracle `accepted-loss` checks that the node keeps every other batch, and
+//! `liveness` that the holes end. During the faults, the operator only releases waiting candidates.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use ottla_broker::ReplicaView;
+use ottla_machine::NodeId;
+use ottla_protocol::ACCEPT_LOSS;
+use ottla_protocol::messages::DeleteRecordsRequest;
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+
+use super::inquiries::frame;
+use super::{Phase, World};
+use crate::environment::agenda::Over;
+use crate::history::injected_faults::Entry;
+use crate::history::{Partition, Seen};
+use crate::readers::observer::{LogCursor, Requirement};
+use crate::script::topology::index;
+use crate::script::{Nanos, SECOND};
+use crate::world::trace::Lane;
+
+/// How long the operator waits for a node that is away.
+const PATIENCE: Nanos = 2 * SECOND;
+
+impl World {
+    /// Schedules the operator's next visit, if a fault may have left a hole.
+    pub(super) fn plan_hole_check(&mut self) {
+        let has_cause = match self.script.is_cluster() {
+            true => self.observer.losses.iter().any(Option::is_some),
+            false => self.atlas.damaged_partitions().next().is_some(),
+        };
+        if has_cause && self.phase < Phase::Stopping {
+            self.over_at(self.now + SECOND, Over::HoleCheck);
+        }
+    }
+
+    pub(super) fn accept_losses(&mut self) {
+        if self.phase >= Phase::Stopping {
+            return;
+        }
+        for (id, partition, topic) in self.hopeless_replicas() {
+            self.reached("an operator accepted the loss of a hole");
+            if let Some(truth) = self.observer.partitions.get_mut(&partition)
+                && self.script.is_cluster()
+                && !std::mem::replace(&mut truth.unclean, true)
+            {
+                self.atlas
+                    .note(self.now, Entry::ElectedUncleanly(partition));
+            }
+            self.tell(Lane::Fault, id, &Seen::LossAccepted(partition));
+            self.send_acceptance(id, partition, topic);
+        }
+        self.plan_hole_check();
+    }
+
+    /// Ends the wait of an elected replica whose end is in doubt while another replica is away, if
+    /// it really has all committed records. Every oracle therefore keeps checking.
+    pub(super) fn release_candidates(&mut self) {
+        if self.phase != Phase::Faulty || !self.now.is_multiple_of(SECOND) {
+            return;
+        }
+        let is_away = |id: &NodeId| {
+            let since = self.atlas.away_since(*id, self.now);
+            since.is_some_and(|it| it + PATIENCE <= self.now)
+        };
+        let mut waiting = Vec::new();
+        for (partition, topic, it) in self.observer.assignments() {
+            if it.has_leader()
+                && self.observer.partitions[&partition].established.is_none()
+                && it.replicas.iter().any(is_away)
+                && self.doubts_complete_log(it.leader, partition)
+            {
+                waiting.push((it.leader, partition, topic.name.to_string()));
+            }
+        }
+        for (id, partition, topic) in waiting {
+            self.reached("an operator released a waiting candidate");
+            self.send_acceptance(id, partition, topic);
+        }
+    }
+
+    fn doubts_complete_log(&self, id: NodeId, partition: Partition) -> bool {
+        let (node, truth) = (self.view(id), &self.observer.partitions[&partition]);
+        let mut logs = node.broker.into_iter().flat_map(|it| it.logs());
+        let view = logs.find(|it| Partition::of(it) == partition && it.is_open());
+        let required = Requirement {
+            to: truth.log.end(),
+            durable: false,
+            compacted: true,
+        };
+        let cursor = &mut LogCursor::default();
+        view.and_then(|it| it.replica()).is_some_and(|replica| {
+            let log = replica.log();
+            node.ready
+                && self.observer.losses[index(id)].is_none()
+                && log.holes().next().is_none()
+                && log.unconfirmed_end().is_some_and(|it| it <= log.assigned())
+                && truth.log.compare(node.media, cursor, required).is_ok()
+        })
+    }
+
+    fn send_acceptance(&mut self, id: NodeId, partition: Partition, topic: String) {
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic {
+                name: topic.into(),
+                partitions: vec![DeleteRecordsPartition {
+                    partition_index: partition.index,
+                    offset: ACCEPT_LOSS,
+                }],
+            }],
+            timeout_ms: 1_000,
+        };
+        self.send_as_operator(id, 0, frame!(DeleteRecords, 2, request));
+    }
+
+    /// The replicas with a hole that only an operator can end, with their topics' names.
+    pub(super) fn hopeless_replicas(&self) -> BTreeSet<(NodeId, Partition, String)> {
+        let mut found = BTreeSet::new();
+        for node in self.nodes.iter().filter(|it| it.ready) {
+            let logs = node.broker().into_iter().flat_map(|it| it.logs());
+            for replica in logs.filter(|it| it.is_open() && !it.leaving) {
+                let partition = Partition::of(&replica);
+                if holes(&replica).any(|it| self.is_lost_everywhere(node.id, partition, it)) {
+                    found.insert((node.id, partition, replica.topic.to_owned()));
+                }
+            }
+        }
+        found
+    }
+
+    /// Whether a fault has destroyed the only copy of a committed batch in this hole.
+    fn is_lost_everywhere(&self, id: NodeId, partition: Partition, hole: Range<i64>) -> bool {
+        if !self.script.is_cluster() {
+            return self.atlas.damaged_from(partition).is_some();
+        }
+        let truth = self.observer.partitions.get(&partition);
+        let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {
+            return false;
+        };
+        let required = Requirement {
+            to: hole.end.min(truth.log.end()),
+            durable: false,
+            compacted: true,
+        };
+        let lacks_batch = |other: &NodeId| {
+            let cursor = &mut LogCursor::at(hole.start);
+            let media = self.view(*other).media;
+            *other == id || truth.log.compare(media, cursor, required).is_err()
+        };
+        assignment.leader == id
+            && hole.start < required.to
+            && assignment.replicas.iter().all(lacks_batch)
+    }
+}
+
+fn holes<'a>(replica: &ReplicaView<'a>) -> impl Iterator<Item = Range<i64>> + use<'a> {
+    let holes = replica.replica().into_iter();
+    holes.flat_map(|it| it.log().holes().map(|it| it.start.0..it.end.0))
+}
