@@ -1,17 +1,18 @@
 //! Starts a broker on copies of real Kafka and Ottla directories, each corrupted in one place. The
 //! directories were left by a clean shutdown or by a kill. The tables give the expected outcome. In
-//! every case, other partitions are unchanged, no intact batch before the corruption is missing,
-//! and a rejection has one message that names the cause.
+//! every case, other partitions are unchanged, no intact batch before the corruption is missing, no
+//! consumer skips a missing batch, and a rejection has one message that names the cause.
 //!
 //! | Letter | Outcome |
 //! |---|---|
 //! | `s` | everything is served |
-//! | `x` | everything is served except the corrupt batch |
-//! | `X` | everything is served except the rest of the corrupt file |
+//! | `h` | exactly the corrupt batches are holes: reading them fails, and the log keeps its end |
+//! | `p` | the corrupt batches are holes up to the recovery point, where the log ends |
+//! | `m` | everything is served, but one batch with its corrupt base offset or leader epoch |
+//! | `r` | like `m` or `h` at first, but a read starts a repair, after which everything is served |
 //! | `b` | the log start offset moves, to the next segment or back to deleted records |
-//! | `c` | the log is truncated before the corruption, which a crash could have caused |
-//! | `a` | the directory belongs to another topic id and becomes stray |
-//! | `r` | the partition is offline, and the others are served |
+//! | `c` | the log is truncated at the corruption, which a crash could have caused, with a warning |
+//! | `e` | the log ends where the missing bytes start, because nothing shows that they existed |
 //! | `n` | the node does not start |
 //! | `-` | the file does not exist |
 
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_broker::{BrokerReply, StopReason};
@@ -32,8 +33,22 @@ use tempfile::TempDir;
 use crate::client::{Client, Place};
 use crate::embedded::{Embedded, PATIENCE, ROOT};
 
-/// A partition's log start offset and batches, or an error code.
-type Served = Result<(i64, Vec<Bytes>), i16>;
+/// What consumers get from a partition.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Log {
+    start: i64,
+    end: i64,
+    batches: Vec<Bytes>,
+    /// The offsets at which a fetch fails with KAFKA_STORAGE_ERROR.
+    holes: Vec<i64>,
+}
+
+/// A partition's log, or an error code.
+type Served = Result<Log, i16>;
+
+fn base_offset(batch: &Bytes) -> i64 {
+    Header::parse(batch).expect("a batch").base_offset
+}
 
 /// What a broker serves from a directory.
 struct FromMachine {
@@ -75,24 +90,28 @@ fn write(files: &Files, dir: &Path) {
 /// All readable batches of a partition. After a failed read, it continues at the next batch in
 /// `known`.
 fn read(client: &mut Client, place: &Place, known: &[i64], notes: &Mutex<String>) -> Served {
-    let start = client.list_offset(place, -2)?;
-    let (mut from, mut batches) = (start, Vec::new());
-    loop {
-        let fetched = client.fetch(place, from, false, 0);
-        if matches!(fetched, Err(code) if code == ErrorCode::KafkaStorageError.code()) {
-            wait_for_scrubber(place, notes);
-        }
-        let found = fetched.map_or_else(|_| Vec::new(), |fetched| fetched.batches);
-        if let Some(last) = found.last() {
-            from = Header::parse(last).expect("a batch").next_offset();
-            batches.extend(found);
-            continue;
-        }
-        match known.iter().find(|base| **base > from) {
-            Some(next) => from = *next,
-            None => return Ok((start, batches)),
-        }
+    let mut log = Log {
+        start: client.list_offset(place, -2)?,
+        end: client.list_offset(place, -1)?,
+        ..Log::default()
+    };
+    let mut from = log.start;
+    while from < log.end {
+        let found = match client.fetch(place, from, false, 0) {
+            Err(code) if code == ErrorCode::KafkaStorageError.code() => {
+                wait_for_scrubber(place, notes);
+                log.holes.push(from);
+                Vec::new()
+            }
+            fetched => fetched?.batches,
+        };
+        from = match found.last() {
+            Some(last) => Header::parse(last).expect("a batch").next_offset(),
+            None => *known.iter().find(|base| from < **base).unwrap_or(&log.end),
+        };
+        log.batches.extend(found);
     }
+    Ok(log)
 }
 
 /// Waits until the scrubber has found where the corruption ends. Before that, a read of the next
@@ -102,16 +121,27 @@ fn wait_for_scrubber((topic, index): &Place, notes: &Mutex<String>) {
     wait_until(|| {
         let notes = notes.lock().expect("nobody panicked");
         let mut lines = notes.lines();
-        lines.any(|line| line.contains(&directory) && line.contains("so reading them fails"))
+        lines.any(|line| line.contains(&directory) && line.contains("Reading them fails"))
     });
 }
 
-fn say(host: &Host, files: &Files, known: &BTreeMap<Place, Vec<i64>>) -> FromMachine {
+/// Starts a broker on `files`, and reads each partition until `is_final` accepts the result.
+fn say(
+    host: &Host,
+    files: &Files,
+    known: &BTreeMap<Place, Vec<i64>>,
+    is_final: impl Fn(&Place, &Served) -> bool,
+) -> FromMachine {
     let dir = directory();
     write(files, dir.path());
     let real = RealFiles::open("damage", vec![(ROOT, dir.path().into())]).expect("a directory");
     let notes = Arc::new(Mutex::new(String::new()));
-    let settings = crate::golden::SETTINGS;
+    // A periodic pass would race with the reads on a slow machine.
+    let settings = [
+        &crate::golden::SETTINGS[..],
+        &[("log.scrub.bytes.per.second", "0")],
+    ]
+    .concat();
     let broker = Embedded::noting(host, Box::new(real), &settings, 2, Arc::clone(&notes));
     let mut said = FromMachine {
         refused: None,
@@ -125,8 +155,12 @@ fn say(host: &Host, files: &Files, known: &BTreeMap<Place, Vec<i64>>) -> FromMac
                 for index in 0..partitions {
                     let place = (topic.clone(), index);
                     let known = known.get(&place).map_or(&[][..], Vec::as_slice);
-                    let served = read(&mut client, &place, known, &notes);
-                    said.partitions.insert(place, served);
+                    wait_until(|| {
+                        let served = read(&mut client, &place, known, &notes);
+                        let is_final = is_final(&place, &served);
+                        said.partitions.insert(place.clone(), served);
+                        is_final
+                    });
                 }
             }
             broker.stop();
@@ -149,6 +183,9 @@ const DIRECTORIES: [&str; 4] = [
 ];
 
 const INVENTORY: &str = ".ottla_inventory";
+
+/// The recovery point of `rolled-0` in the directory of the killed Ottla node.
+const KILLED_AT: i64 = 33;
 
 /// The files of an Ottla directory, which may be in use.
 fn contents(dir: &Path, below: &str, files: &mut Files) {
@@ -209,7 +246,7 @@ fn ours(host: &Host) -> [Files; 2] {
         if n == 10 {
             wait_until(|| {
                 durable = fs::read_to_string(&point).unwrap_or_default();
-                durable.contains("rolled 0 33")
+                durable.contains(&format!("rolled 0 {KILLED_AT}"))
             });
             inventory = fs::read(dir.path().join(INVENTORY)).expect("it is written first");
         }
@@ -232,7 +269,7 @@ pub fn wait_until(mut there: impl FnMut() -> bool) {
     let began = Instant::now();
     while !there() {
         assert!(began.elapsed() < PATIENCE, "it never comes");
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -245,12 +282,12 @@ struct Whole {
 
 impl Whole {
     fn of(host: &Host, files: Files) -> Whole {
-        let said = say(host, &files, &BTreeMap::new());
+        let said = say(host, &files, &BTreeMap::new(), |_, _| true);
         assert_eq!(said.refused, None);
         let bases = said.partitions.iter().map(|(place, served)| {
-            let (_, batches) = served.as_ref().expect("served");
-            let base = |bytes: &Bytes| Header::parse(bytes).expect("a batch").base_offset;
-            (place.clone(), batches.iter().map(base).collect())
+            let log = served.as_ref().expect("served");
+            assert!(log.holes.is_empty(), "{place:?} has holes");
+            (place.clone(), log.batches.iter().map(base_offset).collect())
         });
         let bases = bases.collect();
         Whole {
@@ -261,9 +298,14 @@ impl Whole {
     }
 }
 
-fn directories(host: &Host) -> [Whole; 4] {
-    let [stopped, killed] = ours(host);
-    [recorded("clean"), recorded("crashed"), stopped, killed].map(|files| Whole::of(host, files))
+/// The directory with this index in [`DIRECTORIES`].
+fn intact(host: &Host, at: usize) -> Whole {
+    let files = match at {
+        0 => recorded("clean"),
+        1 => recorded("crashed"),
+        _ => ours(host)[at - 2].clone(),
+    };
+    Whole::of(host, files)
 }
 
 /// A corruption of a file.
@@ -310,6 +352,7 @@ const OF_NO_CONSEQUENCE: &[&str] = &[
     "rolled-0/first.snapshot",
     "rolled-0/last.snapshot",
     "rolled-0/leader-epoch-checkpoint",
+    "rolled-0/partition.metadata",
     "txn-0/first.txnindex",
 ];
 
@@ -331,24 +374,24 @@ const TABLE: &[(&str, [&str; 4])] = &[
     ("meta.properties", ["nsnnnn", "nsnnnn", "nsnnnn", "nsnnnn"]),
     (
         "rolled-0/first.log",
-        ["xxXbXX", "xxXbXX", "xrrrXr", "xrrrXr"],
+        ["hhhbhh", "hhhbhh", "hhhhhh", "hhhhhh"],
     ),
     (
         "rolled-0/last.log",
-        ["xrrrrr", "ccXXcc", "rrrrrr", "ccXXcc"],
-    ),
-    (
-        "rolled-0/partition.metadata",
-        ["rrrrrr", "rrrrrr", "rrrrrr", "rrrrrr"],
+        ["hhhhhh", "cceecc", "hhhhhh", "cceecc"],
     ),
 ];
+
+/// The outcomes in the four directories if a partition's directory is missing. The killed Kafka
+/// broker had not stored a recovery point.
+const OF_A_DIRECTORY: [&str; 4] = ["h", "e", "h", "p"];
 
 /// Bits of the header of the active segment's last batch: base offset, length, leader epoch, magic, checksum, attributes, last offset delta,
 /// newest timestamp, count of records.
 const HEADER: [usize; 9] = [5, 10, 14, 16, 19, 22, 25, 40, 60];
 /// The outcomes in the four directories. The CRC covers neither offsets and epochs
 /// nor the length and magic byte, but it can confirm a repair of the last two.
-const OF_A_HEADER: [&str; 4] = ["xsxsrrrrr", "xsxsccccc", "rsxsrrrrr", "xsxsccccc"];
+const OF_A_HEADER: [&str; 4] = ["ssrshhhhh", "msmsccccc", "sssshhhhh", "msmsccccc"];
 
 /// Resolves `last.log` to the active segment's name.
 fn spelled(files: &Files, name: &str) -> Option<String> {
@@ -394,34 +437,74 @@ impl Harm {
     }
 }
 
-/// The number of intact batches before the corruption.
-fn before(whole: &Whole, path: &str, harm: Harm) -> usize {
-    let Some((dir, _)) = path.split_once('/').filter(|_| path.ends_with(".log")) else {
-        return 0;
-    };
-    let until = match harm {
-        Harm::Flip(at) | Harm::Keep(at) => at,
-        Harm::Missing | Harm::Zeros | Harm::Foreign => 0,
-    };
-    let logs = whole
-        .files
-        .iter()
-        .filter(|(other, _)| other.starts_with(&format!("{dir}/")) && other.ends_with(".log"));
-    let mut count = 0;
-    for (other, bytes) in logs.take_while(|(other, _)| other.as_str() <= path) {
-        let room = if other == path { until } else { bytes.len() };
-        let mut at = 0;
-        for batch in Batches::new(bytes).map_while(Result::ok) {
-            at += batch.bytes().len();
-            count += usize::from(at <= room);
+/// The batches of a partition's segments whose bytes are no longer in their place in `files`.
+fn corrupt_batches(whole: &Whole, files: &Files, partition: &str) -> Vec<Bytes> {
+    let prefix = format!("{partition}/");
+    let is_segment = |path: &str| path.starts_with(&prefix) && path.ends_with(".log");
+    let mut corrupt = Vec::new();
+    for (path, intact) in whole.files.iter().filter(|(path, _)| is_segment(path)) {
+        for bounds in positions(intact).windows(2) {
+            let range = bounds[0]..bounds[1];
+            let found = files.get(path).and_then(|it| it.get(range.clone()));
+            if found != Some(&intact[range.clone()]) {
+                corrupt.push(Bytes::copy_from_slice(&intact[range]));
+            }
         }
     }
-    count
+    corrupt
 }
 
-/// The outcome of one corruption, as a letter of the table.
-fn outcome(whole: &Whole, said: &FromMachine, path: &str, harm: Harm) -> char {
-    let case = format!("{path} {harm:?}: {}", said.notes);
+/// The length of the base offset, the length and the leader epoch, which precede the magic byte.
+const UNCHECKED_BYTES: usize = 16;
+
+/// The letter of a log that differs from the intact one, or `?` if the table has none. `told` is
+/// whether the node has logged a text about this partition.
+fn letter(intact: &Log, found: &Log, corrupt: &[Bytes], told: impl Fn(&str) -> bool) -> char {
+    let is_intact = |batch: &&Bytes| !corrupt.contains(batch);
+    let others: Vec<Bytes> = intact.batches.iter().filter(is_intact).cloned().collect();
+    if found.start != intact.start {
+        let is_rest = found.batches.ends_with(&others) && found.end == intact.end;
+        return if is_rest && found.holes.is_empty() {
+            'b'
+        } else {
+            '?'
+        };
+    }
+    if !found.holes.is_empty() {
+        let holes: Vec<i64> = corrupt.iter().map(base_offset).collect();
+        let is_durable = |base: &&i64| **base < KILLED_AT;
+        let is_prefix = found.holes.iter().eq(holes.iter().filter(is_durable));
+        return match found.batches == others {
+            true if found.end == intact.end && found.holes == holes => 'h',
+            true if found.end == KILLED_AT && is_prefix => 'p',
+            _ => '?',
+        };
+    }
+    let before = intact.batches.iter().take_while(is_intact).count();
+    if found.batches == intact.batches[..before] {
+        let is_cut = corrupt.first().map(base_offset) == Some(found.end);
+        let discards_nothing = before == others.len() || told("-stray");
+        return match is_cut && discards_nothing {
+            true if told("truncating") => 'c',
+            true => 'e',
+            false => '?',
+        };
+    }
+    let is_same = |(found, intact): (&Bytes, &Bytes)| {
+        let from = usize::from(corrupt.contains(intact)) * UNCHECKED_BYTES;
+        found[from..] == intact[from..]
+    };
+    let has_all = found.batches.len() == intact.batches.len();
+    match has_all && found.batches.iter().zip(&intact.batches).all(is_same) {
+        true => 'm',
+        false => '?',
+    }
+}
+
+/// The outcome of a start on `files`, in which `path` is corrupt, as a letter of the table.
+fn outcome(host: &Host, whole: &Whole, files: &Files, path: &str) -> char {
+    let said = say(host, files, &whole.bases, |_, _| true);
+    let case = format!("{path}: {}", said.notes);
     if let Some(why) = &said.refused {
         let files = ["__cluster_metadata-0", "quorum-state", "meta.properties"];
         let named = files
@@ -432,7 +515,7 @@ fn outcome(whole: &Whole, said: &FromMachine, path: &str, harm: Harm) -> char {
     }
     let own = path.split_once('/').map_or("", |(dir, _)| dir);
     let shared = own.is_empty() || own.starts_with("__cluster");
-    let mut letter = 's';
+    let mut outcome = 's';
     for (place, served) in &whole.served {
         let found = said.partitions.get(place);
         if found == Some(served) {
@@ -440,40 +523,26 @@ fn outcome(whole: &Whole, said: &FromMachine, path: &str, harm: Harm) -> char {
         }
         let name = format!("{}-{}", place.0, place.1);
         assert!(shared || name == own, "{case} {name} is another");
-        let (Ok((began, known)), found) = (served, found) else {
-            panic!("{case} {name} was not served before")
+        let (Ok(intact), Some(Ok(found))) = (served, found) else {
+            eprintln!("{case} {name} is not served: {found:?}");
+            return '?';
         };
         let told = |what: &str| {
-            said.notes
-                .lines()
-                .any(|line| line.contains(&name) && line.contains(what))
+            let mut lines = said.notes.lines();
+            lines.any(|line| line.contains(&name) && line.contains(what))
         };
-        letter = match found {
-            None => panic!("{case}: {name} is missing"),
-            Some(Err(_)) => {
-                assert!(told("not served"), "{case}");
-                'r'
-            }
-            Some(Ok((start, _))) if start != began => 'b',
-            Some(Ok((_, found))) if found.is_empty() && told("-stray") => 'a',
-            Some(Ok((_, found))) if known.starts_with(found) => {
-                assert!(
-                    found.len() >= before(whole, path, harm),
-                    "{case}: whole batches are missing"
-                );
-                if told("truncating") { 'c' } else { 'X' }
-            }
-            Some(Ok((_, found))) => {
-                let there = found.iter().filter(|batch| known.contains(batch)).count();
-                assert!(
-                    there >= before(whole, path, harm),
-                    "{case}: whole batches are missing"
-                );
-                if there + 1 == known.len() { 'x' } else { 'X' }
-            }
-        };
+        let corrupt = corrupt_batches(whole, files, &name);
+        outcome = letter(intact, found, &corrupt, told);
+        if outcome == '?' {
+            let bases = |batches: &[Bytes]| batches.iter().map(base_offset).collect::<Vec<_>>();
+            let (served, corrupt) = (bases(&found.batches), bases(&corrupt));
+            let (offsets, holes) = (found.start..found.end, &found.holes);
+            eprintln!("{case} {name} has {served:?} of {offsets:?}, with holes at {holes:?}");
+            eprintln!("The corrupt batches are {corrupt:?}.");
+            break;
+        }
     }
-    letter
+    outcome
 }
 
 /// The letters of one file of one directory.
@@ -484,9 +553,24 @@ fn letters(host: &Host, whole: &Whole, path: &str, harms: &[Harm]) -> String {
             Some(bytes) => files.insert(path.to_owned(), bytes),
             None => files.remove(path),
         };
-        outcome(whole, &say(host, &files, &whole.bases), path, *harm)
+        outcome(host, whole, &files, path)
     };
     harms.iter().map(letter).collect()
+}
+
+/// Waits until everything is served. Returns `r` if that took a repair of the open log.
+fn await_repair(host: &Host, whole: &Whole, path: &str, harm: Harm) -> String {
+    let mut files = whole.files.clone();
+    files.extend(
+        harm.done(&whole.files[path])
+            .map(|it| (path.to_owned(), it)),
+    );
+    let said = say(host, &files, &whole.bases, |place, served| {
+        whole.served[place] == *served
+    });
+    assert_eq!(said.partitions, whole.served);
+    let was_hole = said.notes.contains("Reading them fails");
+    String::from(if was_hole { "r" } else { "s" })
 }
 
 /// Where the batches of a segment begin, and where it ends.
@@ -508,74 +592,89 @@ fn cut_off(starts: &[usize]) -> Vec<Harm> {
     some.map(|nth| Harm::Keep(from + nth)).collect()
 }
 
-/// Checks two directories against both tables, and with torn last batches.
-fn judge(which: [usize; 2]) {
+/// Checks a directory against the tables, and with torn last batches.
+fn check(at: usize) {
     let host = Host::start("damage").expect("a thread");
-    let all = directories(&host);
+    let (whole, directory) = (&intact(&host, at), DIRECTORIES[at]);
     let mut wrong = Vec::new();
-    for at in which {
-        let (whole, directory) = (&all[at], DIRECTORIES[at]);
-        let nothing = OF_NO_CONSEQUENCE.iter().map(|file| (*file, "ssssss"));
-        let rows = TABLE.iter().map(|(file, letters)| (*file, letters[at]));
-        for (file, expected) in nothing.chain(rows) {
-            let Some(path) = spelled(&whole.files, file) else {
-                assert!(
-                    ["ssssss", "------"].contains(&expected),
-                    "{directory} {file}"
-                );
-                continue;
-            };
-            let found = letters(&host, whole, &path, &harms(&whole.files[&path]));
-            if found != expected {
-                wrong.push(format!("{directory}: {file} has {found}, not {expected}"));
-            }
+    let mut compare = |what: &str, found: String, expected: &str| {
+        if found != expected {
+            wrong.push(format!("{directory}: {what} has {found}, not {expected}"));
         }
-        let path = spelled(&whole.files, "rolled-0/last.log").expect("segments");
-        let starts = positions(&whole.files[&path]);
-        let flips = HEADER.map(|at| Harm::Flip(starts[starts.len() - 2] + at));
-        let killed = directory.ends_with("killed");
-        let found = letters(&host, whole, &path, &flips);
-        if found != OF_A_HEADER[at] {
-            wrong.push(format!("{directory}: the last header has {found}"));
-        }
-        let torn = cut_off(&starts);
-        let expected = if killed { "c" } else { "r" };
-        assert_eq!(
-            letters(&host, whole, &path, &torn),
-            expected.repeat(torn.len()),
-            "{directory}: torn"
-        );
-        let path = "__cluster_metadata-0/00000000000000000000.log";
-        let starts = positions(&whole.files[path]);
-        let torn = cut_off(&starts);
-        let some = [0, starts.len() / 2, starts.len() - 2].map(|nth| starts[nth]);
-        let flips = some.map(|at| [Harm::Flip(at + 10), Harm::Flip(at + 16)]);
-        assert_eq!(
-            letters(&host, whole, path, flips.as_flattened()),
-            "ssssss",
-            "{directory}: lengths and magics in the metadata"
-        );
-        // In Ottla's directories, the recovery points show what was durable.
-        let expected = if directory == "kafka killed" {
-            "s"
-        } else {
-            "n"
+    };
+    let nothing = OF_NO_CONSEQUENCE.iter().map(|file| (*file, "ssssss"));
+    let rows = TABLE.iter().map(|(file, letters)| (*file, letters[at]));
+    for (file, expected) in nothing.chain(rows) {
+        let Some(path) = spelled(&whole.files, file) else {
+            assert!(
+                ["ssssss", "------"].contains(&expected),
+                "{directory} {file}"
+            );
+            continue;
         };
-        assert_eq!(
-            letters(&host, whole, path, &torn),
-            expected.repeat(torn.len()),
-            "{directory}: torn metadata"
-        );
+        let found = letters(&host, whole, &path, &harms(&whole.files[&path]));
+        compare(file, found, expected);
     }
+    let mut files = whole.files.clone();
+    files.retain(|path, _| !path.starts_with("rolled-0/"));
+    let found = outcome(&host, whole, &files, "rolled-0/").to_string();
+    compare("the missing directory", found, OF_A_DIRECTORY[at]);
+
+    let path = spelled(&whole.files, "rolled-0/last.log").expect("segments");
+    let starts = positions(&whole.files[&path]);
+    let found = HEADER.iter().zip(OF_A_HEADER[at].chars());
+    let found = found.map(|(field, expected)| {
+        let flip = Harm::Flip(starts[starts.len() - 2] + field);
+        match expected {
+            'r' => await_repair(&host, whole, &path, flip),
+            _ => letters(&host, whole, &path, &[flip]),
+        }
+    });
+    let found = found.collect();
+    compare("the last header", found, OF_A_HEADER[at]);
+    let torn = cut_off(&starts);
+    let expected = if directory.ends_with("killed") {
+        "c"
+    } else {
+        "h"
+    };
+    let found = letters(&host, whole, &path, &torn);
+    compare("the torn batch", found, &expected.repeat(torn.len()));
+
+    let path = "__cluster_metadata-0/00000000000000000000.log";
+    let starts = positions(&whole.files[path]);
+    let some = [0, starts.len() / 2, starts.len() - 2].map(|nth| starts[nth]);
+    let flips = some.map(|at| [Harm::Flip(at + 10), Harm::Flip(at + 16)]);
+    let found = letters(&host, whole, path, flips.as_flattened());
+    compare("a length or magic byte of the metadata", found, "ssssss");
+    // In Ottla's directories, the recovery points show what was durable.
+    let expected = if directory == "kafka killed" {
+        "s"
+    } else {
+        "n"
+    };
+    let torn = cut_off(&starts);
+    let found = letters(&host, whole, path, &torn);
+    compare("the torn metadata", found, &expected.repeat(torn.len()));
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]
-fn corrupt_kafka_directory_has_the_documented_outcome() {
-    judge([0, 1]);
+fn corruption_after_kafka_shutdown_has_the_documented_outcome() {
+    check(0);
 }
 
 #[test]
-fn corrupt_ottla_directory_has_the_documented_outcome() {
-    judge([2, 3]);
+fn corruption_after_kafka_crash_has_the_documented_outcome() {
+    check(1);
+}
+
+#[test]
+fn corruption_after_ottla_shutdown_has_the_documented_outcome() {
+    check(2);
+}
+
+#[test]
+fn corruption_after_ottla_crash_has_the_documented_outcome() {
+    check(3);
 }
