@@ -402,7 +402,8 @@ impl Verifier {
             return Verdict::Needs(with_next);
         }
         let next = Header::parse(&rest[size..with_next]).ok();
-        let is_last = size == left;
+        let file_end = Barrier::EndOfFile(self.position + size as u64);
+        let is_last = size == left || self.barrier == Some(file_end);
         if !has_right_crc {
             // A plausible length keeps the search out of the records, which may contain batches.
             return match !is_searching && (is_last || next.is_some()) {

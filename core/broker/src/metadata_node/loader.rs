@@ -58,7 +58,7 @@ impl MetadataNode {
                 self.builder.apply(offset, batch.epoch, &value).map_err(|error| {
                     format!(
                         "the metadata log is inconsistent at offset {}: {}; restore the directory \
-                         from a backup", error.offset, error.why)
+                         from a backup, or see ottla log repair --help", error.offset, error.why)
                 })?;
             }
         }
@@ -73,7 +73,7 @@ impl MetadataNode {
 fn inconsistent_snapshot(error: ReplayError) -> String {
     format!(
         "the metadata snapshot is inconsistent at record {}: {}; restore the directory from a \
-         backup",
+         backup, or see ottla log repair --help",
         error.offset, error.why
     )
 }

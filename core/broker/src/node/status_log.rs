@@ -118,7 +118,8 @@ impl Broker {
             WaitReason::Repair => {
                 "this node does not serve yet: its metadata log is corrupt or has lost records, \
                  and no voter with a complete log has been elected. Start all voters. If each of \
-                 them reports this or lacks those records, see docs/controllers.md"
+                 them reports this or lacks those records, see ottla log repair in \
+                 docs/controllers.md"
             }
             WaitReason::Controller if serves => {
                 "the cluster has no controller: topic changes and leader elections are impossible \

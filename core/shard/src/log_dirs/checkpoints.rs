@@ -148,6 +148,7 @@ impl Checkpoints {
 
     /// Handles a file that exists, but is not loaded.
     pub fn on_ignored(&mut self, file: usize) {
+        self.changed[file] = true;
         match file {
             INVENTORY => self.distrust_inventory(),
             RECOVERY => self.has_corrupt_recovery_points = true,

@@ -89,7 +89,8 @@ impl Partition {
         let is_changing = replica.leader().is_some_and(|leader| {
             leader.has_proposal() || leader.awaits_outcome() || leader.handover_limit().is_some()
         });
-        self.is_open() && !is_changing
+        // A deleted segment whose file still exists would return with its hole.
+        self.is_open() && !is_changing && !replica.log().is_dropping()
     }
 
     /// Gives up the records that no reachable replica has.

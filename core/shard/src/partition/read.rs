@@ -90,12 +90,7 @@ impl QueryEvaluator<'_> {
             return Ok(Answer::Read(answer));
         }
         if is_probe(read) {
-            let end = log.written();
-            answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
-            if let Some(durable_end) = log.unconfirmed_end() {
-                answer.last_stable_offset = Offset(-1 - durable_end.0);
-            }
-            return Ok(Answer::Read(answer));
+            return Ok(Answer::Read(with_log_end(answer, replica)));
         }
         if let Some(end) = missing_until(replica, read) {
             answer.diverging = Some((LeaderEpoch::NONE, end));
@@ -449,6 +444,17 @@ fn require_compared_with_store(partition: &Partition, read: &Read) -> Result<(),
         true => Err(ErrorCode::NotLeaderOrFollower),
         false => Ok(()),
     }
+}
+
+/// Completes the response to a probe.
+fn with_log_end(mut answer: ReadAnswer, replica: &Replica) -> ReadAnswer {
+    let log = replica.log();
+    let end = log.written();
+    answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
+    if let Some(durable_end) = log.unconfirmed_end() {
+        answer.last_stable_offset = Offset(-1 - durable_end.0);
+    }
+    answer
 }
 
 fn is_repair(read: &Read) -> bool {

@@ -247,6 +247,11 @@ impl Shard {
     ) {
         match action {
             Some(RepairAction::ResumeCoordinator(slot)) => {
+                let partition = &self.partitions[slot];
+                if partition.has_holes && partition.settings.log.tiered {
+                    // Retention deletes a segment with a hole if the object store has it.
+                    self.retention.restart();
+                }
                 // The inventory has the sizes of the segments.
                 self.partitions.mark_offsets_changed(slot);
                 self.coordinator_host().on_corruption_changed(slot, fx);
