@@ -1,6 +1,6 @@
 //! `ottla consume`: prints the records of topics. Without a group it commits nothing.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::ProgressBar;
@@ -17,6 +17,9 @@ use crate::error::{Error, Result};
 
 /// How often to check whether a missing topic has been created.
 const TOPIC_CHECK: Duration = Duration::from_millis(250);
+
+/// Without `--timeout`, how long a read up to an end waits at a hole, which a repair may fill.
+const HOLE_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Args, Debug)]
 #[command(
@@ -174,6 +177,18 @@ fn await_topics(query: &mut Query, printer: &Printer, cx: &Context) -> Result<Op
     Ok(None)
 }
 
+/// Fails if a broker cannot read the next records from its disk.
+fn check_readable(scan: &Scan) -> Result {
+    let obstacle = scan.obstacle().map(|it| it.message().to_owned());
+    let Some(message) = obstacle.filter(|it| it.contains("KAFKA_STORAGE_ERROR")) else {
+        return Ok(());
+    };
+    let cause = message.split_once(": ").map_or(&*message, |it| it.1);
+    Err(Error::failed(format!(
+        "the output is incomplete: {cause}. `ottla topic repair` shows the missing records"
+    )))
+}
+
 fn scan(query: Query, printer: &mut Printer, cx: &Context) -> Result {
     let follows = query.until.is_none();
     let filtering = (!query.filters.is_empty()).then(|| query.codec.clone());
@@ -191,9 +206,16 @@ fn scan(query: Query, printer: &mut Printer, cx: &Context) -> Result {
         total @ Some(_) if is_redirected_to_file() => cx.out.progress("Reading", total),
         _ => ProgressBar::hidden(),
     };
+    let hole_wait = cx.resolved()?.timeout.unwrap_or(HOLE_WAIT);
+    let mut advanced = (scan.progress().done, Instant::now());
     while printer.wants_more()
         && let Some(records) = scan.next().wait()?
     {
+        if advanced.0 != scan.progress().done {
+            advanced = (scan.progress().done, Instant::now());
+        } else if !follows && hole_wait < advanced.1.elapsed() {
+            check_readable(&scan)?;
+        }
         printer.print(&records)?;
         bar.set_position(scan.progress().done);
         if follows || scan.obstacle().is_some() {
