@@ -18,8 +18,8 @@
 //! - log start offsets, compaction, reassignments, full disks and `flush.on.ack=false`;
 //! - progress once corruption has destroyed every copy of a committed record.
 //!
-//! `cargo test -- --nocapture` prints the numbers of states and the counterexamples. `--ignored`
-//! selects the larger bounds.
+//! `cargo test -- --nocapture` prints the numbers of states and the counterexamples.
+//! `OTTLA_TEST_ALL=1` adds the larger bounds.
 
 mod action;
 mod candidate;

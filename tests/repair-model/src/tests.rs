@@ -75,6 +75,11 @@ fn assert_finds_only(bounds: Bounds, allowed: &[Violation]) {
     assert_eq!(found, []);
 }
 
+/// The large bounds visit millions of states, so only `./test release` explores them.
+fn explores_large_bounds() -> bool {
+    std::env::var_os("OTTLA_TEST_ALL").is_some()
+}
+
 #[test]
 fn released_replica_leads_after_a_timeout_without_a_committed_record() {
     assert_finds(Protocol::Released, ONE_FAULT, &[OVERLOOKED]);
@@ -107,8 +112,10 @@ fn two_faults_and_power_losses_cause_only_unavoidable_violations_with_one_record
 }
 
 #[test]
-#[ignore = "visits millions of states"]
 fn two_faults_and_a_torn_write_cause_only_unavoidable_violations() {
+    if !explores_large_bounds() {
+        return;
+    }
     let bounds = Bounds {
         tears: Some(1),
         ..ALL_FAULTS
@@ -118,8 +125,10 @@ fn two_faults_and_a_torn_write_cause_only_unavoidable_violations() {
 
 /// A diverged replica, a torn record and an intact one after it take three records.
 #[test]
-#[ignore = "visits millions of states"]
 fn torn_write_needs_no_operator_next_to_a_diverged_replica() {
+    if !explores_large_bounds() {
+        return;
+    }
     let bounds = Bounds {
         min_isr: 1,
         records: 3,
