@@ -202,6 +202,7 @@ def read_all(run: Shared, topics: list[str]) -> bool:
         records = received(consumer)
         if records:
             run.recorder.note(Read("final", run.clock(), records, final=True))
-        done = len(ends) == len(places) and all(place.offset >= ends[place.topic, place.partition] for place in consumer.position(places))
+        # The position is negative until a record arrives, so it stays negative in an empty partition.
+        done = len(ends) == len(places) and all(max(place.offset, 0) >= ends[place.topic, place.partition] for place in consumer.position(places))
     consumer.close()
     return done
