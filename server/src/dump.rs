@@ -89,7 +89,9 @@ impl FileType {
             FileName::Snapshot(_) => FileType::Producers,
             FileName::Epochs => FileType::Epochs,
             FileName::PartitionMetadata => FileType::PartitionMetadata,
-            FileName::Unconfirmed(_) | FileName::Unreplayed(_) => return None,
+            FileName::Unconfirmed(_) | FileName::Unreplayed(_) | FileName::Guessed(_) => {
+                return None;
+            }
             FileName::Orphan | FileName::Unknown => match name {
                 "quorum-state" => FileType::QuorumState,
                 "meta.properties" | ".kafka_cleanshutdown" | ".ottla_kept_epoch" => FileType::Text,

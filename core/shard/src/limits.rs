@@ -167,7 +167,7 @@ pub const REPAIR_BACKOFF_MS: i64 = 1000;
 pub const REPAIR_DOUBLINGS: u32 = 5;
 
 /// The interval at which a repair checks whether the log has swapped in its copy.
-pub const REPAIR_POLL_MS: i64 = 50;
+pub const REPAIR_POLL_MS: i64 = 10;
 
 /// The attempts after which a replica is replaced completely, or else needs an operator.
 pub const REPAIR_ATTEMPTS: u32 = 3;

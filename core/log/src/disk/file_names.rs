@@ -26,6 +26,8 @@ pub enum FileName {
     Unconfirmed(i64),
     /// `.unreplayed`: recovery has to start at this offset, because it has skipped a hole there.
     Unreplayed(i64),
+    /// `.guessed`: recovery has guessed the leader epochs of a hole beyond this offset.
+    Guessed(i64),
     /// An abandoned or unfinished file: `*.deleted`, `*.cleaned`, `*.tmp`, or the `*.swap` of an
     /// index that can be rebuilt.
     Orphan,
@@ -40,9 +42,18 @@ pub enum FileName {
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const UNCONFIRMED: &str = "unconfirmed";
+pub(crate) const GUESSED: &str = "guessed";
 pub(crate) const UNREPLAYED: &str = "unreplayed";
 
 impl FileName {
+    /// Whether it is an empty file that keeps a doubt through restarts.
+    pub fn is_marker(self) -> bool {
+        matches!(
+            self,
+            Self::Unconfirmed(_) | Self::Unreplayed(_) | Self::Guessed(_)
+        )
+    }
+
     /// Parses a file name.
     pub fn of(name: &str) -> FileName {
         match name {
@@ -71,6 +82,7 @@ impl FileName {
             "txnindex.swap" => FileName::SwappedTransactionIndex(offset),
             "log.cleaned" => FileName::CleanedSegment(offset),
             UNCONFIRMED => FileName::Unconfirmed(offset),
+            GUESSED => FileName::Guessed(offset),
             UNREPLAYED => FileName::Unreplayed(offset),
             "index.swap" | "timeindex.swap" => FileName::Orphan,
             _ if suffix.ends_with(".deleted") || suffix.ends_with(".cleaned") => FileName::Orphan,

@@ -8,7 +8,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Offset, plant, somet
 
 use crate::append::Tail;
 use crate::append::writer::Unsynced;
-use crate::disk::file_names::{FileName, UNCONFIRMED, UNREPLAYED, name};
+use crate::disk::file_names::{FileName, GUESSED, UNCONFIRMED, UNREPLAYED, name};
 use crate::disk::ops::PendingOp;
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
@@ -299,6 +299,7 @@ impl Opening {
                     doubts.stale_markers.push(name(end, UNCONFIRMED));
                 }
                 FileName::Unreplayed(from) => doubts.stale_markers.push(name(from, UNREPLAYED)),
+                FileName::Guessed(from) => doubts.stale_markers.push(name(from, GUESSED)),
                 _ => {}
             }
         }

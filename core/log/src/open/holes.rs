@@ -237,7 +237,7 @@ impl Opening {
 
     /// After a marker, the inventory may have epochs that an earlier recovery has guessed.
     pub(super) fn epochs_certain_to(&self) -> Offset {
-        let marked = self.marked_end.into_iter().chain(self.marked_hole);
+        let marked = self.marked_end.into_iter().chain(self.marked_guess);
         marked.fold(self.epochs_known_to(), Offset::min)
     }
 

@@ -17,6 +17,7 @@ impl Opening {
             match *file {
                 FileName::Unconfirmed(end) => self.marked_end = Some(Offset(end)),
                 FileName::Unreplayed(from) => _ = self.marked_hole.get_or_insert(Offset(from)),
+                FileName::Guessed(from) => _ = self.marked_guess.get_or_insert(Offset(from)),
                 // A clean shutdown writes a snapshot at the log end offset.
                 FileName::Snapshot(end) if !self.recovers() => {
                     known_end = known_end.max(Offset(end));

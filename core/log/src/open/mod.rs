@@ -159,6 +159,8 @@ pub(crate) struct Opening {
     boundary: Offset,
     /// The offset in the marker of an unconfirmed end.
     marked_end: Option<Offset>,
+    /// The offset in the marker of guessed leader epochs.
+    marked_guess: Option<Offset>,
     /// The offset in the marker of a hole that an earlier recovery has skipped.
     marked_hole: Option<Offset>,
     /// Whether the scan has found invalid bytes that may be a torn write.
@@ -208,6 +210,7 @@ impl Opening {
             known_end: Offset(0),
             boundary: Offset(0),
             marked_end: None,
+            marked_guess: None,
             marked_hole: None,
             doubts_end: false,
             lost_end: None,

@@ -14,7 +14,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, LeaderEpoch, Mode, Na
 use crate::Log;
 use crate::checkpoint::{print_epochs, print_partition_metadata};
 use crate::disk::DirectoryState;
-use crate::disk::file_names::{EPOCHS, FileName, PARTITION_METADATA, fixed, name};
+use crate::disk::file_names::{EPOCHS, PARTITION_METADATA, fixed, name};
 use crate::disk::ops::PendingOp;
 use crate::disk::rewrite::{Progress, Rewrite};
 use crate::open::{Opening, OpeningStage};
@@ -143,10 +143,7 @@ impl Opening {
             }
             (Progress::Done, RemoteStep::Named) => {
                 // The listing describes files that were removed.
-                let is_marker = |it: &FileName| {
-                    matches!(it, FileName::Unconfirmed(_) | FileName::Unreplayed(_))
-                };
-                self.found.retain(|file, _| is_marker(file));
+                self.found.retain(|file, _| file.is_marker());
                 self.first = base;
                 return Ok(true);
             }

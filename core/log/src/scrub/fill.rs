@@ -57,6 +57,8 @@ pub struct Fill {
     accepts_loss: bool,
     /// The records below this offset are in the object store, and are never given up.
     covered: Offset,
+    /// The records below this offset are deleted, and fillers replace them.
+    log_start: Offset,
 }
 
 impl Log {
@@ -77,6 +79,7 @@ impl Log {
             diverges_at: None,
             accepts_loss: accepts_loss && covered < end,
             covered,
+            log_start: self.start,
         }
     }
 }
@@ -218,17 +221,24 @@ impl Fill {
         Some([&header[..], &bytes[header.len()..]].concat().into())
     }
 
+    /// Accounts for the offsets up to `end` that no replica has supplied.
     fn add_unfilled(&mut self, end: Offset, parts: &mut Vec<FillPart>) {
-        let mut rest = self.filled_to..end;
+        let deleted_end = self
+            .log_start
+            .clamp(self.filled_to, end.max(self.filled_to));
         let kept_end = match self.accepts_loss {
-            true => self.covered.min(end),
-            false => end,
+            true => self.covered.min(end).max(deleted_end),
+            false => end.max(deleted_end),
         };
-        if rest.start < kept_end {
+        self.add_fillers(self.filled_to..deleted_end, parts);
+        if deleted_end < kept_end {
             self.is_partial = true;
-            parts.push(FillPart::Hole(rest.start..kept_end));
-            rest.start = kept_end;
+            parts.push(FillPart::Hole(deleted_end..kept_end));
         }
+        self.add_fillers(kept_end..end, parts);
+    }
+
+    fn add_fillers(&self, mut rest: Range<Offset>, parts: &mut Vec<FillPart>) {
         // An index cannot refer to an offset that is further from its segment's base offset.
         rest.end = rest.end.min(rest.start.plus(i32::MAX.into()));
         while !rest.is_empty() {

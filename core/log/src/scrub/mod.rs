@@ -239,7 +239,18 @@ impl Log {
         self.writer.roll_wanted |= is_active && !segment.corrupt.is_empty();
         let is_known = |it: &CorruptRange| known.iter().any(|old| old.offsets == it.offsets);
         let is_new = |it: &&CorruptRange| self.start < it.offsets.end && !is_known(it);
-        segment.corrupt.iter().filter(is_new).cloned().collect()
+        let found = segment.corrupt.iter().filter(is_new).cloned().collect();
+        // A repair in progress may have overwritten a hole.
+        let remains =
+            |old: &&CorruptRange| segment.corrupt.iter().any(|it| it.offsets == old.offsets);
+        if let Some(gone) = known
+            .iter()
+            .find(|it| !remains(it) && !it.offsets.is_empty())
+        {
+            let offsets = gone.offsets.start..segment.end;
+            self.on_filled(offsets);
+        }
+        found
     }
 
     /// The known corrupt ranges that hold undeleted records, in order, each with its segment.

@@ -113,6 +113,9 @@ impl Partition {
         let replica = self.replica().ok_or(ErrorCode::NotLeaderOrFollower)?;
         replica.validate_append(acks(append.acks))?;
         self.validate_against_store()?;
+        if acks(append.acks) == Acks::All && self.may_miss_duplicates(replica.log()) {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
         let error = rejected.error_for(&append.records, self.id, &self.topic);
         let error = error.filter(|_| !replica.log().has_predecessor(&append.records));
         error.map_or(Ok(()), Err)

@@ -11,7 +11,7 @@ use ottla_machine::{LeaderEpoch, Level, NodeId, Offset};
 use ottla_protocol::{HoleQuery, RepairStatus};
 use ottla_replica::succession::Waiver;
 
-use super::Partition;
+use super::{FailedRepair, Partition};
 use crate::{Answer, Follower, IsrProposal, ShardEffects};
 
 impl Partition {
@@ -72,6 +72,18 @@ impl Partition {
             replica.log_mut().confirm_end();
             self.is_unconfirmed = false;
         }
+    }
+
+    /// Whether an idempotent producer may repeat a batch that is in a hole, and that will return.
+    pub fn may_miss_duplicates(&self, log: &Log) -> bool {
+        let may_return = self.failed_repair != Some(FailedRepair::Unrepairable);
+        log.has_unreplayed_holes() && (self.is_replicated() && may_return || log.needs_replay())
+    }
+
+    /// Whether the last attempt to fill the holes has not reached this replica.
+    pub fn has_not_searched(&self, node: NodeId) -> bool {
+        let searched = self.searched.as_ref().filter(|_| self.has_holes);
+        searched.is_some_and(|all| all.iter().all(|it| it.0 != node))
     }
 
     /// Whether a candidate stops waiting for replicas that respond to probes, but not to its

@@ -83,7 +83,7 @@ impl QueryEvaluator<'_> {
         let partition = self.partition;
         let source = source_for(partition, read);
         validate_reader(partition, replica, source, read.current_leader_epoch)?;
-        require_compared_with_store(partition, read)?;
+        require_complete(partition, replica, read)?;
         let log = replica.log();
         let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
@@ -435,12 +435,17 @@ fn source_for(partition: &Partition, read: &Read) -> Source {
     }
 }
 
-/// Rejects a consumer while the leader waits for its manifest. Its log may be about to grow, and
-/// the consumer must not see it end too early.
-fn require_compared_with_store(partition: &Partition, read: &Read) -> Result<(), ErrorCode> {
+/// Rejects a consumer while the log waits for a comparison with the manifest or other replicas. It
+/// may be about to grow, and the consumer must not see it end too early.
+fn require_complete(
+    partition: &Partition,
+    replica: &Replica,
+    read: &Read,
+) -> Result<(), ErrorCode> {
     let is_consumer = !matches!(read.isolation, Isolation::Replica(_));
     let is_elected = partition.metadata.leader == partition.node;
-    match is_consumer && is_elected && partition.awaits_manifest() {
+    let may_grow = is_elected && (partition.is_unconfirmed || partition.awaits_manifest());
+    match is_consumer && (may_grow || replica.log().unconfirmed_end().is_some()) {
         true => Err(ErrorCode::NotLeaderOrFollower),
         false => Ok(()),
     }

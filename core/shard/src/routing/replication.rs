@@ -169,6 +169,9 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
+        if partition.has_not_searched(follower.node) {
+            self.repairs.hurry(now, partition.id, &mut self.timers);
+        }
         let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());
         if effect == FetchEffect::Ignored {
             return;

@@ -63,6 +63,8 @@ pub(super) struct Attempt {
     dir: usize,
     /// The replicas to fetch from.
     pub peers: Vec<NodeId>,
+    /// The replicas that have all committed records.
+    pub eligible: Vec<NodeId>,
     /// The replicas that may be audited.
     pub auditable: Vec<NodeId>,
     /// Whether an operator has given up the records that no replica has.
@@ -90,6 +92,7 @@ impl Attempt {
             partition,
             dir,
             peers,
+            eligible: Vec::new(),
             auditable: Vec::new(),
             accepts_loss: false,
             different: BTreeSet::new(),
@@ -171,7 +174,9 @@ impl Attempt {
                     Some(hole) => {
                         copy.begin_hole(&hole);
                         let fill = cx.log.begin_fill(&hole, self.accepts_loss);
-                        let search = Search::new(fill, self.peers.len());
+                        let is_committed = hole.offsets.end <= cx.log.high_watermark();
+                        let has_history = |it| is_committed && self.eligible.contains(it);
+                        let search = Search::new(fill, self.peers.iter().map(has_history));
                         self.stage = AttemptStage::Searching(search.into());
                     }
                     None if copy.has_changed => {

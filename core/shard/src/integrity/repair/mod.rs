@@ -190,6 +190,7 @@ impl Repairer<'_> {
         peers.sort_by_key(|it| !metadata.isr.contains(it));
         let silent = metadata.replicas.iter().filter(|it| !is_up(it));
         let mut attempt = Attempt::new(partition.id, partition.dir, peers);
+        attempt.eligible.extend(other_candidates(partition));
         // The first responses may lack the batches, because a follower lags or is being repaired.
         if limits::REPAIR_ATTEMPTS <= self.state.incidents.open[&partition.id].failures + 1 {
             attempt.auditable.clone_from(&metadata.isr);
@@ -268,7 +269,11 @@ impl Repairer<'_> {
         } else if is_online {
             running.attempt.discard_copy(false, self.operations, fx);
         }
-        self.schedule(now);
+        match self.state.running {
+            Some(_) => self.schedule(now),
+            // Another log may be due.
+            None => (self.timers).set(ShardTimer::Repair, Some(now.mono.after_ms(1))),
+        }
         action
     }
 

@@ -31,16 +31,17 @@ struct Source {
 }
 
 impl Search {
-    pub fn new(fill: Fill, peers: usize) -> Search {
-        let source = Source {
+    /// `has_history` tells for each replica whether it is known to have this log's history.
+    pub fn new(fill: Fill, has_history: impl Iterator<Item = bool>) -> Search {
+        let source = |has_history| Source {
             from: Offset(0),
-            is_anchored: fill.anchor_offset().is_none(),
+            is_anchored: has_history || fill.anchor_offset().is_none(),
             is_excluded: false,
         };
         Search {
+            sources: has_history.map(source).collect(),
             initial: fill.clone(),
             fill,
-            sources: vec![source; peers],
             asked: 0,
             contributor: None,
         }
