@@ -96,9 +96,8 @@ impl Oracle for TransactionIndex {
             .filter(|it| it.high_watermark == it.assigned)
         {
             if let Some(log) = self.logs.get_mut(&replica.partition)
-                && scene.ledger.edited.contains(&scene.node)
+                && replica.has_unreplayed_holes
                 && let Some(view) = view_of(scene, replica.partition)
-                && (view.replica()).is_some_and(|it| it.log().has_unreplayed_holes())
             {
                 check_around_holes(scene, &view, &log.spans)?;
                 continue;

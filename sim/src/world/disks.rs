@@ -412,7 +412,12 @@ impl World {
             let has_metadata = loss.of_metadata.is_none_or(|end| is_voter && known >= end);
             let has_restarted = !loss.of_data || view.life != loss.life;
             let has_noticed = has_restarted && self.has_found_corruption(id, loss.life);
-            if view.ready && has_noticed && is_in_sync && has_metadata {
+            // A replica whose repair has failed may rejoin the ISR with its holes.
+            let has_holes = view.broker.iter().flat_map(|it| it.logs()).any(|it| {
+                let log = it.replica().map(|it| it.log());
+                log.is_some_and(|it| it.holes().any(|it| !it.is_empty()) || it.needs_replay())
+            });
+            if view.ready && has_noticed && is_in_sync && has_metadata && !has_holes {
                 self.observer.losses[index(id)] = None;
                 self.latent.remove(&id);
                 self.say(Lane::Cluster, || format!("node {id} has caught up"));

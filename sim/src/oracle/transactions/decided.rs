@@ -10,6 +10,7 @@
 //! - The last stable offset is the first offset of the earliest transaction whose marker is not
 //!   below the high watermark.
 //!   Local or total retention and DeleteRecords may raise it.
+//!   A replica that has opened with a hole may hold it back.
 //!   The oracle `transaction-index` checks compacted logs.
 //! - No producer id and epoch is assigned twice, and an epoch never decreases.
 //! - OffsetFetch returns only offsets of committed transactions. With `require_stable` it returns
@@ -399,7 +400,11 @@ impl Decided {
             };
             let first = log.spans.iter().filter(open).map(|(first, _)| *first).min();
             let expected = first.unwrap_or(*high);
-            if *told < expected || *told > expected && start.max(*exact_from) <= expected {
+            let is_held_back =
+                (scene.truth(partition)).is_some_and(|it| it.held_back_at.contains(told));
+            if *told < expected && !is_held_back
+                || *told > expected && start.max(*exact_from) <= expected
+            {
                 let name = scene.name(partition);
                 return fired!(
                     "{name}: with high watermark {high} the last stable offset is {expected}, but a fetch returned {told}"

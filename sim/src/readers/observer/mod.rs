@@ -10,7 +10,7 @@ mod metadata_log;
 mod metadata_model;
 mod store;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_broker::{Broker, MetadataLogView, ReplicaView};
@@ -71,6 +71,7 @@ pub struct ReplicaState {
     pub last_stable: i64,
     pub written: i64,
     pub assigned: i64,
+    pub has_unreplayed_holes: bool,
 }
 
 impl ReplicaState {
@@ -85,6 +86,8 @@ impl ReplicaState {
             last_stable: replica.last_stable_offset.0,
             written: replica.written.0,
             assigned: replica.assigned.0,
+            has_unreplayed_holes: (replica.replica())
+                .is_some_and(|it| it.log().has_unreplayed_holes()),
         })
     }
 }
@@ -200,6 +203,8 @@ pub struct PartitionTruth {
     pub expirable_below: i64,
     /// The offset below which a new replica may have missed expired tombstones and markers.
     pub missed_below: i64,
+    /// The last stable offsets of replicas that could not know the markers in their holes.
+    pub held_back_at: BTreeSet<i64>,
 }
 
 impl PartitionTruth {
@@ -340,6 +345,11 @@ impl Observer {
         for replica in replicas {
             if replica.leader_epoch.is_some() {
                 self.on_leader(now, node, replica, events);
+            }
+            if replica.has_unreplayed_holes
+                && let Some(truth) = self.partitions.get_mut(&replica.partition)
+            {
+                truth.held_back_at.insert(replica.last_stable);
             }
             // A leader can also advance its log start offset and resign within one turn.
             let truth = self.partitions.get_mut(&replica.partition);
