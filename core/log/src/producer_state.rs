@@ -380,6 +380,20 @@ impl Producers {
 
     /// Validates a marker. With one epoch per transaction (KIP-890), a late marker of the previous
     /// transaction must not end the current one.
+    /// Ends a producer's transaction, whose marker is in a hole.
+    pub(crate) fn end_without_marker(&mut self, id: ProducerId) {
+        let known = self.by_id.get_mut(&id);
+        if let Some(first) = known.and_then(|it| it.transaction.take()) {
+            self.open.remove(&(first, id));
+        }
+    }
+
+    /// A producer's epoch and that of its coordinator, or zeros if it is unknown.
+    pub(crate) fn epochs_of(&self, id: ProducerId) -> (i16, i32) {
+        let known = self.by_id.get(&id);
+        known.map_or((0, 0), |it| (it.epoch, it.coordinator_epoch.max(0)))
+    }
+
     pub(crate) fn validate_end(
         &self,
         end: &EndTransaction,

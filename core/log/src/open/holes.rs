@@ -17,7 +17,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Offset, sometimes};
+use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Offset, ProducerId, sometimes};
 
 use crate::disk::file_names::{FileName, aside_name};
 use crate::disk::ops::PendingOp;
@@ -232,6 +232,13 @@ impl Opening {
     fn skip_hole(&mut self, offsets: Range<Offset>) {
         if offsets.start.max(self.log_start()) < offsets.end {
             self.log.skip_hole(offsets.start, self.epochs_certain_to());
+        }
+        // The index is the only record of these outcomes now.
+        let durable = offsets.start..offsets.end.min(self.was_durable_to());
+        let indexed = self.indexed_aborts.iter();
+        for aborted in indexed.filter(|it| durable.contains(&Offset(it.last))) {
+            self.log.aborted.add(*aborted);
+            (self.log.producers).end_without_marker(ProducerId(aborted.producer_id));
         }
     }
 

@@ -38,7 +38,7 @@ use crate::disk::file_names::FileName;
 use crate::disk::load::Load;
 use crate::disk::ops::PendingOp;
 use crate::disk::rewrite::{Progress, Rewrite};
-use crate::indexes::{OffsetIndex, TimeIndex};
+use crate::indexes::{Aborted, OffsetIndex, TimeIndex};
 use crate::inventory::Inventory;
 use crate::limits::LIST_ENTRIES;
 use crate::open::later_snapshot::LaterSnapshot;
@@ -159,6 +159,8 @@ pub(crate) struct Opening {
     boundary: Offset,
     /// The offset in the marker of an unconfirmed end.
     marked_end: Option<Offset>,
+    /// The loaded entries of the transaction indexes that the scan passes, in marker order.
+    indexed_aborts: Vec<Aborted>,
     /// The offset in the marker of guessed leader epochs.
     marked_guess: Option<Offset>,
     /// The offset in the marker of a hole that an earlier recovery has skipped.
@@ -210,6 +212,7 @@ impl Opening {
             known_end: Offset(0),
             boundary: Offset(0),
             marked_end: None,
+            indexed_aborts: Vec::new(),
             marked_guess: None,
             marked_hole: None,
             doubts_end: false,

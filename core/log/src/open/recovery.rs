@@ -48,6 +48,11 @@ impl Opening {
         let from = known.map_or(i64::MIN, |(base, _)| *base).min(self.first);
         let rest = self.log.segments.range(from..).map(|(base, _)| *base);
         let mut scanning = SegmentScan::new(rest.collect(), self.first, self.state_from);
+        let indexed = self
+            .log
+            .aborted
+            .overlapping(Offset(from.max(0)), Offset(i64::MAX));
+        self.indexed_aborts = indexed.collect();
         if self.recovers() {
             // The files may describe records that were lost, so rebuild the validated part from its
             // batches. A compacted log keeps its epochs, because Kafka's cleaner may have removed

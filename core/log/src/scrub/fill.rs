@@ -59,6 +59,8 @@ pub struct Fill {
     covered: Offset,
     /// The records below this offset are deleted, and fillers replace them.
     log_start: Offset,
+    /// The abort markers that can be restored if no replica has them, in order.
+    markers: Vec<(Offset, Bytes)>,
 }
 
 impl Log {
@@ -80,6 +82,10 @@ impl Log {
             accepts_loss: accepts_loss && covered < end,
             covered,
             log_start: self.start,
+            markers: match accepts_loss {
+                true => self.abort_markers_in(&hole.offsets),
+                false => Vec::new(),
+            },
         }
     }
 }
@@ -235,7 +241,15 @@ impl Fill {
             self.is_partial = true;
             parts.push(FillPart::Hole(deleted_end..kept_end));
         }
-        self.add_fillers(kept_end..end, parts);
+        let mut rest = kept_end..end;
+        for (offset, marker) in &self.markers {
+            if rest.contains(offset) {
+                self.add_fillers(rest.start..*offset, parts);
+                parts.push(FillPart::Batches(marker.clone()));
+                rest.start = offset.plus(1);
+            }
+        }
+        self.add_fillers(rest, parts);
     }
 
     fn add_fillers(&self, mut rest: Range<Offset>, parts: &mut Vec<FillPart>) {

@@ -87,7 +87,7 @@ pub(crate) struct Checkpoints {
     inventory: StoredInventory,
     /// Whether the inventory on disk was adopted at startup.
     has_current_inventory: bool,
-    /// Whether the recovery points could not be parsed, so that no program has left them like this.
+    /// Whether the recovery points are missing or invalid, as no other broker would leave them.
     has_corrupt_recovery_points: bool,
     /// Whether Kafka has written the recovery points.
     is_from_kafka: bool,
@@ -143,6 +143,7 @@ impl Checkpoints {
     pub fn on_absent(&mut self, file: usize) {
         if file == RECOVERY {
             self.inventory.on_recovery_points_stored(&[]);
+            self.has_corrupt_recovery_points = true;
         }
     }
 

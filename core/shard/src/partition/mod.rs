@@ -105,9 +105,9 @@ pub(crate) enum Wait {
 /// The reason why the attempts to repair a log have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailedRepair {
-    /// A replica with all committed records did not respond, and may return.
+    /// Another replica did not respond, and may return.
     ReplicaUnreachable,
-    /// No replica with all committed records can repair it.
+    /// All other replicas have responded.
     Unrepairable,
 }
 

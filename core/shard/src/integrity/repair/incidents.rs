@@ -79,7 +79,8 @@ impl Incidents {
             self.replaced += 1;
             "the replica was fetched again and is in sync"
         } else if incident.has_lost_records {
-            "the records that no replica had were given up"
+            let text = format!("{name}: the records that no replica had were given up");
+            return fx.note(Level::Warn, text);
         } else if incident.has_replaced_segment {
             sometimes!(fx, "a replica was repaired with another replica's batches");
             self.patched += 1;

@@ -326,7 +326,7 @@ impl Repairer<'_> {
             incident.failures += 1;
             let is_final = !partition.is_replicated() && partition.searched.is_some();
             if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
-                let may_return = other_candidates(partition).any(|it| attempt.silent.contains(it));
+                let may_return = attempt.silent.iter().any(|it| *it != partition.node);
                 partition.failed_repair = Some(match may_return {
                     true => FailedRepair::ReplicaUnreachable,
                     false => FailedRepair::Unrepairable,
