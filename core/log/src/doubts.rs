@@ -92,9 +92,18 @@ impl Log {
     }
 
     /// Whether the leader epoch after a hole that ends at `end` may have started inside it.
-    pub(crate) fn has_guessed_epochs_before(&self, end: Offset) -> bool {
+    fn has_guessed_epochs_before(&self, end: Offset) -> bool {
         let known_to = self.doubts.unreplayed.map(|it| it.epochs_known_to);
         known_to.is_some_and(|it| it < end) && self.epoch_at(end.plus(-1)) != self.epoch_at(end)
+    }
+
+    /// The start of the leader epoch that may really start in the hole that ends at `end`. Adjacent
+    /// holes, such as those on both sides of a segment boundary, share that guess.
+    pub(crate) fn guessed_epoch_start(&self, end: Offset) -> Option<Offset> {
+        (self.doubts.unreplayed).filter(|it| it.epochs_known_to < end)?;
+        let extend = |end, hole: Range<Offset>| if hole.start == end { hole.end } else { end };
+        let ends = [end, self.holes().fold(end, extend)];
+        (ends.into_iter()).find(|it| self.has_guessed_epochs_before(*it))
     }
 
     /// Whether only such a guess could tell if a log that ends at `end`, with a record of `epoch`,
@@ -104,7 +113,12 @@ impl Log {
             return false;
         }
         let (known, epoch_end) = self.epoch_end(epoch);
-        self.holes().any(|hole| {
+        let earlier = self.holes().take_while(|it| it.end <= epoch_end);
+        let adjacent = earlier.reduce(|all, next| match all.end == next.start {
+            true => all.start..next.end,
+            false => next,
+        });
+        adjacent.is_some_and(|hole| {
             // The epoch is the last one before the hole, or unknown and so possibly inside it.
             let ends_there = epoch_end == hole.end && (known < epoch || hole.start < end);
             ends_there && self.has_guessed_epochs_before(hole.end)

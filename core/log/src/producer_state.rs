@@ -378,12 +378,11 @@ impl Producers {
         known.is_some_and(|known| known.transaction.is_some())
     }
 
-    /// Validates a marker. With one epoch per transaction (KIP-890), a late marker of the previous
-    /// transaction must not end the current one.
-    /// Ends a producer's transaction, whose marker is in a hole.
-    pub(crate) fn end_without_marker(&mut self, id: ProducerId) {
+    /// Ends a producer's transaction, whose `marker` is in a hole. A snapshot from inside the hole
+    /// may already have the producer's next transaction, which stays open.
+    pub(crate) fn end_without_marker(&mut self, id: ProducerId, marker: i64) {
         let known = self.by_id.get_mut(&id);
-        if let Some(first) = known.and_then(|it| it.transaction.take()) {
+        if let Some(first) = known.and_then(|it| it.transaction.take_if(|first| *first < marker)) {
             self.open.remove(&(first, id));
         }
     }
@@ -394,6 +393,8 @@ impl Producers {
         known.map_or((0, 0), |it| (it.epoch, it.coordinator_epoch.max(0)))
     }
 
+    /// Validates a marker. With one epoch per transaction (KIP-890), a late marker of the previous
+    /// transaction must not end the current one.
     pub(crate) fn validate_end(
         &self,
         end: &EndTransaction,

@@ -238,7 +238,7 @@ impl Opening {
         let indexed = self.indexed_aborts.iter();
         for aborted in indexed.filter(|it| durable.contains(&Offset(it.last))) {
             self.log.aborted.add(*aborted);
-            (self.log.producers).end_without_marker(ProducerId(aborted.producer_id));
+            (self.log.producers).end_without_marker(ProducerId(aborted.producer_id), aborted.last);
         }
     }
 

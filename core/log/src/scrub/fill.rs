@@ -48,8 +48,8 @@ pub struct Fill {
     /// The offset to fetch. No replica has the offsets between `filled_to` and it.
     next: Offset,
     epochs: LeaderEpochs,
-    /// The epoch of the batch after the hole, if the hole's own epochs are a guess.
-    anchor: Option<LeaderEpoch>,
+    /// The epoch and offset of the next intact batch, if the hole's own epochs are a guess.
+    anchor: Option<(LeaderEpoch, Offset)>,
     may_be_compacted: bool,
     is_partial: bool,
     diverges_at: Option<Offset>,
@@ -67,7 +67,7 @@ impl Log {
     /// Starts filling a hole. With `accepts_loss`, any batches fit, and fillers replace the rest.
     pub fn begin_fill(&self, hole: &CorruptRange, accepts_loss: bool) -> Fill {
         let Range { start, end } = hole.offsets;
-        let is_guess = self.has_guessed_epochs_before(end);
+        let anchor = self.guessed_epoch_start(end);
         let covered = self.covered();
         Fill {
             hole: hole.clone(),
@@ -75,7 +75,7 @@ impl Log {
             size: 0,
             next: start.max(self.start),
             epochs: self.epochs.known().clone(),
-            anchor: is_guess.then(|| self.epoch_at(end)),
+            anchor: anchor.map(|it| (self.epoch_at(it), it)),
             may_be_compacted: self.config.compact || start < self.compaction.cleaned,
             is_partial: false,
             diverges_at: None,
@@ -103,14 +103,16 @@ impl Fill {
 
     /// The offset that a replica must return before its batches count; see [`Fill::is_anchor`].
     pub fn anchor_offset(&self) -> Option<Offset> {
-        self.anchor.map(|_| self.hole.offsets.end)
+        self.anchor.map(|(_, offset)| offset)
     }
 
     /// Whether the records at that offset show that the replica has this log's history.
     pub fn is_anchor(&self, records: &[u8]) -> bool {
         let first = Verifier::intact_prefix(records).first().copied();
-        let epoch = first.map(|it| LeaderEpoch(it.partition_leader_epoch));
-        epoch == self.anchor && first.is_some_and(|it| it.base_offset == self.hole.offsets.end.0)
+        first.is_some_and(|it| {
+            let epoch = LeaderEpoch(it.partition_leader_epoch);
+            self.anchor == Some((epoch, Offset(it.base_offset)))
+        })
     }
 
     /// Takes the batches of a response that belong in the hole.
