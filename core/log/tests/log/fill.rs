@@ -8,7 +8,9 @@ use ottla_machine::{LeaderEpoch, Offset, ProducerId};
 use ottla_testdisk::Disk;
 
 use crate::harness::{World, drop_file, idempotent, plain, put};
-use crate::history::{Checkpoints, Stored, contents, crashed, named, path, regular, response};
+use crate::history::{
+    Checkpoints, Stored, contents, crashed, edit, named, path, regular, response,
+};
 
 /// Opens a log whose batches 1 and 2, with the offsets 2..6, are corrupt and validated.
 fn with_hole(epochs: &[i32], change: impl Fn(&mut Checkpoints)) -> (World, Vec<Stored>) {
@@ -283,4 +285,124 @@ fn filled_transaction_is_unstable_until_the_replay() {
     let world = checkpoints.restart(world);
     assert_eq!(world.log.first_unstable_offset(), None);
     assert_eq!(world.log.aborted(Offset(0), Offset(6)), [(7, 1)]);
+}
+
+#[test]
+fn hole_that_a_verification_finds_overwritten_is_unstable_until_the_replay() {
+    let (mut disk, batches, checkpoints) = with_transaction();
+    batches[1].corrupt(&mut disk);
+    batches[2].corrupt(&mut disk);
+    drop_file(&mut disk, &path(0, "txnindex"));
+    let mut world = checkpoints.open(disk, 2);
+    world.scrub();
+    assert_eq!(world.holes(), [(1, 3)]);
+    assert_eq!(world.log.first_unstable_offset(), None);
+    let intact = response(&batches[..5]);
+    edit(&mut world.disk, 0, |file| file.copy_from_slice(&intact));
+    world.scrub();
+    assert_eq!(world.holes(), []);
+    assert_eq!(world.log.first_unstable_offset(), Some(Offset(1)));
+    assert!(world.log.needs_replay());
+}
+
+#[test]
+fn reopening_keeps_certain_epochs_certain_and_guessed_ones_guessed() {
+    for is_guess in [false, true] {
+        let forget = |it: &mut Checkpoints| _ = it.inventory.take_if(|_| is_guess);
+        let (mut world, _) = with_hole(&[0, 1, 1, 3, 3, 3], forget);
+        // The marker of an unconfirmed end would keep the guess too.
+        world.log.confirm_end();
+        world.run();
+        let with_inventory = crashed(World::new(LogConfig::default())).2;
+        for _ in 0..3 {
+            let anchor = world.begin_first_fill(false).anchor_offset();
+            assert_eq!(anchor, is_guess.then_some(Offset(6)));
+            assert_eq!(named(&world.disk, "guessed").len(), usize::from(is_guess));
+            world = with_inventory.restart(world);
+        }
+    }
+}
+
+#[test]
+fn divergence_that_depends_on_a_guessed_epoch_is_not_decided() {
+    let epochs = [0, 1, 1, 3, 3, 4];
+    let (certain, _) = with_hole(&epochs, |_| {});
+    let (guessed, _) = with_hole(&epochs, |it| it.inventory = None);
+    for (epoch, end, is_guess) in [
+        (0, 2, false),
+        (0, 4, true),
+        (0, 8, true),
+        (1, 6, true),
+        (3, 8, false),
+        (4, 12, false),
+    ] {
+        let (epoch, end) = (LeaderEpoch(epoch), Offset(end));
+        assert_eq!(guessed.log.can_only_guess(epoch, end), is_guess, "{end}");
+        assert!(!certain.log.can_only_guess(epoch, end));
+    }
+}
+
+#[test]
+fn adjacent_holes_share_a_guessed_epoch() {
+    let (mut disk, batches, mut checkpoints) = regular(&[0, 0, 0, 1, 1, 1]);
+    (checkpoints.inventory, checkpoints.recovery_point) = (None, Offset(0));
+    batches[3].corrupt(&mut disk);
+    batches[4].corrupt(&mut disk);
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.holes(), [(6, 8), (8, 10)]);
+    assert!(world.log.can_only_guess(LeaderEpoch(0), Offset(8)));
+    let mut fill = world.begin_first_fill(false);
+    assert_eq!(fill.anchor_offset(), Some(Offset(10)));
+    let (_, diverged, _) = regular(&[0; 6]);
+    assert!(!fill.is_anchor(&response(&diverged[5..])));
+    assert!(fill.is_anchor(&response(&batches[5..])));
+    let accepted = fill.accept(&response(&batches[3..]));
+    assert_eq!(accepted, Ok(parts(&batches[3..4])));
+}
+
+#[test]
+fn deleted_offsets_of_a_hole_become_a_filler() {
+    let (mut disk, batches, mut checkpoints) = regular(&[0; 6]);
+    (checkpoints.log_start, checkpoints.recovery_point) = (Offset(4), Offset(0));
+    batches[1].corrupt(&mut disk);
+    batches[2].corrupt(&mut disk);
+    let mut world = checkpoints.open(disk, 2);
+    assert_eq!(world.holes(), [(4, 6)]);
+    world.fill_from(&batches[2..]);
+    let segment = world.disk.bytes(&path(0, "log")).expect("there");
+    assert!(segment[batches[1].position..].starts_with(&empty_batch(2..4, 0)));
+    let mut world = checkpoints.restart(world);
+    assert_eq!(world.contents(), contents(&batches[2..]));
+    assert!(!world.log.has_unreplayed_holes());
+}
+
+#[test]
+fn abort_marker_that_is_given_up_is_restored() {
+    for is_skipped in [false, true] {
+        let (mut disk, batches, mut checkpoints) = with_transaction();
+        batches[2].corrupt(&mut disk);
+        batches[3].corrupt(&mut disk);
+        if is_skipped {
+            checkpoints.recovery_point = Offset(0);
+        }
+        let mut world = checkpoints.open(disk, 2);
+        if is_skipped {
+            world = checkpoints.restart(world);
+        }
+        world.scrub();
+        assert_eq!(world.log.has_unreplayed_holes(), is_skipped);
+        let mut fill = world.begin_first_fill(true);
+        fill.skip_to(Offset(4));
+        world.patch(fill.finish().expect("the loss is accepted"));
+        // Only the batches are left to tell the outcome.
+        world.stop();
+        checkpoints = Checkpoints::of(&world);
+        (checkpoints.is_clean, checkpoints.recovery_point) = (false, Offset(0));
+        let mut disk = world.disk.killed();
+        drop_file(&mut disk, &path(0, "txnindex"));
+        let world = checkpoints.open(disk, 2);
+        assert_eq!(world.holes(), []);
+        assert_eq!(world.log.first_unstable_offset(), None);
+        assert_eq!(world.log.aborted(Offset(0), Offset(6)), [(7, 1)]);
+    }
 }

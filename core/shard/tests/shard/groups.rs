@@ -368,9 +368,13 @@ fn coordinator_waits_for_the_repair_of_a_corrupt_commit() {
     world.serve_repairs(10, &[]);
     assert_eq!(
         world.committed("g"),
-        Ok(vec![5; 4]),
-        "no in-sync replica has the commit"
+        Err(ErrorCode::CoordinatorLoadInProgress),
+        "the silent replica may have the commit"
     );
-    world.serve_repairs(20, &[(2, &intact)]);
+    let mut outdated = intact.clone();
+    outdated.pop_last();
+    world.serve_repairs(20, &[(2, &outdated)]);
+    assert_eq!(world.committed("g"), Ok(vec![5; 4]), "no replica has it");
+    world.serve_repairs(40, &[(2, &intact)]);
     assert_eq!(world.committed("g"), Ok(vec![6; 4]));
 }

@@ -497,3 +497,20 @@ fn truncation_waits_for_the_disk_operation_of_a_repair() {
     assert!(!world.replica().truncating);
     assert_eq!(world.replica().assigned, Offset(3));
 }
+
+#[test]
+fn acks_all_is_rejected_while_a_skipped_hole_may_return() {
+    let mut world = leader_after(|it| remove_segment(it, 3), false);
+    let produce = |world: &mut World, acks| {
+        let ticket = world.produce(1, 0, acks, "next");
+        world.run();
+        world.produce_result(ticket).expect("a response")
+    };
+    let other = without(&[3, 4, 5]);
+    world.serve(20, &[(2, &other)]);
+    assert_eq!(produce(&mut world, -1), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(produce(&mut world, 1), Ok(END));
+    world.serve(40, &[(2, &other), (3, &other)]);
+    assert_eq!(world.holes(), [(3, 6)]);
+    assert_eq!(produce(&mut world, -1), Ok(END + 1));
+}

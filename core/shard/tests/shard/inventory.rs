@@ -230,6 +230,26 @@ fn corrupt_log_start_checkpoint_hides_no_record() {
 }
 
 #[test]
+fn deleted_checkpoint_files_do_not_bring_deleted_records_back() {
+    let mut world = World::new(Setting::seed(1));
+    world.cluster.topic("t", 1, 1);
+    let mut world = world.up();
+    for value in ["deleted", "kept"] {
+        world.produce(1, 0, -1, value);
+        world.run();
+    }
+    world.query(1, 0, Query::DeleteRecords { before: 1 });
+    let (mut disk, cluster) = end(world, true);
+    for name in disk.names("") {
+        if name.ends_with("-offset-checkpoint") {
+            disk.media.unlink(&name).expect("a file");
+        }
+    }
+    let mut world = start(disk, cluster, true);
+    assert_eq!(world.all(1, 0), [(1, "kept".to_owned())]);
+}
+
+#[test]
 fn corrupt_inventory_is_ignored() {
     let (mut disk, cluster) = end(five_segments("delete"), true);
     edit(&mut disk, "", FILE, |it| it[40] ^= 1);

@@ -1,11 +1,12 @@
 //! An elected replica whose end is in doubt leads only on evidence, or on an operator's request.
 
 use ottla_machine::Offset;
-use ottla_shard::Query;
+use ottla_protocol::ErrorCode;
+use ottla_shard::{Query, Read, Source};
 
 use crate::holes::{END, flip, intact, stopped, without};
 use crate::inventory::{end, start};
-use crate::world::World;
+use crate::world::{World, read_at};
 
 /// A replica that has lost its last committed record, and is elected with these eligible replicas.
 fn in_doubt(elr: &[i32]) -> World {
@@ -53,6 +54,11 @@ fn lost_end_that_no_replica_has_becomes_a_hole() {
     world.serve(3, &[(2, &outdated), (3, &outdated)]);
     assert_eq!(world.holes(), [(END - 1, END)]);
     assert_eq!(world.unserved(END), [END - 1]);
+    // The producer state lacks the hole, which may return until the repair has failed.
+    let early = world.produce(1, 0, -1, "early");
+    world.serve(10, &[(2, &outdated), (3, &outdated)]);
+    let rejected = Err(ErrorCode::NotEnoughReplicas);
+    assert_eq!(world.produce_result(early), Some(rejected));
     let ticket = world.produce(1, 0, -1, "next");
     world.run();
     assert_eq!(world.produce_result(ticket), Some(Ok(END)));
@@ -75,4 +81,21 @@ fn accepted_loss_ends_the_wait_without_reusing_offsets() {
     world.query(1, 0, Query::AcceptLoss);
     world.serve(5, &[]);
     assert_eq!(world.all(1, 0).len() as i64, END - 1);
+}
+
+#[test]
+fn consumer_gets_a_retriable_error_from_a_replica_in_doubt() {
+    let (mut disk, cluster) = stopped(false);
+    flip(&mut disk, END - 1);
+    for mut world in [start(disk, cluster, false), in_doubt(&[2])] {
+        world.serve(1, &[]);
+        for from in [END - 1, END] {
+            let read = Read {
+                source: Source::Nearest(None),
+                ..read_at(1, 0, from)
+            };
+            let error = world.answer_read(read).err();
+            assert_eq!(error, Some(ErrorCode::NotLeaderOrFollower));
+        }
+    }
 }
