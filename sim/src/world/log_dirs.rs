@@ -56,7 +56,10 @@ impl World {
         let is_offline = note.text.starts_with("log directory") && note.text.contains("is offline");
         let is_unreadable = !self.script.is_cluster()
             && note.text.starts_with("a partition is offline")
-            && note.text.contains(&Fault::Broken.to_string());
+            && (note.text.contains(&Fault::Broken.to_string())
+                || note
+                    .text
+                    .contains("The end of the log is therefore unknown"));
         if note.level != Level::Error || !(is_offline || is_unreadable) {
             return;
         }
