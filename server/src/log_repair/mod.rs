@@ -1,5 +1,5 @@
 //! `ottla log repair`: replaces the corrupt metadata log of a stopped node with one snapshot of
-//! every record that is left. [`MetadataLog`] finds those, `topics` adds what the partition
+//! every record that is left. `MetadataLog` finds those, `topics` adds what the partition
 //! directories show, and `files` stores the result.
 //!
 //! Invariants:
