@@ -252,8 +252,11 @@ impl Replication {
             let is_of_transaction = is_node_synced && batch.is_transactional();
             is_promised && (relaxed_below <= batch.base_offset || is_of_transaction)
         };
+        // The bytes of a reported hole are never served. The comparison resumes once it is filled.
+        let view = scene.replica(node, partition).filter(|it| it.is_open());
+        let hole = view.and_then(|it| it.replica()?.log().holes().next());
         let required = Requirement {
-            to,
+            to: hole.map_or(to, |it| to.min(it.start.0)),
             durable: false,
             compacted,
         };

@@ -12,7 +12,7 @@
 //!
 //! Invariants:
 //! - No intact batch is discarded: a partition's truncation that removes one sets it aside.
-//! - No trailing hole with peers: the log is truncated instead, and replication appends the rest.
+//! - No readable trailing hole with peers: the log is truncated instead, and replication appends the rest.
 
 use std::ops::Range;
 
@@ -148,7 +148,10 @@ impl Opening {
         }
         let was_durable = hole.offsets.start < self.was_durable_to();
         let has_unknown_end = finding.is_tail && scanning.rest.is_empty();
-        if has_unknown_end && finding.is_unreadable {
+        let hides_end = has_unknown_end && finding.is_unreadable;
+        if hides_end && self.peers.is_some() && hole.offsets.start < self.known_end {
+            self.keep_until_known_end(scanning, finding, fx);
+        } else if hides_end {
             let what = describe(base, &hole);
             self.corruption = Some(format!("{what}. The end of the log is therefore unknown"));
         } else if self.log.config.owner_checks_end && was_durable {
@@ -170,6 +173,18 @@ impl Opening {
         } else {
             self.truncate_at(scanning, &finding, fx);
         }
+    }
+
+    /// Keeps an unreadable tail, whose bytes may return. Other replicas show what follows it.
+    fn keep_until_known_end(
+        &mut self,
+        scanning: SegmentScan,
+        mut finding: Finding,
+        fx: &mut impl Emit,
+    ) {
+        finding.hole.offsets.end = self.known_end;
+        self.doubts_end = true;
+        self.keep(scanning, &finding, fx);
     }
 
     fn keep_until_next_segment(

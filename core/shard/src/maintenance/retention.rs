@@ -55,11 +55,15 @@ impl RetentionCheck {
         now: Now,
         slot: u32,
         partitions: &mut Partitions,
-        dirs: &LogDirs,
+        dirs: &mut LogDirs,
         fx: &mut ShardEffects,
     ) -> Option<Vec<LogEvent>> {
         let partition = partitions.get_mut(slot);
         let partition = partition.filter(|it| it.is_open() && !dirs[it.dir].offline)?;
+        if partition.settings.log.tiered {
+            // Its files do not show its start, so even a new segment must wait for the inventory.
+            partition.record_offsets(dirs, fx);
+        }
         let replica = partition.replica_mut()?;
         let mut events = Vec::new();
         let follows = replica.leader().is_none();

@@ -15,8 +15,8 @@
 //! - A fetch offset never exceeds this node's promised offset.
 //! - A replica does not fetch while recovery would discard its last committed batch
 //!   ([`Partition::has_unlisted_gap`]), so it cannot join the ISR then.
-//! - Fetched data is dropped if the partition's leader or epoch has changed, or if its log no
-//!   longer accepts writes (shutdown or disk failure).
+//! - Fetched data is dropped if the partition's leader or epoch has changed, if it has stopped
+//!   following meanwhile, or if its log no longer accepts writes (shutdown or disk failure).
 //! - A replica stops following as soon as its log starts to close. Its responses would be dropped
 //!   without a backoff, and the leader would repeat them immediately.
 //! - At most [`limits::FETCHED_BATCHES`] batches per fetcher wait to be written. The rest of the
@@ -79,6 +79,9 @@ struct Fetcher {
     /// The slots that the next round lists.
     changed: IdSet<u32>,
     forgotten: BTreeSet<PartitionId>,
+    /// Slots that have stopped following since the last fetch was sent. One that follows again may
+    /// have another log, which the response would continue at the wrong offset.
+    stopped: BTreeSet<u32>,
     /// Slots with fetched records that are not promised yet.
     unpromised: IdSet<u32>,
     /// The size of the records in the last response.
@@ -223,6 +226,7 @@ impl Fetchers {
     pub fn unfollow(&mut self, slot: u32) {
         if let Some(fetcher) = self.fetcher_of(slot) {
             fetcher.forgotten.extend(fetcher.slots.remove(&slot));
+            fetcher.stopped.insert(slot);
             fetcher.changed.remove(&slot);
             fetcher.backlog.remove(&slot);
             fetcher.unpromised.remove(&slot);
@@ -346,6 +350,7 @@ impl Fetchers {
                 .filter_map(|it| fetch_position(it, &dirs[it.dir]))
                 .collect();
             fetcher.in_flight = Some(number);
+            fetcher.stopped.clear();
             fx.spend(Spend::Partitions, wanted.len());
             let forgotten = std::mem::take(&mut fetcher.forgotten);
             fx.reply(ShardReply::Fetch(FetchRound {
@@ -407,6 +412,7 @@ impl Fetchers {
         let still_follows = |slot: &u32| {
             let partition = &partitions[*slot];
             self.key_of(*slot) == Some(key)
+                && !self.by_key[&key].stopped.contains(slot)
                 && partition.is_open()
                 && partition.metadata.leader_epoch == part.leader_epoch
         };

@@ -69,7 +69,7 @@ impl Shard {
             TierAction::Read(query) => self.execute(now, query, fx),
             TierAction::WakeReaders => self.wake_remote_readers(now, slot, fx),
             TierAction::Retain => {
-                let (partitions, dirs) = (&mut self.partitions, &self.dirs);
+                let (partitions, dirs) = (&mut self.partitions, &mut self.dirs);
                 let events = self.retention.check(now, slot, partitions, dirs, fx);
                 self.on_log_events(now, slot, events.unwrap_or_default(), fx);
                 self.partitions.mark_dirty(slot);

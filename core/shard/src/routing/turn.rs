@@ -156,7 +156,7 @@ impl Shard {
             fx.spend(Spend::Partitions, 1);
             let checked = self
                 .retention
-                .check(now, slot, &mut self.partitions, &self.dirs, fx);
+                .check(now, slot, &mut self.partitions, &mut self.dirs, fx);
             if let Some(events) = checked {
                 if !events.is_empty() {
                     self.on_log_events(now, slot, events, fx);
