@@ -310,6 +310,9 @@ impl Accumulator {
                 self.heads.insert(self.next_batch, slot);
                 // Most of many partitions never have a second batch.
                 queue.batches.reserve_exact(1);
+                // The request for a missing leader must not wait for another batch's linger.
+                let topic = self.topics.get(&*queue.id.topic);
+                self.wants_turn |= topic.is_some_and(|it| it.available.len() < it.count);
             }
         }
         let capacity = queue.expected_size.max(HEADER_LEN + size);
