@@ -79,9 +79,9 @@ struct Fetcher {
     /// The slots that the next round lists.
     changed: IdSet<u32>,
     forgotten: BTreeSet<PartitionId>,
-    /// Slots that have stopped following since the last fetch was sent. One that follows again may
+    /// Partitions that have stopped following since the last fetch was sent. One that follows again may
     /// have another log, which the response would continue at the wrong offset.
-    stopped: BTreeSet<u32>,
+    stopped: BTreeSet<PartitionId>,
     /// Slots with fetched records that are not promised yet.
     unpromised: IdSet<u32>,
     /// The size of the records in the last response.
@@ -225,8 +225,9 @@ impl Fetchers {
 
     pub fn unfollow(&mut self, slot: u32) {
         if let Some(fetcher) = self.fetcher_of(slot) {
-            fetcher.forgotten.extend(fetcher.slots.remove(&slot));
-            fetcher.stopped.insert(slot);
+            let id = fetcher.slots.remove(&slot);
+            fetcher.forgotten.extend(id);
+            fetcher.stopped.extend(id);
             fetcher.changed.remove(&slot);
             fetcher.backlog.remove(&slot);
             fetcher.unpromised.remove(&slot);
@@ -412,7 +413,7 @@ impl Fetchers {
         let still_follows = |slot: &u32| {
             let partition = &partitions[*slot];
             self.key_of(*slot) == Some(key)
-                && !self.by_key[&key].stopped.contains(slot)
+                && !self.by_key[&key].stopped.contains(&part.partition)
                 && partition.is_open()
                 && partition.metadata.leader_epoch == part.leader_epoch
         };
