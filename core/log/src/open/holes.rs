@@ -149,9 +149,16 @@ impl Opening {
         let was_durable = hole.offsets.start < self.was_durable_to();
         let has_unknown_end = finding.is_tail && scanning.rest.is_empty();
         let hides_end = has_unknown_end && finding.is_unreadable;
-        if hides_end && self.peers.is_some() && hole.offsets.start < self.known_end {
-            self.keep_until_known_end(scanning, finding, fx);
-        } else if hides_end {
+        let has_known_end = hides_end && self.knows_end_behind(base, &hole);
+        if hides_end && !has_known_end && self.peers.is_some() {
+            // The bytes may hold later records, so the log counts as having lost its end.
+            let least = self.listed_end().max(hole.offsets.start).plus(1);
+            self.known_end = self.known_end.max(least).min(self.end);
+        }
+        let may_keep = has_known_end || self.peers.is_some();
+        if hides_end && may_keep && hole.offsets.start < self.listed_end() {
+            self.keep_until_listed_end(scanning, finding, fx);
+        } else if hides_end && self.peers.is_none() {
             let what = describe(base, &hole);
             self.corruption = Some(format!("{what}. The end of the log is therefore unknown"));
         } else if self.log.config.owner_checks_end && was_durable {
@@ -175,14 +182,26 @@ impl Opening {
         }
     }
 
-    /// Keeps an unreadable tail, whose bytes may return. Other replicas show what follows it.
-    fn keep_until_known_end(
+    /// The end of the durable records that the files had, whatever a marker says.
+    fn listed_end(&self) -> Offset {
+        self.boundary.min(self.end)
+    }
+
+    /// Whether no record has been written to the last segment after the listed end.
+    fn knows_end_behind(&self, base: i64, hole: &CorruptRange) -> bool {
+        let last = self.inventory.segments.last();
+        let is_listed = last.is_some_and(|it| it.base.0 == base && it.bytes == hole.bytes.end);
+        (self.was_clean || is_listed) && !self.log.config.owner_checks_end
+    }
+
+    /// Keeps an unreadable tail, whose bytes may return.
+    fn keep_until_listed_end(
         &mut self,
         scanning: SegmentScan,
         mut finding: Finding,
         fx: &mut impl Emit,
     ) {
-        finding.hole.offsets.end = self.known_end;
+        finding.hole.offsets.end = self.listed_end();
         self.doubts_end = true;
         self.keep(scanning, &finding, fx);
     }
@@ -293,7 +312,7 @@ impl Opening {
         self.log.note(Level::Warn, &text, fx);
         let has_data = |base: &i64| 0 < self.found[&FileName::Segment(*base)];
         let has_batches = finding.has_batches || scanning.rest.iter().any(has_data);
-        if has_batches || hole.offsets.start < self.was_durable_to() {
+        if has_batches || finding.is_unreadable || hole.offsets.start < self.was_durable_to() {
             self.set_truncated_aside();
         }
         self.end_here(scanning, fx);

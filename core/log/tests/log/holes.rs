@@ -281,11 +281,31 @@ fn unreadable_page_is_a_hole_only_if_the_owner_ignores_it() {
 }
 
 #[test]
-fn log_with_an_unreadable_end_stays_closed_and_unchanged() {
-    let (disk, batches, checkpoints) = with_unreadable_page(7);
-    let world = ignoring_unreadable(checkpoints.begin(disk, 2));
-    assert_eq!(world.log.phase(), LogPhase::Corrupt);
-    assert_eq!(world.disk.bytes(&path(0, "log")), Some(response(&batches)));
+fn unreadable_end_that_is_listed_is_a_hole() {
+    for has_peers in [true, false] {
+        let (disk, batches, mut checkpoints) = with_unreadable_page(7);
+        checkpoints.has_peers = has_peers;
+        let world = ignoring_unreadable(checkpoints.begin(disk, 2)).until_open();
+        let hole = batches[7].offsets();
+        assert_eq!(world.holes(), [(hole.start, hole.end)]);
+        assert_eq!(world.disk.bytes(&path(0, "log")), Some(response(&batches)));
+    }
+}
+
+#[test]
+fn unreadable_end_that_is_not_listed_is_left_to_other_replicas() {
+    let (disk, batches, mut checkpoints) = with_unreadable_page(7);
+    checkpoints.inventory = None;
+    checkpoints.recovery_point = Offset(0);
+    checkpoints.has_peers = false;
+    let alone = ignoring_unreadable(checkpoints.begin(disk.clone(), 2));
+    assert_eq!(alone.log.phase(), LogPhase::Corrupt);
+    assert_eq!(alone.disk.bytes(&path(0, "log")), Some(response(&batches)));
+    checkpoints.has_peers = true;
+    let world = ignoring_unreadable(checkpoints.begin(disk, 2)).until_open();
+    let end = batches[7].offsets().start;
+    assert_eq!(world.log.assigned().0, end);
+    assert_eq!(world.log.unconfirmed_end(), Some(Offset(end + 1)));
 }
 
 #[test]
