@@ -44,6 +44,8 @@ struct Topic {
     count: usize,
     /// The partitions that have a leader.
     available: Vec<u32>,
+    /// Whether any partition has none. If all have none, `available` lists them anyway.
+    lacks_leader: bool,
     /// The place in `available` for records without a key, and the bytes that have gone there.
     sticky: usize,
     sticky_bytes: usize,
@@ -312,7 +314,7 @@ impl Accumulator {
                 queue.batches.reserve_exact(1);
                 // The request for a missing leader must not wait for another batch's linger.
                 let topic = self.topics.get(&*queue.id.topic);
-                self.wants_turn |= topic.is_some_and(|it| it.available.len() < it.count);
+                self.wants_turn |= topic.is_some_and(|it| it.lacks_leader);
             }
         }
         let capacity = queue.expected_size.max(HEADER_LEN + size);
@@ -566,6 +568,7 @@ impl Topic {
         self.count = cx.cluster.topics.count(name);
         let leaders = known.iter().flat_map(|it| &it.leaders).zip(0..);
         let mut available: Vec<u32> = leaders.filter(|it| 0 <= it.0.node).map(|it| it.1).collect();
+        self.lacks_leader = available.len() < self.count;
         if available.is_empty() {
             available.extend(0..self.count as u32);
         }
