@@ -156,6 +156,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The maximum number of members in a group.";
     "group.min.session.timeout.ms" Int "6000" any Medium readonly
         => "The shortest session timeout that a group member may request.";
+    "group.new.partitions.from.start" Boolean "true" any Medium readonly
+        => "The default of the group config `new.partitions.from.start`.";
     "group.share.assignment.interval.ms" Int "1000" [0..] Medium cluster
         => "The default of the group config `share.assignment.interval.ms`.";
     "group.share.assignor.offload.enable" Boolean "true" any Medium cluster internal;
@@ -202,6 +204,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The default of the group config `share.record.lock.duration.ms`.";
     "group.share.session.timeout.ms" Int "45000" [1..] Medium readonly
         => "The default of the group config `share.session.timeout.ms`.";
+    "group.static.rejoin.rebalance.enable" Boolean "true" any Medium readonly
+        => "Whether a classic group rebalances when a static member returns and the assignment no \
+            longer matches the topics. Kafka behaves as with `false`.";
     "group.streams.acceptable.recovery.lag" Long "10000" [0..] Medium readonly internal
         => "The default of the group config `streams.acceptable.recovery.lag`.";
     "group.streams.assignment.interval.ms" Int "1000" [0..] Medium cluster

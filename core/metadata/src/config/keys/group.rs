@@ -16,6 +16,9 @@ pub(super) const KEYS: &[Definition] = keys! { Group
     "errors.deadletterqueue.topic.name" String "" any Medium dynamic
         => "The topic for a share group's rejected and undeliverable records. If empty, they are \
             only archived.";
+    "new.partitions.from.start" Boolean "true" any Medium dynamic
+        => "Whether a group reads from offset 0 when one of its topics gains partitions or is \
+            recreated, whatever its offset reset policy. Kafka behaves as with `false`.";
     "share.assignment.interval.ms" Int "1000" [0..] Medium dynamic
         => "The minimum time between two target assignments of a share group.";
     "share.assignor.offload.enable" Boolean "true" any Medium dynamic internal;
@@ -35,6 +38,11 @@ pub(super) const KEYS: &[Definition] = keys! { Group
         => "How long a share consumer may hold a record before it is delivered again.";
     "share.renew.acknowledge.enable" Boolean "true" any Medium dynamic
         => "Whether a share consumer may extend the lock on a record.";
+    "share.retry.backoff.max.ms" Int "60000" [0..] Medium dynamic
+        => "The wait at which `share.retry.backoff.ms` stops doubling.";
+    "share.retry.backoff.ms" Int "0" [0..] Medium dynamic
+        => "How long a record waits after its first failed delivery. The wait doubles with each \
+            further one. With 0, the record is delivered again immediately, as in Kafka.";
     "share.session.timeout.ms" Int "45000" [1..] Medium dynamic
         => "A share group's member is removed after this long without a heartbeat.";
     "streams.acceptable.recovery.lag" Long "10000" [0..] Medium dynamic internal
