@@ -15,7 +15,7 @@
 //! | Acquired | accept | Acknowledged |
 //! | Acquired | gap | Archived |
 //! | Acquired | renew | Acquired, with a new deadline |
-//! | Acquired | release or lock expiry, below the delivery limit | Available |
+//! | Acquired | release or lock expiry, below the delivery limit | Available, after the retry backoff |
 //! | Acquired | reject; release or lock expiry of its last attempt | Archived, or Archiving with dead letters |
 //! | Acquired | recall; any other release or lock expiry at the limit | Available, with one delivery less |
 //! | Archiving | its dead letter is done | Archived |

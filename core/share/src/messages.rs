@@ -15,6 +15,10 @@ pub struct Settings {
     /// `share.partition.max.record.locks`: how far acquisition may run ahead of the start offset.
     /// Archived offsets do not count.
     pub max_in_flight: u32,
+    /// `share.retry.backoff.ms`, or 0 for none.
+    pub retry_backoff_ms: i64,
+    /// `share.retry.backoff.max.ms`.
+    pub retry_backoff_max_ms: i64,
     /// `share.renew.acknowledge.enable`.
     pub allows_renewal: bool,
     /// Whether acquisition passes over last attempts, except those that follow an explicit release.

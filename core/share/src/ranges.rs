@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_machine::Offset;
+use ottla_machine::{Offset, Time};
 
 use crate::{Cause, Lock};
 
@@ -44,6 +44,8 @@ pub(crate) struct Delivery {
     pub first_size: u32,
     /// Whether a member has closed its session during the last attempt. This is not persisted.
     pub was_excused: bool,
+    /// When its retry backoff started, until that ends. This is not persisted.
+    pub backoff_since: Option<Time>,
     pub persistence: Persistence,
 }
 
@@ -55,11 +57,14 @@ impl Delivery {
         is_released: false,
         first_size: 0,
         was_excused: false,
+        backoff_since: None,
         persistence: Persistence::Committed,
     };
 
     pub fn is_acquirable(&self) -> bool {
-        self.state == State::Available && self.persistence == Persistence::Committed
+        self.state == State::Available
+            && self.persistence == Persistence::Committed
+            && self.backoff_since.is_none()
     }
 
     pub fn is_complete(&self) -> bool {
@@ -76,6 +81,7 @@ impl Delivery {
     pub fn change(&mut self, state: State) {
         self.state = state;
         self.is_released = false;
+        self.backoff_since = None;
         self.persistence = Persistence::Unwritten;
         if self.state != State::Available {
             (self.first_size, self.was_excused) = (0, false);

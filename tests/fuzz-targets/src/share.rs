@@ -12,6 +12,8 @@ const SETTINGS: Settings = Settings {
     lock_duration_ms: 1_000,
     delivery_limit: 3,
     max_in_flight: 100,
+    retry_backoff_ms: 20,
+    retry_backoff_max_ms: 60,
     allows_renewal: true,
     defers_last_attempts: false,
     has_dead_letters: true,
@@ -37,7 +39,13 @@ fn load(chooser: &mut Chooser<'_>) -> Option<SharePartition> {
         })
     });
     let ranges: Vec<StateRange> = ranges.collect::<Option<_>>()?;
-    SharePartition::load(Offset(start), &ranges, &SETTINGS, Switch::default())
+    SharePartition::load(
+        Time::ZERO,
+        Offset(start),
+        &ranges,
+        &SETTINGS,
+        Switch::default(),
+    )
 }
 
 fn acknowledge(chooser: &mut Chooser<'_>, partition: &mut SharePartition, now: Time) {
@@ -81,7 +89,7 @@ pub fn share(bytes: &[u8]) {
             partition.on_dead_lettered(letter.offsets);
         }
         if partition.take_write().is_some() {
-            partition.on_committed();
+            partition.on_committed(now, &SETTINGS);
         }
         partition.check();
     }

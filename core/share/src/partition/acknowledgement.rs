@@ -129,10 +129,13 @@ impl SharePartition {
         });
     }
 
-    /// Releases the records whose locks have expired.
+    /// Releases the records whose locks have expired, and offers those whose backoff is over.
     pub fn on_time(&mut self, now: Time, settings: &Settings) {
         if self.next_expiry.is_some_and(|next| next <= now) {
             self.release(settings, |_, until| until <= now);
+        }
+        if self.next_retry.is_some_and(|next| next <= now) {
+            self.end_backoffs(now, settings);
         }
     }
 

@@ -71,7 +71,9 @@ impl SharePartition {
 
     /// Whether [`Settings::defers_last_attempts`] applies to an available record.
     pub fn has_deferred(&self, settings: &Settings) -> bool {
-        let waits = |it: &Delivery| it.state == State::Available && is_deferred(it, settings);
+        let waits = |it: &Delivery| {
+            it.state == State::Available && it.backoff_since.is_none() && is_deferred(it, settings)
+        };
         0 < self.ranges.counts().available && self.ranges.iter().any(|(_, it)| waits(it))
     }
 

@@ -2,6 +2,7 @@
 
 mod acknowledgement;
 mod acquisition;
+mod backoff;
 mod persistence;
 
 use ottla_machine::{Offset, Switch, Time};
@@ -15,6 +16,8 @@ pub struct SharePartition {
     ranges: Ranges,
     /// No lock expires before this time. Acknowledgements do not update it, to avoid a scan.
     next_expiry: Option<Time>,
+    /// No retry backoff ends before this time.
+    next_retry: Option<Time>,
     /// Whether there are changes that no write carries yet.
     has_unwritten: bool,
     /// Whether those changes justify a write of their own.
@@ -70,7 +73,7 @@ impl SharePartition {
 
     /// When to call [`SharePartition::on_time`].
     pub fn deadline(&self) -> Option<Time> {
-        self.next_expiry
+        self.next_expiry.into_iter().chain(self.next_retry).min()
     }
 
     /// Records that ranges have changed, and advances the start offset past the complete ones.
@@ -96,6 +99,14 @@ impl SharePartition {
                 Persistence::Committed => true,
             };
             assert!(is_tracked, "a write carries the change of {offsets:?}");
+            if delivery.backoff_since.is_some() {
+                assert_eq!(
+                    delivery.state,
+                    State::Available,
+                    "{offsets:?} waits for a retry"
+                );
+                assert!(self.next_retry.is_some(), "the backoff of {offsets:?} ends");
+            }
             if let State::Acquired(Lock { until, .. }) = delivery.state {
                 let has_timer = self.next_expiry.is_some_and(|next| next <= until);
                 assert!(has_timer, "the lock of {offsets:?} expires on time");

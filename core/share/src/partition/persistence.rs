@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::{Offset, Switch};
+use ottla_machine::{Offset, Switch, Time};
 
 use super::SharePartition;
 use crate::ranges::{Delivery, Persistence, Ranges, State, len};
@@ -21,6 +21,7 @@ impl SharePartition {
 
     /// Creates a share partition from stored state. Returns `None` if an offset is out of range.
     pub fn load(
+        now: Time,
         start_offset: Offset,
         stored: &[StateRange],
         settings: &Settings,
@@ -44,14 +45,16 @@ impl SharePartition {
                 }
                 RecordState::Archiving => State::Archiving(Cause::DeliveryLimit),
             };
-            let delivery = Delivery {
+            let mut delivery = Delivery {
                 state,
                 count,
                 first_size: u32::try_from(len(&offsets)).unwrap_or(u32::MAX),
                 ..Delivery::NEW
             };
+            delivery.start_backoff(now, settings);
             (partition.ranges).update(offsets, |it| *it = delivery.clone());
         }
+        partition.end_backoffs(now, settings);
         partition.ranges.advance_start(Delivery::is_complete);
         Some(partition)
     }
@@ -60,6 +63,7 @@ impl SharePartition {
         SharePartition {
             ranges: Ranges::new(start_offset),
             next_expiry: None,
+            next_retry: None,
             has_unwritten: false,
             needs_write: false,
             issued: WriteNumber(0),
@@ -105,7 +109,11 @@ impl SharePartition {
                 }),
             }
         }
-        self.advance_persistence(Persistence::Unwritten, Persistence::Writing);
+        self.ranges.update_all(|it| {
+            if it.persistence == Persistence::Unwritten {
+                it.persistence = Persistence::Writing;
+            }
+        });
         self.issued = self.last_change();
         (self.has_unwritten, self.needs_write) = (false, false);
         Some(StateWrite {
@@ -116,17 +124,18 @@ impl SharePartition {
     }
 
     /// Handles the commit of the write in flight.
-    pub fn on_committed(&mut self) {
+    pub fn on_committed(&mut self, now: Time, settings: &Settings) {
         self.committed = self.issued;
-        self.advance_persistence(Persistence::Writing, Persistence::Committed);
-    }
-
-    fn advance_persistence(&mut self, from: Persistence, to: Persistence) {
+        let mut has_backoffs = false;
         self.ranges.update_all(|it| {
-            if it.persistence == from {
-                it.persistence = to;
+            if it.persistence == Persistence::Writing {
+                it.persistence = Persistence::Committed;
+                has_backoffs |= it.start_backoff(now, settings);
             }
         });
+        if has_backoffs {
+            self.end_backoffs(now, settings);
+        }
     }
 
     /// Takes the dead letters to produce. Each needs one [`SharePartition::on_dead_lettered`].

@@ -9,7 +9,8 @@ use ottla_share::{
 use crate::{SETTINGS, offsets};
 
 fn empty() -> SharePartition {
-    SharePartition::load(Offset(0), &[], &SETTINGS, Switch::default()).expect("a valid state")
+    SharePartition::load(Time::ZERO, Offset(0), &[], &SETTINGS, Switch::default())
+        .expect("a valid state")
 }
 
 /// Acquires within `0..end`, and returns the first offset, end and delivery count of each range.
@@ -41,7 +42,7 @@ fn acknowledge(partition: &mut SharePartition, first: i64, end: i64, kind: Ackno
     );
     result.expect("the member has these records");
     partition.take_write().expect("a write");
-    partition.on_committed();
+    partition.on_committed(Time::ZERO, &SETTINGS);
 }
 
 #[test]
@@ -151,7 +152,13 @@ fn extreme_stored_state_is_rejected_or_served() {
             state: RecordState::Available,
             delivery_count: i16::MAX,
         };
-        SharePartition::load(Offset(start), &[stored], settings, Switch::default())
+        SharePartition::load(
+            Time::ZERO,
+            Offset(start),
+            &[stored],
+            settings,
+            Switch::default(),
+        )
     };
     for (start, end) in [(-2, 5), (0, -1), (0, i64::MAX), (i64::MAX, 5)] {
         assert!(load(start, end, &SETTINGS).is_none(), "{start} {end}");
@@ -182,7 +189,7 @@ fn only_last_attempts_after_an_unacknowledged_delivery_are_deferred() {
         acknowledge(&mut partition, 1, 2, kind);
         partition.release_member("m", &inside);
         partition.take_write().expect("a write");
-        partition.on_committed();
+        partition.on_committed(Time::ZERO, &SETTINGS);
         assert!(partition.has_deferred(&outside));
         assert_eq!(partition.next_read(10, &outside), Some(offsets(next)));
         assert_eq!(partition.next_read(10, &inside), Some(offsets(0..1)));

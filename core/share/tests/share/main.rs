@@ -12,6 +12,8 @@ const SETTINGS: Settings = Settings {
     lock_duration_ms: 1_000,
     delivery_limit: 5,
     max_in_flight: 100,
+    retry_backoff_ms: 0,
+    retry_backoff_max_ms: 60_000,
     allows_renewal: true,
     defers_last_attempts: false,
     has_dead_letters: false,

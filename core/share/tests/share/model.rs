@@ -281,7 +281,7 @@ impl World {
     fn commit(&mut self) {
         if self.store() {
             self.committed += 1;
-            self.partition.on_committed();
+            self.partition.on_committed(self.now, &self.settings);
         }
     }
 
@@ -296,8 +296,14 @@ impl World {
                 delivery_count: it.count,
             });
         let ranges: Vec<StateRange> = ranges.collect();
-        SharePartition::load(Offset(start), &ranges, &self.settings, Switch::default())
-            .expect("a valid state")
+        SharePartition::load(
+            self.now,
+            Offset(start),
+            &ranges,
+            &self.settings,
+            Switch::default(),
+        )
+        .expect("a valid state")
     }
 
     fn change_leader(&mut self) {

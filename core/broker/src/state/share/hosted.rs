@@ -253,6 +253,9 @@ impl Hosted {
     ) {
         // The isolation level may have changed.
         (self.settings, self.visible_end) = (settings, None);
+        if let Some(partition) = self.partition_mut() {
+            partition.on_settings_changed();
+        }
         // A change of replicas starts the next epoch with the same leader.
         let has_stayed = matches!((&self.epoch, &epoch), (Ok(old), Ok(new))
             if old.0.checked_add(1) == Some(new.0));
@@ -297,8 +300,9 @@ impl Hosted {
             && active.lookup_at().is_some_and(|at| at <= now)
         {
             active.next_lookup = None;
-            // Dead letters are retried without any fetch, and their group may have been deleted.
-            if 0 < active.partition.archiving_count() {
+            // Dead letters and retries stay without any fetch, and their group may be deleted.
+            let partition = &active.partition;
+            if 0 < partition.archiving_count() || partition.has_retries(&self.settings.partition) {
                 self.revalidate_if_due(now);
             }
             self.list_offset(self.handle.log_start_ticket(), EARLIEST, outbox);
@@ -345,14 +349,14 @@ impl Hosted {
         };
         self.validated_at = now;
         match call {
-            Some(Call::Write) => self.on_written(response, outbox),
+            Some(Call::Write) => self.on_written(now, response, outbox),
             Some(Call::Revalidation) => self.on_summary(now, response, outbox),
             None => self.on_loaded(now, response, outbox),
         }
     }
 
     fn on_loaded(&mut self, now: Time, response: Response, outbox: &mut Outbox) {
-        match stored::read(response, &self.settings.partition, self.switch) {
+        match stored::read(now, response, &self.settings.partition, self.switch) {
             Ok((state_epoch, Some((start, partition)))) => {
                 self.activate(partition, state_epoch, start)
             }
@@ -399,7 +403,7 @@ impl Hosted {
         }
     }
 
-    fn on_written(&mut self, response: Response, outbox: &mut Outbox) {
+    fn on_written(&mut self, now: Time, response: Response, outbox: &mut Outbox) {
         let failure = stored::failure(response);
         if let Some(failure) = failure {
             self.warn("write", &failure, outbox);
@@ -408,7 +412,7 @@ impl Hosted {
         let Stage::Active(active) = &mut self.stage else {
             return;
         };
-        active.partition.on_committed();
+        active.partition.on_committed(now, &self.settings.partition);
         active.is_initialized = true;
         let committed = active.partition.committed();
         while let Some((_, request)) = self.uncommitted.pop_front_if(|it| it.0 <= committed) {
@@ -506,7 +510,10 @@ impl Hosted {
 
     /// Whether nothing would be lost by discarding it.
     pub fn is_idle(&self) -> bool {
-        let has_work = matches!(&self.stage, Stage::Active(it) if !it.partition.is_idle());
+        // Loading restarts a backoff, so a worker that runs briefly would never get its retries.
+        let has_work = self
+            .partition()
+            .is_some_and(|it| !it.is_idle() || it.has_retries(&self.settings.partition));
         !has_work && self.fetches.is_empty() && self.reading.is_none()
     }
 

@@ -37,6 +37,8 @@ impl GroupSettings {
                 lock_duration_ms: lock_duration_ms(config),
                 delivery_limit: delivery_limit.try_into().unwrap_or(i16::MAX),
                 max_in_flight: max_in_flight.try_into().unwrap_or(u32::MAX),
+                retry_backoff_ms: config.integer("share.retry.backoff.ms"),
+                retry_backoff_max_ms: config.integer("share.retry.backoff.max.ms"),
                 allows_renewal: config.is("share.renew.acknowledge.enable"),
                 defers_last_attempts: false,
                 has_dead_letters: !text("errors.deadletterqueue.topic.name").is_empty()

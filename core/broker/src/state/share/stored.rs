@@ -2,7 +2,7 @@
 //! are inclusive.
 
 use ottla_coordinator::share::{self, Operation, Response, StateBatch};
-use ottla_machine::{LeaderEpoch, Offset, Switch};
+use ottla_machine::{LeaderEpoch, Offset, Switch, Time};
 use ottla_protocol::ErrorCode;
 use ottla_share::{RecordState, Settings, SharePartition, StateRange, StateWrite};
 
@@ -28,6 +28,7 @@ pub(super) fn write(write: StateWrite, state_epoch: i32, leader_epoch: LeaderEpo
 /// The state epoch in the response to a read. If the state has a start offset, also that offset
 /// and the share partition.
 pub(super) fn read(
+    now: Time,
     response: Response,
     settings: &Settings,
     switch: Switch,
@@ -55,7 +56,8 @@ pub(super) fn read(
         })
     });
     let ranges: Option<Vec<StateRange>> = ranges.collect();
-    let loaded = ranges.and_then(|it| SharePartition::load(start_offset, &it, settings, switch));
+    let loaded =
+        ranges.and_then(|it| SharePartition::load(now, start_offset, &it, settings, switch));
     Ok((
         state_epoch,
         Some((start_offset, loaded.ok_or_else(invalid)?)),

@@ -2,6 +2,7 @@
 //! tests initialize the state of group `g` themselves, so they need no group coordinator.
 
 mod attempts;
+mod backoff;
 mod dead_letters;
 mod deliveries;
 mod response_memory;
