@@ -23,7 +23,7 @@ use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgot
 
 use super::assignment::{Assignment, Partition};
 use super::decode::{Decode, Decoded, FetchedPartition};
-use super::positions::fail;
+use super::positions::{fail, is_added};
 use super::wanted::{Wanted, WantedSet};
 use crate::backoff::Backoff;
 use crate::cluster::{Call, Cluster, Lane, Leader, Response, owned};
@@ -514,12 +514,14 @@ fn on_invalid_offset(
         it.fetch.leader_epoch = -1;
         return;
     }
+    // Ottla's coordinator starts an added partition at 0, even if its first records are deleted.
+    let is_unread = offset == 0 && is_added(cx, it);
     let (problem, start) = match (diverges_at, cx.config.consumer.reset) {
         (Some(end), _) => (
             format!("{id} was truncated to offset {end}, before the position {offset}"),
             Start::Offset(end),
         ),
-        (None, Reset::Latest) => (
+        (None, Reset::Latest) if !is_unread => (
             format!("offset {offset} is out of range for {id}"),
             Start::Latest,
         ),

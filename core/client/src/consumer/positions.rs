@@ -274,15 +274,19 @@ fn reset(cx: &Context<'_>, partition: &mut Partition) -> Result<(), Error> {
     Ok(())
 }
 
-/// The timestamp that ListOffsets takes for a partition's start.
-fn timestamp(cx: &Context<'_>, partition: &Partition) -> i64 {
-    // All records of a partition that was created after this consumer started are new to it.
+/// Whether a partition was created after this consumer started, so that all its records are new.
+pub(super) fn is_added(cx: &Context<'_>, partition: &Partition) -> bool {
     let first_count = cx
         .cluster
         .topics
         .get(&partition.id.topic)
         .and_then(|it| it.first_count);
-    let is_new = first_count.is_some_and(|count| count <= partition.id.partition as usize);
+    first_count.is_some_and(|count| count <= partition.id.partition as usize)
+}
+
+/// The timestamp that ListOffsets takes for a partition's start.
+fn timestamp(cx: &Context<'_>, partition: &Partition) -> i64 {
+    let is_new = is_added(cx, partition);
     plant!(cx.fx, "client-latest-skips-new-partitions" => let is_new = false);
     match partition.start {
         // The end is looked up first, so that it cannot be past a record that matches.

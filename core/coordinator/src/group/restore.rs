@@ -9,7 +9,7 @@ use ottla_machine::Emit;
 use super::soft::GroupSoftState;
 use super::turn::Turn;
 use super::view::Timer;
-use super::{consumer, limits, share, streams};
+use super::{consumer, limits, offsets, share, streams};
 
 /// Restores the next groups and advances the cursor.
 pub(super) fn restore_slice<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>) {
@@ -35,6 +35,8 @@ pub(super) fn restore_slice<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<
         if let Some(stored) = &stored.streams {
             streams::restore(&mut soft.streams, turn, group, stored);
         }
+        // A group from Kafka or an earlier release may send no OffsetFetch until a topic grows.
+        offsets::initialize(turn, group, stored, stored.topic_names().into_iter());
         soft.restore_cursor = Some(Arc::clone(group));
     }
     if soft.restore_cursor.is_some() {

@@ -24,6 +24,17 @@ impl GroupView {
     pub fn config(&self, group: &str) -> GroupConfig<'_> {
         self.image.group_config(group, &self.settings.statics)
     }
+
+    /// Whether a group reads an added partition or a recreated topic from offset 0.
+    pub(super) fn reads_new_partitions(&self, group: &str) -> bool {
+        self.config(group).is("new.partitions.from.start")
+    }
+
+    /// Whether a static member that returns with another subscription gets another assignment.
+    pub(super) fn rebalances_static_members(&self) -> bool {
+        let statics = &self.settings.statics;
+        statics.is("group.static.rejoin.rebalance.enable")
+    }
 }
 
 /// The node's group coordinator settings.

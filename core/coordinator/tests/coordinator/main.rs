@@ -3,6 +3,7 @@
 mod consumers;
 mod list_groups;
 mod members;
+mod new_partitions;
 mod offsets;
 mod share_groups;
 mod share_state;

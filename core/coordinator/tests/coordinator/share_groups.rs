@@ -290,6 +290,36 @@ fn added_partitions_start_at_zero_and_deleted_topics_are_forgotten() {
 }
 
 #[test]
+fn recreated_topic_starts_at_zero_despite_failovers_and_retries() {
+    let mut cluster = Cluster::consuming();
+    cluster.world.topics(&[]);
+    cluster.world.view_changed();
+    cluster.settle();
+    cluster.states.clear();
+    cluster.world.recreate("t", 2);
+    cluster.fail_over();
+    cluster.heartbeat("a", 3).unwrap();
+    let call = cluster.next_call(1).unwrap();
+    cluster.serve(call, Some(1));
+    cluster.fail_over();
+    cluster.world.pass(1_000);
+    cluster.settle();
+    assert_eq!(cluster.starts(), [0, 0]);
+}
+
+#[test]
+fn topic_that_is_recreated_under_a_stopped_group_is_new_to_it() {
+    let mut cluster = Cluster::empty();
+    cluster.world.recreate("t", 2);
+    cluster.world.view_changed();
+    cluster.settle();
+    cluster.states.clear();
+    cluster.join("b", &["t"]);
+    cluster.settle();
+    assert_eq!(cluster.starts(), [-1, -1]);
+}
+
+#[test]
 fn failed_initialization_is_retried_for_the_whole_topic_with_a_higher_epoch() {
     let mut cluster = Cluster::new(&[]);
     cluster.join("a", &["t", "u"]);

@@ -1,9 +1,12 @@
 //! Static members (KIP-345, KIP-814).
 
-use ottla_coordinator::{ClassicGroupState, JoinGroup, MemberIdentity, Request, Response};
+use ottla_coordinator::{
+    ClassicGroupState, ConsumerHeartbeat, JoinGroup, MemberIdentity, Request, Response,
+};
 use ottla_protocol::ErrorCode;
 
-use crate::world::{World, identity_of, static_consumer, subscription};
+use crate::consumers::driver::{NO_INTERVAL, beat, classic, joining, with_instance};
+use crate::world::{World, identity_of, static_consumer, subscription, topic_id};
 
 /// Creates a stable group of two static members. Returns their ids, the leader's first.
 fn two(world: &mut World) -> [String; 2] {
@@ -189,4 +192,100 @@ fn static_member_that_returned_in_a_rebalance_survives_a_crash() {
     let response = world.response(beat);
     let older = Response::Heartbeat(Err(ErrorCode::IllegalGeneration));
     assert_eq!(response, older, "it joins again, and is not fenced");
+}
+
+fn subscribing(instance: &str, topics: &[&str]) -> JoinGroup {
+    JoinGroup {
+        protocols: vec![("range".into(), subscription(topics))],
+        ..static_consumer(instance)
+    }
+}
+
+#[test]
+fn static_member_with_other_topics_starts_a_rebalance() {
+    for topics in [&["t", "u"][..], &["u"], &[]] {
+        for (member, fails_over) in [(0, false), (1, false), (1, true)] {
+            let mut world = World::new(&[]);
+            let ids = two(&mut world);
+            if fails_over {
+                world = world.crash(&[]);
+            }
+            world.join(subscribing(instance_of(&ids[member]), topics));
+            assert_eq!(world.state(), Some(ClassicGroupState::PreparingRebalance));
+        }
+    }
+}
+
+#[test]
+fn static_member_with_other_user_data_and_owned_partitions_starts_no_rebalance() {
+    let mut world = World::new(&[]);
+    let [_, follower] = two(&mut world);
+    world.join(JoinGroup {
+        instance: Some(instance_of(&follower).into()),
+        ..classic("", &[1])
+    });
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
+}
+
+#[test]
+fn setting_keeps_the_assignment_of_a_static_member_with_other_topics() {
+    let mut world = World::new(&[("group.static.rejoin.rebalance.enable", "false")]);
+    two(&mut world);
+    world.join(subscribing("i", &["t", "u"]));
+    assert_eq!(world.state(), Some(ClassicGroupState::Stable));
+}
+
+#[test]
+fn static_leader_that_missed_new_partitions_gets_a_new_generation() {
+    let mut world = World::new(&[]);
+    let join = world.assign_to_static_leader(&[0, 1, 2, 3]);
+    for (partitions, generation) in [(4, 1), (5, 2)] {
+        world.topics(&[("t", partitions)]);
+        let ticket = world.join(join.clone());
+        world.commit();
+        assert_eq!(world.joined(ticket).generation, generation);
+    }
+}
+
+#[test]
+fn static_member_of_a_consumer_group_does_not_inherit_a_subscription() {
+    let by_regex = ConsumerHeartbeat {
+        topics: None,
+        regex: Some("u".into()),
+        ..joining("a")
+    };
+    for (first, second) in [(by_regex.clone(), joining("a")), (joining("a"), by_regex)] {
+        let mut world = World::new(&[NO_INTERVAL]);
+        world.try_beat(with_instance("i", first)).unwrap();
+        world.try_beat(with_instance("i", beat("a", -2))).unwrap();
+        let mut second = with_instance("i", second);
+        second.identity.member = "b".into();
+        world.try_beat(second.clone()).unwrap();
+        let member = &world.consumer_group().unwrap().membership.members["b"];
+        assert_eq!(member.regex, second.regex);
+        assert_eq!(member.topics, second.topics.unwrap_or_default());
+    }
+}
+
+#[test]
+fn static_members_of_a_consumer_group_get_their_new_topics() {
+    let has_u = |world: &World| {
+        let owners = &world.consumer_group().unwrap().owners;
+        owners.contains(&(topic_id("u"), 0))
+    };
+    let mut world = World::new(&[NO_INTERVAL]);
+    world.try_beat(with_instance("i", joining("a"))).unwrap();
+    world.try_beat(with_instance("i", beat("a", -2))).unwrap();
+    let request = ConsumerHeartbeat {
+        topics: Some(["t".into(), "u".into()].into()),
+        ..joining("b")
+    };
+    world.try_beat(with_instance("i", request)).unwrap();
+    assert!(has_u(&world));
+    // A classic member of a converted group.
+    let mut world = World::new(&[NO_INTERVAL]);
+    world.assign_to_static_leader(&[0, 1, 2, 3]);
+    world.try_beat(joining("a")).unwrap();
+    world.join(subscribing("i", &["u"]));
+    assert!(has_u(&world));
 }

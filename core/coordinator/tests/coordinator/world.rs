@@ -73,6 +73,22 @@ pub fn topic_id(name: &str) -> Uuid {
     Uuid(id)
 }
 
+fn topic_records(name: &str, topic_id: Uuid, partitions: i32) -> Vec<MetadataRecord<'_>> {
+    let name = name.into();
+    let topic = MetadataRecord::Topic(TopicRecord { name, topic_id });
+    let partitions = (0..partitions).map(|partition_id| {
+        MetadataRecord::Partition(PartitionRecord {
+            partition_id,
+            topic_id,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: 1,
+            ..PartitionRecord::default()
+        })
+    });
+    [topic].into_iter().chain(partitions).collect()
+}
+
 /// An encoded consumer subscription.
 pub fn subscription(topics: &[&str]) -> Bytes {
     let mut bytes = vec![0, 1];
@@ -171,6 +187,12 @@ impl World {
         self.metadata(topics, Vec::new());
     }
 
+    /// Replaces all topics with one that has a new id.
+    pub fn recreate(&mut self, name: &str, partitions: i32) {
+        let topic_id = Uuid([255; 16]);
+        self.metadata(&[], topic_records(name, topic_id, partitions));
+    }
+
     /// Sets the topics, and applies other metadata records such as configs or ACLs.
     pub fn metadata(&mut self, topics: &[(&str, i32)], others: Vec<MetadataRecord<'_>>) {
         let mut fold = ImageBuilder::new();
@@ -181,21 +203,8 @@ impl World {
             offset += 1;
         };
         for (name, partitions) in topics {
-            let topic = TopicRecord {
-                name: (*name).into(),
-                topic_id: topic_id(name),
-            };
-            apply(MetadataRecord::Topic(topic));
-            for partition_id in 0..*partitions {
-                apply(MetadataRecord::Partition(PartitionRecord {
-                    partition_id,
-                    topic_id: topic_id(name),
-                    replicas: vec![1],
-                    isr: vec![1],
-                    leader: 1,
-                    ..PartitionRecord::default()
-                }));
-            }
+            let records = topic_records(name, topic_id(name), *partitions);
+            records.into_iter().for_each(&mut apply);
         }
         others.into_iter().for_each(apply);
         self.view.image = Arc::new(fold.image().clone());

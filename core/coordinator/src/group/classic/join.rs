@@ -7,8 +7,9 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::groups::ClassicGroups;
 use super::members::{ClassicGroup, JoinPhase, Member};
+use super::subscriptions::{SubscribedTopics, has_unassigned};
 use crate::group::messages::{ClassicGroupState, JoinGroup, JoinGroupResult, Response};
-use crate::group::record::ClassicGroupMetadata;
+use crate::group::record::{CONSUMER, ClassicGroupMetadata};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
 use crate::group::{limits, modern};
@@ -294,7 +295,7 @@ impl ClassicGroup {
     }
 
     /// Gives a returning static member a new member id and fences its old one (KIP-345). A stable
-    /// group does not rebalance unless its selected protocol changes.
+    /// group rebalances only if its selected protocol changes or its assignment is outdated.
     fn rejoin_static<E: Emit>(
         &mut self,
         turn: &mut Turn<'_, E>,
@@ -307,11 +308,14 @@ impl ClassicGroup {
         let state = self.state(stored);
         let leader = self.leader.clone().unwrap_or_default();
         self.log_member(turn, &id, "rejoined with its group.instance.id");
+        let is_outdated =
+            state == ClassicGroupState::Stable && self.is_outdated_by(turn, join, old_id);
         self.replace(turn, old_id, &id);
         self.update(turn, ticket, join, &id);
         self.touch(turn, &id);
         match state {
-            ClassicGroupState::Stable if self.select_protocol() == self.protocol => {}
+            ClassicGroupState::Stable
+                if !is_outdated && self.select_protocol() == self.protocol => {}
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
                 return self.prepare(turn);
             }
@@ -350,6 +354,39 @@ impl ClassicGroup {
             }
         };
         turn.respond_with_records(ticket, Response::Joined(Box::new(result)));
+    }
+
+    /// Whether the group would leave partitions unread if a returning static member kept its
+    /// assignment. Kafka does not check this (KAFKA-12759).
+    fn is_outdated_by<E: Emit>(
+        &self,
+        turn: &mut Turn<'_, E>,
+        join: &JoinGroup,
+        old_id: &str,
+    ) -> bool {
+        if &*self.protocol_type != CONSUMER || !turn.view.rebalances_static_members() {
+            return false;
+        }
+        // Only the topics count. User data and owned partitions change with every restart.
+        let topics_of = |member: &Member| {
+            SubscribedTopics::parse(std::iter::once(member.metadata(self.protocol.as_deref())))
+        };
+        if topics_of(&self.members[old_id]) != topics_of(&Member::new(join)) {
+            sometimes!(turn.fx, "a static member returned with other topics");
+            self.log_member(turn, old_id, "changed its topics, which starts a rebalance");
+            return true;
+        }
+        // Only the leader watches for new partitions, and it cannot tell which it has missed.
+        let stored = turn.metadata(&self.group);
+        if self.is_leader(old_id) && stored.is_some_and(|it| has_unassigned(it, &turn.view.image)) {
+            self.log_member(
+                turn,
+                old_id,
+                "missed new partitions, which starts a rebalance",
+            );
+            return true;
+        }
+        false
     }
 
     /// Moves a static member to a new member id, and fences the requests parked under the old one.

@@ -1,12 +1,15 @@
 //! The topics that a group subscribes to: the union of the subscriptions its consumers joined with.
+//! Also the partitions that its leader has assigned.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_metadata::Image;
 use ottla_protocol::Reader;
-use ottla_protocol::messages::ConsumerProtocolSubscription;
+use ottla_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
-use crate::group::record::{CONSUMER, ClassicGroupMetadata};
+use crate::group::record::{CONSUMER, ClassicGroupMetadata, KnownTopic};
 
 /// The topics that a group subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,11 @@ impl SubscribedTopics {
         })
     }
 
+    /// Whether the group is certainly subscribed to `topic`.
+    pub(in crate::group) fn names(&self, topic: &str) -> bool {
+        *self != SubscribedTopics::Anything && self.contains(topic)
+    }
+
     /// Whether the group may be subscribed to `topic`.
     pub(in crate::group) fn contains(&self, topic: &str) -> bool {
         match self {
@@ -57,4 +65,48 @@ impl SubscribedTopics {
             SubscribedTopics::Topics(topics) => topics.contains(topic),
         }
     }
+}
+
+/// The highest assigned partition of each topic, or `None` if an assignment cannot be parsed.
+fn last_assigned(metadata: &ClassicGroupMetadata) -> Option<BTreeMap<Cow<'_, str>, i32>> {
+    if &*metadata.protocol_type != CONSUMER {
+        return None;
+    }
+    let mut last = BTreeMap::new();
+    for member in &metadata.members {
+        let mut reader = Reader::of_request(&member.assignment);
+        // Every version starts with the fields of version 0.
+        reader.i16().ok()?;
+        let assignment = ConsumerProtocolAssignment::decode(&mut reader, 0).ok()?;
+        for topic in assignment.assigned_partitions {
+            let highest = last.entry(topic.topic).or_insert(-1);
+            *highest = topic.partitions.into_iter().fold(*highest, i32::max);
+        }
+    }
+    Some(last)
+}
+
+/// Whether the group's leader knew of this partition when it made the stored assignment.
+pub(in crate::group) fn is_assigned(
+    metadata: &ClassicGroupMetadata,
+    topic: &str,
+    partition: i32,
+) -> bool {
+    let last = last_assigned(metadata).and_then(|it| it.get(topic).copied());
+    last.is_some_and(|last| partition <= last)
+}
+
+/// Whether a subscribed topic has partitions beyond those in the stored assignment.
+pub(super) fn has_unassigned(metadata: &ClassicGroupMetadata, image: &Image) -> bool {
+    let SubscribedTopics::Topics(names) = SubscribedTopics::stored(Some(metadata)) else {
+        return false;
+    };
+    let Some(last) = last_assigned(metadata) else {
+        return false;
+    };
+    let mut topics = names.iter().filter_map(|name| image.topic_named(name));
+    topics.any(|topic| {
+        let last = last.get(&*topic.name).copied().unwrap_or(-1);
+        last < KnownTopic::of(topic).partitions - 1
+    })
 }

@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat: a member joins, reports its state and receives its assignment, or leaves.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_machine::{Emit, Ticket, plant};
@@ -22,6 +23,7 @@ use crate::group::record::{
 };
 use crate::group::state::ConsumerGroup;
 use crate::group::turn::Turn;
+use crate::group::view::GroupView;
 
 pub(in crate::group) fn heartbeat<E: Emit>(
     soft: &mut ConsumerGroups,
@@ -80,7 +82,7 @@ fn update<E: Emit>(
     request: &ConsumerHeartbeat,
 ) -> Result<ConsumerHeartbeatResult, Rejection> {
     let sender = find_sender(turn, draft.stored, request)?;
-    let member = updated_metadata(sender.metadata.as_ref(), request);
+    let member = updated_metadata(turn.view, sender.metadata.as_ref(), request);
     if let Some(regex) = &member.regex
         && !draft.stored.regexes.contains(regex)
         && let Err(why) = TopicRegex::new(regex)
@@ -183,6 +185,7 @@ fn check_epoch(
 
 /// Applies the fields that the request has. The usual heartbeat changes and copies nothing.
 fn updated_metadata(
+    view: &GroupView,
     old: Option<&Arc<ConsumerMember>>,
     request: &ConsumerHeartbeat,
 ) -> Arc<ConsumerMember> {
@@ -195,13 +198,18 @@ fn updated_metadata(
         };
     }
     let if_present = |field| Some(field).filter(|it: &&Option<Arc<str>>| it.is_some());
-    let regex = request.regex.clone();
+    // A joining client omits the kind of subscription that it does not use. A static member would
+    // inherit that kind from its predecessor, and hold partitions that it does not read.
+    let is_join = request.identity.generation == 0 && view.rebalances_static_members();
+    let no_topics = BTreeSet::new();
+    let topics = request.topics.as_ref().or(is_join.then_some(&no_topics));
+    let regex = request.regex.clone().or_else(|| is_join.then(Arc::default));
     let regex = regex.map(|regex| Some(regex).filter(|it| !it.is_empty()));
     set!(instance, if_present(&request.identity.instance));
     set!(rack, if_present(&request.rack));
     set!(assignor, if_present(&request.assignor));
     set!(rebalance_timeout_ms, request.rebalance_timeout_ms.as_ref());
-    set!(topics, request.topics.as_ref());
+    set!(topics, topics);
     set!(regex, regex.as_ref());
     set!(client_id, Some(&request.client_id));
     set!(client_host, Some(&request.client_host));

@@ -8,16 +8,19 @@
 //! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
 //! of membership. Each pass scans all offsets in bounded slices.
 //!
+//! - A group forgets a topic once it neither subscribes to it nor has offsets for it.
 //! - Nothing in a group expires during a rebalance, and an offset that an open transaction has
 //!   committed again is not removed.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_machine::{Emit, plant, sometimes};
 
 use super::fetch::is_current;
-use crate::group::classic::{ClassicGroups, SubscribedTopics};
+use crate::group::classic::{ClassicGroup, ClassicGroups, SubscribedTopics};
 use crate::group::messages::ClassicGroupState;
 use crate::group::record::{CONSUMER, CommittedOffset, Record};
 use crate::group::status::{state, subscribed_topics};
@@ -121,7 +124,8 @@ fn scan<E: Emit>(
         if cursor.after.is_some() {
             return Some(cursor);
         }
-        if kind == ScanKind::Expired {
+        let keeps_topics = expiry.forget_topics(turn, classic.by_id.get(group), has_offsets);
+        if kind == ScanKind::Expired && !keeps_topics {
             delete_if_unused(classic, turn, group, stored, state, has_offsets);
         }
     }
@@ -180,6 +184,34 @@ impl GroupExpiry<'_> {
         }
         *cursor = None;
         has_offsets
+    }
+
+    /// Deletes the known topics that the group no longer reads. Returns whether any remains.
+    fn forget_topics<E>(
+        &self,
+        turn: &mut Turn<'_, E>,
+        live: Option<&ClassicGroup>,
+        has_offsets: bool,
+    ) -> bool {
+        let subscribed = LazyCell::new(|| subscribed_topics(live, Some(self.stored)));
+        let mut keeps_any = false;
+        for topic in self.stored.known_topics.keys() {
+            // The hard state still has the offsets that this decision deletes.
+            let mut commits = self
+                .stored
+                .topics
+                .get(topic)
+                .into_iter()
+                .flat_map(BTreeMap::values);
+            let is_read = (has_offsets && commits.any(|it| is_current(turn.view, topic, it)))
+                || self.stored.is_modern_subscriber(topic)
+                || subscribed.contains(topic);
+            keeps_any |= is_read;
+            if !is_read {
+                turn.set_known_topic(self.group, topic, None);
+            }
+        }
+        keeps_any
     }
 
     fn has_before(&self, after: &(Arc<str>, i32)) -> bool {

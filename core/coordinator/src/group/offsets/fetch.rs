@@ -1,10 +1,13 @@
-//! OffsetFetch: returns committed offsets, except those of deleted or recreated topics.
+//! OffsetFetch: returns committed offsets, except those of deleted or recreated topics. It
+//! also gives new partitions their first offsets.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Ticket};
+use ottla_machine::{CollectBTree, Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
+use super::new_partitions;
 use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
 use crate::group::record::CommittedOffset;
 use crate::group::stored::StoredGroup;
@@ -26,40 +29,45 @@ pub(in crate::group) fn fetch<E: Emit>(
     {
         return turn.respond_after_group(group, ticket, Response::Refused(error));
     }
-    let is_unstable =
-        |topic: &str, partition| require_stable && turn.hard.has_pending(group, topic, partition);
-    let result_for = |topic: &str, partition, commit: Option<&CommittedOffset>| {
-        if is_unstable(topic, partition) {
-            return (partition, Err(ErrorCode::UnstableOffsetCommit));
+    let is_listing = topics.is_none();
+    let topics = topics.unwrap_or_else(|| all_partitions(turn.view, stored));
+    let new = match stored {
+        Some(stored) => {
+            new_partitions::initialize(turn, group, stored, topics.iter().map(|(name, _)| name))
         }
-        (
-            partition,
-            Ok(commit.map_or_else(FetchedOffset::none, fetched)),
-        )
+        None => BTreeMap::new(),
     };
-    let of_topic = |(topic, partitions): (Arc<str>, Vec<i32>)| {
-        let commit = |partition| {
-            stored
-                .and_then(|it| it.commit(&topic, partition))
-                .filter(|commit| is_current(turn.view, &topic, commit))
-        };
-        let results = partitions.into_iter();
-        let results = results.map(|partition| result_for(&topic, partition, commit(partition)));
-        let results: Vec<_> = results.collect();
-        (topic, results)
+    let offset_of = |topic: &str, partition: i32| {
+        let commit = stored.and_then(|it| it.commit(topic, partition));
+        if let Some(commit) = commit.filter(|it| is_current(turn.view, topic, it)) {
+            return Some(fetched(commit));
+        }
+        let is_new = new.get(topic).is_some_and(|it| it.contains(&partition))
+            || new_partitions::is_ahead_of_image(turn, group, topic, partition);
+        is_new.then(|| FetchedOffset {
+            offset: 0,
+            ..FetchedOffset::none()
+        })
     };
-    let all: Vec<FetchedTopic> = match topics {
-        Some(topics) => topics.into_iter().map(of_topic).collect(),
-        None => visible_offsets(turn.view, stored)
-            .map(|(topic, commits)| {
-                let results = commits.into_iter();
-                let results =
-                    results.map(|(partition, commit)| result_for(topic, partition, Some(commit)));
-                (Arc::clone(topic), results.collect())
-            })
-            .collect(),
-    };
-    turn.respond_after_group(group, ticket, Response::Offsets(all));
+    let mut all: Vec<FetchedTopic> = Vec::with_capacity(topics.len());
+    for (topic, partitions) in &topics {
+        let mut results = Vec::with_capacity(partitions.len());
+        for &partition in partitions {
+            let offset = offset_of(topic, partition);
+            if is_listing && offset.is_none() {
+                continue;
+            }
+            let result = match require_stable && turn.hard.has_pending(group, topic, partition) {
+                true => Err(ErrorCode::UnstableOffsetCommit),
+                false => Ok(offset.unwrap_or_else(FetchedOffset::none)),
+            };
+            results.push((partition, result));
+        }
+        if !is_listing || !results.is_empty() {
+            all.push((Arc::clone(topic), results));
+        }
+    }
+    turn.respond_when_committed(group, ticket, Response::Offsets(all));
 }
 
 /// Classic groups do not check the member.
@@ -73,21 +81,22 @@ fn validate_member(stored: &StoredGroup, id: &str, epoch: i32) -> Result<(), Err
     Ok(())
 }
 
-type OfTopic<'a> = (&'a Arc<str>, Vec<(i32, &'a CommittedOffset)>);
-
-/// All offsets of topics that still exist.
-fn visible_offsets<'a>(
-    view: &'a GroupView,
-    stored: Option<&'a StoredGroup>,
-) -> impl Iterator<Item = OfTopic<'a>> + 'a {
-    let topics = stored.into_iter().flat_map(|it| &it.topics);
-    let topics = topics.map(|(topic, partitions)| {
-        let commits = partitions.iter();
-        let commits = commits.filter(|(_, commit)| is_current(view, topic, commit));
-        let commits: Vec<_> = commits.map(|(at, commit)| (*at, commit)).collect();
-        (topic, commits)
-    });
-    topics.filter(|(_, commits)| !commits.is_empty())
+/// The partitions that may have an offset: those with a commit, and the new ones.
+fn all_partitions(view: &GroupView, stored: Option<&StoredGroup>) -> Vec<(Arc<str>, Vec<i32>)> {
+    let Some(stored) = stored else {
+        return Vec::new();
+    };
+    let of_topic = |name: &Arc<str>| {
+        let commits = stored.topics.get(name).into_iter().flat_map(BTreeMap::keys);
+        let mut partitions: BTreeSet<i32> = commits.copied().collect_btree();
+        if let Some(known) = stored.known_topics.get(name)
+            && let Some(topic) = view.image.topic_named(name)
+        {
+            partitions.extend(known.new_partitions(topic));
+        }
+        (Arc::clone(name), partitions.into_iter().collect())
+    };
+    stored.topic_names().into_iter().map(of_topic).collect()
 }
 
 /// Whether the offset's topic still exists and has not been recreated.

@@ -4,8 +4,10 @@ mod commit;
 mod delete;
 mod expiry;
 mod fetch;
+mod new_partitions;
 
 pub(super) use commit::commit;
 pub(super) use delete::delete;
 pub(super) use expiry::{ScanCursor, expire, remove_deleted_topics};
 pub(super) use fetch::fetch;
+pub(super) use new_partitions::initialize;

@@ -2,6 +2,7 @@
 //! has types 0 to 2: offset commits and classic group metadata.
 
 mod consumer;
+mod known_topic;
 mod modern;
 mod share;
 mod streams;
@@ -16,6 +17,7 @@ use ottla_protocol::messages::{GroupMetadataKey, GroupRecord, OffsetCommitKey, O
 use ottla_protocol::{DecodeError, EncodeError, Uuid};
 
 pub use self::consumer::*;
+pub use self::known_topic::KnownTopic;
 pub use self::modern::{GroupEpoch, MemberState, ModernRecord, Partitions, Protocol, TargetEpoch};
 pub use self::share::*;
 pub use self::streams::*;
@@ -66,6 +68,15 @@ pub enum Record {
         group: Arc<str>,
         /// The group metadata.
         metadata: Option<Arc<ClassicGroupMetadata>>,
+    },
+    /// Ottla's own type: a topic that a group reads, or its tombstone.
+    KnownTopic {
+        /// The group.
+        group: Arc<str>,
+        /// The topic.
+        topic: Arc<str>,
+        /// The topic's id and size.
+        known: Option<KnownTopic>,
     },
     /// A record of this consumer group.
     Consumer(Arc<str>, ConsumerRecord),
@@ -183,6 +194,9 @@ const EXPIRING_COMMIT_VERSION: i16 = 1;
 impl Record {
     /// Decodes a record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, DecodeError> {
+        if record_type(key) == known_topic::TYPE {
+            return known_topic::decode(key, value);
+        }
         let record = match GroupRecord::decode(key, value) {
             // Kafka skips a record that a newer release wrote.
             Err(DecodeError::Version { .. }) if record_type(key) > 2 => return Ok(Record::Unknown),
@@ -270,6 +284,11 @@ impl Record {
                 let value = metadata.as_deref().map(group_value);
                 GroupRecord::GroupMetadata(key, value).encode(GROUP_VERSION)
             }
+            Record::KnownTopic {
+                group,
+                topic,
+                known,
+            } => known_topic::encode(group, topic, *known),
             Record::Consumer(group, record) => consumer::encode(group, record).encode(0),
             Record::Share(group, record) => share::encode(group, record).encode(0),
             Record::Streams(group, record) => streams::encode(group, record).encode(0),
@@ -282,6 +301,7 @@ impl Record {
         match self {
             Record::Commit { group, .. }
             | Record::Group { group, .. }
+            | Record::KnownTopic { group, .. }
             | Record::Consumer(group, _)
             | Record::Share(group, _)
             | Record::Streams(group, _) => Some(group),

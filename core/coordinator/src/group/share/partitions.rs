@@ -12,20 +12,22 @@
 //! - No reset: only AlterShareGroupOffsets initializes a partition that is already initialized.
 //! - Whole topics: a topic that is new to the group is initialized with all of its partitions. Any
 //!   other partition was therefore added later.
+//! - Recreated topics: a known topic keeps its old id until its successor is initialized, so every
+//!   attempt starts that successor at offset 0.
 //! - Fenced retries: each repeated initialization has a higher state epoch, so a delayed earlier
 //!   attempt cannot undo what members have consumed since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Offset};
+use ottla_machine::{Emit, Offset, sometimes};
 use ottla_metadata::{Image, Topic};
 use ottla_protocol::Uuid;
 
 use super::calls::{Purpose, StateCalls};
 use super::lookup;
 use crate::group::limits;
-use crate::group::record::{NamedPartitions, StatePartitions};
+use crate::group::record::{KnownTopic, NamedPartitions, StatePartitions};
 use crate::group::state::ShareGroup;
 use crate::group::turn::Turn;
 use crate::share::{Operation, Request, SharePartitionKey};
@@ -50,6 +52,8 @@ pub(super) fn synchronize<E: Emit>(
             mark_initializing(&mut state, topic, lookup::indexes(topic));
         }
     }
+    let recreated = update_known_topics(turn, group, stored, &state);
+    sometimes!(turn.fx, "a topic was recreated under a share group", if !recreated.is_empty());
     let needs_epoch = is_retry || has_unassigned(image, stored, &state);
     if !needs_epoch && state == *before && state.deleting.is_empty() {
         return false;
@@ -61,7 +65,7 @@ pub(super) fn synchronize<E: Emit>(
     let mut requests = deletions(image, group, state.deleting.keys());
     for (topic, (_, indexes)) in &state.initializing {
         // Everything in a partition that was added to a consumed topic is new to the group.
-        let is_added = state.initialized.contains_key(topic);
+        let is_added = state.initialized.contains_key(topic) || recreated.contains(topic);
         let start = if is_added { Offset(0) } else { UNDECIDED };
         let keys = indexes.iter().map(|index| (*topic, *index));
         requests.extend(keys.map(|key| initialization(group, key, state_epoch, start)));
@@ -71,6 +75,32 @@ pub(super) fn synchronize<E: Emit>(
         calls.stage(group, requests, Purpose::Background);
     }
     true
+}
+
+/// Stores the ids of the subscribed topics. Returns those that have replaced a known topic and are
+/// not initialized yet.
+fn update_known_topics<E>(
+    turn: &mut Turn<'_, E>,
+    group: &Arc<str>,
+    stored: &ShareGroup,
+    state: &StatePartitions,
+) -> BTreeSet<Uuid> {
+    let view = turn.view;
+    let mut recreated = BTreeSet::new();
+    if !view.reads_new_partitions(group) {
+        return recreated;
+    }
+    for topic in stored.topics().filter_map(|it| view.image.topic_named(it)) {
+        match turn
+            .stored(group)
+            .and_then(|it| it.known_topics.get(&topic.name))
+        {
+            Some(known) if known.id == topic.id => {}
+            Some(_) if !state.initialized.contains_key(&topic.id) => _ = recreated.insert(topic.id),
+            _ => turn.set_known_topic(group, &topic.name, Some(KnownTopic::of(topic))),
+        }
+    }
+    recreated
 }
 
 /// Bumps the group epoch, which is also the state epoch of the next initialization.

@@ -1,6 +1,6 @@
 //! Consumer groups (KIP-848).
 
-mod driver;
+pub mod driver;
 mod heartbeats;
 mod kafka_replay;
 mod migration;

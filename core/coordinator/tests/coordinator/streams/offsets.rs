@@ -34,6 +34,15 @@ fn commit(world: &mut World, request: CommitOffsets) -> ErrorCode {
 }
 
 #[test]
+fn partition_that_is_added_to_a_source_topic_starts_at_zero() {
+    let mut world = world(&IMMEDIATE);
+    settle(&mut world, &mut [&mut Thread::new("a")]);
+    assert_eq!(world.offsets_of_t(1), [-1]);
+    world.topics(&[("t", 5)]);
+    assert_eq!(world.offsets_of_t(5), [-1, -1, -1, -1, 0]);
+}
+
+#[test]
 fn older_epoch_commits_only_for_tasks_held_since_then() {
     let mut world = world(&IMMEDIATE);
     let (mut a, mut b) = (Thread::new("a"), Thread::new("b"));

@@ -1,0 +1,219 @@
+//! A group reads added partitions and recreated topics from offset 0, whatever its reset policy.
+
+use std::sync::Arc;
+
+use ottla_coordinator::{JoinGroup, KnownTopic, Record, Request, Response, SyncGroup};
+use ottla_machine::{Entry, Offset, ProducerId};
+use ottla_protocol::ErrorCode;
+use ottla_replicated::AppendRejection;
+
+use crate::consumers::driver::{beat, classic_assignment, joining};
+use crate::world::{World, identity_of, pending, static_consumer, topic_id};
+
+const NONE: i64 = -1;
+
+impl World {
+    /// The offsets that OffsetFetch returns for the first `count` partitions of t.
+    pub fn offsets_of_t(&mut self, count: i32) -> Vec<i64> {
+        let offsets = self.fetch_all(Some(vec![("t".into(), (0..count).collect())]));
+        offsets.into_iter().map(|(_, offset)| offset).collect()
+    }
+
+    fn fetch_all(&mut self, topics: Option<Vec<(Arc<str>, Vec<i32>)>>) -> Vec<(i32, i64)> {
+        let Response::Offsets(topics) = self.round_trip(fetch(topics)) else {
+            panic!("OffsetFetch has failed");
+        };
+        let partitions = topics.into_iter().flat_map(|(_, partitions)| partitions);
+        partitions
+            .map(|(index, it)| (index, it.unwrap().offset))
+            .collect()
+    }
+
+    fn knows_t(&self) -> bool {
+        let group = self.runtime.state().group("g");
+        group.is_some_and(|it| it.known_topics.contains_key("t"))
+    }
+
+    /// Makes the static member i the only one, with these partitions of t. Returns its join.
+    pub fn assign_to_static_leader(&mut self, partitions: &[i32]) -> JoinGroup {
+        let ticket = self.join(static_consumer("i"));
+        self.pass(0);
+        self.commit();
+        let joined = self.joined(ticket);
+        let assignment = (joined.member.clone(), classic_assignment(partitions, b""));
+        self.round_trip(Request::Sync(Box::new(SyncGroup {
+            identity: identity_of(&joined.member, joined.generation),
+            protocol_type: None,
+            protocol: None,
+            assignments: vec![assignment],
+        })));
+        static_consumer("i")
+    }
+}
+
+fn fetch(topics: Option<Vec<(Arc<str>, Vec<i32>)>>) -> Request {
+    Request::FetchOffsets {
+        group: "g".into(),
+        member: None,
+        topics,
+        require_stable: false,
+    }
+}
+
+/// A consumer group that has started to read the 4 partitions of t, and has committed nothing.
+fn reading(settings: &[(&str, &str)]) -> World {
+    let mut world = World::new(settings);
+    world.try_beat(joining("a")).unwrap();
+    assert_eq!(world.offsets_of_t(4), [NONE; 4]);
+    world
+}
+
+/// The same group after it has committed partition 0 and stopped.
+fn stopped() -> World {
+    let mut world = reading(&[]);
+    let error = world.committed(identity_of("a", 2), "t", 7);
+    assert_eq!(error, ErrorCode::None);
+    world.try_beat(beat("a", -1)).unwrap();
+    world
+}
+
+#[test]
+fn added_partitions_start_at_zero_and_idle_ones_have_no_offset() {
+    let mut classic = World::new(&[]);
+    classic.stable(2);
+    assert_eq!(classic.offsets_of_t(1), [NONE]);
+    for mut world in [classic, reading(&[])] {
+        world.topics(&[("t", 6)]);
+        assert_eq!(world.offsets_of_t(7), [NONE, NONE, NONE, NONE, 0, 0, NONE]);
+        let records = world.log.records.len();
+        assert_eq!(world.fetch_all(None), [(4, 0), (5, 0)]);
+        assert_eq!(world.log.records.len(), records);
+    }
+}
+
+#[test]
+fn next_coordinator_finds_partitions_that_were_added_without_one() {
+    let mut world = reading(&[]).crash(&[]);
+    world.topics(&[("t", 5)]);
+    assert_eq!(world.fetch_all(None), [(4, 0)]);
+}
+
+#[test]
+fn coordinator_learns_the_topics_of_a_group_from_kafka_when_it_loads() {
+    let mut world = reading(&[("group.new.partitions.from.start", "false")]);
+    world.committed(identity_of("a", 2), "t", 7);
+    let mut world = world.crash(&[]);
+    world.topics(&[("t", 5)]);
+    assert_eq!(world.offsets_of_t(5), [7, NONE, NONE, NONE, 0]);
+}
+
+#[test]
+fn stopped_group_gets_the_offsets_when_it_returns() {
+    let mut world = stopped();
+    world.topics(&[("t", 5)]);
+    world.pass(3_600_000);
+    assert_eq!(world.fetch_all(None), [(0, 7)]);
+    world.try_beat(joining("b")).unwrap();
+    assert_eq!(world.offsets_of_t(5), [7, NONE, NONE, NONE, 0]);
+}
+
+#[test]
+fn recreated_topic_starts_at_zero() {
+    let mut world = reading(&[]);
+    world.committed(identity_of("a", 2), "t", 7);
+    world.topics(&[]);
+    world.view_changed();
+    world.pass(1);
+    world.recreate("t", 2);
+    assert_eq!(world.offsets_of_t(3), [0, 0, NONE]);
+}
+
+#[test]
+fn partition_that_only_the_group_leader_knows_starts_at_zero() {
+    let mut world = World::new(&[]);
+    world.assign_to_static_leader(&[0, 1, 2, 3, 4]);
+    world.offsets_of_t(1);
+    assert_eq!(world.offsets_of_t(6), [NONE, NONE, NONE, NONE, 0, NONE]);
+}
+
+#[test]
+fn fetch_fails_if_the_log_rejects_the_offsets() {
+    let mut world = reading(&[]);
+    world.topics(&[("t", 5)]);
+    world.log.refuse = Some(AppendRejection::Full);
+    let refused = Response::Refused(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(world.round_trip(fetch(None)), refused);
+    world.log.refuse = None;
+    assert_eq!(world.fetch_all(None), [(4, 0)]);
+}
+
+#[test]
+fn offset_of_an_open_transaction_is_not_overridden() {
+    for (commit, expected) in [(true, 9), (false, 0)] {
+        let mut world = reading(&[]);
+        world.checks_replay = false;
+        world.recreate("t", 1);
+        let (record, producer) = pending(1, 9);
+        let load = |world: &mut World, entry| {
+            let offset = Offset(world.log.records.len() as i64);
+            world.log.records.push(Default::default());
+            world.runtime.load(offset, entry);
+        };
+        let record = &record;
+        load(&mut world, Entry::Record { producer, record });
+        world.offsets_of_t(1);
+        let producer = (ProducerId(1), 0);
+        load(&mut world, Entry::Marker { producer, commit });
+        assert_eq!(world.offsets_of_t(1), [expected]);
+    }
+}
+
+#[test]
+fn group_forgets_a_topic_together_with_its_offsets() {
+    let removals: [fn(&mut World); 4] = [
+        |world| drop(world.round_trip(Request::Delete("g".into()))),
+        |world| {
+            world.round_trip(Request::DeleteOffsets {
+                group: "g".into(),
+                topics: vec![("t".into(), vec![0])],
+            });
+        },
+        |world| world.pass(8 * 24 * 3_600_000),
+        |world| {
+            world.topics(&[]);
+            world.view_changed();
+            world.pass(1);
+        },
+    ];
+    for remove in removals {
+        let mut world = stopped();
+        assert!(world.knows_t());
+        remove(&mut world);
+        assert!(!world.knows_t());
+        world.topics(&[("t", 5)]);
+        world.try_beat(joining("b")).unwrap();
+        assert_eq!(world.offsets_of_t(5), [NONE; 5]);
+    }
+}
+
+#[test]
+fn setting_leaves_new_partitions_to_the_client() {
+    let mut world = reading(&[("group.new.partitions.from.start", "false")]);
+    world.topics(&[("t", 5)]);
+    assert_eq!(world.offsets_of_t(5), [NONE; 5]);
+    assert!(!world.knows_t());
+}
+
+#[test]
+fn known_topic_has_a_fixed_format() {
+    let id = topic_id("t");
+    let record = Record::KnownTopic {
+        group: "g".into(),
+        topic: "t".into(),
+        known: Some(KnownTopic { id, partitions: 4 }),
+    };
+    let key = b"\x27\x10\0\x01g\0\x01t";
+    let value = [&[0, 0], &id.0[..], &[0, 0, 0, 4]].concat();
+    assert_eq!(Record::decode(key, Some(&value)), Ok(record.clone()));
+    assert_eq!(record.encode(), Ok((key[..].into(), Some(value.into()))));
+}
