@@ -2,6 +2,7 @@
 //! OffsetFetch has returned once counts as acknowledged.
 //!
 //! - A returned offset was committed with that value, and the commit was not rejected.
+//!   The offset 0 that a coordinator gives to a new partition counts as no offset.
 //! - Its record is not above the high watermark.
 //! - It does not certainly precede a commit that was acknowledged before the fetch was sent.
 //! - It does not precede an acknowledged deletion.
@@ -125,6 +126,8 @@ impl Oracle for Commits {
             }
             let of = (Arc::clone(topic), *index);
             let shown = groups.get(group).and_then(|group| group.commits.get(&of));
+            let shown = shown
+                .filter(|it| !excuses::is_initial_offset(scene, topic, it.offset, &it.metadata));
             let shown = shown.map(|it| Commit {
                 offset: it.offset,
                 metadata: Arc::from(&*it.metadata),
@@ -336,7 +339,8 @@ impl Commits {
                 absent.remove(&key);
                 continue;
             }
-            if commit.offset < 0 {
+            let (offset, metadata) = (commit.offset, &commit.metadata);
+            if offset < 0 || excuses::is_initial_offset(scene, &named.topic, offset, metadata) {
                 absent.insert(key);
                 continue;
             }

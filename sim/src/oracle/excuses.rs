@@ -12,7 +12,7 @@ use crate::history::injected_faults::{Entry, Slow};
 use crate::history::{Ask, Death, Reply, Seen, SentRequest};
 use crate::readers::group_log::TOPIC;
 use crate::script::share::{ShareOperation, share_group_name};
-use crate::script::{Fault, MS, Nanos, Operation};
+use crate::script::{Fault, MS, Nanos, Operation, Place};
 
 /// The default of `offsets.retention.check.interval.ms`.
 const CHECKS: u64 = 600_000;
@@ -310,6 +310,17 @@ pub(super) fn lossy_since(scene: &Scene<'_>, since: Nanos) -> bool {
 pub(super) fn clock_jumps(scene: &Scene<'_>) -> bool {
     let mut faults = scene.script.faults.iter();
     faults.any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }))
+}
+
+/// Whether this may be the offset that a coordinator gives to a new partition. No client's commit
+/// has empty metadata.
+pub fn is_initial_offset(scene: &Scene<'_>, topic: &str, offset: i64, metadata: &str) -> bool {
+    let changes_topic = |operation: &Operation| match operation {
+        Operation::CreatePartitions { topic: number, .. }
+        | Operation::DeleteTopic { topic: number, .. } => *Place::topic_name(*number) == *topic,
+        _ => false,
+    };
+    offset == 0 && metadata.is_empty() && scene.script.operations().any(changes_topic)
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 //! any that was reported before it was sent.
 //!
 //! A leader that rejoins after it has synced gets a newer generation. Once a member has left, no
-//! SyncGroup or Heartbeat succeeds in its generation.
+//! SyncGroup or Heartbeat succeeds in its generation. A static member that returns with other
+//! topics gets a newer generation too.
 //!
 //! A generation is durable after a SyncGroup response. Before that, a new coordinator may fall back
 //! by one generation. It may also forget that a member has left.
@@ -26,6 +27,8 @@ pub struct Generations {
     /// The last generation that each member has led. `synced` has the last that it has synced.
     leaders: BTreeMap<(Arc<str>, Arc<str>), i32>,
     synced: BTreeMap<(Arc<str>, Arc<str>), (i32, Nanos)>,
+    /// The last join of each static member, by group and instance id.
+    static_joins: BTreeMap<(Arc<str>, Arc<str>), StaticJoin>,
     /// The last generation that a member has left, and when.
     left: BTreeMap<Arc<str>, (i32, Nanos)>,
 }
@@ -40,6 +43,13 @@ struct Reported {
     durable: bool,
 }
 
+#[derive(Clone, Debug)]
+struct StaticJoin {
+    generation: i32,
+    topics: Vec<Arc<str>>,
+    asked: Nanos,
+}
+
 const NAME: &str = "generations";
 
 impl Oracle for Generations {
@@ -52,6 +62,7 @@ impl Oracle for Generations {
                 ..
             }) => self.deleted.push(Arc::clone(group)),
             Seen::Answered(asked, Reply::Group(reply)) => {
+                self.check_static_topics(scene, asked, reply)?;
                 return self.answered(scene, asked, reply);
             }
             Seen::Died { how, .. } if excuses::loses(scene, how) => {
@@ -163,6 +174,50 @@ impl Generations {
         self.deleted.contains(group)
             || excuses::group_corrupted_since(scene, group, since)
             || self.forgotten.since(scene, group, since)
+    }
+
+    /// Checks that a static member has one subscription per generation.
+    fn check_static_topics(
+        &mut self,
+        scene: &Scene<'_>,
+        asked: &SentRequest,
+        reply: &GroupResponse,
+    ) -> Verdict {
+        let (
+            Ask::Group(GroupRequest::Join { who, topics, .. }),
+            GroupResponse::Join {
+                error: 0,
+                generation,
+                leader,
+                ..
+            },
+        ) = (&asked.ask, reply)
+        else {
+            return Ok(());
+        };
+        // In a consumer group, no member leads, and the generation is the member's own epoch.
+        let Some(instance) = who.instance.as_ref().filter(|_| !leader.is_empty()) else {
+            return Ok(());
+        };
+        let join = StaticJoin {
+            generation: *generation,
+            topics: topics.clone(),
+            asked: asked.at,
+        };
+        let key = (Arc::clone(&who.group), Arc::clone(instance));
+        let Some(before) = self.static_joins.insert(key, join) else {
+            return Ok(());
+        };
+        let may_be_reused = excuses::tenure_ended_since(scene, before.asked)
+            || self.may_have_reset(scene, &who.group, before.asked);
+        if before.generation == *generation && before.topics != *topics && !may_be_reused {
+            return fired!(
+                "#{}: {instance} returns to {} with other topics, but stays in generation {generation}",
+                asked.number,
+                who.group
+            );
+        }
+        Ok(())
     }
 
     /// Checks that a leader that rejoins after syncing gets a new generation.

@@ -109,6 +109,13 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
     if script.applications[0].offered == Offered::Newest && stream.one_in(3) {
         add_workers(stream, &mut script, &topics);
     }
+    // Without the coordinator's help, the client must find new partitions itself, as with Kafka.
+    let is_helped = Draw::new(seed).stream(Domain::Script, 105).coin();
+    set(
+        &mut script.settings,
+        "group.new.partitions.from.start",
+        is_helped,
+    );
     allow_deletions(&mut script);
     script
 }

@@ -112,6 +112,23 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         other.ops = numbered(ops);
         script.clients.push(other);
     }
+    if stream.one_in(3) {
+        let mut operator = client(stream, &features, next());
+        operator.ops = numbered(growth(stream, script.horizon));
+        script.clients.push(operator);
+    }
+}
+
+/// Adds partitions to the members' topics. A request fails if its topic is already that large.
+fn growth(stream: &mut Stream, horizon: Nanos) -> Vec<(Nanos, Operation)> {
+    let requests = stream.within(1, 4);
+    let grow = |_| {
+        let topic = stream.within(1, 4) as u32;
+        let count = stream.within(2, PARTITIONS) as i32;
+        let at = stream.within(horizon / 8, horizon - horizon / 20);
+        (at, Operation::CreatePartitions { topic, count })
+    };
+    (0..requests).map(grow).collect()
 }
 
 fn numbered(mut ops: Vec<(Nanos, Operation)>) -> Vec<TimedOp> {

@@ -282,6 +282,7 @@ impl Generator<'_> {
                 self.stream.coin(),
             ),
         ];
+        let configs = configs.into_iter().chain(self.backoff());
         if has_dead_letters && !self.stream.one_in(4) {
             let settings = [
                 ("errors.deadletterqueue.group.enable", true.to_string()),
@@ -295,21 +296,26 @@ impl Generator<'_> {
         let at = (self.setup + self.start) / 2;
         self.operator
             .extend(has_dead_letters.then_some((at, Operation::EnableDeadLetters)));
-        for (name, value, _) in configs.into_iter().filter(|it| it.2) {
-            let (resource, name, value) = (
-                ConfigResource::ShareGroup(group),
-                name.to_owned(),
-                Some(value),
-            );
-            self.operator.push((
-                at,
-                Operation::AlterConfig {
-                    resource,
-                    name,
-                    value,
-                },
-            ));
+        for (name, value, _) in configs.filter(|it| it.2) {
+            let alter = Operation::AlterConfig {
+                resource: ConfigResource::ShareGroup(group),
+                name: name.to_owned(),
+                value: Some(value),
+            };
+            self.operator.push((at, alter));
         }
+    }
+
+    /// The configs of the retry backoff, and whether to set each. The maximum comes first, because
+    /// its default would outlast the run.
+    fn backoff(&mut self) -> [(&'static str, String, bool); 2] {
+        let is_set = self.stream.coin();
+        let first_ms = self.stream.size(10, 300);
+        let max_ms = self.stream.size(10, 600);
+        [
+            ("share.retry.backoff.max.ms", max_ms.to_string(), is_set),
+            ("share.retry.backoff.ms", first_ms.to_string(), is_set),
+        ]
     }
 
     fn consumer(&mut self, group: u32, poison: u32) -> ShareConsumerScript {

@@ -17,7 +17,7 @@ use crate::history::consumer_and_streams::{self, Protocol};
 use crate::history::groups::{Commit, GroupRequest, GroupResponse, Who};
 use crate::history::transactions::{TransactionRequest, TransactionResponse};
 use crate::history::{Ask, Named, Reply, Seen, SentRequest};
-use crate::oracle::{Scene, Verdict, fired, require};
+use crate::oracle::{Scene, Verdict, excuses, fired, require};
 
 const NAME: &str = "epoch-commits";
 
@@ -99,6 +99,9 @@ impl Commits {
             }
             return Ok(());
         };
+        if excuses::is_initial_offset(scene, topic, value.offset, &value.metadata) {
+            return Ok(());
+        }
         let Some((who, is_logged)) = self.0.get_mut(&*value.metadata) else {
             return fired!("{name}: no client has committed {value:?}");
         };

@@ -7,6 +7,7 @@
 //! | `heartbeats` | `heartbeats` | epochs, errors, descriptions and the removal of members |
 //! | `epoch-ownership` | `ownership` | what members hold at the same time |
 //! | `epoch-commits` | `commits` | which offset commits are accepted |
+//! | `new-partitions` | `new_partitions` | the first offsets of added partitions |
 //! | `modern-replay` | `replay` | the coordinator's memory |
 //! | `liveness` | `convergence` | the assignment after the faults |
 //!
@@ -16,6 +17,7 @@ mod commits;
 mod convergence;
 mod heartbeats;
 mod history;
+mod new_partitions;
 mod ownership;
 mod records;
 mod replay;
@@ -52,6 +54,7 @@ struct Checks {
     heartbeats: heartbeats::Heartbeats,
     ownership: ownership::Ownership,
     commits: commits::Commits,
+    new_partitions: new_partitions::NewPartitions,
 }
 
 /// The group that a request concerns, if it is one of [`consumer_and_streams::GROUPS`].
@@ -75,6 +78,7 @@ impl Oracle for ModernGroups {
             let it = self.checks(name);
             it.heartbeats.see(scene, &it.history, seen)?;
             it.ownership.see(scene, &it.history, seen)?;
+            it.new_partitions.see(scene, &it.history, seen)?;
             return it.commits.see(scene, &it.history, seen);
         }
         match seen {
@@ -153,6 +157,7 @@ impl ModernGroups {
         for name in changed {
             let it = self.checks(&name);
             let removed = it.history.end_batch(scene.at);
+            it.new_partitions.on_batch(&it.history);
             it.records.on_batch(&it.history)?;
             it.heartbeats.on_removed(scene, &it.history, &removed)?;
         }

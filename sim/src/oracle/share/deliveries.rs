@@ -4,10 +4,11 @@
 //! - Under `read_committed`, no record of an open or aborted transaction is acquired.
 //! - A leader delivers only after it has stored an epoch that fences its predecessors.
 //! - A delivery count is one more than the stored one, and within the limit.
+//! - A record that has failed is not delivered during its retry backoff.
 //! - A finished record is not delivered again, and a confirmed accept or reject is committed.
 //!
-//! The last two do not apply to a share session that is older than a reset of the state, until the
-//! leader writes. As in Kafka, a deposed leader may also deliver records that its successor has
+//! The last three do not apply to a share session that is older than a reset of the state, until
+//! the leader writes. As in Kafka, a deposed leader may also deliver records that its successor has
 //! finished.
 
 use super::partition::SharePartition;
@@ -16,7 +17,7 @@ use crate::history::SentRequest;
 use crate::history::share::{Acknowledge, Delivery};
 use crate::oracle::Scene;
 use crate::readers::share_log::AVAILABLE;
-use crate::script::Nanos;
+use crate::script::{MS, Nanos};
 
 /// Checks the records of a delivery.
 pub(super) fn check_records(
@@ -100,6 +101,35 @@ pub(super) fn check_counts(
                  {start}, and its stored delivery count and state are {mark:?}"
             ));
         }
+        if mark == (count - 1, AVAILABLE) && 1 < count {
+            check_backoff(scene, (group, partition), asked, offset, mark.0)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a record has waited since its last failure was committed.
+fn check_backoff(
+    scene: &Scene<'_>,
+    (group, partition): (&str, &SharePartition),
+    asked: &SentRequest,
+    offset: i64,
+    failures: i16,
+) -> Result<(), String> {
+    let (Some(failed_at), Some(since)) = (
+        partition.marked_at.get(&offset),
+        partition.backoff_since.get(&asked.node),
+    ) else {
+        return Ok(());
+    };
+    let due_ms = sources::backoff_ms(scene.observer.image(), group, failures);
+    let waited_ms = (scene.at - failed_at) / MS;
+    // The node's clock may run fast.
+    if since < failed_at && waited_ms + 1 < due_ms * 9 / 10 {
+        return Err(format!(
+            "offset {offset} is acquired {waited_ms} ms after failure {failures}, but its backoff \
+             is {due_ms} ms"
+        ));
     }
     Ok(())
 }

@@ -333,7 +333,14 @@ impl ShareGroups {
                 }
                 for (partition, acks) in &request.parts {
                     let partition = self.partitions.entry((Arc::clone(group), *partition));
-                    partition.or_default().sent.extend(acks);
+                    let partition = partition.or_default();
+                    partition.sent.extend(acks);
+                    if image.is_some_and(|it| 0 < sources::backoff_ms(it, group, 1)) {
+                        partition
+                            .backoff_since
+                            .entry(asked.node)
+                            .or_insert(scene.at);
+                    }
                 }
                 self.locks.on_request(group, asked, request);
             }

@@ -14,6 +14,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_machine::NodeId;
+
 use super::sources::{self, Source};
 use crate::history::share::Acknowledge;
 use crate::oracle::Scene;
@@ -57,6 +59,8 @@ pub(super) struct SharePartition {
     pub may_start_late: bool,
     /// Whether the partition was added to a topic that its group was consuming.
     pub is_added: bool,
+    /// When each node was first seen with the group's retry backoff.
+    pub backoff_since: BTreeMap<NodeId, Nanos>,
     /// Whether its group lists it as initializing.
     pub is_initializing: bool,
     /// The highest leader epoch that it has stored.

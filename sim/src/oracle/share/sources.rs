@@ -113,3 +113,13 @@ pub(super) fn delivery_limits(scene: &Scene<'_>, group: &str) -> (i16, i16) {
     let own = config(scene.observer.image(), group, "share.delivery.count.limit");
     (least, own.and_then(|it| it.parse().ok()).unwrap_or(least))
 }
+
+/// The wait of a record that has failed `count` times.
+pub(super) fn backoff_ms(image: &Image, group: &str, count: i16) -> u64 {
+    let number = |name| config(image, group, name).and_then(|it| it.parse::<u64>().ok());
+    let first = number("share.retry.backoff.ms").unwrap_or(0);
+    let max = number("share.retry.backoff.max.ms").unwrap_or(60_000);
+    (1..count)
+        .fold(first, |wait, _| (2 * wait).min(max))
+        .max(first)
+}

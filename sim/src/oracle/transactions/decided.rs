@@ -286,7 +286,8 @@ impl Decided {
                 "{commit:?}, while an open transaction has a pending offset"
             ));
         }
-        let name = (commit.offset >= 0).then(|| name_of(&commit.metadata));
+        let is_initial = excuses::is_initial_offset(scene, topic, commit.offset, &commit.metadata);
+        let name = (commit.offset >= 0 && !is_initial).then(|| name_of(&commit.metadata));
         let shown = name.and_then(|name| self.made.get_mut(&name?));
         if name.is_some() {
             let made = shown.filter(|made| made.offsets.get(key) == Some(&commit.offset));
