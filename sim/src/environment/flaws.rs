@@ -7,6 +7,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_media::Node;
 
+const PAGE: u64 = 4096;
+
 /// The bad bytes of a disk, by file and position. `None` fails each read that includes the byte.
 #[derive(Clone, Debug, Default)]
 pub struct Flaws(BTreeMap<(Node, u64), Option<u8>>);
@@ -18,6 +20,13 @@ impl Flaws {
 
     pub(crate) fn affects(&self, file: Node) -> bool {
         self.0.range((file, 0)..(file, u64::MAX)).next().is_some()
+    }
+
+    /// Whether any of these bytes is wrong, or shares a page with one that cannot be read.
+    pub(crate) fn spoils(&self, file: Node, bytes: Range<u64>) -> bool {
+        let pages = bytes.start / PAGE * PAGE..bytes.end.next_multiple_of(PAGE);
+        let mut near = self.0.range((file, pages.start)..(file, pages.end));
+        near.any(|((_, at), byte)| byte.is_none() || bytes.contains(at))
     }
 
     /// The result of a read that has found these intact bytes at `at`, or `None` if it fails.

@@ -3,7 +3,7 @@
 use super::cluster::{Focus, STARTUP};
 use super::{Profile, rereader};
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{Aim, Fault, MS, SECOND, Script, TimedFault, Trigger};
+use crate::script::{Aim, Fault, MS, Nanos, SECOND, Script, TimedFault, Trigger};
 
 /// A script of another profile in which corruption replaces the other losses.
 pub(super) fn script(seed: u64) -> Script {
@@ -61,7 +61,7 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
             let corruption = Fault::CorruptMetadata { place, running };
             match focus == Focus::Metadata && stream.one_in(3) {
                 true => after_commit(stream, script, corruption),
-                false => episode(stream, script, corruption, Aim::Controller, Aim::Standby),
+                false => _ = episode(stream, script, corruption, Aim::Controller, Aim::Standby),
             }
         }
     }
@@ -84,22 +84,42 @@ fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {
         let (place, running) = (stream.bits(), stream.one_in(4));
         let corruption = Fault::CorruptReplica { place, running };
         let leader = Aim::Leader(stream.below(1_000) as u32);
-        episode(stream, script, corruption, leader, Aim::Follower);
+        let at = episode(stream, script, corruption, leader, Aim::Follower);
+        if stream.one_in(2) {
+            add_to_other_nodes(stream, at, script);
+        }
     }
 }
 
-/// Adds one corruption, and the faults around it.
+/// Corrupts more replicas before the first one can be repaired. Some return long after it.
+fn add_to_other_nodes(stream: &mut Stream, at: Nanos, script: &mut Script) {
+    let nodes = script.topology.nodes.len() as u64;
+    for delay in 1..=stream.within(1, 3) {
+        let (place, running) = (stream.bits(), stream.one_in(4));
+        script.faults.push(TimedFault {
+            aim: Aim::Node(stream.within(1, nodes) as i32),
+            down: stream.size(10 * MS, 20 * SECOND),
+            ..TimedFault::new(at + delay, Fault::CorruptReplica { place, running })
+        });
+    }
+}
+
+/// Adds one corruption, and the faults around it. Returns the time of the corruption.
 fn episode(
     stream: &mut Stream,
     script: &mut Script,
     corruption: Fault,
     leader: Aim,
     follower: fn(u32) -> Aim,
-) {
+) -> Nanos {
     let at = stream.within(STARTUP, script.horizon);
     let nodes = script.topology.nodes.len() as u64;
     let node = Aim::Node(stream.within(1, nodes) as i32);
+    let mut corrupted_at = at;
     let mut add = |at, aim, down, what| {
+        if matches!(what, Fault::CorruptReplica { .. }) {
+            corrupted_at = at;
+        }
         script.faults.push(TimedFault {
             aim,
             down,
@@ -129,4 +149,5 @@ fn episode(
             add(at + late - MS, leader, late, kill);
         }
     }
+    corrupted_at
 }

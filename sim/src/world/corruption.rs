@@ -1,8 +1,10 @@
-//! Injects corruption into a minority of the voters or of a partition's replicas. Every oracle keeps
-//! checking: the cluster must keep all committed records, and heal by itself.
+//! Injects corruption into a minority of the voters, or into any replicas of a partition that still
+//! have each committed batch between them. Every oracle keeps checking: the cluster must keep all
+//! committed records, and heal by itself.
+
+use std::collections::BTreeSet;
 
 use ottla_machine::NodeId;
-use ottla_protocol::Uuid;
 
 use super::World;
 use super::disks::Extent;
@@ -10,7 +12,8 @@ use crate::draw::Domain;
 use crate::faults::corruption::{metadata, replica};
 use crate::history::injected_faults::Entry;
 use crate::history::{Partition, Seen};
-use crate::readers::observer::{Assignment, ClusterEvent};
+use crate::readers::journal;
+use crate::readers::observer::{Assignment, Loss};
 use crate::script::topology::index;
 use crate::world::trace::Lane;
 
@@ -54,9 +57,11 @@ impl World {
     }
 
     pub(super) fn corrupt_replica(&mut self, id: NodeId, place: u64, is_running: bool) {
+        let is_corruption = |it: &Loss| it.of_replica.is_some() && !it.of_data;
         let is_spare = !self.script.is_lossy()
             && self.is_tolerated()
-            && self.observer.losses.iter().all(Option::is_none)
+            && self.observer.losses.iter().flatten().all(is_corruption)
+            && self.observer.losses[index(id)].is_none()
             && self.nodes[index(id)].unmounted.is_none();
         let partitions = self.spare_replicas(id);
         if !is_spare || partitions.is_empty() {
@@ -66,14 +71,24 @@ impl World {
         let partition = *stream.pick(&partitions);
         let log = &self.observer.partitions[&partition].log;
         let (dir, committed) = (log.dir.clone(), log.end());
-        let corruption = if is_running {
-            let media = &mut self.around.node(id).media;
-            replica::corrupt_running(media, &dir, committed, &mut stream)
-        } else {
+        if !is_running {
             self.stop_for_editing(id);
-            replica::corrupt_stopped(&mut self.around.node(id).media, &dir, &mut stream)
+        }
+        let intact = self.intact_batches(partition);
+        let media = &mut self.around.node(id).media;
+        let before = media.clone();
+        let corruption = match is_running {
+            true => replica::corrupt_running(media, &dir, committed, &mut stream),
+            false => replica::corrupt_stopped(media, &dir, &mut stream),
         };
         let Some(corruption) = corruption else { return };
+        if self.is_corrupt_anywhere(partition) {
+            if !self.intact_batches(partition).is_superset(&intact) {
+                self.around.node(id).media = before;
+                return;
+            }
+            self.reached("several replicas of a partition were corrupt");
+        }
         self.reached("a replica's files were corrupted");
         self.say(Lane::Fault, || format!("node {id}: {}", corruption.what));
         let latent = corruption.flawed.map(|it| Latent::Segment(partition, it));
@@ -85,11 +100,31 @@ impl World {
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.of_replica = Some(partition);
             loss.is_unlisted = corruption.is_unlisted;
+            loss.is_traceless = corruption.is_traceless;
         }
         self.tell(Lane::Disk(id), id, &Seen::DiskLost);
     }
 
-    /// The node's replicas that have records, and whose records another replica has too.
+    fn is_corrupt_anywhere(&self, partition: Partition) -> bool {
+        let mut losses = self.observer.losses.iter().flatten();
+        losses.any(|it| it.of_replica == Some(partition))
+    }
+
+    /// The base offsets of the committed batches that any replica could read.
+    fn intact_batches(&self, partition: Partition) -> BTreeSet<i64> {
+        let log = &self.observer.partitions[&partition].log;
+        let assignment = self.observer.assignment(partition);
+        let intact_on = |id: &NodeId| {
+            let mut media = self.view(*id).media.clone();
+            journal::settle(&mut media);
+            log.intact(&media)
+        };
+        let replicas = assignment.iter().flat_map(|it| &it.replicas);
+        replicas.flat_map(intact_on).collect()
+    }
+
+    /// The node's replicas that have records, and whose records another replica has too. If another
+    /// node has a corrupt replica of some, only those.
     fn spare_replicas(&self, id: NodeId) -> Vec<Partition> {
         let is_spare = |(partition, _, it): &(Partition, _, &Assignment)| {
             let truth = &self.observer.partitions[partition];
@@ -97,40 +132,11 @@ impl World {
             it.replicas.contains(&id) && has_other && !truth.log.is_empty() && !truth.unclean
         };
         let spare = self.observer.assignments().filter(is_spare);
-        spare.map(|(partition, ..)| partition).collect()
-    }
-
-    /// Stops checking if a corrupt replica was given up after it had led without another eligible
-    /// one. It may have committed records alone, so an operator has to choose its successor.
-    pub(super) fn check_lone_corrupt_replicas(&mut self, events: &[ClusterEvent]) {
-        for id in self.script.topology.ids() {
-            let loss = self.observer.losses[index(id)];
-            let Some(partition) = loss.and_then(|it| it.of_replica) else {
-                continue;
-            };
-            let Some(assignment) = self.observer.assignment(partition) else {
-                continue;
-            };
-            let eligible = [&assignment.isr[..], &assignment.elr[..]].concat();
-            // The ISR can also shrink to a leader that has crashed and is not fenced yet. After its
-            // restart, it cannot prove that it committed nothing alone.
-            let shrinks_isr = |event: &ClusterEvent| {
-                let ClusterEvent::MetadataCommitted(commit) = event else {
-                    return false;
-                };
-                let topic = Uuid(partition.topic);
-                let before = commit.before.partition(topic, partition.index);
-                before.is_some_and(|it| it.leader == id && it.isr.len() > 1)
-            };
-            let leads = self.observer.has_led_since(id, partition, self.now)
-                || assignment.leader == id && events.iter().any(shrinks_isr);
-            let loss = self.observer.losses[index(id)].as_mut();
-            let loss = loss.expect("the node has a corrupt replica");
-            loss.has_led_alone |= leads && eligible == [id];
-            if loss.has_led_alone && eligible.is_empty() {
-                self.stop_observing();
-            }
+        let mut spare: Vec<Partition> = spare.map(|(partition, ..)| partition).collect();
+        if spare.iter().any(|it| self.is_corrupt_anywhere(*it)) {
+            spare.retain(|it| self.is_corrupt_anywhere(*it));
         }
+        spare
     }
 
     /// Whether a node has found its last corruption, which happened in the process `life`.

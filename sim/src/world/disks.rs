@@ -14,6 +14,7 @@ use ottla_protocol::Uuid;
 use super::World;
 use super::process::Crash;
 use crate::environment::agenda::Over;
+use crate::environment::node_config;
 use crate::environment::storage::Storage;
 use crate::faults::damage;
 use crate::history::injected_faults::{Entry, Slow};
@@ -228,30 +229,46 @@ impl World {
         entries.any(|(_, it)| matches!(it, Entry::Failed { what } if is_marker(what)))
     }
 
+    /// Whether a fault may have kept a new leader from comparing its log with the other replicas'.
+    fn may_miss_peers(&self, id: NodeId) -> bool {
+        self.atlas.hinders(id, self.now.saturating_sub(COMPARISON))
+    }
+
+    fn lacks_committed(&self, id: NodeId, partition: Partition) -> bool {
+        let log = &self.observer.partitions[&partition].log;
+        let required = Requirement {
+            to: log.end(),
+            durable: false,
+            compacted: true,
+        };
+        let cursor = &mut LogCursor::default();
+        log.compare(self.view(id).media, cursor, required).is_err()
+    }
+
+    /// Records that a corrupt replica leads without its end, if its topic allows unclean elections.
+    pub(super) fn excuse_waived_wait(&mut self, id: NodeId, partition: Partition) {
+        let loss = self.observer.losses[index(id)];
+        let topic = &self.observer.partitions[&partition].topic;
+        if loss.is_some_and(|it| it.of_replica == Some(partition))
+            && node_config::allows_unclean(&self.script, self.observer.image(), topic, id)
+            && self.may_miss_peers(id)
+            && self.lacks_committed(id, partition)
+        {
+            self.note_unclean(partition);
+        }
+    }
+
     /// Stops checking committed data if a replica with undetectable data loss becomes leader.
     pub(super) fn check_silent_leaders(&mut self) {
         let is_silent = |id: NodeId| {
-            let may_miss_peers = self.atlas.hinders(id, self.now.saturating_sub(COMPARISON));
             let loss = self.observer.losses[index(id)];
-            loss.is_some_and(|it| it.is_silent || it.is_unlisted && may_miss_peers)
+            loss.is_some_and(|it| it.is_silent || it.is_traceless && self.may_miss_peers(id))
         };
-        let leads = |id: &NodeId| self.view(*id).broker.is_some() && is_silent(*id);
         let is_short = |(partition, _, it): (_, _, &Assignment)| {
-            let log = &self.observer.partitions[&partition].log;
-            let required = Requirement {
-                to: log.end(),
-                durable: false,
-                compacted: true,
-            };
             self.observer.has_led_since(it.leader, partition, self.now)
-                && leads(&it.leader)
-                && log
-                    .compare(
-                        self.view(it.leader).media,
-                        &mut LogCursor::default(),
-                        required,
-                    )
-                    .is_err()
+                && self.view(it.leader).broker.is_some()
+                && is_silent(it.leader)
+                && self.lacks_committed(it.leader, partition)
         };
         if self.script.topology.ids().any(is_silent) && self.observer.assignments().any(is_short) {
             self.reached("a replica with an undetectable loss was elected");
@@ -266,7 +283,7 @@ impl World {
     pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
         let lacks_records = |loss: Loss| loss.of_data || self.script.is_lossy();
         let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some_and(lacks_records);
-        if self.observer.losses.iter().all(Option::is_none) {
+        if !self.script.topology.ids().any(|id| has_lost(&id)) {
             return;
         }
         let delta = Delta::between(&commit.before, &commit.after);
@@ -286,6 +303,7 @@ impl World {
             })
         };
         if self.observer.assignments().any(became_exposed) {
+            self.reached("only replicas that have lost data remained eligible");
             self.stop_observing();
         }
     }
@@ -321,12 +339,15 @@ impl World {
             of_metadata: end.or(earlier.and_then(|it| it.of_metadata)),
             of_replica: earlier.and_then(|it| it.of_replica),
             is_unlisted: earlier.is_some_and(|it| it.is_unlisted),
-            has_led_alone: earlier.is_some_and(|it| it.has_led_alone),
+            is_traceless: earlier.is_some_and(|it| it.is_traceless),
         });
     }
 
     /// Stops checking committed data, which may legitimately be lost or replaced from now on.
     pub(super) fn stop_observing(&mut self) {
+        if self.script.is_cluster() && self.is_tolerated() {
+            self.reached("a cluster's run went on without its rules");
+        }
         self.observer.guarantee = Guarantee::None;
     }
 

@@ -16,7 +16,6 @@ use ottla_protocol::messages::delete_records_request::{
 use super::inquiries::frame;
 use super::{Phase, World};
 use crate::environment::agenda::Over;
-use crate::history::injected_faults::Entry;
 use crate::history::{Partition, Seen};
 use crate::readers::observer::{LogCursor, Requirement};
 use crate::script::topology::index;
@@ -44,12 +43,9 @@ impl World {
         }
         for (id, partition, topic) in self.hopeless_replicas() {
             self.reached("an operator accepted the loss of a hole");
-            if let Some(truth) = self.observer.partitions.get_mut(&partition)
-                && self.script.is_cluster()
-                && !std::mem::replace(&mut truth.unclean, true)
-            {
-                self.atlas
-                    .note(self.now, Entry::ElectedUncleanly(partition));
+            let truth = self.observer.partitions.get(&partition);
+            if self.script.is_cluster() && truth.is_some_and(|it| !it.unclean) {
+                self.note_unclean(partition);
             }
             self.tell(Lane::Fault, id, &Seen::LossAccepted(partition));
             self.send_acceptance(id, partition, topic);
@@ -124,12 +120,47 @@ impl World {
             let logs = node.broker().into_iter().flat_map(|it| it.logs());
             for replica in logs.filter(|it| it.is_open() && !it.leaving) {
                 let partition = Partition::of(&replica);
-                if holes(&replica).any(|it| self.is_lost_everywhere(node.id, partition, it)) {
+                let is_hopeless = |hole: Range<i64>| {
+                    self.is_undecidable(node.id, partition, &hole)
+                        || self.is_lost_everywhere(node.id, partition, hole)
+                };
+                if holes(&replica).any(is_hopeless) {
                     found.insert((node.id, partition, replica.topic.to_owned()));
                 }
             }
         }
         found
+    }
+
+    /// Whether the manual leaves this hole to an operator, because every eligible replica is corrupt.
+    /// None can then replace a compacted log, or show that a destroyed batch was not committed.
+    fn is_undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> bool {
+        let truth = self.observer.partitions.get(&partition);
+        let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {
+            return false;
+        };
+        let is_corrupt = |id: &NodeId| {
+            self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
+        };
+        if !assignment.isr.iter().chain(&assignment.elr).all(is_corrupt) {
+            return false;
+        }
+        let others = assignment.replicas.iter().filter(|it| **it != id);
+        let uncommitted = hole.start.max(truth.log.end())..hole.end;
+        let has_them = |other: &NodeId| {
+            let media = self.view(*other).media;
+            let cursor = &mut LogCursor::at(uncommitted.start);
+            let batches = cursor.read(media, &truth.log.dir, hole.end);
+            hole.end <= cursor.offset && batches.iter().all(|it| it.is_readable(media))
+        };
+        let is_destroyed = !uncommitted.is_empty() && !others.clone().any(has_them);
+        let is_compacted = |id: &NodeId| {
+            let mut logs = self.view(*id).broker.into_iter().flat_map(|it| it.logs());
+            let replica = logs.find(|it| Partition::of(it) == partition);
+            let log = replica.and_then(|it| it.replica()).map(|it| it.log());
+            log.is_some_and(|it| hole.start < it.cleaned().0)
+        };
+        is_destroyed || assignment.replicas.iter().any(is_compacted)
     }
 
     /// Whether a fault has destroyed the only copy of a committed batch in this hole.

@@ -296,6 +296,9 @@ impl World {
         for event in &events {
             self.excuse_unclean_election(id, event);
             self.excuse_missed_deletions(event);
+            if let ClusterEvent::LeaderEstablished(partition) = event {
+                self.excuse_waived_wait(id, *partition);
+            }
             if let ClusterEvent::MetadataCommitted(commit) = event {
                 self.check_cleared_elr(commit);
             }
@@ -305,9 +308,6 @@ impl World {
             .any(|it| matches!(it, ClusterEvent::LeaderEstablished(_)))
         {
             self.check_silent_leaders();
-        }
-        if !events.is_empty() {
-            self.check_lone_corrupt_replicas(&events);
         }
         for event in &events {
             self.tell(Lane::Cluster, id, &Seen::Cluster(event));
@@ -334,12 +334,17 @@ impl World {
             && truth
                 .is_some_and(|it| node_config::allows_unclean(script, image, &it.topic, controller))
         {
-            let truth = self.observer.partitions.entry(*partition);
-            truth.and_modify(|it| it.unclean = true);
-            self.atlas
-                .note(self.now, Entry::ElectedUncleanly(*partition));
+            self.note_unclean(*partition);
             self.reached("an unclean election");
         }
+    }
+
+    /// Records that a partition may lose committed records, by the operator's choice.
+    pub(super) fn note_unclean(&mut self, partition: Partition) {
+        let truth = self.observer.partitions.entry(partition);
+        truth.and_modify(|it| it.unclean = true);
+        self.atlas
+            .note(self.now, Entry::ElectedUncleanly(partition));
     }
 
     /// Records that a new replica continues from records that the current leader did not send: it

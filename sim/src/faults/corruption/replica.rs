@@ -17,6 +17,8 @@ pub struct Corruption {
     /// Whether it may have destroyed records that the inventory does not list yet. Only other
     /// replicas can reveal their loss.
     pub is_unlisted: bool,
+    /// Whether it has removed such records as whole batches, so that nothing looks wrong.
+    pub is_traceless: bool,
     /// Whether it has hit a producer snapshot, which may be the only record of deleted batches.
     pub is_producer_state: bool,
     /// The segment, if it still exists and has bad bytes.
@@ -57,6 +59,11 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
     let harm = Harm::any(&content, at, stream);
     let is_segment = path.ends_with(".log");
     let is_unlisted = is_segment && listed_bytes(media, dir, path) <= harm.start();
+    let is_traceless = match harm {
+        Harm::Remove | Harm::Truncate(0) => is_unlisted,
+        Harm::Truncate(len) => is_unlisted && batch_ends(&content, i64::MAX).contains(&len),
+        Harm::Overwrite { .. } => false,
+    };
     let mut flawed = None;
     match &harm {
         Harm::Overwrite { at, bytes } if is_segment => {
@@ -68,6 +75,7 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
     Some(Corruption {
         what: format!("{path} {harm}"),
         is_unlisted,
+        is_traceless,
         is_producer_state: path.ends_with(".snapshot"),
         flawed,
     })
@@ -89,6 +97,7 @@ pub fn corrupt_running(
     Some(Corruption {
         what: format!("{path} has {len} unreadable bytes at {at}"),
         is_unlisted: listed_bytes(media, dir, path) <= at,
+        is_traceless: false,
         is_producer_state: false,
         flawed: Some(flawed),
     })
@@ -102,6 +111,7 @@ fn remove_directory(media: &mut Storage, dir: &str) -> Option<Corruption> {
     Some(Corruption {
         what: format!("{dir} is removed"),
         is_unlisted,
+        is_traceless: is_unlisted,
         is_producer_state: false,
         flawed: None,
     })

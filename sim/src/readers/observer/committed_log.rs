@@ -35,6 +35,12 @@ impl StoredBatch {
         Batch::parse(&self.bytes(media)).is_ok_and(|it| it.crc_is_right())
     }
 
+    /// Whether its node would read it without a flaw.
+    pub fn is_readable(&self, media: &Storage) -> bool {
+        let end = self.position + self.header.size() as u64;
+        !media.flaws.spoils(self.file, self.position..end)
+    }
+
     /// The keys and values of its records.
     pub fn records(&self, media: &Storage) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let bytes = self.bytes(media);
@@ -266,6 +272,18 @@ impl CommittedLog {
         let stored = BTreeSet::from_iter(stored.iter().map(|it| it.header.base_offset));
         let committed = self.batches.keys().copied();
         Vec::from_iter(committed.filter(|base| range.contains(base) && !stored.contains(base)))
+    }
+
+    /// The base offsets of the committed batches that a node can read from its disk.
+    pub fn intact(&self, media: &Storage) -> Vec<i64> {
+        let is_intact = |it: &StoredBatch| {
+            let committed = self.batches.get(&it.header.base_offset);
+            committed.is_some_and(|stamp| stamp.leader_epoch == it.header.partition_leader_epoch)
+                && it.is_readable(media)
+        };
+        let stored = LogCursor::default().read(media, &self.dir, self.end());
+        let intact = stored.into_iter().filter(is_intact);
+        intact.map(|it| it.header.base_offset).collect()
     }
 
     /// Compares a replica's files with the committed batches, from the cursor on. The cursor moves

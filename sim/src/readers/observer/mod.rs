@@ -173,8 +173,8 @@ pub struct Loss {
     pub of_replica: Option<Partition>,
     /// Whether only the other replicas can reveal that, because the inventory lags.
     pub is_unlisted: bool,
-    /// Whether that replica has since led while no other one was eligible.
-    pub has_led_alone: bool,
+    /// Whether the replica moreover looks complete, so that it need not wait for the others.
+    pub is_traceless: bool,
 }
 
 /// What is known about one partition.
