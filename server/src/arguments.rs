@@ -201,7 +201,7 @@ pub struct SecurityInit {
 pub enum Log {
     /// Print the contents of Ottla or Kafka data files
     Dump(Dump),
-    /// Repair the corrupt metadata log of a stopped node that has no other voter to fetch it from
+    /// Repair the metadata log or meta.properties of a stopped node, or rebuild a lost voter
     Repair(Repair),
 }
 
@@ -210,14 +210,20 @@ Replaces the metadata log with a snapshot of every record that is left, and keep
 in __cluster_metadata-0/corrupt-TIME. On a single node, a topic whose records are lost is restored
 from its partition directories. The command can be repeated, also after an interruption.
 
-It does not change partitions: `ottla topic repair` repairs those while the node runs.
+It also restores a missing or corrupt meta.properties. It does not change partitions:
+`ottla topic repair` repairs those while the node runs.
+
+If a majority of the voters has lost its disks, stop all nodes and run --dry-run on each survivor.
+Pick the one with the highest epoch, and among those the highest offset. Then rebuild each lost
+voter from it with --from, in one DIR that has no data.
 
 Examples:
   ottla log repair ./ottla-data --dry-run
   ottla log repair ./ottla-data --accept-loss
+  ottla log repair ./empty --from ./survivor --node-id 2 --accept-loss
 
-Exit codes: 0 if the log is intact or was repaired, 1 if it is still corrupt, 2 if DIR is in use or
-not a data directory.";
+Exit codes: 0 if DIR is intact or was repaired, 1 if it still needs a repair, 2 if DIR is in use or
+unsuitable, or an id is missing.";
 
 /// The arguments of `ottla log repair`.
 #[derive(Args, Clone, Debug)]
@@ -230,6 +236,23 @@ pub struct Repair {
     /// Give up the records that no file has; also required if the node has other voters
     #[arg(long)]
     pub accept_loss: bool,
+
+    /// Rebuild a lost voter in DIR from this log directory of another stopped node
+    #[arg(long, value_name = "SURVIVOR_DIR", requires = "node_id")]
+    pub from: Option<PathBuf>,
+
+    /// The node.id of the lost voter, or of a cluster's node that has lost meta.properties
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    pub node_id: Option<i32>,
+
+    /// The cluster id for a lost meta.properties, if no other DIR has it
+    #[arg(
+        long,
+        value_name = "ID",
+        allow_hyphen_values = true,
+        conflicts_with = "from"
+    )]
+    pub cluster_id: Option<String>,
 
     /// All log directories of one node, which must be stopped
     #[arg(value_name = "DIR", required = true)]

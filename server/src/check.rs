@@ -72,6 +72,8 @@ fn check_all(dirs: &[(&Path, Vec<String>)], out: &mut impl Write) -> io::Result<
 }
 
 const REPAIRED_BY_PEERS: &str = "In a cluster, start the node before you use a backup: it fetches corrupt and missing replicas and metadata from the other nodes.";
+const RESTORE_META: &str =
+    "run `ottla log repair` on all log directories of this node to restore the file";
 const UNKNOWN_DIRECTORY: &str =
     "not a partition directory, so Kafka cannot start with it, and Ottla ignores it";
 const BROKEN_LINK: &str =
@@ -89,8 +91,8 @@ fn check_dir(
     out: &mut impl Write,
 ) -> io::Result<bool> {
     let mut findings = Findings::default();
-    let meta = read_identity(dir).inspect_err(|why| findings.error(META, None, why));
-    let meta = meta.ok();
+    let report = |why: &String| findings.error(META, None, format!("{why}; {RESTORE_META}"));
+    let meta = read_identity(dir).inspect_err(report).ok();
     let marker = fs::read(dir.join(clean_shutdown::FILE)).ok();
     if first {
         *image = metadata::check(dir, meta.as_ref(), &mut findings);

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_broker::MetaProperties;
-use ottla_log::checkpoint::{Offsets, parse_offsets};
+use ottla_log::checkpoint::{Offsets, RECOVERY_POINTS, parse_offsets};
 use ottla_log::files::FileName;
 use ottla_metadata::levels::METADATA_VERSION;
 use ottla_protocol::messages::MetadataRecord;
@@ -17,6 +17,8 @@ use ottla_quorum::Snapshot;
 pub const METADATA_DIR: &str = "__cluster_metadata-0";
 /// The identity of a log directory.
 pub const META: &str = "meta.properties";
+/// Takes the place of `meta.properties` until `ottla log repair --from` is complete.
+pub const REBUILDING: &str = "meta.properties.rebuilding";
 /// The first records of a new cluster.
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 
@@ -33,7 +35,10 @@ pub fn list_unused(dir: &Path) -> Result<Vec<String>, String> {
         Err(error) => return Err(format!("cannot check the lock of {shown}: {error}")),
     }
     let has = |name: &str| entries.iter().any(|entry| entry == name);
-    if !has(META) && !has(METADATA_DIR) {
+    // A further log directory that has lost its identity has neither file.
+    let is_log = |entry: &String| dir.join(entry).join("partition.metadata").exists();
+    let was_used = has(RECOVERY_POINTS) || has(REBUILDING) || entries.iter().any(is_log);
+    if !has(META) && !has(METADATA_DIR) && !was_used {
         return Err(format!(
             "{shown} is not a data directory: it has neither {META} nor {METADATA_DIR}"
         ));
@@ -44,8 +49,7 @@ pub fn list_unused(dir: &Path) -> Result<Vec<String>, String> {
 /// Reads `meta.properties`, or returns an error message.
 pub fn read_identity(dir: &Path) -> Result<MetaProperties, String> {
     let bytes = fs::read(dir.join(META)).map_err(|error| error.to_string());
-    let meta = bytes.and_then(|bytes| MetaProperties::parse(&bytes));
-    meta.map_err(|why| format!("{why}; restore the file from a backup"))
+    bytes.and_then(|bytes| MetaProperties::parse(&bytes))
 }
 
 /// Reads the records of `bootstrap.checkpoint`, or returns `None` if the file cannot be read.

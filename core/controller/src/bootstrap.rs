@@ -40,7 +40,7 @@ pub(crate) fn decide(
     let values = match records {
         Err(why) if is_fresh => {
             let why = format!(
-                "cannot bootstrap the cluster: {why}; restore that file, or delete it to start without its SCRAM credentials"
+                "cannot bootstrap the cluster: {why}; to start without that file's SCRAM credentials, run `ottla log repair` on the data directory"
             );
             return Err(error(why));
         }

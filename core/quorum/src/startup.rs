@@ -523,8 +523,8 @@ impl Quorum {
             [only] if only.id == me.node && only.directory_id == me.directory_id => Ok(()),
             [only] => Err(format!(
                 "the only voter in {DIR} is node {} with directory id {}, but meta.properties has \
-                 node {} with directory id {}, so this node can never become leader: restore the \
-                 meta.properties that belongs to this directory",
+                 node {} with directory id {}, so this node can never become leader: run `ottla \
+                 log repair` on all of its log directories to restore the file",
                 only.id, only.directory_id, me.node, me.directory_id
             )),
             voters => Err(format!(

@@ -6,6 +6,7 @@ use std::path::Path;
 use ottla_broker::MetaProperties;
 use ottla_metadata::Image;
 
+use super::RESTORE_META;
 use super::findings::Findings;
 use crate::data_directory::{META, METADATA_DIR};
 use crate::metadata_log::{MetadataLog, Severity};
@@ -37,14 +38,8 @@ pub fn check(root: &Path, meta: Option<&MetaProperties>, findings: &mut Findings
         let text = format!("{}; {remedy}", problem.text);
         findings.error(&problem.file, problem.at, text);
     }
-    if let ([only], Some(meta)) = (log.replay.voters.voters.as_slice(), meta)
-        && (only.id != meta.node_id || only.directory_id != meta.directory_id)
-    {
-        let text = format!(
-            "the only voter is node {} with directory {}, but this is node {} with directory {}, which could never become leader; restore the original meta.properties",
-            only.id, only.directory_id, meta.node_id, meta.directory_id
-        );
-        findings.error(META, None, text);
+    if let Some(why) = meta.and_then(|meta| log.contradiction(meta)) {
+        findings.error(META, None, format!("{why}; {RESTORE_META}"));
     }
     log.lost.is_empty().then(|| log.replay.image().clone())
 }

@@ -1,4 +1,5 @@
-//! Replaces the files of a metadata log with one snapshot and an empty segment.
+//! The durable file operations of a repair. The main one replaces the files of a metadata log with
+//! one snapshot and an empty segment.
 //!
 //! | interrupted after | the directory has | the next repair |
 //! |---|---|---|
@@ -11,20 +12,45 @@
 //! - No change in place: the copies are hard links where possible, so no old file is written to.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use ottla_broker::MetaProperties;
 use ottla_quorum::{QuorumState, RECEIVED, Snapshot, SnapshotId, is_log_file};
 
-use crate::data_directory::{BOOTSTRAP, METADATA_DIR, names};
+use crate::data_directory::{BOOTSTRAP, META, METADATA_DIR, names};
 
 /// Renames a corrupt `bootstrap.checkpoint`, with which Kafka cannot start.
 pub fn set_bootstrap_aside(root: &Path) -> io::Result<()> {
     let aside = root.join(format!("{BOOTSTRAP}.corrupt"));
     fs::rename(root.join(BOOTSTRAP), aside)?;
     sync(root)
+}
+
+/// Replaces `meta.properties` atomically, and keeps a previous file as `meta.properties.corrupt`.
+pub fn replace_identity(root: &Path, meta: &MetaProperties) -> io::Result<()> {
+    if root.join(META).exists() {
+        let aside = root.join(format!("{META}.corrupt"));
+        // After an interruption this is a link to the file, and a copy would truncate both.
+        remove_if_present(&aside)?;
+        keep_copy(&root.join(META), &aside)?;
+    }
+    write_identity(root, &format!("{META}.tmp"), meta)
+}
+
+/// Writes the file `temporary`, and renames it to `meta.properties`.
+pub fn write_identity(root: &Path, temporary: &str, meta: &MetaProperties) -> io::Result<()> {
+    create_file(&root.join(temporary), &*meta.print())?;
+    fs::rename(root.join(temporary), root.join(META))?;
+    sync(root)
+}
+
+pub fn remove_if_present(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 /// Replaces the metadata log in the log directory `root`, and returns the directory that has the
@@ -39,8 +65,7 @@ pub fn replace_log(
     if !dir.exists() {
         create_dir(&dir)?;
     }
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_ms = now_ms.map_or(0, |it| it.as_millis() as i64);
+    let now_ms = super::now_ms();
     let mut old = names(&dir)?;
     old.retain(|name| {
         let is_snapshot = SnapshotId::parse(name.trim_end_matches(RECEIVED)).is_some();
@@ -55,7 +80,7 @@ pub fn replace_log(
 
     // The node removes a leftover file of this name.
     let part = dir.join(format!("{}.part", id.file_name()));
-    create_file(&part, &snapshot.print(id.epoch, now_ms, now_ms))?;
+    create_file(&part, &*snapshot.print(id.epoch, now_ms, now_ms))?;
     fs::rename(part, dir.join(id.file_name()))?;
     sync(&dir)?;
 
@@ -63,7 +88,7 @@ pub fn replace_log(
         fs::remove_file(dir.join(name))?;
     }
     sync(&dir)?;
-    create_file(&dir.join(format!("{:020}.log", id.end.0)), &[])?;
+    create_file(&dir.join(format!("{:020}.log", id.end.0)), io::empty())?;
     sync(&dir)?;
     Ok(copies)
 }
@@ -77,18 +102,18 @@ fn keep_copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn create_dir(path: &Path) -> io::Result<()> {
+pub fn create_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o750).create(path)?;
     inherit_owner(path)?;
     sync(path.parent().expect("it is in a log directory"))
 }
 
-fn create_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn create_file(path: &Path, mut contents: impl Read) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o640);
     let mut file = options.open(path)?;
     inherit_owner(path)?;
-    file.write_all(bytes)?;
+    io::copy(&mut contents, &mut file)?;
     file.sync_all()
 }
 
@@ -101,6 +126,6 @@ fn inherit_owner(path: &Path) -> io::Result<()> {
     }
 }
 
-fn sync(path: &Path) -> io::Result<()> {
+pub fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -1,6 +1,7 @@
 //! `ottla log repair`: replaces the corrupt metadata log of a stopped node with one snapshot of
 //! every record that is left. `MetadataLog` finds those, `topics` adds what the partition
-//! directories show, and `files` stores the result.
+//! directories show, and `files` stores the result. `identity` first restores a lost
+//! `meta.properties`. With `--from`, `rebuild` copies another node's log instead.
 //!
 //! Invariants:
 //! - Explicit loss: without `--accept-loss`, a repair drops no record, and does not overrule other
@@ -9,11 +10,14 @@
 //!   promise and the checkpoints therefore stay valid, and are not changed.
 
 mod files;
+mod identity;
+mod rebuild;
 mod topics;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_broker::MetaProperties;
 use ottla_io::Lock;
@@ -23,9 +27,7 @@ use ottla_quorum::{KRAFT_VERSION, PROMISE_FILE, Snapshot, SnapshotId, Voter, Vot
 use ottla_runtime::node::Failure;
 
 use crate::arguments::Repair;
-use crate::data_directory::{
-    BOOTSTRAP, META, METADATA_DIR, list_unused, read_bootstrap, read_identity,
-};
+use crate::data_directory::{BOOTSTRAP, META, METADATA_DIR, list_unused, read_bootstrap};
 use crate::metadata_log::{MetadataLog, Severity};
 
 /// The kinds of skipped records that are listed.
@@ -35,55 +37,76 @@ const HAS_PEERS: &str = "This node is not the only voter. Start it instead: it f
 const HAS_BROKERS: &str = "The other nodes of this cluster have copies of the metadata log, which may be intact. They can delete their replicas of a topic that is lost here, so back them up first.";
 const CHECK_AFTERWARDS: &str = "A lost record may have changed a config, a user or an ACL, or deleted a topic. Check those after the start.";
 
-/// A locked log directory.
+/// A log directory and its identity.
 struct LogDir {
     path: PathBuf,
     meta: MetaProperties,
-    lock: Option<Lock>,
+    /// Whether `meta` has yet to replace a missing or corrupt file.
+    is_restored: bool,
 }
 
-impl Drop for LogDir {
+/// The lock of a log directory. It leaves no new lock file behind.
+struct Locked(Option<Lock>);
+
+impl Locked {
+    /// A dry run takes no lock, because that writes a file.
+    fn take(path: &Path, flags: &Repair) -> Result<Locked, Failure> {
+        let lock = (!flags.dry_run).then(|| ottla_io::lock(path)).transpose();
+        let failed = |error| Failure::Misuse(format!("cannot lock {}: {error}", path.display()));
+        lock.map(Locked).map_err(failed)
+    }
+}
+
+impl Drop for Locked {
     fn drop(&mut self) {
-        if let Some(lock) = self.lock.take() {
+        if let Some(lock) = self.0.take() {
             lock.withdraw();
         }
     }
 }
 
-/// Runs the command, and returns whether the metadata log is intact afterwards.
+/// Runs the command, and returns whether the metadata is intact afterwards.
 pub fn repair(flags: &Repair, out: &mut impl Write) -> Result<bool, Failure> {
-    let dirs = open_dirs(flags).map_err(Failure::Misuse)?;
-    let root = &dirs[0].path;
-    let mut log = MetadataLog::read(root, Some(&dirs[0].meta))
-        .map_err(|error| Failure::Broken(format!("cannot read the metadata log: {error}")))?;
-    let is_obsolete = |dir: &&LogDir| matches!(read_bootstrap(&dir.path), Some(Err(_)));
-    let obsolete: Vec<&Path> = dirs
-        .iter()
-        .filter(is_obsolete)
-        .map(|it| &*it.path)
-        .collect();
+    if let Some(survivor) = &flags.from {
+        return rebuild::rebuild(survivor, flags, out);
+    }
+    let paths = order_dirs(&flags.dirs).map_err(Failure::Misuse)?;
+    let locks = paths.iter().map(|path| Locked::take(path, flags));
+    let _locks: Vec<Locked> = locks.collect::<Result<_, _>>()?;
+    let mut lines = Vec::new();
+    let (dirs, loses_cluster_id) = identity::identify(&paths, flags, &mut lines)?;
+    let mut log = read_log(&dirs[0].path, Some(&dirs[0].meta))?;
+    let is_obsolete = |dir: &&Path| matches!(read_bootstrap(dir), Some(Err(_)));
+    let obsolete: Vec<&Path> = paths.iter().copied().filter(is_obsolete).collect();
     let is_corrupt = log.errors().next().is_some();
-    let mut lines: Vec<String> = log.errors().map(ToString::to_string).collect();
-    let corrupt = |dir: &&Path| {
-        format!(
-            "{}: corrupt, and no longer needed",
-            dir.join(BOOTSTRAP).display()
-        )
-    };
-    lines.extend(obsolete.iter().map(corrupt));
+    lines.extend(log.errors().map(ToString::to_string));
+    for dir in &obsolete {
+        let file = dir.join(BOOTSTRAP);
+        lines.push(format!("{}: corrupt, and no longer needed", file.display()));
+    }
     if lines.is_empty() {
-        let shown = root.join(METADATA_DIR);
-        let text = format!(
-            "{} is intact up to offset {}: nothing to repair",
-            shown.display(),
-            log.end
-        );
+        let shown = paths[0].join(METADATA_DIR);
+        let text = format!("{} is {}: nothing to repair", shown.display(), extent(&log));
         return print(&[text], out).map(|()| true);
     }
-    let needs_consent = is_corrupt && (log.has_peers() || !log.lost.is_empty());
+    let loses_records = is_corrupt && (log.has_peers() || !log.lost.is_empty());
     if is_corrupt {
         plan(&mut log, &dirs, &mut lines).map_err(Failure::Broken)?;
     }
+    if !confirm(lines, loses_records || loses_cluster_id, flags, out)? {
+        return Ok(false);
+    }
+    let done = store(is_corrupt.then_some(&log), &dirs, &obsolete)?;
+    print(&done, out).map(|()| true)
+}
+
+/// Prints the plan, and returns whether the flags allow it to be carried out.
+fn confirm(
+    mut lines: Vec<String>,
+    needs_consent: bool,
+    flags: &Repair,
+    out: &mut impl Write,
+) -> Result<bool, Failure> {
     let is_stopped = flags.dry_run || needs_consent && !flags.accept_loss;
     lines.extend(is_stopped.then(|| {
         let next = match (needs_consent, flags.dry_run) {
@@ -93,39 +116,39 @@ pub fn repair(flags: &Repair, out: &mut impl Write) -> Result<bool, Failure> {
         };
         format!("Nothing was changed. To repair the log, run this command {next}.")
     }));
-    print(&lines, out)?;
-    if is_stopped {
-        return Ok(false);
-    }
-    let done = store(is_corrupt.then_some(&log), &dirs[0], &obsolete)?;
-    print(&[done], out).map(|()| true)
+    print(&lines, out).map(|()| !is_stopped)
 }
 
-/// Locks the directories, unless this is a dry run. The one with the metadata log comes first.
-fn open_dirs(flags: &Repair) -> Result<Vec<LogDir>, String> {
-    let mut dirs: Vec<LogDir> = Vec::new();
-    for path in &flags.dirs {
-        let shown = path.display();
-        list_unused(path)?;
-        let meta = read_identity(path).map_err(|why| format!("{shown}/{META}: {why}"))?;
-        let node = |it: &MetaProperties| (it.cluster_id.clone(), it.node_id);
-        if dirs.first().is_some_and(|it| node(&it.meta) != node(&meta)) {
+fn read_log(root: &Path, meta: Option<&MetaProperties>) -> Result<MetadataLog, Failure> {
+    MetadataLog::read(root, meta)
+        .map_err(|error| Failure::Broken(format!("cannot read the metadata log: {error}")))
+}
+
+/// The position by which an operator compares intact logs. The epoch counts first, as in an
+/// election: a deposed leader may have a longer log that was never committed.
+fn extent(log: &MetadataLog) -> String {
+    format!("intact up to offset {} in epoch {}", log.end, log.epoch)
+}
+
+/// Checks that the directories are unused. The one with the metadata log comes first.
+fn order_dirs(dirs: &[PathBuf]) -> Result<Vec<&Path>, String> {
+    let mut dirs: Vec<&Path> = dirs.iter().map(PathBuf::as_path).collect();
+    for dir in &dirs {
+        list_unused(dir)?;
+        if rebuild::is_interrupted(dir) {
+            let shown = dir.display();
             return Err(format!(
-                "{shown} belongs to another node: pass the directories of one node"
+                "the rebuild of {shown} was interrupted: run the command with --from again"
             ));
         }
-        let lock = (!flags.dry_run).then(|| ottla_io::lock(path)).transpose();
-        let lock = lock.map_err(|error| format!("cannot lock {shown}: {error}"))?;
-        let path = path.clone();
-        dirs.push(LogDir { path, meta, lock });
     }
     let signs = [METADATA_DIR, PROMISE_FILE, BOOTSTRAP];
-    let rank = |dir: &LogDir| signs.iter().position(|it| dir.path.join(it).exists());
+    let rank = |dir: &Path| signs.iter().position(|it| dir.join(it).exists());
     dirs.sort_by_key(|dir| rank(dir).unwrap_or(signs.len()));
     let first = dirs.first().filter(|dir| rank(dir).is_some());
     let metadata =
         first.ok_or("no directory has a metadata log: pass all log directories of the node")?;
-    let metadata = metadata.path.join(METADATA_DIR);
+    let metadata = metadata.join(METADATA_DIR);
     if metadata.is_symlink() && !metadata.exists() {
         let shown = metadata.display();
         return Err(format!(
@@ -212,8 +235,8 @@ fn restore_voter(log: &mut MetadataLog, meta: &MetaProperties) {
 }
 
 /// The name of the new snapshot. If its state may differ from that of another node at the same
-/// offset, it gets a later offset and epoch, so that the other nodes fetch it. The node id keeps two
-/// repaired voters from taking each other's snapshot for their own.
+/// offset, it gets a later offset and epoch, so that the other nodes fetch it. The node id keeps
+/// two repaired voters from taking each other's snapshot for their own.
 fn snapshot_id(log: &MetadataLog, meta: &MetaProperties) -> SnapshotId {
     let (end, epoch) = (log.end, log.epoch);
     if !log.has_peers() && log.errors().all(|it| it.severity != Severity::Lost) {
@@ -239,24 +262,29 @@ fn is_voter(log: &MetadataLog, meta: &MetaProperties) -> bool {
     }
 }
 
-/// Changes the files, and returns the last line of the output.
-fn store(log: Option<&MetadataLog>, dir: &LogDir, obsolete: &[&Path]) -> Result<String, Failure> {
-    let failed = |error: io::Error| {
-        let shown = dir.path.display();
-        Failure::Broken(format!(
-            "cannot repair {shown}: {error}; fix that, and run the command again"
-        ))
-    };
+/// Changes the files, and returns the last lines of the output.
+fn store(
+    log: Option<&MetadataLog>,
+    dirs: &[LogDir],
+    obsolete: &[&Path],
+) -> Result<Vec<String>, Failure> {
+    let mut done = Vec::new();
+    for dir in dirs.iter().filter(|it| it.is_restored) {
+        files::replace_identity(&dir.path, &dir.meta).map_err(failed(&dir.path))?;
+        done.push(format!("Restored {}.", dir.path.join(META).display()));
+    }
+    let dir = &dirs[0];
     if log.is_some_and(|log| log.has_peers() && !is_voter(log, &dir.meta)) {
         let text =
             "this node is not a voter: start it, and it fetches the metadata from the controllers";
         return Err(Failure::Misuse(text.to_owned()));
     }
     for dir in obsolete {
-        files::set_bootstrap_aside(dir).map_err(failed)?;
+        files::set_bootstrap_aside(dir).map_err(failed(dir))?;
+        done.push(format!("Renamed the file to {BOOTSTRAP}.corrupt."));
     }
     let Some(log) = log else {
-        return Ok(format!("Renamed the file to {BOOTSTRAP}.corrupt."));
+        return Ok(done);
     };
     let snapshot = Snapshot {
         voters: log.replay.voters.clone(),
@@ -265,11 +293,26 @@ fn store(log: Option<&MetadataLog>, dir: &LogDir, obsolete: &[&Path]) -> Result<
     // A node with peers replaces this file itself, and remembers that it may have voted.
     let drops_state = log.evidence.state.is_err() && !log.has_peers();
     let id = snapshot_id(log, &dir.meta);
-    let copy = files::replace_log(&dir.path, id, &snapshot, drops_state).map_err(failed)?;
-    Ok(format!(
+    let copy = files::replace_log(&dir.path, id, &snapshot, drops_state);
+    done.push(format!(
         "Repaired the metadata log. The previous files are in {}.",
-        copy.display()
-    ))
+        copy.map_err(failed(&dir.path))?.display()
+    ));
+    Ok(done)
+}
+
+fn failed(dir: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| {
+        let shown = dir.display();
+        Failure::Broken(format!(
+            "cannot repair {shown}: {error}; fix that, and run the command again"
+        ))
+    }
+}
+
+fn now_ms() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(0, |it| it.as_millis() as i64)
 }
 
 fn print(lines: &[String], out: &mut impl Write) -> Result<(), Failure> {

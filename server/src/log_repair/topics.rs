@@ -2,9 +2,10 @@
 //!
 //! Invariants:
 //! - No reused leader epoch: each partition's epoch rises above any that a lost record assigned.
+//! - No reused producer id: the next id rises above any that a lost record leased.
 //! - No deletion by default: a topic whose configs may be lost retains its records forever.
-//! - Restored only alone: in a cluster, the other replicas of a lost topic are unknown, so the topic
-//!   stays lost and its directories stay in place.
+//! - Restored only alone: in a cluster, the other replicas of a lost topic are unknown, so the
+//!   topic stays lost and its directories stay in place.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,8 @@ use ottla_log::checkpoint::{RECOVERY_POINTS, parse_epochs, parse_partition_metad
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::{
-    ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, RemoveTopicRecord,
+    TopicRecord,
 };
 use ottla_shard::DirectoryName;
 
@@ -84,7 +86,21 @@ pub fn restore(
             replay.insert(MetadataRecord::Partition(record))?;
         }
     }
-    Ok(())
+    skip_producer_ids(replay)
+}
+
+/// Continues the producer ids from the clock. A controller does that too, but not if no broker is
+/// registered, because it then takes the cluster for a new one.
+fn skip_producer_ids(replay: &mut Replay) -> Result<(), String> {
+    let next_producer_id = super::now_ms();
+    if next_producer_id <= replay.image().next_producer_id() {
+        return Ok(());
+    }
+    replay.insert(MetadataRecord::ProducerIds(ProducerIdsRecord {
+        broker_id: -1,
+        broker_epoch: -1,
+        next_producer_id,
+    }))
 }
 
 /// The topics in the log directories, by name and id.

@@ -12,6 +12,7 @@ mod evidence;
 mod parts;
 mod replay;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::io;
@@ -20,7 +21,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_broker::MetaProperties;
-use ottla_machine::{LeaderEpoch, Offset};
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_quorum::{CommittedBatch, QuorumState, RECEIVED, Snapshot, SnapshotId};
 use ottla_shard::DirectoryName;
 
@@ -133,6 +134,33 @@ impl MetadataLog {
         let has_others = 1 < voters || voters == 0 && 1 < controllers;
         // The only voter stores no committed offset.
         (self.evidence.promise).map_or(Offset(0) < committed || has_others, |it| it.has_peers)
+    }
+
+    /// The voters, and the registered brokers and controllers.
+    pub fn nodes(&self) -> BTreeSet<NodeId> {
+        let image = self.replay.image();
+        let voters = self.replay.voters.voters.iter().map(|it| it.id);
+        let brokers = image.brokers().map(|it| it.id);
+        let controllers = image.controllers().map(|it| it.id);
+        voters.chain(brokers).chain(controllers).collect()
+    }
+
+    /// The reason why a node with this identity does not start on this log, if there is one.
+    pub fn contradiction(&self, meta: &MetaProperties) -> Option<String> {
+        let [only] = self.replay.voters.voters.as_slice() else {
+            return None;
+        };
+        let is_voter = only.id == meta.node_id && only.directory_id == meta.directory_id;
+        // Kafka leaves no other trace of following a leader than the registration.
+        let is_registered = only.id != meta.node_id && self.nodes().contains(&meta.node_id);
+        if is_voter || is_registered || self.has_peers() {
+            // A node that follows the voter need not be one.
+            return None;
+        }
+        Some(format!(
+            "the only voter is node {} with directory {}, but this is node {} with directory {}, which could never become leader",
+            only.id, only.directory_id, meta.node_id, meta.directory_id
+        ))
     }
 
     /// The problems that are not just notes.

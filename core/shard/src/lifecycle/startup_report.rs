@@ -129,10 +129,9 @@ impl StartupReport {
         if let Some((count, names)) = self.elsewhere.summary() {
             let text = format!(
                 "{count} of the partitions ({names}) are assigned to a missing log directory and \
-                 are not served. Add that directory to log.dirs. Or stop the node, remove every \
-                 failed directory from log.dirs, and move the partition directories into another \
-                 one, with their lines of log-start-offset-checkpoint. To restart a partition \
-                 empty, create an empty directory with its name instead"
+                 are not served. Add that directory, or a copy of it, to log.dirs. If it is lost, \
+                 stop the node and remove every failed directory from log.dirs. To restart a \
+                 partition empty, create an empty directory with its name in another one"
             );
             fx.note(Level::Error, text);
         }

@@ -17,8 +17,8 @@ use ottla_protocol::Uuid;
 use ottla_quorum::disk_error;
 
 use super::{
-    Boot, BootProgress, BootStage, LIST, LOST_AND_FOUND, META, MetaProperties, SMALL_FILE,
-    clean_shutdown, format, name, owner, refused,
+    Boot, BootProgress, BootStage, LIST, LOST_AND_FOUND, META, MetaProperties, RESTORE_META,
+    SMALL_FILE, clean_shutdown, format, name, owner, refused,
 };
 
 /// The entries that an unformatted directory may contain.
@@ -134,8 +134,8 @@ impl Boot {
                 let foreign = entries.iter().find(|entry| !known(entry.name.as_str()));
                 match foreign {
                     Some(entry) => self.reject_other(&format!(
-                        "it contains {:?} but no {META}: choose an empty one, or restore \
-                             {META}",
+                        "it contains {:?} but no {META}: choose an empty one, or, if it was a log \
+                         directory, {RESTORE_META}",
                         entry.name
                     )),
                     None => self.format_other(fx),
@@ -151,7 +151,7 @@ impl Boot {
     fn on_other_identity(&mut self, bytes: &[u8], fx: &mut impl Emit) -> BootProgress {
         let meta = match MetaProperties::parse(bytes) {
             Ok(meta) => meta,
-            Err(why) => return self.reject_other(&why),
+            Err(why) => return self.reject_other(&format!("{why}: {RESTORE_META}")),
         };
         let booted = self
             .booted

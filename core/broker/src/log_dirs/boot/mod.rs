@@ -49,6 +49,9 @@ pub const BOOT: u16 = 1;
 
 const METADATA_DIR: &str = "__cluster_metadata-0";
 const META: &str = "meta.properties";
+/// The remedy for a missing or corrupt `meta.properties`.
+const RESTORE_META: &str = "run `ottla log repair` on all log directories of this node to restore \
+                            the file";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The root of a new ext4 volume holds this directory.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -220,7 +223,7 @@ impl Boot {
                     self.set_stage(BootStage::CheckingEmpty)
                 }
                 other => refused(format!(
-                    "cannot read {META}: {}",
+                    "cannot read {META}: {}; if it is corrupt, {RESTORE_META}",
                     disk_error::of_load(&other)
                 )),
             },
@@ -369,7 +372,7 @@ impl Boot {
                 let load = self.load(clean_shutdown::FILE, SMALL_FILE, fx);
                 self.set_stage(BootStage::Marker(load))
             }
-            Err(why) => refused(why),
+            Err(why) => refused(format!("{why}: {RESTORE_META}")),
         }
     }
 
@@ -387,7 +390,7 @@ impl Boot {
         {
             return refused(format!(
                 "the directory contains {:?} but no {META}, so it is not a data directory: choose \
-                 an empty one, or restore {META}",
+                 an empty one, or, if it was one, {RESTORE_META}",
                 entry.name
             ));
         }
@@ -436,8 +439,7 @@ impl Boot {
         };
         if let Some(entry) = entries.iter().find(|entry| !format::is_leftover(entry)) {
             return refused(format!(
-                "the directory has no {META}, but {METADATA_DIR} contains {:?}: restore {META} \
-                 from a backup",
+                "the directory has no {META}, but {METADATA_DIR} contains {:?}: {RESTORE_META}",
                 entry.name
             ));
         }

@@ -341,7 +341,7 @@ fn directory_with_foreign_files_is_never_formatted() {
     ] {
         let mut disk = empty();
         disk.put("__cluster_metadata-0", name, b"");
-        untouched(disk, settings(), &[META, METADATA_DIR, name, "backup"]);
+        untouched(disk, settings(), &[META, METADATA_DIR, name, "repair"]);
     }
     // `meta.properties` was lost after the node had run.
     for which in EXPECTED {
