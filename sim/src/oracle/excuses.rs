@@ -312,15 +312,16 @@ pub(super) fn clock_jumps(scene: &Scene<'_>) -> bool {
     faults.any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }))
 }
 
-/// Whether this may be the offset that a coordinator gives to a new partition. No client's commit
-/// has empty metadata.
+/// Whether a coordinator may have written this itself: a placeholder without an offset, or the
+/// offset of a new partition. No client's commit has empty metadata.
 pub fn is_initial_offset(scene: &Scene<'_>, topic: &str, offset: i64, metadata: &str) -> bool {
     let changes_topic = |operation: &Operation| match operation {
         Operation::CreatePartitions { topic: number, .. }
         | Operation::DeleteTopic { topic: number, .. } => *Place::topic_name(*number) == *topic,
         _ => false,
     };
-    offset == 0 && metadata.is_empty() && scene.script.operations().any(changes_topic)
+    metadata.is_empty()
+        && (offset == -1 || offset == 0 && scene.script.operations().any(changes_topic))
 }
 
 #[cfg(test)]

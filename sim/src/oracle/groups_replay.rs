@@ -107,7 +107,12 @@ fn shown(stored: &StoredGroup) -> Group {
     let mut commits = BTreeMap::new();
     for (topic, partitions) in &stored.topics {
         for (index, commit) in partitions {
-            commits.insert((Arc::clone(topic), *index), CommittedOffset::clone(commit));
+            // The replay reads only Kafka's fields.
+            let commit = CommittedOffset {
+                known_partitions: None,
+                ..commit.clone()
+            };
+            commits.insert((Arc::clone(topic), *index), commit);
         }
     }
     Group { formed, commits }

@@ -116,6 +116,7 @@ impl Offsets {
                     commit_timestamp: value.commit_timestamp,
                     expire_timestamp: value.expire_timestamp,
                     topic_id: value.topic_id,
+                    known_partitions: None,
                     at: Offset(at),
                 });
                 match (producer, commit) {

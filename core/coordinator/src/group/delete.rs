@@ -42,7 +42,6 @@ fn write_tombstones<E: Emit>(turn: &mut Turn<'_, E>, group: &Arc<str>, stored: &
             commit: None,
         });
     }
-    turn.forget_topics(group, stored);
     modern::write_tombstones(turn, group, stored);
     // Kafka creates a simple group for standalone commits, and only this tombstone removes it.
     if stored.metadata.is_some() || !stored.is_modern() {

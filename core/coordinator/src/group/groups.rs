@@ -110,7 +110,19 @@ impl Groups {
             }
             Record::Commit {
                 topic, partition, ..
-            } => self.remove_commit(offset, group, topic, *partition),
+            } => {
+                if let Some(stored) = self.groups.get_mut(group) {
+                    stored.changed = offset;
+                    stored.remove(topic, *partition);
+                }
+                self.pending.retain(|_, groups| {
+                    if let Some(topics) = groups.get_mut(group) {
+                        stored::remove(topics, topic, *partition);
+                    }
+                    groups.retain(|_, topics| !topics.is_empty());
+                    !groups.is_empty()
+                });
+            }
             Record::Group {
                 metadata: Some(metadata),
                 ..
@@ -125,9 +137,6 @@ impl Groups {
                     stored.is_classic = false;
                     stored.metadata = None;
                 }
-            }
-            Record::KnownTopic { topic, known, .. } => {
-                self.entry(group, offset).set_known_topic(topic, *known);
             }
             Record::Consumer(_, record) => {
                 self.entry(group, offset)
@@ -144,20 +153,6 @@ impl Groups {
             Record::Unknown => {}
         }
         self.drop_if_empty(group, offset);
-    }
-
-    fn remove_commit(&mut self, offset: Offset, group: &str, topic: &str, partition: i32) {
-        if let Some(stored) = self.groups.get_mut(group) {
-            stored.changed = offset;
-            stored.remove(topic, partition);
-        }
-        self.pending.retain(|_, groups| {
-            if let Some(topics) = groups.get_mut(group) {
-                stored::remove(topics, topic, partition);
-            }
-            groups.retain(|_, topics| !topics.is_empty());
-            !groups.is_empty()
-        });
     }
 
     fn drop_if_empty(&mut self, group: &str, offset: Offset) {

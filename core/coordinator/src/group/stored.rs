@@ -1,12 +1,12 @@
 //! One group's state in the log: its metadata, its offsets and its members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Offset};
+use ottla_machine::Offset;
 
 use super::record::{
-    ClassicGroupMetadata, CommittedOffset, GroupType, KnownTopic, Logged, ModernRecord, Record,
+    ClassicGroupMetadata, CommittedOffset, GroupType, Logged, ModernRecord, Record,
 };
 use super::state::{ConsumerGroup, ModernGroup, ShareGroup, StreamsGroup};
 
@@ -23,8 +23,6 @@ pub struct StoredGroup {
     pub metadata: Option<Arc<ClassicGroupMetadata>>,
     /// The committed offsets.
     pub topics: OffsetsByTopic,
-    /// The topics that the group reads, as it last saw them.
-    pub known_topics: BTreeMap<Arc<str>, KnownTopic>,
     /// The offset of the group's latest record.
     pub changed: Offset,
     /// The consumer group. At the end of a log, at most one of these three is present.
@@ -50,7 +48,6 @@ impl StoredGroup {
             is_classic: false,
             metadata: None,
             topics: OffsetsByTopic::new(),
-            known_topics: BTreeMap::new(),
             changed,
             consumer: None,
             share: None,
@@ -110,18 +107,9 @@ impl StoredGroup {
         self.topics.get(topic)?.get(&partition)
     }
 
-    /// The topics that the group knows or has offsets for.
-    pub(super) fn topic_names(&self) -> BTreeSet<&Arc<str>> {
-        let names = self.topics.keys().chain(self.known_topics.keys());
-        names.collect_btree()
-    }
-
     /// Whether no record of the group remains.
     pub(super) fn is_empty(&self) -> bool {
-        !self.is_classic
-            && self.topics.is_empty()
-            && self.known_topics.is_empty()
-            && !self.is_modern()
+        !self.is_classic && self.topics.is_empty() && !self.is_modern()
     }
 
     pub(super) fn put(&mut self, topic: &Arc<str>, partition: i32, commit: CommittedOffset) {
@@ -130,13 +118,6 @@ impl StoredGroup {
 
     pub(super) fn remove(&mut self, topic: &str, partition: i32) {
         remove(&mut self.topics, topic, partition);
-    }
-
-    pub(super) fn set_known_topic(&mut self, topic: &Arc<str>, known: Option<KnownTopic>) {
-        match known {
-            Some(known) => self.known_topics.insert(Arc::clone(topic), known),
-            None => self.known_topics.remove(topic),
-        };
     }
 
     /// Applies a record to the modern group in the field that `select` returns.

@@ -6,7 +6,7 @@ use ottla_machine::{Decision, Now, Release, Ticket, Time};
 
 use super::groups::Groups;
 use super::messages::{JoinGroupResult, Response, SyncGroupResult};
-use super::record::{ClassicGroupMetadata, KnownTopic, Logged, ModernRecord, Record};
+use super::record::{ClassicGroupMetadata, Logged, ModernRecord, Record};
 use super::state::ConsumerGroup;
 use super::stored::StoredGroup;
 use super::view::{GroupView, Timer};
@@ -66,27 +66,6 @@ impl<'a, E> Turn<'a, E> {
             group: Arc::clone(group),
             metadata: Some(Arc::new(metadata)),
         });
-    }
-
-    /// Appends a topic that a group knows, or its tombstone.
-    pub fn set_known_topic(
-        &mut self,
-        group: &Arc<str>,
-        topic: &Arc<str>,
-        known: Option<KnownTopic>,
-    ) {
-        self.append(Record::KnownTopic {
-            group: Arc::clone(group),
-            topic: Arc::clone(topic),
-            known,
-        });
-    }
-
-    /// Appends the tombstones of all topics that a group knows.
-    pub fn forget_topics(&mut self, group: &Arc<str>, stored: &StoredGroup) {
-        for topic in stored.known_topics.keys() {
-            self.set_known_topic(group, topic, None);
-        }
     }
 
     /// Sets a deadline `after_ms` milliseconds from now.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::{JoinGroup, KnownTopic, Record, Request, Response, SyncGroup};
+use ottla_coordinator::{JoinGroup, Request, Response, SyncGroup};
 use ottla_machine::{Entry, Offset, ProducerId};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::GroupRecord;
 use ottla_replicated::AppendRejection;
 
 use crate::consumers::driver::{beat, classic_assignment, joining};
@@ -31,7 +32,11 @@ impl World {
 
     fn knows_t(&self) -> bool {
         let group = self.runtime.state().group("g");
-        group.is_some_and(|it| it.known_topics.contains_key("t"))
+        let mut commits = group
+            .and_then(|it| it.topics.get("t"))
+            .into_iter()
+            .flatten();
+        commits.any(|(_, it)| it.known_partitions.is_some())
     }
 
     /// Makes the static member i the only one, with these partitions of t. Returns its join.
@@ -205,15 +210,29 @@ fn setting_leaves_new_partitions_to_the_client() {
 }
 
 #[test]
-fn known_topic_has_a_fixed_format() {
-    let id = topic_id("t");
-    let record = Record::KnownTopic {
-        group: "g".into(),
-        topic: "t".into(),
-        known: Some(KnownTopic { id, partitions: 4 }),
+fn group_without_commits_expires_as_usual() {
+    let mut world = reading(&[]);
+    assert_eq!(world.fetch_all(None), []);
+    world.pass(1_300_000);
+    assert_eq!(world.state(), None);
+}
+
+#[test]
+fn count_is_a_tagged_field_that_other_readers_skip() {
+    let world = stopped();
+    let mut commits = world.log.records.iter().filter(|(key, _)| key[1] == 1);
+    let (key, value) = commits.next_back().unwrap();
+    let value = value.as_deref().unwrap();
+    let tags = [
+        &[2, 0, 16],
+        &topic_id("t").0[..],
+        &[0x90, 0x4e, 4, 0, 0, 0, 4],
+    ]
+    .concat();
+    assert!(value.ends_with(&tags));
+    let Ok(GroupRecord::OffsetCommit(_, Some(commit))) = GroupRecord::decode(key, Some(value))
+    else {
+        panic!("Kafka's schema does not decode it");
     };
-    let key = b"\x27\x10\0\x01g\0\x01t";
-    let value = [&[0, 0], &id.0[..], &[0, 0, 0, 4]].concat();
-    assert_eq!(Record::decode(key, Some(&value)), Ok(record.clone()));
-    assert_eq!(record.encode(), Ok((key[..].into(), Some(value.into()))));
+    assert_eq!((commit.offset, commit.topic_id), (7, topic_id("t")));
 }

@@ -404,8 +404,9 @@ fn topic_deletion_removes_only_that_topics_offsets() {
     let found = world.log.records[before..].to_vec();
     assert_eq!(found.len(), 1);
     let stored = world.runtime.state().group("g").unwrap();
-    let left: Vec<&str> = stored.topics.keys().map(|it| &**it).collect();
-    assert_eq!(left, ["u"]);
+    // The members still subscribe to t, so it keeps a placeholder.
+    let has_offset = |topic| stored.commit(topic, 0).is_some_and(|it| 0 <= it.offset);
+    assert_eq!(["t", "u"].map(has_offset), [false, true]);
 }
 
 /// Producers, and whether each commits.

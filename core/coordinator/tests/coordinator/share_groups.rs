@@ -286,6 +286,8 @@ fn added_partitions_start_at_zero_and_deleted_topics_are_forgotten() {
     cluster.world.topics(&[]);
     cluster.world.view_changed();
     cluster.settle();
+    cluster.heartbeat("a", -1).unwrap();
+    cluster.settle();
     assert_eq!(cluster.partitions(), Arc::default());
 }
 
@@ -305,6 +307,7 @@ fn recreated_topic_starts_at_zero_despite_failovers_and_retries() {
     cluster.world.pass(1_000);
     cluster.settle();
     assert_eq!(cluster.starts(), [0, 0]);
+    assert_eq!(cluster.partitions().initialized.len(), 1);
 }
 
 #[test]

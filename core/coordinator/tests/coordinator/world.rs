@@ -496,6 +496,7 @@ pub fn pending(producer: i64, offset: i64) -> (Record, Option<(ProducerId, i16)>
             commit_timestamp: 0,
             expire_timestamp: -1,
             topic_id: Uuid::ZERO,
+            known_partitions: None,
             at: Offset(-1),
         }),
     };

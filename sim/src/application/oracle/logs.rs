@@ -239,5 +239,7 @@ fn offset_commit(key: &[u8], value: &[u8]) -> Result<Option<(GroupPartition, i64
     let (group, topic) = (string()?, string()?);
     let partition = TopicPartition::new(topic, key.i32()?);
     let _version = value.i16()?;
-    Ok(Some(((group, partition), value.i64()?)))
+    // A coordinator's placeholder has the offset -1, which means none.
+    let offset = value.i64()?;
+    Ok((0 <= offset).then_some(((group, partition), offset)))
 }

@@ -9,7 +9,7 @@ use ottla_metadata::Image;
 use ottla_protocol::Reader;
 use ottla_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
-use crate::group::record::{CONSUMER, ClassicGroupMetadata, KnownTopic};
+use crate::group::record::{CONSUMER, ClassicGroupMetadata};
 
 /// The topics that a group subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,6 +107,6 @@ pub(super) fn has_unassigned(metadata: &ClassicGroupMetadata, image: &Image) -> 
     let mut topics = names.iter().filter_map(|name| image.topic_named(name));
     topics.any(|topic| {
         let last = last.get(&*topic.name).copied().unwrap_or(-1);
-        last < KnownTopic::of(topic).partitions - 1
+        i64::from(last) + 1 < topic.partitions.len() as i64
     })
 }

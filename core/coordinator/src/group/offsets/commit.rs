@@ -1,9 +1,12 @@
 //! OffsetCommit: accepts offsets from a member of the current generation, or from any client while
 //! the group is empty.
 
+use std::collections::BTreeMap;
+
 use ottla_machine::{Emit, Offset, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
+use super::new_partitions::count_for_commit;
 use crate::group::classic::ClassicGroups;
 use crate::group::messages::{ClassicGroupState, CommitOffsets, OffsetResult, Response};
 use crate::group::record::{CommittedOffset, Record};
@@ -29,6 +32,8 @@ pub(in crate::group) fn commit<E: Emit>(
     turn.decision.producer = transaction.map(|(_, producer)| *producer);
     let max = turn.view.settings.offset_metadata_max_bytes;
     let mut results = Vec::with_capacity(commit.commits.len());
+    let group = &commit.identity.group;
+    let mut counts = BTreeMap::new();
     for new in commit.commits {
         // Kafka measures the length in UTF-16 code units.
         let too_large = new.metadata.encode_utf16().count() > max;
@@ -44,19 +49,26 @@ pub(in crate::group) fn commit<E: Emit>(
         if too_large {
             continue;
         }
+        let mut offset = CommittedOffset {
+            offset: new.offset,
+            leader_epoch: new.leader_epoch,
+            metadata: new.metadata,
+            commit_timestamp: now,
+            expire_timestamp,
+            topic_id: new.topic_id,
+            known_partitions: None,
+            at: Offset(-1),
+        };
+        if offset.can_store_count() {
+            let count = counts.entry(new.topic.clone());
+            offset.known_partitions =
+                *count.or_insert_with(|| count_for_commit(turn, group, &new.topic));
+        }
         turn.append(Record::Commit {
-            group: commit.identity.group.clone(),
+            group: group.clone(),
             topic: new.topic,
             partition: new.partition,
-            commit: Some(CommittedOffset {
-                offset: new.offset,
-                leader_epoch: new.leader_epoch,
-                metadata: new.metadata,
-                commit_timestamp: now,
-                expire_timestamp,
-                topic_id: new.topic_id,
-                at: Offset(-1),
-            }),
+            commit: Some(offset),
         });
     }
     turn.respond_with_own_records(ticket, Response::Committed(Ok(results)));

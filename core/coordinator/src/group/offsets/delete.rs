@@ -28,11 +28,6 @@ pub(in crate::group) fn delete<E: Emit>(
             || turn
                 .stored(group)
                 .is_some_and(|it| it.is_modern_subscriber(topic));
-        let stored = turn.stored(group);
-        if !is_subscribed && stored.is_some_and(|it| it.known_topics.contains_key(topic)) {
-            // The operator wants the client's reset policy to apply, also to a new partition.
-            turn.set_known_topic(group, topic, None);
-        }
         for partition in partitions {
             results.push(OffsetResult {
                 topic: Arc::clone(topic),
@@ -46,6 +41,7 @@ pub(in crate::group) fn delete<E: Emit>(
             if is_subscribed {
                 continue;
             }
+            let stored = turn.stored(group);
             let committed = stored.is_some_and(|it| it.commit(topic, *partition).is_some());
             if committed || turn.hard.has_pending(group, topic, *partition) {
                 turn.append(Record::Commit {

@@ -8,19 +8,18 @@
 //! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
 //! of membership. Each pass scans all offsets in bounded slices.
 //!
-//! - A group forgets a topic once it neither subscribes to it nor has offsets for it.
+//! - While members subscribe to a deleted topic, its offsets become placeholders, so that the group
+//!   recognizes the topic if it is recreated. A placeholder expires when the subscription ends.
 //! - Nothing in a group expires during a rebalance, and an offset that an open transaction has
 //!   committed again is not removed.
 
-use std::cell::LazyCell;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_machine::{Emit, plant, sometimes};
 
 use super::fetch::is_current;
-use crate::group::classic::{ClassicGroup, ClassicGroups, SubscribedTopics};
+use crate::group::classic::{ClassicGroups, SubscribedTopics};
 use crate::group::messages::ClassicGroupState;
 use crate::group::record::{CONSUMER, CommittedOffset, Record};
 use crate::group::status::{state, subscribed_topics};
@@ -115,17 +114,13 @@ fn scan<E: Emit>(
             stored,
             state,
             kind,
-            subscribed_topics: match kind {
-                ScanKind::Expired => subscribed_topics(classic.by_id.get(group), Some(stored)),
-                ScanKind::Deleted => SubscribedTopics::Nothing,
-            },
+            subscribed_topics: subscribed_topics(classic.by_id.get(group), Some(stored)),
         };
         let has_offsets = expiry.delete_offsets(turn, &mut cursor.after, &mut left);
         if cursor.after.is_some() {
             return Some(cursor);
         }
-        let keeps_topics = expiry.forget_topics(turn, classic.by_id.get(group), has_offsets);
-        if kind == ScanKind::Expired && !keeps_topics {
+        if kind == ScanKind::Expired {
             delete_if_unused(classic, turn, group, stored, state, has_offsets);
         }
     }
@@ -156,8 +151,8 @@ impl GroupExpiry<'_> {
         // An offset before the cursor was either retained or committed since.
         let mut has_offsets = after.as_ref().is_some_and(|after| self.has_before(after));
         for (topic, partitions) in self.stored.topics.range::<str, _>((from, Bound::Unbounded)) {
-            let is_subscribed = self.subscribed_topics.contains(topic)
-                || (self.kind == ScanKind::Expired && self.stored.is_modern_subscriber(topic));
+            let is_subscribed =
+                self.subscribed_topics.contains(topic) || self.stored.is_modern_subscriber(topic);
             let start = after.as_ref().filter(|(of, _)| of == topic);
             let start = start.map_or(Bound::Unbounded, |(_, partition)| {
                 Bound::Excluded(*partition)
@@ -171,47 +166,24 @@ impl GroupExpiry<'_> {
                 *cursor = Some((Arc::clone(topic), *partition));
                 let should_delete = self.should_delete(turn, topic, commit, is_subscribed)
                     && !turn.hard.has_pending(self.group, topic, *partition);
-                has_offsets |= !should_delete;
+                let count = commit
+                    .known_partitions
+                    .filter(|_| should_delete && is_subscribed);
+                let placeholder =
+                    count.map(|it| CommittedOffset::placeholder(commit.topic_id, it, turn.wall()));
+                has_offsets |= !should_delete || placeholder.is_some();
                 if should_delete {
                     turn.append(Record::Commit {
                         group: Arc::clone(self.group),
                         topic: Arc::clone(topic),
                         partition: *partition,
-                        commit: None,
+                        commit: placeholder,
                     });
                 }
             }
         }
         *cursor = None;
         has_offsets
-    }
-
-    /// Deletes the known topics that the group no longer reads. Returns whether any remains.
-    fn forget_topics<E>(
-        &self,
-        turn: &mut Turn<'_, E>,
-        live: Option<&ClassicGroup>,
-        has_offsets: bool,
-    ) -> bool {
-        let subscribed = LazyCell::new(|| subscribed_topics(live, Some(self.stored)));
-        let mut keeps_any = false;
-        for topic in self.stored.known_topics.keys() {
-            // The hard state still has the offsets that this decision deletes.
-            let mut commits = self
-                .stored
-                .topics
-                .get(topic)
-                .into_iter()
-                .flat_map(BTreeMap::values);
-            let is_read = (has_offsets && commits.any(|it| is_current(turn.view, topic, it)))
-                || self.stored.is_modern_subscriber(topic)
-                || subscribed.contains(topic);
-            keeps_any |= is_read;
-            if !is_read {
-                turn.set_known_topic(self.group, topic, None);
-            }
-        }
-        keeps_any
     }
 
     fn has_before(&self, after: &(Arc<str>, i32)) -> bool {
@@ -227,6 +199,9 @@ impl GroupExpiry<'_> {
         commit: &CommittedOffset,
         is_subscribed: bool,
     ) -> bool {
+        if commit.is_placeholder() {
+            return !is_subscribed;
+        }
         if !is_current(turn.view, topic, commit) {
             return true;
         }

@@ -39,7 +39,9 @@ pub(in crate::group) fn fetch<E: Emit>(
     };
     let offset_of = |topic: &str, partition: i32| {
         let commit = stored.and_then(|it| it.commit(topic, partition));
-        if let Some(commit) = commit.filter(|it| is_current(turn.view, topic, it)) {
+        if let Some(commit) =
+            commit.filter(|it| is_current(turn.view, topic, it) && !it.is_placeholder())
+        {
             return Some(fetched(commit));
         }
         let is_new = new.get(topic).is_some_and(|it| it.contains(&partition))
@@ -86,23 +88,22 @@ fn all_partitions(view: &GroupView, stored: Option<&StoredGroup>) -> Vec<(Arc<st
     let Some(stored) = stored else {
         return Vec::new();
     };
-    let of_topic = |name: &Arc<str>| {
-        let commits = stored.topics.get(name).into_iter().flat_map(BTreeMap::keys);
-        let mut partitions: BTreeSet<i32> = commits.copied().collect_btree();
-        if let Some(known) = stored.known_topics.get(name)
-            && let Some(topic) = view.image.topic_named(name)
+    let of_topic = |(name, commits): (&Arc<str>, &BTreeMap<i32, CommittedOffset>)| {
+        let mut partitions: BTreeSet<i32> = commits.keys().copied().collect_btree();
+        if let Some(topic) = view.image.topic_named(name)
+            && let Some(known) = new_partitions::known_partitions(stored, topic)
         {
-            partitions.extend(known.new_partitions(topic));
+            partitions.extend(known..new_partitions::partition_count(topic));
         }
         (Arc::clone(name), partitions.into_iter().collect())
     };
-    stored.topic_names().into_iter().map(of_topic).collect()
+    stored.topics.iter().map(of_topic).collect()
 }
 
 /// Whether the offset's topic still exists and has not been recreated.
 pub(super) fn is_current(view: &GroupView, topic: &str, commit: &CommittedOffset) -> bool {
     let now = view.image.topic_named(topic);
-    now.is_some_and(|now| commit.topic_id.is_zero() || commit.topic_id == now.id)
+    now.is_some_and(|now| commit.is_of(now.id))
 }
 
 fn fetched(commit: &CommittedOffset) -> FetchedOffset {

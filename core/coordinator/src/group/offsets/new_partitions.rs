@@ -2,26 +2,57 @@
 //! its rebalance. The coordinator therefore gives such a partition the offset 0.
 //!
 //! A missing offset does not prove that a partition is new, because many clients commit nothing for
-//! an idle one. So the group stores a [`KnownTopic`] for each topic that it subscribes to. Every
-//! consumer sends OffsetFetch before it reads a partition, and that request compares the record
-//! with the metadata. It does not matter when the topic changed, or which coordinator led then.
+//! an idle one. So each commit stores how many partitions of its topic the group knows, and a group
+//! without commits stores that in a placeholder. Every consumer sends OffsetFetch before it reads a
+//! partition, and that request compares the count with the metadata. It does not matter when the
+//! topic changed, or which coordinator led then.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Offset, sometimes};
+use ottla_machine::{Emit, sometimes};
 use ottla_metadata::Topic;
 
-use super::fetch::is_current;
 use crate::group::classic::{SubscribedTopics, is_assigned};
-use crate::group::record::{CommittedOffset, KnownTopic, Record};
+use crate::group::record::{CommittedOffset, Record};
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
 
-/// Brings these known topics of a group up to date, and commits offset 0 for their new partitions.
-/// Returns those partitions by topic.
+pub(super) fn partition_count(topic: &Topic) -> i32 {
+    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
+}
+
+/// How many partitions of a topic the group knows. All higher ones are new to it. Returns `None`
+/// if the topic itself is new, and the client's own policy decides where the group starts.
+pub(super) fn known_partitions(stored: &StoredGroup, topic: &Topic) -> Option<i32> {
+    let mut known = None;
+    for commit in stored.topics.get(&topic.name)?.values().rev() {
+        let count = match commit.is_of(topic.id) {
+            true => commit.known_partitions,
+            // The topic was recreated.
+            false => commit.known_partitions.map(|_| 0),
+        };
+        known = known.max(count);
+        if known >= Some(partition_count(topic)) {
+            break;
+        }
+    }
+    known
+}
+
+/// The count to store in a client's commit.
+pub(super) fn count_for_commit<E>(turn: &Turn<'_, E>, group: &str, topic: &str) -> Option<i32> {
+    let topic = turn.view.image.topic_named(topic)?;
+    let known = turn
+        .stored(group)
+        .and_then(|it| known_partitions(it, topic));
+    let count = known.unwrap_or(partition_count(topic));
+    turn.view.reads_new_partitions(group).then_some(count)
+}
+
+/// Commits offset 0 for the new partitions of these topics, and returns those partitions by topic.
 pub(in crate::group) fn initialize<'t, E: Emit>(
     turn: &mut Turn<'_, E>,
     group: &Arc<str>,
@@ -33,76 +64,108 @@ pub(in crate::group) fn initialize<'t, E: Emit>(
     if stored.share.is_some() || !turn.view.reads_new_partitions(group) {
         return new;
     }
-    // Each known topic follows its offsets, so every prefix of the records is valid.
+    // Each record counts only the partitions up to its own, so every prefix of them is valid.
     turn.decision.atomic = false;
-    let view = turn.view;
     // Parsing the subscriptions is linear in the members, and few requests need it.
     let classic = LazyCell::new(|| SubscribedTopics::stored(stored.metadata.as_deref()));
+    let image = &*turn.view.image;
     for name in names {
-        let Some(topic) = view.image.topic_named(name) else {
+        let Some(topic) = image.topic_named(name) else {
             continue;
         };
-        let known = stored.known_topics.get(name).copied();
-        let current = KnownTopic::of(topic);
-        // The client's own policy decides where a group starts in a topic.
-        let added = known.unwrap_or(current).new_partitions(topic);
-        if known.is_some() && added.is_empty() {
+        let known = known_partitions(stored, topic);
+        if known >= Some(partition_count(topic)) {
             continue;
         }
         if !stored.is_modern_subscriber(name) && !classic.names(name) {
             // The offsets would show a lag that no member works off.
             continue;
         }
-        new.insert(&**name, added.clone());
-        let partitions = commit_zeros(turn, group, stored, topic, added);
-        let next = Some(KnownTopic {
-            partitions,
-            ..current
-        });
-        if next != known {
-            turn.set_known_topic(group, name, next);
+        let offsets = TopicOffsets {
+            group,
+            stored,
+            topic,
+        };
+        match known {
+            Some(known) => {
+                offsets.commit_zeros(turn, known);
+                new.insert(&**name, known..partition_count(topic));
+            }
+            None => offsets.store_count(turn),
         }
     }
     new
 }
 
-/// Commits offset 0 for those of the partitions that have no offset. Returns the first partition
-/// that may still end up without one.
-fn commit_zeros<E: Emit>(
-    turn: &mut Turn<'_, E>,
-    group: &Arc<str>,
-    stored: &StoredGroup,
-    topic: &Topic,
-    partitions: Range<i32>,
-) -> i32 {
-    let mut settled = partitions.end;
-    for partition in partitions {
-        let commit = stored.commit(&topic.name, partition);
-        if commit.is_some_and(|it| is_current(turn.view, &topic.name, it)) {
-            continue;
-        }
-        if turn.hard.has_pending(group, &topic.name, partition) {
-            // A later record would override the transaction's offset, but it may also abort.
-            settled = settled.min(partition);
-            continue;
-        }
-        sometimes!(turn.fx, "a new partition got the offset 0");
+/// The offsets of one group in one topic.
+struct TopicOffsets<'a> {
+    group: &'a Arc<str>,
+    stored: &'a StoredGroup,
+    topic: &'a Topic,
+}
+
+impl TopicOffsets<'_> {
+    fn committed(&self, partition: i32) -> Option<&CommittedOffset> {
+        let commit = self.stored.commit(&self.topic.name, partition);
+        commit.filter(|it| it.is_of(self.topic.id) && !it.is_placeholder())
+    }
+
+    /// Whether a record for this partition would override the offset of an open transaction.
+    fn is_pending<E>(&self, turn: &Turn<'_, E>, partition: i32) -> bool {
+        (turn.hard).has_pending(self.group, &self.topic.name, partition)
+    }
+
+    fn write<E>(&self, turn: &mut Turn<'_, E>, partition: i32, commit: CommittedOffset) {
         turn.append(Record::Commit {
-            group: Arc::clone(group),
-            topic: Arc::clone(&topic.name),
+            group: Arc::clone(self.group),
+            topic: Arc::clone(&self.topic.name),
             partition,
-            commit: Some(CommittedOffset {
-                offset: 0,
-                leader_epoch: -1,
-                metadata: "".into(),
-                commit_timestamp: turn.wall(),
-                expire_timestamp: -1,
-                topic_id: topic.id,
-                at: Offset(-1),
-            }),
+            commit: Some(commit),
         });
     }
-    settled
+
+    /// Stores the first count of the topic: in a commit from Kafka or an earlier release, or else
+    /// in a placeholder.
+    fn store_count<E>(&self, turn: &mut Turn<'_, E>) {
+        let count = partition_count(self.topic);
+        let mut free = (0..count).filter(|it| !self.is_pending(turn, *it));
+        let mut commits = free
+            .clone()
+            .filter_map(|it| Some((it, self.committed(it)?)));
+        if let Some((partition, commit)) = commits.find(|(_, it)| it.can_store_count()) {
+            let commit = CommittedOffset {
+                topic_id: self.topic.id,
+                known_partitions: Some(count),
+                ..commit.clone()
+            };
+            self.write(turn, partition, commit);
+        } else if let Some(partition) = free.find(|it| self.committed(*it).is_none()) {
+            let placeholder = CommittedOffset::placeholder(self.topic.id, count, turn.wall());
+            self.write(turn, partition, placeholder);
+        }
+    }
+
+    /// Commits offset 0 for the partitions from `known` on that have no offset.
+    fn commit_zeros<E: Emit>(&self, turn: &mut Turn<'_, E>, known: i32) {
+        let mut first_pending = None;
+        for partition in known..partition_count(self.topic) {
+            if self.committed(partition).is_some() {
+                continue;
+            }
+            if self.is_pending(turn, partition) {
+                // The transaction may abort, so the partition must still count as new.
+                first_pending.get_or_insert(partition);
+                continue;
+            }
+            sometimes!(turn.fx, "a new partition got the offset 0");
+            let count = first_pending.unwrap_or(partition + 1);
+            let zero = CommittedOffset {
+                offset: 0,
+                ..CommittedOffset::placeholder(self.topic.id, count, turn.wall())
+            };
+            self.write(turn, partition, zero);
+        }
+    }
 }
 
 /// Whether a classic group's leader has assigned a new partition that this node's metadata does not
@@ -113,13 +176,12 @@ pub(super) fn is_ahead_of_image<E>(
     topic: &str,
     partition: i32,
 ) -> bool {
-    let stored = turn.stored(group);
-    if !stored.is_some_and(|it| it.known_topics.contains_key(topic)) {
+    let (Some(stored), Some(topic)) = (turn.stored(group), turn.view.image.topic_named(topic))
+    else {
         return false;
-    }
-    let current = turn.view.image.topic_named(topic);
-    let metadata = turn.metadata(group);
-    current.is_some_and(|it| KnownTopic::of(it).partitions <= partition)
+    };
+    partition_count(topic) <= partition
+        && known_partitions(stored, topic).is_some()
         && turn.view.reads_new_partitions(group)
-        && metadata.is_some_and(|it| is_assigned(it, topic, partition))
+        && (stored.metadata.as_deref()).is_some_and(|it| is_assigned(it, &topic.name, partition))
 }

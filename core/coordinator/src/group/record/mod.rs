@@ -2,7 +2,7 @@
 //! has types 0 to 2: offset commits and classic group metadata.
 
 mod consumer;
-mod known_topic;
+mod known_partitions;
 mod modern;
 mod share;
 mod streams;
@@ -17,7 +17,6 @@ use ottla_protocol::messages::{GroupMetadataKey, GroupRecord, OffsetCommitKey, O
 use ottla_protocol::{DecodeError, EncodeError, Uuid};
 
 pub use self::consumer::*;
-pub use self::known_topic::KnownTopic;
 pub use self::modern::{GroupEpoch, MemberState, ModernRecord, Partitions, Protocol, TargetEpoch};
 pub use self::share::*;
 pub use self::streams::*;
@@ -69,15 +68,6 @@ pub enum Record {
         /// The group metadata.
         metadata: Option<Arc<ClassicGroupMetadata>>,
     },
-    /// Ottla's own type: a topic that a group reads, or its tombstone.
-    KnownTopic {
-        /// The group.
-        group: Arc<str>,
-        /// The topic.
-        topic: Arc<str>,
-        /// The topic's id and size.
-        known: Option<KnownTopic>,
-    },
     /// A record of this consumer group.
     Consumer(Arc<str>, ConsumerRecord),
     /// A record of this share group.
@@ -127,8 +117,41 @@ pub struct CommittedOffset {
     pub expire_timestamp: i64,
     /// The topic id; zero if unknown.
     pub topic_id: Uuid,
+    /// How many partitions of the topic the group knows. Kafka does not store this.
+    pub known_partitions: Option<i32>,
     /// The offset of the record. It is set on replay and not stored.
     pub at: Offset,
+}
+
+impl CommittedOffset {
+    /// A record that only stores the known partitions. Its offset -1 means "none", also to Kafka.
+    pub(super) fn placeholder(topic_id: Uuid, known_partitions: i32, now: i64) -> CommittedOffset {
+        CommittedOffset {
+            offset: -1,
+            leader_epoch: -1,
+            metadata: "".into(),
+            commit_timestamp: now,
+            expire_timestamp: -1,
+            topic_id,
+            known_partitions: Some(known_partitions),
+            at: Offset(-1),
+        }
+    }
+
+    pub(super) fn is_placeholder(&self) -> bool {
+        self.offset < 0 && self.known_partitions.is_some()
+    }
+
+    /// Whether a client's commit can store the known partitions. A negative one would pass for a
+    /// placeholder, and the version of an expiring one has no tagged fields.
+    pub(super) fn can_store_count(&self) -> bool {
+        0 <= self.offset && self.expire_timestamp < 0
+    }
+
+    /// Whether it may belong to the topic with this id.
+    pub(super) fn is_of(&self, topic_id: Uuid) -> bool {
+        self.topic_id.is_zero() || self.topic_id == topic_id
+    }
 }
 
 /// The stored metadata of a classic group.
@@ -194,13 +217,14 @@ const EXPIRING_COMMIT_VERSION: i16 = 1;
 impl Record {
     /// Decodes a record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, DecodeError> {
-        if record_type(key) == known_topic::TYPE {
-            return known_topic::decode(key, value);
-        }
         let record = match GroupRecord::decode(key, value) {
             // Kafka skips a record that a newer release wrote.
             Err(DecodeError::Version { .. }) if record_type(key) > 2 => return Ok(Record::Unknown),
             record => record?,
+        };
+        let known_partitions = match (&record, value) {
+            (GroupRecord::OffsetCommit(..), Some(value)) => known_partitions::decode(value)?,
+            _ => None,
         };
         Ok(match record {
             GroupRecord::LegacyOffsetCommit(key, value) => Record::Commit {
@@ -214,6 +238,7 @@ impl Record {
                     commit_timestamp: value.commit_timestamp,
                     expire_timestamp: -1,
                     topic_id: Uuid::ZERO,
+                    known_partitions,
                     at: Offset(-1),
                 }),
             },
@@ -228,6 +253,7 @@ impl Record {
                     commit_timestamp: value.commit_timestamp,
                     expire_timestamp: value.expire_timestamp,
                     topic_id: value.topic_id,
+                    known_partitions,
                     at: Offset(-1),
                 }),
             },
@@ -275,7 +301,13 @@ impl Record {
                     });
                     return GroupRecord::OffsetCommit(key, value).encode(EXPIRING_COMMIT_VERSION);
                 }
-                GroupRecord::OffsetCommit(key, value).encode(COMMIT_VERSION)
+                let (key, value) = GroupRecord::OffsetCommit(key, value).encode(COMMIT_VERSION)?;
+                match (value, commit.as_ref().and_then(|it| it.known_partitions)) {
+                    (Some(value), Some(count)) => {
+                        Ok((key, Some(known_partitions::append(&value, count)?)))
+                    }
+                    (value, _) => Ok((key, value)),
+                }
             }
             Record::Group { group, metadata } => {
                 let key = GroupMetadataKey {
@@ -284,11 +316,6 @@ impl Record {
                 let value = metadata.as_deref().map(group_value);
                 GroupRecord::GroupMetadata(key, value).encode(GROUP_VERSION)
             }
-            Record::KnownTopic {
-                group,
-                topic,
-                known,
-            } => known_topic::encode(group, topic, *known),
             Record::Consumer(group, record) => consumer::encode(group, record).encode(0),
             Record::Share(group, record) => share::encode(group, record).encode(0),
             Record::Streams(group, record) => streams::encode(group, record).encode(0),
@@ -301,7 +328,6 @@ impl Record {
         match self {
             Record::Commit { group, .. }
             | Record::Group { group, .. }
-            | Record::KnownTopic { group, .. }
             | Record::Consumer(group, _)
             | Record::Share(group, _)
             | Record::Streams(group, _) => Some(group),

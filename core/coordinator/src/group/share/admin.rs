@@ -200,7 +200,6 @@ pub(super) fn remove_group<E>(
     // The tombstones must not look like the rejection of an earlier record.
     calls.work(group).written = None;
     if let Some(stored) = turn.stored(group) {
-        turn.forget_topics(group, stored);
         modern::write_tombstones(turn, group, stored);
     }
     calls.wake(turn, group);

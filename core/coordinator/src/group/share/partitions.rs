@@ -12,8 +12,8 @@
 //! - No reset: only AlterShareGroupOffsets initializes a partition that is already initialized.
 //! - Whole topics: a topic that is new to the group is initialized with all of its partitions. Any
 //!   other partition was therefore added later.
-//! - Recreated topics: a known topic keeps its old id until its successor is initialized, so every
-//!   attempt starts that successor at offset 0.
+//! - Recreated topics: a deleted topic stays listed while members subscribe to its name, until its
+//!   successor is initialized. Every attempt therefore starts that successor at offset 0.
 //! - Fenced retries: each repeated initialization has a higher state epoch, so a delayed earlier
 //!   attempt cannot undo what members have consumed since.
 
@@ -27,7 +27,7 @@ use ottla_protocol::Uuid;
 use super::calls::{Purpose, StateCalls};
 use super::lookup;
 use crate::group::limits;
-use crate::group::record::{KnownTopic, NamedPartitions, StatePartitions};
+use crate::group::record::{NamedPartitions, StatePartitions};
 use crate::group::state::ShareGroup;
 use crate::group::turn::Turn;
 use crate::share::{Operation, Request, SharePartitionKey};
@@ -52,7 +52,10 @@ pub(super) fn synchronize<E: Emit>(
             mark_initializing(&mut state, topic, lookup::indexes(topic));
         }
     }
-    let recreated = update_known_topics(turn, group, stored, &state);
+    let recreated = match turn.view.reads_new_partitions(group) {
+        true => keep_predecessors(image, stored, &before, &mut state),
+        false => BTreeSet::new(),
+    };
     sometimes!(turn.fx, "a topic was recreated under a share group", if !recreated.is_empty());
     let needs_epoch = is_retry || has_unassigned(image, stored, &state);
     if !needs_epoch && state == *before && state.deleting.is_empty() {
@@ -77,30 +80,25 @@ pub(super) fn synchronize<E: Emit>(
     true
 }
 
-/// Stores the ids of the subscribed topics. Returns those that have replaced a known topic and are
-/// not initialized yet.
-fn update_known_topics<E>(
-    turn: &mut Turn<'_, E>,
-    group: &Arc<str>,
+/// Adds the deleted topics to `state` that wait for a successor. Returns the successors that exist.
+fn keep_predecessors(
+    image: &Image,
     stored: &ShareGroup,
-    state: &StatePartitions,
+    before: &StatePartitions,
+    state: &mut StatePartitions,
 ) -> BTreeSet<Uuid> {
-    let view = turn.view;
-    let mut recreated = BTreeSet::new();
-    if !view.reads_new_partitions(group) {
-        return recreated;
-    }
-    for topic in stored.topics().filter_map(|it| view.image.topic_named(it)) {
-        match turn
-            .stored(group)
-            .and_then(|it| it.known_topics.get(&topic.name))
-        {
-            Some(known) if known.id == topic.id => {}
-            Some(_) if !state.initialized.contains_key(&topic.id) => _ = recreated.insert(topic.id),
-            _ => turn.set_known_topic(group, &topic.name, Some(KnownTopic::of(topic))),
+    let mut successors = BTreeSet::new();
+    for (id, (name, indexes)) in &before.initialized {
+        if image.topic(*id).is_some() || !stored.subscribers.contains(name) {
+            continue;
+        }
+        let successor = image.topic_named(name).map(|it| it.id);
+        if successor.is_none_or(|it| !state.initialized.contains_key(&it)) {
+            (state.initialized).insert(*id, (Arc::clone(name), indexes.clone()));
+            successors.extend(successor);
         }
     }
-    recreated
+    successors
 }
 
 /// Bumps the group epoch, which is also the state epoch of the next initialization.
