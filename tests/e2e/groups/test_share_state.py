@@ -1,6 +1,7 @@
 """The share coordinator's log, last attempts and dead letters (KIP-1191) on a cluster."""
 
 import itertools
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -71,6 +72,21 @@ def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster) ->
         assert (letter.key, letter.value) == (str(offset).encode(), f"{index}:{offset}".encode() * 20)
         missing.remove((index, offset))
     cluster.drain(cluster.write(3))
+
+
+def test_released_records_wait_for_their_backoff(cluster: Cluster) -> None:
+    cluster.configure_group({"share.retry.backoff.ms": "500"})
+    places = cluster.write(1)
+    times = []
+
+    def release(_: int) -> AcknowledgeType:
+        times.append(time.monotonic())
+        return AcknowledgeType.RELEASE
+
+    delivered = cluster.consume(release, lambda it: all(it.count(place) >= 3 for place in places))
+    for place in places:
+        first, second, third, *_ = (at for at, it in zip(times, delivered) if it == place)
+        assert second - first >= 0.5 and third - second >= 1
 
 
 def test_poison_record_does_not_exhaust_the_records_of_other_leaders(cluster: Cluster) -> None:
