@@ -288,6 +288,8 @@ impl Opening {
 
     /// Brings the marker files up to date. A new marker is written before any index.
     fn adopt_doubts(&mut self, log_start: Offset) {
+        // Until an inventory has the corrected epochs, each recovery has to correct them again.
+        let repeats_replay = self.has_corrected_guess();
         let doubts = &mut self.log.doubts;
         let is_recorded = self.peers.is_some_and(|it| it.has_recorded_start);
         if is_recorded && log_start < self.log.start {
@@ -298,12 +300,23 @@ impl Opening {
                 FileName::Unconfirmed(end) if doubts.durable_end != Some(Offset(end)) => {
                     doubts.stale_markers.push(name(end, UNCONFIRMED));
                 }
+                _ if repeats_replay => {}
                 FileName::Unreplayed(from) => doubts.stale_markers.push(name(from, UNREPLAYED)),
                 FileName::Guessed(from) => doubts.stale_markers.push(name(from, GUESSED)),
                 _ => {}
             }
         }
         self.log.write_unreplayed_marker();
+    }
+
+    /// Whether the batches of a filled hole have contradicted the epochs in the inventory.
+    fn has_corrected_guess(&self) -> bool {
+        let Some(from) = self.marked_guess else {
+            return false;
+        };
+        let guessed = from.max(self.log.start.plus(1))..self.epochs_known_to();
+        let mut found = self.log.epochs.known().entries().iter();
+        found.any(|it| guessed.contains(&it.1) && !self.inventory.epochs.contains(it))
     }
 
     /// Queues the index files of validated sealed segments for writing, and marks those of the

@@ -213,11 +213,18 @@ fn guessed_epochs_need_an_anchor_and_are_corrected_by_the_replay() {
         }
         world.fill_from(&batches[1..]);
         assert_eq!(world.holes(), [], "the guess does not reject the batches");
-        let mut world = checkpoints.restart(world);
-        world.scrub();
-        assert_eq!(world.contents(), contents(&batches));
-        let found = [0, 2, 4, 6, 8, 10].map(|it| world.log.epoch_at(Offset(it)).0);
-        assert_eq!(found, epochs);
+        world.log.confirm_end();
+        world.stop();
+        // The node crashes after the replay, before the inventory has the right epochs.
+        let outdated = checkpoints.updated(&world);
+        for _ in 0..2 {
+            world = outdated.open(world.disk.killed(), 2);
+            world.scrub();
+            assert_eq!(world.contents(), contents(&batches));
+            let found = [0, 2, 4, 6, 8, 10].map(|it| world.log.epoch_at(Offset(it)).0);
+            assert_eq!(found, epochs);
+        }
+        assert_eq!(named(&checkpoints.restart(world).disk, "guessed"), []);
     }
 }
 
