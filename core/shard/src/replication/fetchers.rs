@@ -79,8 +79,8 @@ struct Fetcher {
     /// The slots that the next round lists.
     changed: IdSet<u32>,
     forgotten: BTreeSet<PartitionId>,
-    /// Partitions that have stopped following since the last fetch was sent. One that follows again may
-    /// have another log, which the response would continue at the wrong offset.
+    /// Partitions that have stopped following since the last fetch was sent. One that follows again
+    /// may have another log, which the response would continue at the wrong offset.
     stopped: BTreeSet<PartitionId>,
     /// Slots with fetched records that are not promised yet.
     unpromised: IdSet<u32>,
@@ -400,6 +400,12 @@ impl Fetchers {
         Some(key)
     }
 
+    /// Whether this part of a response was meant for a log that no longer follows.
+    pub fn has_stopped(&self, key: FetcherKey, part: &Fetched) -> bool {
+        let fetcher = self.by_key.get(&key);
+        fetcher.is_some_and(|it| it.stopped.contains(&part.partition))
+    }
+
     /// Handles one partition of a fetch response. Returns its slot and its next step.
     pub fn on_partition(
         &mut self,
@@ -413,7 +419,7 @@ impl Fetchers {
         let still_follows = |slot: &u32| {
             let partition = &partitions[*slot];
             self.key_of(*slot) == Some(key)
-                && !self.by_key[&key].stopped.contains(&part.partition)
+                && !self.has_stopped(key, &part)
                 && partition.is_open()
                 && partition.metadata.leader_epoch == part.leader_epoch
         };

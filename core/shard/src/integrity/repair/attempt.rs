@@ -70,7 +70,7 @@ pub(super) struct Attempt {
     /// Whether an operator has given up the records that no replica has.
     pub accepts_loss: bool,
     /// The replicas whose batches were intact but did not fit.
-    different: BTreeSet<NodeId>,
+    pub different: BTreeSet<NodeId>,
     /// The replicas that have another leader epoch in a hole, with the first such offset.
     pub diverged: BTreeMap<NodeId, Offset>,
     /// The replicas that did not tell whether they have the batches.

@@ -332,7 +332,7 @@ impl Repairer<'_> {
                     false => FailedRepair::Unrepairable,
                 });
                 if !std::mem::replace(&mut incident.needs_operator, true) && !is_given_up {
-                    report_unrepairable(partition, fx);
+                    report_unrepairable(partition, attempt, fx);
                 }
             }
         }
@@ -348,8 +348,12 @@ fn other_candidates(partition: &Partition) -> impl Iterator<Item = &NodeId> {
     candidates.filter(|it| **it != partition.node)
 }
 
-fn report_unrepairable(partition: &Partition, fx: &mut ShardEffects) {
+fn report_unrepairable(partition: &Partition, attempt: &Attempt, fx: &mut ShardEffects) {
     let remedy = match partition.is_replicated() {
+        true if !attempt.different.is_empty() => {
+            "the other replicas' batches do not fit, and none of them has an intact log to copy. \
+                 The node keeps trying, so start the other replicas"
+        }
         true => {
             "no reachable replica has those records intact, or the disk is full. The node keeps \
                  trying, so start the other replicas"
