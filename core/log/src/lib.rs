@@ -69,6 +69,7 @@ mod tiered;
 mod transactions;
 mod verifier;
 
+pub use compaction::ALL_DIRTY;
 pub use compaction::filter::{Chunk, Deletions, Filtered, Filtering, Mapped, Mapping};
 pub use config::LogConfig;
 pub use disk::load::{Load, Loading};

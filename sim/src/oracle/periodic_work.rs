@@ -6,7 +6,8 @@
 //! - The metadata log after the newest snapshot is below the threshold for another one.
 //! - Data that was written `flush.ms` ago is durable.
 //! - The high watermark checkpoint is current.
-//! - The cleaner of a healthy node is not idle while a log exceeds `min.cleanable.dirty.ratio`.
+//! - The cleaner of a healthy node is not idle while a log exceeds `min.cleanable.dirty.ratio`,
+//!   or has records beyond `max.compaction.lag.ms`, even in its active segment.
 //! - Abandoned groups are empty, and their expired offsets are deleted.
 //!
 //! The oracle skips partitions with a corrupt segment, and tasks whose interval is too long.
@@ -349,6 +350,10 @@ impl PeriodicWork {
                 continue;
             }
             let dir = format!("{}-{}", held.topic, held.id.index);
+            let is_stable = held.last_stable_offset == held.written;
+            if is_stable && steady(&self.high_watermarks, &held).is_some() {
+                check_compaction_lag(scene, &dir, &held, cleaned, &layers, rest)?;
+            }
             let ratio = dirty_ratio(scene, &dir, cleaned.max(held.log_start.0), bound);
             let most = layers.text("min.cleanable.dirty.ratio");
             let most = most.and_then(|it| it.parse::<f64>().ok()).unwrap_or(1.0);
@@ -359,6 +364,26 @@ impl PeriodicWork {
         }
         Ok(())
     }
+}
+
+/// Checks that a log is compacted to its end if all its records are overdue.
+fn check_compaction_lag(
+    scene: &Scene<'_>,
+    dir: &str,
+    held: &ReplicaView<'_>,
+    cleaned: i64,
+    layers: &Layers<'_>,
+    rest: Rest,
+) -> Verdict {
+    let segments = on_disk::segments(scene.media, dir);
+    let newest = segments.values().map(|it| size(scene, dir, it).1).max();
+    let lag = layers.integer("max.compaction.lag.ms");
+    let is_overdue = newest.is_some_and(|it| 0 <= it && lag < rest.half() - it);
+    let end = held.written.0;
+    require!(
+        !is_overdue || end <= cleaned.max(held.log_start.0),
+        "{dir}: max.compaction.lag.ms has passed, but offsets {cleaned}..{end} are not compacted"
+    )
 }
 
 /// The dirty ratio may exceed its threshold by this much, because the node rounds both.

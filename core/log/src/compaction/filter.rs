@@ -103,6 +103,11 @@ impl CleaningRules {
         self.deletions == Deletions::Expire && horizon.is_some_and(|it| self.now.age_ms(it) >= 0)
     }
 
+    fn new_horizon(&self) -> i64 {
+        let now = self.now.timestamp();
+        now.saturating_add(self.delete_retention_ms)
+    }
+
     fn is_aborted(&self, header: &Header) -> bool {
         let offset = header.base_offset;
         let ends = self
@@ -302,6 +307,8 @@ pub struct Filtering {
     pub(crate) with_data: ProducersWithData,
     /// Whether the chunk belongs to the last segment of its group.
     pub(crate) last: bool,
+    /// The earliest delete horizon of the retained tombstones below `upto`.
+    pub(crate) horizon: Option<i64>,
 }
 
 /// The result of a [`Filtering`].
@@ -314,6 +321,7 @@ pub struct Filtered {
     pub(crate) batches: Vec<(Header, Bytes)>,
     /// Whether any batch was removed or rebuilt.
     pub(crate) changed: bool,
+    pub(crate) horizon: Option<i64>,
 }
 
 /// The outcome of filtering one batch.
@@ -350,6 +358,7 @@ impl Filtering {
             consumed,
             batches: kept,
             changed,
+            horizon: self.horizon,
         })
     }
 
@@ -379,12 +388,14 @@ impl Filtering {
         }
         let limit = decompression_limit(header.size());
         let records = rules.records(batch)?;
-        let mut tombstones = false;
+        let mut first_tombstone = None;
         let capacity = noted(header, limit, 1).map_err(|why| why.to_string())?;
         let mut stay = Vec::with_capacity(capacity);
         let looked = records.each(|record| {
             let stays = !discard && (header.is_control() || self.stays(header, record, horizon));
-            tombstones |= stays && !header.is_control() && record.value.is_none();
+            if stays && !header.is_control() && record.value.is_none() {
+                first_tombstone.get_or_insert(header.offset_of(record));
+            }
             stay.push(stays);
             ControlFlow::<()>::Continue(())
         });
@@ -395,15 +406,16 @@ impl Filtering {
         }
         let sets = rules.deletions == Deletions::Expire
             && horizon.is_none()
-            && (tombstones || marker && done_with)
+            && (first_tombstone.is_some() || marker && done_with)
             && kept > 0;
+        let new = rules.new_horizon();
+        if first_tombstone.is_some_and(|it| it < self.upto) {
+            let own = horizon.unwrap_or(new);
+            self.horizon = Some(self.horizon.map_or(own, |it| it.min(own)));
+        }
         if kept == stay.len() && !sets {
             return Ok(BatchRetention::Unchanged);
         }
-        let new = rules
-            .now
-            .timestamp()
-            .saturating_add(rules.delete_retention_ms);
         let horizon = horizon.or(sets.then_some(new)).filter(|_| kept > 0);
         let build = |codec| rebuild(header, codec, &records, &stay, horizon);
         build_readable(header, build)

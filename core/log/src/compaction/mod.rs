@@ -50,6 +50,9 @@ use crate::rewrites::RETRY;
 use crate::segments::Segment;
 use crate::{Log, LogEvent, LogJob, LogPhase};
 
+/// The dirty ratio of a log that is entirely dirty. Ratios are in millionths.
+pub const ALL_DIRTY: u32 = 1_000_000;
+
 /// The longest pause that a compaction takes to let other syncs use the disk.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
@@ -137,6 +140,21 @@ pub(crate) struct Compaction {
     waiting_readers: BTreeSet<i64>,
     /// The time at which to resume after throttling, or to retry a step that lacked resources.
     resume_at: Option<Time>,
+    /// The earliest delete horizon of the tombstones that it has retained so far.
+    horizon: Option<i64>,
+    /// Whether it only removes the expired tombstones of the compacted range.
+    is_for_tombstones: bool,
+}
+
+/// The tombstones in the compacted range of a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Tombstones {
+    /// No compaction has completed since the log was opened.
+    #[default]
+    Unknown,
+    Absent,
+    /// The time at which a compaction for their sake is due.
+    DueAt(i64),
 }
 
 /// The compaction state of a log.
@@ -154,6 +172,9 @@ pub(crate) struct CompactionState {
     pub(crate) ended: bool,
     /// Whether a compaction found corruption, which disables compaction until a repair.
     pub(crate) uncleanable: bool,
+    tombstones: Tombstones,
+    /// Whether the last compaction was for tombstones, and has completed.
+    removed_tombstones: bool,
 }
 
 impl Compaction {
@@ -275,9 +296,19 @@ impl Compaction {
             .extend(std::mem::take(&mut self.waiting_readers));
         if let Some(upto) = upto {
             log.compaction.cleaned = upto;
+            log.compaction.tombstones = self.tombstones_left(log);
+            log.compaction.removed_tombstones = self.is_for_tombstones;
         }
         log.compaction.ended = true;
         self.step = CleanerStep::Over;
+    }
+
+    fn tombstones_left(&self, log: &Log) -> Tombstones {
+        // A log that is compacted regularly loses its tombstones without further passes.
+        let pause_ms = (self.rules.delete_retention_ms).min(log.config.max_compaction_lag_ms);
+        let earliest = self.rules.now.timestamp().saturating_add(pause_ms);
+        let due = |horizon: i64| Tombstones::DueAt(horizon.max(earliest));
+        self.horizon.map_or(Tombstones::Absent, due)
     }
 
     fn try_later(&mut self, log: &mut Log, fault: Fault, fx: &mut impl Emit) {

@@ -209,6 +209,7 @@ impl Compaction {
                 upto: self.upto,
                 with_data: std::mem::take(&mut self.with_data),
                 last: group.bases.last() == Some(&source.base),
+                horizon: None,
             })),
         });
     }
@@ -286,6 +287,7 @@ impl Compaction {
         let interval = log.config.index_interval_bytes;
         self.map = Some(filtered.map);
         self.with_data = filtered.with_data;
+        self.horizon = self.horizon.into_iter().chain(filtered.horizon).min();
         let Some(group) = &mut self.group else {
             return;
         };

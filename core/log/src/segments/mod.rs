@@ -73,6 +73,9 @@ pub(crate) struct Segment {
     /// The time at which retention first saw the segment at its current size. It determines the age
     /// of a segment without timestamps.
     pub(crate) first_seen_ms: Option<i64>,
+    /// The time at which the cleaner first saw a record in the segment. It bounds the wait of
+    /// records whose timestamps are in the future.
+    pub(crate) dirty_since_ms: Option<i64>,
     /// The newest timestamp of the first batch, from which `segment.ms` is measured.
     pub(crate) first_timestamp: Option<i64>,
     /// Bytes since the last index entry.
@@ -96,6 +99,7 @@ impl Segment {
             newest: None,
             certainty: Certainty::Unknown,
             first_seen_ms: None,
+            dirty_since_ms: None,
             first_timestamp: None,
             since: 0,
             allocated: size,

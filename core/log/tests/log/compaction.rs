@@ -13,9 +13,9 @@ use ottla_testdisk::Disk;
 
 use crate::harness::{World, empty, now_at, plain, put};
 
-const HOUR: i64 = 3_600_000;
+pub const HOUR: i64 = 3_600_000;
 
-fn config() -> LogConfig {
+pub fn config() -> LogConfig {
     LogConfig {
         segment_bytes: 1_500,
         index_interval_bytes: 200,
@@ -29,8 +29,8 @@ fn config() -> LogConfig {
 
 /// One record as a reader sees it: offset, timestamp, key, value, headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
-    offset: i64,
+pub struct Seen {
+    pub offset: i64,
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
@@ -38,7 +38,7 @@ struct Seen {
 }
 
 /// Reads every record of the log, and checks that its batches cover all offsets.
-fn records(world: &mut World) -> Vec<Seen> {
+pub fn records(world: &mut World) -> Vec<Seen> {
     let mut out = Vec::new();
     let mut next = world.log.start_offset().0;
     for (_, bytes) in world.contents() {
@@ -167,7 +167,7 @@ impl Model {
 }
 
 /// Compacts the entire cleanable range, in as many passes as needed.
-fn clean(world: &mut World, map_bytes: usize) -> i64 {
+pub fn clean(world: &mut World, map_bytes: usize) -> i64 {
     for _ in 0..100 {
         let before = world.log.cleaned();
         let dirty = world.log.cleanable(world.now, &mut world.fx).is_some();

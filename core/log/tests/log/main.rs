@@ -9,6 +9,7 @@ mod compaction;
 mod corruption;
 mod crash;
 mod cursor;
+mod deadlines;
 mod epochs;
 mod fill;
 mod follower;

@@ -1,6 +1,6 @@
 //! The log cleaner. Every `log.cleaner.backoff.ms` it checks how dirty each compacted log is, one
 //! slice per settle. It compacts the dirtiest, then immediately checks again. The log decides what
-//! to compact and how.
+//! to compact and how. A log whose tombstones have expired counts as entirely dirty.
 //!
 //! | stage | event | next |
 //! |---|---|---|
@@ -14,7 +14,7 @@
 //!   stalled directory does not count, and finishes by itself when the disk recovers.
 //! - Tombstones and transaction markers are removed only while every assigned replica is in sync.
 
-use ottla_log::{Deletions, Log, LogProduct};
+use ottla_log::{ALL_DIRTY, Deletions, Log, LogProduct};
 use ottla_machine::{Emit, Now, Offset, Spend, plant};
 use ottla_metadata::config::StaticConfig;
 use ottla_replica::Replica;
@@ -131,9 +131,7 @@ impl LogCleaner<'_> {
         let slots = self.partitions.slice(next, limits::SLICE.of(fx.switch()));
         for slot in slots.clone() {
             fx.spend(Spend::Partitions, 1);
-            let ratio = self
-                .cleanable_log(slot)
-                .and_then(|log| log.cleanable(now, fx));
+            let ratio = self.check(now, slot, fx);
             dirtiest = dirtiest.max(ratio.map(|ratio| (ratio, slot)));
         }
         let next = slots.end;
@@ -144,6 +142,21 @@ impl LogCleaner<'_> {
         match dirtiest {
             Some((_, slot)) => self.compact(now, slot, fx),
             None => self.back_off(now),
+        }
+    }
+
+    /// The dirty ratio of a log that is due for compaction.
+    fn check(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) -> Option<u32> {
+        let log = self.cleanable_log(slot)?;
+        let rolls = log.roll_if_overdue(now, fx);
+        let ratio = log.cleanable(now, fx);
+        let has_expired = log.has_expired_tombstones(now, fx);
+        if rolls {
+            self.partitions.mark_dirty(slot);
+        }
+        match has_expired && is_fully_replicated(&self.partitions[slot]) {
+            true => Some(ALL_DIRTY),
+            false => ratio,
         }
     }
 
@@ -158,7 +171,10 @@ impl LogCleaner<'_> {
             return self.back_off(now);
         };
         let cleaned = log.cleaned();
-        log.clean(now, map_bytes, deletions, fx);
+        match log.cleanable(now, fx) {
+            None if deletions == Deletions::Expire => log.remove_tombstones(now, fx),
+            _ => log.clean(now, map_bytes, deletions, fx),
+        }
         self.partitions.mark_dirty(slot);
         self.state.stage = CleanerStage::Compacting {
             slot,
@@ -189,7 +205,8 @@ impl LogCleaner<'_> {
         {
             self.back_off(now);
             let replica = self.partitions.get(slot).and_then(Partition::replica);
-            if replica.is_some_and(|it| it.log().cleaned() > cleaned) {
+            let has_progressed = |log: &Log| log.cleaned() > cleaned || log.removed_tombstones();
+            if replica.is_some_and(|it| has_progressed(it.log())) {
                 self.partitions.mark_offsets_changed(slot);
                 self.start_scan(now);
             }

@@ -44,7 +44,8 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
         => "With tiered storage, deletes uploaded segments from the disk when their newest \
             record is older than this. -2 means `retention.ms`.";
     "max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium dynamic
-        => "The longest time a record waits before it becomes due for compaction.";
+        => "The longest time a record waits before it becomes due for compaction, even if its \
+            partition is idle.";
     "max.decompressed.message.bytes" Int "2147483639" [1..2147483639] Medium dynamic;
     "max.message.bytes" Int "1048588" [0..] Medium dynamic
         => "The largest record batch that the broker accepts, measured after compression.";
@@ -101,7 +102,7 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "segment.jitter.ms" Long "0" [0..] Medium dynamic
         => "Rolls segments up to this much earlier, so that partitions do not all roll together.";
     "segment.ms" Long "604800000" [1..] Medium dynamic
-        => "Rolls a new segment when the active one reaches this age.";
+        => "Rolls a new segment at the next write once the active one has reached this age.";
     "unclean.leader.election.enable" Boolean "false" any Medium dynamic
         => "Lets an out-of-sync replica become leader when no in-sync replica is available. This \
             can lose acknowledged records.";
