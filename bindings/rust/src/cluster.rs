@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::admin::Route;
+use ottla_metadata::config::state_topics::is_state_topic;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Reader};
@@ -134,14 +135,15 @@ impl Cluster {
     }
 
     /// Deletes the topics and groups created since [`Cluster::connect`], after removing the members
-    /// of those groups.
+    /// of those groups. The Schema Registry's topic stays.
     pub fn reset(&self) -> Result<(), Error> {
         let (topics, groups) = self.present()?;
         for group in groups.difference(&self.before.1) {
             groups::delete(self, group)?;
         }
         let new = topics.difference(&self.before.0);
-        let new: Vec<&str> = new.map(String::as_str).collect();
+        let new = new.map(String::as_str);
+        let new: Vec<&str> = new.filter(|it| !is_state_topic(it)).collect();
         if new.is_empty() {
             return Ok(());
         }

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ottla_metadata::config::state_topics::{PROTECTION, is_state_topic};
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
 
@@ -157,16 +158,34 @@ impl Broker {
         let names = image.topics().map(|topic| &*topic.name);
         let names = names.filter(|name| !has_service || Some(*name) != registry);
         let (kept, deleted): (Vec<&str>, Vec<&str>) = names.partition(|it| kept.contains(it));
-        if !deleted.is_empty() {
-            admin::delete_topics(self, &deleted)?;
-            self.wait_for_metadata()?;
-        }
         let emptied = kept.into_iter().filter(|it| !INTERNAL_TOPICS.contains(it));
-        concurrently(emptied, |name| self.empty_topic(name))?;
+        self.clear(&deleted, &Vec::from_iter(emptied))?;
         self.round_robin.store(0, Ordering::Relaxed);
         wanted.values().try_for_each(|it| self.ensure_topic(it))?;
         self.servers.renew_apis();
         Ok(())
+    }
+
+    /// Deletes some topics and empties others. The protection of state topics is off meanwhile.
+    fn clear(&self, deleted: &[&str], emptied: &[&str]) -> Result<(), Error> {
+        let clear = || {
+            if !deleted.is_empty() {
+                admin::delete_topics(self, deleted)?;
+                self.wait_for_metadata()?;
+            }
+            concurrently(emptied.iter(), |name| self.empty_topic(name))
+        };
+        if !deleted.iter().chain(emptied).any(|it| is_state_topic(it)) {
+            return clear();
+        }
+        let cluster = Resource::cluster();
+        let settings = self.configs_of(&cluster)?;
+        let mut unprotected = settings.clone();
+        unprotected.insert(PROTECTION.to_owned(), "false".to_owned());
+        self.set_configs(&cluster, &unprotected)?;
+        let cleared = clear();
+        self.set_configs(&cluster, &settings)?;
+        cleared
     }
 
     /// The groups that survive a reset. An adopted group without members has stopped for good.

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use ottla_machine::NodeId;
 use ottla_metadata::config::{
     BadConfig, ConfigType, Layers, Scope, TieringConfig, check_address_limits, check_broker,
-    check_client_metrics, check_group, check_topic, entries, lookup, normalize,
+    check_client_metrics, check_compaction_lag, check_group, check_topic, entries, lookup,
+    normalize,
 };
 use ottla_metadata::{Image, Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -18,13 +19,15 @@ use ottla_protocol::messages::{
     ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
 };
 
+use crate::config_proposal::Proposal;
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
-use crate::{ApiError, ConfigAlteration, ConfigChange, durability, limits, tiering};
+use crate::{ApiError, ConfigAlteration, ConfigChange, durability, limits, state_topics, tiering};
 
 const MIN_ISR: &str = "min.insync.replicas";
+const COMPACTION_LAG: &str = ".compaction.lag.ms";
 const PER_IP: &str = "max.connections.per.ip";
 
 /// Returns the result for each resource, in request order.
@@ -69,12 +72,22 @@ fn alter(
         values.retain(|name, _| named(name));
         changed.extend(before.keys().filter(|it| !named(it)).map(|it| (it, None)));
     }
+    let proposal = Proposal {
+        image: draft.image(),
+        statics: &ctx.view.statics,
+        resource,
+        values: &values,
+    };
     match scope {
         Scope::Broker => {
             validate_broker(draft.image(), resource, &changed)?;
             if changed.iter().any(|it| it.0.starts_with(PER_IP)) {
-                validate_address_limits(draft.image(), ctx, resource, &values)?;
+                validate_address_limits(&proposal)?;
             }
+            if changed.iter().any(|it| it.0.ends_with(COMPACTION_LAG)) {
+                validate_compaction_lags(&proposal)?;
+            }
+            state_topics::check_change(&proposal, ctx)?;
         }
         _ => validate_resource(draft.image(), ctx, scope, &resource.name, &values)?,
     }
@@ -87,7 +100,9 @@ fn alter(
         let new = TieringConfig::resolve(&layers(&values));
         tiering::check_change(draft.image(), &resource.name, &old, &new)?;
         durability::check(draft.image(), &resource.name, &values)?;
+        state_topics::check_change(&proposal, ctx)?;
         durability::record_switch(draft, &resource.name, &values);
+        tiering::record_disabling(draft, &resource.name, &old, &new);
         tiering::raise_leader_epochs(draft, &resource.name, &new);
     }
     let writes_unchanged = scope == Scope::Broker;
@@ -264,33 +279,40 @@ fn validate_broker(
     Ok(())
 }
 
-/// Validates the limits per address together. The static settings of other brokers are unknown, so
-/// those of this node stand in for them.
-fn validate_address_limits(
-    image: &Image,
-    ctx: &DecisionContext<'_>,
-    resource: &Resource,
-    values: &BTreeMap<String, String>,
-) -> Result<(), ApiError> {
-    let statics = &ctx.view.statics;
-    let check = |broker, cluster| {
-        let running = statics.running(&Layers {
-            broker,
-            cluster,
-            ..Layers::of(statics)
-        });
+/// Validates the limits per address together.
+fn validate_address_limits(proposal: &Proposal<'_>) -> Result<(), ApiError> {
+    proposal.layers(None).iter().try_for_each(|(_, after)| {
+        let running = proposal.statics.running(after);
         let overrides = running.text("max.connections.per.ip.overrides");
         check_address_limits(running.integer(PER_IP), overrides.unwrap_or_default())
             .map_err(|why| (ErrorCode::InvalidRequest, why))
-    };
-    if !resource.name.is_empty() {
-        return check(Some(values), image.config(&Resource::cluster()));
+    })
+}
+
+/// Validates the default compaction lags together, and with those that topics set. A conflict that
+/// exists already must not block the change that resolves another one.
+fn validate_compaction_lags(proposal: &Proposal<'_>) -> Result<(), ApiError> {
+    let configs = proposal.image.configs();
+    let topics = configs.filter(|(resource, values)| {
+        resource.kind == resource_type::TOPIC
+            && values.keys().any(|it| it.ends_with(COMPACTION_LAG))
+    });
+    let topics = topics.map(|(resource, _)| Some(&*resource.name));
+    for topic in [None].into_iter().chain(topics) {
+        for (before, after) in proposal.layers(topic) {
+            if check_compaction_lag(&before).is_ok()
+                && let Err(bad) = check_compaction_lag(&after)
+            {
+                let of = topic.map_or("the defaults".to_owned(), |it| format!("topic {it}"));
+                let why = format!(
+                    "Invalid log.cleaner.min.compaction.lag.ms or \
+                     log.cleaner.max.compaction.lag.ms for {of}: {bad}"
+                );
+                return Err((ErrorCode::InvalidRequest, why));
+            }
+        }
     }
-    let own = image
-        .brokers()
-        .map(|it| image.config(&Resource::broker(it.id)));
-    own.chain([None])
-        .try_for_each(|own| check(own, Some(values)))
+    Ok(())
 }
 
 /// Maps to Kafka's error codes. They differ for broker configs, which Kafka validates on the

@@ -15,7 +15,7 @@ use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
 use crate::topic_name::is_internal;
 use crate::view::DecisionContext;
-use crate::{ApiError, NewPartitions, limits};
+use crate::{ApiError, NewPartitions, limits, state_topics};
 
 /// Returns the result for each item of the request.
 pub(crate) fn decide(
@@ -63,6 +63,7 @@ fn add(
         );
         return Err((ErrorCode::PolicyViolation, why));
     }
+    state_topics::check_removal(draft.image(), ctx, "add partitions to", name)?;
     if more > *remaining {
         let max = limits::PARTITIONS_PER_REQUEST;
         let why = format!("A request may create at most {max} partitions.");

@@ -18,7 +18,9 @@ use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
-use crate::{ApiError, CreatedTopic, NewTopic, durability, internal_topics, limits, tiering};
+use crate::{
+    ApiError, CreatedTopic, NewTopic, durability, internal_topics, limits, state_topics, tiering,
+};
 use ottla_protocol::messages::PartitionRecord;
 
 /// The name of the metadata log, whose directory is next to those of the topics.
@@ -33,6 +35,7 @@ pub(crate) fn decide(
 ) -> Vec<(String, Result<CreatedTopic, ApiError>)> {
     for topic in &mut topics {
         internal_topics::choose_replication(draft.image(), ctx, topic);
+        state_topics::complete(draft.image(), ctx, topic);
     }
     let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &topics {
@@ -72,6 +75,7 @@ fn create(
     check_topic(&layers).map_err(invalid)?;
     tiering::check_new(draft.image(), &topic.name, &layers)?;
     durability::check(draft.image(), &topic.name, &configs)?;
+    state_topics::check_new(draft.image(), ctx, &topic.name, &layers)?;
     let source = TieringConfig::resolve(&layers).source;
     let placed = place(draft.image(), rng, ctx, topic, *remaining)?;
     *remaining -= placed.len();

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
 use crate::view::DecisionContext;
-use crate::{ApiError, DeletedTopic, durability, tiering};
+use crate::{ApiError, DeletedTopic, durability, state_topics, tiering};
 
 /// Returns the result for each item of the request.
 pub(crate) fn decide(
@@ -31,7 +31,11 @@ pub(crate) fn decide(
         }
         let is_duplicate = duplicates.contains(&topic);
         let (name, id) = topic;
-        match find(draft, name.as_deref(), id, is_duplicate) {
+        let found = find(draft, name.as_deref(), id, is_duplicate).and_then(|(name, id)| {
+            state_topics::check_removal(draft.image(), ctx, "delete", &name)?;
+            Ok((name, id))
+        });
+        match found {
             Ok((name, topic_id)) => {
                 tiering::record_deletion(draft, ctx, topic_id);
                 durability::forget(draft, topic_id);

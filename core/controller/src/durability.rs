@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::config::flush_on_ack;
+use ottla_metadata::config::state_topics::SCHEMAS_TOPIC;
 use ottla_metadata::{Image, Resource, Topic};
 use ottla_protocol::messages::{ConfigRecord, MetadataRecord};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -27,8 +28,6 @@ pub const TOPIC_DURABILITY: &str = "ottla.topic.durability";
 pub const AFTER_CRASH: &str = "ottla.after.crash";
 
 const RELAXED_UNTIL: &str = "relaxed.until.offset";
-/// A Schema Registry would assign the id of a lost schema again.
-const SCHEMAS_TOPIC: &str = "_schemas";
 
 type Configs = BTreeMap<String, String>;
 

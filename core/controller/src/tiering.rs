@@ -4,7 +4,7 @@
 //! its local start as the log start, and hide the remote records once it became the leader.
 
 use ottla_metadata::config::{Layers, RESTORE_SOURCE, TieringConfig};
-use ottla_metadata::{FeatureRange, Image, RemoteDeletion, resource_type};
+use ottla_metadata::{FeatureRange, Image, RemoteDeletion, Untiered, resource_type};
 use ottla_protocol::messages::MetadataRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
@@ -21,6 +21,10 @@ const REMEDY: &str = "remote.log.storage.system.enable=true and remote.log.stora
 
 fn can_tier(features: &[FeatureRange]) -> bool {
     features.iter().any(|it| it.name == TIERED_STORAGE)
+}
+
+fn has_store(image: &Image) -> bool {
+    image.brokers().any(|it| can_tier(&it.features))
 }
 
 fn invalid(why: String) -> Result<(), ApiError> {
@@ -80,13 +84,31 @@ pub(crate) fn raise_leader_epochs(draft: &mut Draft, topic: &str, config: &Tieri
     }
 }
 
+/// Records that a change leaves objects to delete, so that no later change can cancel that.
+pub(crate) fn record_disabling(
+    draft: &mut Draft,
+    topic: &str,
+    before: &TieringConfig,
+    after: &TieringConfig,
+) {
+    let image = draft.image();
+    let entry = Untiered(image.topic_named(topic).expect("the topic exists").id);
+    let is_disabled = before.is_enabled && !after.is_enabled;
+    // An earlier release has turned tiering off, and recorded nothing.
+    let would_forget = before.may_have_objects() && !after.may_have_objects();
+    if (is_disabled || would_forget) && has_store(image) && !entry.is_in(image) {
+        draft.push(entry.record(true));
+    }
+}
+
 /// Records the deletion of a topic that may have objects in the store. The topic must still exist.
 pub(crate) fn record_deletion(draft: &mut Draft, ctx: &DecisionContext<'_>, topic_id: Uuid) {
     let image = draft.image();
     let topic = image.topic(topic_id).expect("the topic exists");
     let layers = image.layers(Some(&topic.name), ctx.view.node, &ctx.view.statics);
-    let has_store = image.brokers().any(|it| can_tier(&it.features));
-    if !has_store || !TieringConfig::resolve(&layers).may_have_objects() {
+    let is_untiered = Untiered(topic_id).is_in(image);
+    let is_tiered = has_store(image) && TieringConfig::resolve(&layers).may_have_objects();
+    if !is_tiered && !is_untiered {
         return;
     }
     let deletion = RemoteDeletion {
@@ -95,6 +117,9 @@ pub(crate) fn record_deletion(draft: &mut Draft, ctx: &DecisionContext<'_>, topi
         deleted_ms: ctx.now.timestamp(),
     };
     draft.push(deletion.addition());
+    if is_untiered {
+        draft.push(Untiered(topic_id).record(false));
+    }
 }
 
 /// Removes old deletions, which a running broker has long taken over.
@@ -128,7 +153,7 @@ fn check_enabling(image: &Image, topic: &str) -> Result<(), ApiError> {
 /// Rejects a broker without an object store while a topic is tiered.
 pub(crate) fn check_broker(image: &Image, broker: &Registration) -> Result<(), ApiError> {
     // A Kafka controller may have enabled tiering for Kafka's plugins, which Ottla then ignores.
-    if can_tier(&broker.features) || !image.brokers().any(|it| can_tier(&it.features)) {
+    if can_tier(&broker.features) || !has_store(image) {
         return Ok(());
     }
     let mut topics = image

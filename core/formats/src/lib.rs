@@ -1,5 +1,5 @@
 //! The file formats that both a node and the tools read: Java's [`properties`], and the
-//! [`manifest`] of a tiered partition with its [`codec`].
+//! [`manifest`] of a tiered partition with its [`codec`]. Both also check [`state_topics`].
 //!
 //! Functions have no side effects, and never trust their input.
 #![forbid(unsafe_code)]
@@ -7,3 +7,4 @@
 pub mod codec;
 pub mod manifest;
 pub mod properties;
+pub mod state_topics;

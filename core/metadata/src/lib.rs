@@ -30,7 +30,7 @@ pub use builder::ImageBuilder;
 pub use credentials::{DelegationToken, ScramCredential};
 pub use delta::{Delta, TopicChange};
 pub use image::{Image, ReplayError, Resource, resource_type};
-pub use remote_deletion::RemoteDeletion;
+pub use remote_deletion::{RemoteDeletion, Untiered};
 pub use retained::RetainedKey;
 pub use snapshot::SnapshotRecords;
 pub use topic::{Partition, RecoveryState, Topic};

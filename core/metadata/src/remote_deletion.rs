@@ -1,6 +1,7 @@
 //! The recently deleted topics that may still have objects in the store. A replica that is down
 //! during a deletion cannot tell it from a controller's lost metadata, and a replica may never
-//! return, so the controller records the deletion.
+//! return, so the controller records the deletion. It also records that a topic's tiering was
+//! turned off, because its configs can change again before its leaders have reached the store.
 //!
 //! Kafka has no record for this. Each entry is therefore a config of a topic whose name no real
 //! topic can have, which Kafka replays and ignores.
@@ -14,6 +15,39 @@ use crate::{Image, Resource, resource_type};
 
 const PREFIX: &str = "deleted/";
 const KEY: &str = "remote.deletion";
+const UNTIERED_PREFIX: &str = "untiered/";
+
+/// A topic whose tiering was turned off. Its leaders delete its objects unless it is tiered again.
+/// The entry stays as long as the topic, because a deposed leader's upload can arrive late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Untiered(pub Uuid);
+
+impl Untiered {
+    /// The entry that a resource is, if any.
+    pub fn of(resource: &Resource) -> Option<Untiered> {
+        let id = resource.name.strip_prefix(UNTIERED_PREFIX)?.parse().ok()?;
+        (resource.kind == resource_type::TOPIC).then_some(Untiered(id))
+    }
+
+    /// Whether the image has this entry.
+    pub fn is_in(self, image: &Image) -> bool {
+        image.config(&self.resource()).is_some()
+    }
+
+    /// The record that adds or removes this entry.
+    pub fn record(self, is_present: bool) -> MetadataRecord<'static> {
+        MetadataRecord::Config(ConfigRecord {
+            resource_type: resource_type::TOPIC,
+            resource_name: self.resource().name.into(),
+            name: KEY.into(),
+            value: is_present.then(|| "true".into()),
+        })
+    }
+
+    fn resource(self) -> Resource {
+        Resource::topic(&format!("{UNTIERED_PREFIX}{}", self.0))
+    }
+}
 
 /// The deletion of one tiered topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

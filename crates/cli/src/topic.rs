@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use ottla_client::admin::{
-    CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeTopics,
-    PartitionOffset, Resource, TopicDescription,
+    CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeConfigs,
+    DescribeTopics, PartitionOffset, Resource, TopicDescription,
 };
 use ottla_client::{Blocking, ErrorCode, TopicPartition};
+use ottla_formats::state_topics::PROTECTION;
 use ottla_machine::CollectBTree;
 use ottla_operations::records::Position;
 use ottla_operations::reset::{Located, locate};
@@ -284,6 +285,14 @@ fn warn_about_state<'a>(topics: impl IntoIterator<Item = &'a String>, cx: &Conte
     warnings.for_each(|it| cx.out.warn(it));
 }
 
+/// Whether an operator has allowed the deletion of state topics.
+fn is_protection_off(cx: &Context) -> bool {
+    let resource = Resource::Cluster;
+    let configs = cx.run(DescribeConfigs { resource }).unwrap_or_default();
+    let mut configs = configs.iter();
+    configs.any(|it| it.name == PROTECTION && it.value.as_deref() == Some("false"))
+}
+
 fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) -> Result {
     let mut found = cx.run(DescribeTopics { topics })?;
     let is_missing = |it: &ottla_client::Error| it.is(ErrorCode::UnknownTopicOrPartition);
@@ -291,7 +300,10 @@ fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) 
         .0
         .retain(|_, it| !(if_exists && it.as_ref().is_err_and(is_missing)));
     let found: BTreeMap<String, TopicDescription> = found.all()?;
-    if let Some(topic) = found.values().find(|it| it.internal) {
+    // Kafka's controllers, and those of earlier releases, would delete it.
+    if let Some(topic) = found.values().find(|it| it.internal)
+        && !is_protection_off(cx)
+    {
         let why = format!(
             "topic {} is internal: the cluster keeps its own state there",
             topic.name

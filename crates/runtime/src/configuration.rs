@@ -103,6 +103,7 @@ impl Configuration {
             listeners.advertise_voter(at);
         }
         check_retention(settings)?;
+        check_compaction_lag(settings)?;
         if !quorum.names_others() {
             warn_of_replication_factors(settings, &mut warnings);
         }
@@ -466,6 +467,21 @@ fn check_retention(settings: &Settings) -> Result<(), Misuse> {
             "this would delete every record immediately: expected -1 (no limit) or at least 1",
         )),
         None => Ok(()),
+    }
+}
+
+/// With conflicting defaults, the controller would reject every new topic.
+fn check_compaction_lag(settings: &Settings) -> Result<(), Misuse> {
+    const MIN: &str = "log.cleaner.min.compaction.lag.ms";
+    const MAX: &str = "log.cleaner.max.compaction.lag.ms";
+    let (Some(min), Some(max)) = (settings.find(MIN), settings.find(MAX)) else {
+        return Ok(());
+    };
+    match (min.value.parse::<i64>(), max.value.parse::<i64>()) {
+        (Ok(least), Ok(most)) if most < least => {
+            Err(min.wrong(MIN, &format!("it must not exceed {}", max.said(MAX))))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -49,6 +49,11 @@ const TOPICS: [&str; 12] = [
     "t1", "t1", "t1", "t2", "new", "new", "new", "__consumer_offsets", "__consumer.offsets",
     "__cluster_metadata", "..", "a b",
 ];
+/// Names that are free, or that the controller protects.
+#[rustfmt::skip]
+const UNDELETABLE: [&str; 4] = [
+    "new", "__consumer_offsets", "__transaction_state", "__share_group_state",
+];
 #[rustfmt::skip]
 const CONFIGS: [(&str, &str); 9] = [
     ("min.insync.replicas", "1"), ("min.insync.replicas", "3"), ("min.insync.replicas", "0"),
@@ -76,7 +81,7 @@ pub(super) fn inquiry(s: &mut Stream, topology: &Topology) -> Bytes {
         10 => reassign(s),
         11 => {
             let topics = list(s, |s| DeleteTopicState {
-                name: s.coin().then(|| "new".into()),
+                name: s.coin().then(|| (*s.pick(&UNDELETABLE)).into()),
                 topic_id: unknown_id,
             });
             frame!(

@@ -323,6 +323,22 @@ def test_tiering_is_turned_on_and_off_for_an_existing_topic(own: Own, store: Pat
     wait_until(lambda: offset(node, EARLIEST) == 100 and not list(store.rglob("*.log")), "the remote records to be deleted")
 
 
+def test_objects_are_deleted_although_the_confirming_config_is_removed_first(single: Ottla, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    away = store.rename(store.with_name("away"))
+    store.write_text("not a directory")
+    cli = Cli(tmp_path, single.address)
+    cli("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false", "-c", "remote.log.delete.on.disable=true")
+    cli("topic", "alter", "t", "--yes", "--unset", "remote.log.delete.on.disable")
+    single.stop()
+    assert list(away.rglob("*.log"))
+    store.unlink()
+    away.rename(store)
+    single.start()
+    wait_until(lambda: not list(store.rglob("*.log")), "the remote records to be deleted", 30)
+
+
 def test_turning_tiering_off_again_needs_confirmation(single: Ottla, tmp_path: Path) -> None:
     cli = Cli(tmp_path, single.address)
     cli("topic", "alter", "t", "--yes", "-c", "remote.storage.enable=false", "-c", "remote.log.delete.on.disable=true")

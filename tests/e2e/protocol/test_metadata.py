@@ -340,7 +340,7 @@ def test_describe_quorum(raw, version):
 
 
 def test_the_groups_own_topic_may_be_deleted_and_comes_again(own):
-    with Connection(own().start().address) as raw:
+    with Connection(own(settings={"state.topic.protection.enable": "false"}).start().address) as raw:
         for life in range(2):
             find_coordinator(raw, "readers")
             deleted = raw.ask("DeleteTopics", 6, timeout_ms=9000, topics=[{"name": "__consumer_offsets", "topic_id": None}])

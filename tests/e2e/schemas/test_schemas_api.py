@@ -403,7 +403,7 @@ def test_confluents_client_manages_a_new_registry(own):
 
 
 def test_topic_is_recreated_after_it_was_deleted(own):
-    node = own(arguments=WITH_REGISTRY).start()
+    node = own(settings={"state.topic.protection.enable": "false"}, arguments=WITH_REGISTRY).start()
     registry = Registry(node)
     old = registry.register("old", avro(ID))
     with node.connect() as raw:

@@ -11,7 +11,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 use crate::world::{ONE, TWO, World, alive, code, registration};
 
 /// Registers and unfences a broker with these features, and returns its epoch.
-fn join(world: &mut World, broker: Registration, features: &[&str]) -> i64 {
+pub fn join(world: &mut World, broker: Registration, features: &[&str]) -> i64 {
     let id = broker.id;
     let epoch = register(world, broker, features);
     let end = world.runtime.end_offset();

@@ -15,5 +15,7 @@ mod placement;
 mod random_walk;
 mod reassignments;
 mod security;
+mod state_topics;
+mod tiering;
 mod topics;
 mod world;

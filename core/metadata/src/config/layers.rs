@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_formats::state_topics::PROTECTION;
+
 use super::check::{parse_boolean, parse_integer, printed};
 use super::statics::converted;
 use super::{Definition, Scope, StaticConfig, broker_key, broker_names, lookup, topic_synonyms};
@@ -131,6 +133,12 @@ impl<'a> Layers<'a> {
     /// The effective value of a topic config as a string.
     pub fn text(&self, name: &str) -> Option<String> {
         self.typed(name)
+    }
+
+    /// The effective `state.topic.protection.enable`.
+    pub fn protects_state_topics(&self) -> bool {
+        let running = self.statics.running(self);
+        running.is(PROTECTION)
     }
 
     fn typed(&self, name: &str) -> Option<String> {

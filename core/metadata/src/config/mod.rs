@@ -38,6 +38,7 @@ pub use listener::{ListenerLevel, ListenerSetting};
 pub use nearest::nearest;
 pub use ottla_formats::manifest::RESTORE_SOURCE;
 pub use ottla_formats::properties::{self, entries};
+pub use ottla_formats::state_topics;
 pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};
 pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
@@ -45,7 +46,8 @@ pub use synonyms::{Unit, broker_names, topic_synonyms};
 pub use tiering::{RestoreSource, TieringConfig};
 pub use topic::{TopicConfig, flush_on_ack};
 pub use validate::{
-    BadConfig, check_broker, check_client_metrics, check_group, check_topic, given, normalize,
+    BadConfig, check_broker, check_client_metrics, check_compaction_lag, check_group, check_topic,
+    given, normalize,
 };
 
 #[cfg(test)]

@@ -122,7 +122,8 @@ impl TieringConfig {
         }
     }
 
-    /// Whether the object store may have records of the topic.
+    /// Whether these configs allow for records in the object store. An [`crate::Untiered`] topic
+    /// may have some in any case.
     pub fn may_have_objects(&self) -> bool {
         self.is_enabled || self.deletes_on_disable
     }

@@ -92,6 +92,14 @@ pub fn normalize(scope: Scope, name: &str, value: &str) -> String {
 /// Validates all configs of a topic, combined with the broker defaults.
 pub fn check_topic(layers: &Layers<'_>) -> Result<(), BadConfig> {
     each(Scope::Topic, layers.topic.into_iter().flatten())?;
+    check_compaction_lag(layers)?;
+    TieringConfig::resolve(layers)
+        .check(layers)
+        .map_err(BadConfig::Conflict)
+}
+
+/// Checks that the effective minimum compaction lag does not exceed the maximum.
+pub fn check_compaction_lag(layers: &Layers<'_>) -> Result<(), BadConfig> {
     let (least, most) = (
         layers.integer("min.compaction.lag.ms"),
         layers.integer("max.compaction.lag.ms"),
@@ -101,9 +109,7 @@ pub fn check_topic(layers: &Layers<'_>) -> Result<(), BadConfig> {
             "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
         )));
     }
-    TieringConfig::resolve(layers)
-        .check(layers)
-        .map_err(BadConfig::Conflict)
+    Ok(())
 }
 
 /// Validates a dynamic config for one broker or for all of them.

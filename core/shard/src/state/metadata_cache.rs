@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_machine::NodeId;
 use ottla_metadata::config::StaticConfig;
-use ottla_metadata::{Delta, Image, RemoteDeletion, Topic, TopicChange, resource_type};
+use ottla_metadata::{Delta, Image, RemoteDeletion, Topic, TopicChange, Untiered, resource_type};
 use ottla_protocol::Uuid;
 
 use super::settings::{self, NodeSettings, TopicSettings};
@@ -91,7 +91,11 @@ impl MetadataCache {
         for resource in &delta.configs {
             match resource.kind {
                 resource_type::TOPIC => {
-                    if let Some(topic) = image.topic_named(&resource.name) {
+                    let topic = match Untiered::of(resource) {
+                        Some(Untiered(id)) => image.topic(id),
+                        None => image.topic_named(&resource.name),
+                    };
+                    if let Some(topic) = topic {
                         self.settings.remove(&topic.id);
                         self.pending.insert(topic.id, 0);
                     }
@@ -193,11 +197,17 @@ impl MetadataCache {
         if let Some(settings) = self.settings.get(&topic.id) {
             return settings.clone();
         }
-        let image = self.image_or_empty();
-        let layers = image.layers(Some(&topic.name), self.node.id, &self.statics);
-        let settings = Arc::new(TopicSettings::resolve(&topic.name, &layers, &self.node));
+        let settings = Arc::new(self.resolve(&topic.name));
         self.settings.insert(topic.id, settings.clone());
         settings
+    }
+
+    fn resolve(&self, topic: &str) -> TopicSettings {
+        let image = self.image_or_empty();
+        let layers = image.layers(Some(topic), self.node.id, &self.statics);
+        let entry = image.topic_named(topic).map(|it| Untiered(it.id));
+        let is_untiered = self.node.has_store && entry.is_some_and(|it| it.is_in(&image));
+        TopicSettings::resolve(topic, &layers, is_untiered, &self.node)
     }
 
     pub fn forget_settings(&mut self, topic: Uuid) {
@@ -210,9 +220,7 @@ impl MetadataCache {
 
     /// Panics unless these settings follow from the image, without the cache.
     pub fn check_settings(&self, topic: &str, applied: &TopicSettings) {
-        let image = self.image_or_empty();
-        let layers = image.layers(Some(topic), self.node.id, &self.statics);
-        let expected = TopicSettings::resolve(topic, &layers, &self.node);
+        let expected = self.resolve(topic);
         assert_eq!(
             *applied, expected,
             "{topic}: the settings differ from the image"

@@ -101,10 +101,15 @@ impl ThrottledReplicas {
 
 impl TopicSettings {
     /// Resolves the layers of the topic of this name.
-    pub fn resolve(name: &str, layers: &Layers<'_>, node: &NodeSettings) -> TopicSettings {
+    pub fn resolve(
+        name: &str,
+        layers: &Layers<'_>,
+        is_untiered: bool,
+        node: &NodeSettings,
+    ) -> TopicSettings {
         let mut topic = TopicConfig::resolve(layers);
         let tiering = node.has_store.then(|| TieringConfig::resolve(layers));
-        let tiering = tiering.filter(TieringConfig::may_have_objects);
+        let tiering = tiering.filter(|it| it.may_have_objects() || is_untiered);
         let tiered = tiering.as_ref().filter(|it| it.is_enabled);
         if let Some(tiered) = tiered {
             // A broker's default policy can change after the controller has validated the topic.

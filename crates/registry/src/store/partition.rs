@@ -100,7 +100,7 @@ async fn confirm(admin: &Admin, location: Location) -> Result<Location, Error> {
     if partitions != 1 {
         return Err(Error::invalid(format!(
             "topic {TOPIC} has {partitions} partitions, and the registry needs exactly one: \
-             delete the topic if it has no schemas"
+             if it has no schemas, set state.topic.protection.enable=false and delete it"
         )));
     }
     admin

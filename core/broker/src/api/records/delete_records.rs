@@ -3,8 +3,9 @@
 //! Deletes all records below an offset; -1 means the high watermark. Sends one shard query per
 //! partition, which returns the new log start offset once a crash cannot bring the records back.
 //! `timeout_ms` limits only the wait for other replicas. Rejects offsets beyond the high watermark
-//! (OFFSET_OUT_OF_RANGE), internal topics (INVALID_TOPIC_EXCEPTION) and compact-only topics
-//! (POLICY_VIOLATION). The offset [`ACCEPT_LOSS`] deletes nothing, but gives up a replica's holes.
+//! (OFFSET_OUT_OF_RANGE), internal topics (INVALID_TOPIC_EXCEPTION), and `_schemas` and
+//! compact-only topics (POLICY_VIOLATION). The offset [`ACCEPT_LOSS`] deletes nothing, but gives up
+//! a replica's holes.
 //!
 //! Needs Delete on each topic.
 //!
@@ -13,6 +14,7 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::Now;
+use ottla_metadata::config::state_topics::is_state_topic;
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -58,6 +60,8 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
                 Ok(Query::AcceptLoss)
             } else if cluster::is_internal(&topic.name) {
                 Err(refused(ErrorCode::InvalidTopicException, None))
+            } else if is_protected(context, &topic.name) {
+                Err(refused(ErrorCode::PolicyViolation, None))
             } else {
                 Ok(Query::DeleteRecords {
                     before: partition.offset,
@@ -67,6 +71,13 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         }
     }
     Ok(when_complete(context, now, pending))
+}
+
+/// The policy of `_schemas` protects it too, unless Kafka has accepted a wrong one.
+fn is_protected(context: &RequestContext, topic: &str) -> bool {
+    let config = &context.config;
+    let layers = || context.image.layers(None, config.node_id, &config.statics);
+    is_state_topic(topic) && layers().protects_state_topics()
 }
 
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {

@@ -696,6 +696,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The password of the truststore file.";
     "ssl.truststore.type" String "JKS" any Medium broker security
         => "`JKS`, `PKCS12` or `PEM`. Ottla detects the format from the content.";
+    "state.topic.protection.enable" Boolean "true" any Medium cluster
+        => "Rejects the requests that would remove state from the internal topics or `_schemas`. \
+            The controller's value decides. Kafka does not have this setting.";
     "super.users" String "" any Medium readonly security
         => "The principals that may do everything, separated by semicolons, such as \
             `User:admin;User:broker`.";
