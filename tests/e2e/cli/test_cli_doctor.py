@@ -350,3 +350,22 @@ def test_apache_kafka(own: Any, tmp_path: Path) -> None:
     assert str(node.data) in cli("cluster", "disks")
     cli("cluster", "elect", "--yes")
     cli("topic", "delete", "aging", "blocked", "--yes")
+
+
+def test_state_topics_with_unsafe_configs_are_found_and_corrected(own: Any, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, own(settings={**SETTINGS, "state.topic.protection.enable": "false"}).start().address)
+    cli("topic", "create", "_schemas", "__share_group_state", "--partitions", 1)
+    cli("cluster", "config", "--yes", "-c", "state.topic.protection.enable=true")
+    for topic in ("_schemas", "__share_group_state"):
+        fix(cli, find(cli, "state-topic-config", topic), topic)
+
+
+def test_future_timestamp_is_found_where_it_blocks_retention(own: Any, tmp_path: Path) -> None:
+    node = own(settings={**SETTINGS, "log.message.timestamp.after.max.ms": str(1000 * HOUR_MS)}).start()
+    cli = Cli(tmp_path, node.address)
+    cli("topic", "create", "blocked", "punctual", "--partitions", 1)
+    cli("topic", "create", "unlimited", "--partitions", 1, "-c", "retention.ms=-1")
+    for topic, age_ms in [("blocked", 0), ("blocked", -100 * HOUR_MS), ("punctual", -60_000), ("unlimited", -100 * HOUR_MS)]:
+        produce_old(node, topic, 1, age_ms)
+    [finding] = [it for it in doctor(cli) if it["name"] == "future-timestamp"]
+    assert "1 partition has" in str(finding) and "blocked-0" in str(finding) and "offset 1" in str(finding)

@@ -4,6 +4,7 @@
 //! findings from the data that it has, unless missing data could make them wrong.
 
 mod brokers;
+mod cleanup;
 mod corruption;
 mod finding;
 mod groups;
@@ -48,6 +49,8 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     findings.extend(uploads::uncopied(later));
     transactions::check(earlier, later, &mut findings);
     groups::check(earlier, later, &mut findings);
+    findings.extend(cleanup::endangered_state(later));
+    findings.extend(cleanup::future_timestamps(later));
     settings::check(later, &mut findings);
     // The order of the checks puts causes before their effects.
     findings.sort_by_key(|it| it.severity);

@@ -20,6 +20,11 @@ use super::state::{
 use crate::connection::Probe;
 use crate::{tiered, units};
 
+/// A timestamp this far ahead of this machine's clock is never reported.
+const CLOCK_SKEW_MS: i64 = 300_000;
+/// One this far ahead always is. It is the default of `message.timestamp.after.max.ms`.
+const MAX_AHEAD_MS: i64 = 3_600_000;
+
 const TOPIC_CONFIGS: &[&str] = &[
     "cleanup.policy",
     "flush.on.ack",
@@ -312,9 +317,31 @@ impl Snapshot {
             read_committed: false,
         });
         let overdue = admin.run(ListPartitionOffsets::new(lagging, since(STALL_MS)));
+        let future = admin.run(self.future_lookup());
         self.expiring = self.boundaries(expiring.await?);
         self.overdue = self.boundaries(overdue.await?);
+        // Other findings report the partitions that cannot be read.
+        (self.future_records, _) = future.await?.split();
+        self.future_records.retain(|_, it| 0 <= it.offset);
         Ok(())
+    }
+
+    /// Looks for timestamps in the future, in the partitions whose cleanup depends on time.
+    fn future_lookup(&self) -> ListPartitionOffsets {
+        let filled = self.offsets.iter().filter(|(_, it)| it.start < it.end);
+        let at = filled.filter_map(|(id, _)| {
+            let policy: String = self.topic_config(&id.topic, "cleanup.policy")?;
+            let tolerance_ms = match self.retention(&id.topic, "retention.ms") {
+                Some(retention_ms) => retention_ms.clamp(CLOCK_SKEW_MS, MAX_AHEAD_MS),
+                None if policy.contains("compact") => MAX_AHEAD_MS,
+                None => return None,
+            };
+            Some((id.clone(), Start::Timestamp(units::now_ms() + tolerance_ms)))
+        });
+        ListPartitionOffsets {
+            at: at.collect_btree(),
+            read_committed: false,
+        }
     }
 
     /// The offsets of a lookup by timestamp, with the end for a partition that has no newer record.

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{
-    ConfigEntry, GroupDescription, LogDirDescription, PartitionDescription, PartitionLag,
-    ProducerDescription, QuorumDescription, Reassignment, TopicDescription, TransactionDescription,
+    ConfigEntry, FoundOffset, GroupDescription, LogDirDescription, PartitionDescription,
+    PartitionLag, ProducerDescription, QuorumDescription, Reassignment, TopicDescription,
+    TransactionDescription,
 };
 use ottla_client::{Error, TopicPartition};
 
@@ -95,6 +96,9 @@ pub struct Snapshot {
     pub expiring: BTreeMap<TopicPartition, i64>,
     /// For partitions with lag, the offset before which records are older than [`STALL_MS`].
     pub overdue: BTreeMap<TopicPartition, i64>,
+    /// The first record of each partition whose timestamp is far enough in the future to hold up
+    /// retention or compaction. It belongs to [`Part::Expiry`].
+    pub future_records: BTreeMap<TopicPartition, FoundOffset>,
     /// The parts that were requested.
     pub parts: BTreeSet<Part>,
     /// The first error of each incomplete part. The part has the entries that could be read.
