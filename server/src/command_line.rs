@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 
-use clap::FromArgMatches;
+use clap::{ArgMatches, FromArgMatches};
 use ottla_runtime::node::Failure;
 
 use crate::arguments::{Arguments, Command, Log, Security, definition};
@@ -26,7 +26,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
         return 2;
     }
     ottla_cli::move_leading_flags(&command, &mut arguments);
-    let matches = command.try_get_matches_from(&arguments);
+    let matches = parse(command, &mut arguments);
     let subcommand = matches.as_ref().ok().and_then(|it| it.subcommand());
     if let Some(("chaos", flags)) = subcommand {
         return crate::chaos::run(flags);
@@ -84,6 +84,18 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
         let _ = writeln!(errors, "ottla: {line}");
     }
     code
+}
+
+/// Tries an invalid line again, with the words of other tools replaced by ours.
+fn parse(command: clap::Command, arguments: &mut Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+    match command.try_get_matches_from(&*arguments) {
+        // The other errors are the help and the version.
+        Err(error) if error.use_stderr() => {
+            *arguments = ottla_cli::translate(definition(), arguments)?;
+            definition().try_get_matches_from(&*arguments)
+        }
+        result => result,
+    }
 }
 
 fn warn_if_unoptimized() {
