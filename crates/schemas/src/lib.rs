@@ -16,6 +16,7 @@ mod options;
 mod path;
 mod protobuf;
 mod reference;
+mod sample;
 mod schema;
 mod value;
 

@@ -193,6 +193,17 @@ impl Schema {
         }
     }
 
+    /// A value that shows the fields and their types, of the first message for Protobuf. It may be
+    /// invalid for a huge schema, or under a constraint such as a pattern.
+    #[doc(hidden)]
+    pub fn sample(&self) -> Result<Value, Error> {
+        match &self.0 {
+            Parsed::Avro(it) => Ok(it.sample()),
+            Parsed::Protobuf(it) => it.sample(),
+            Parsed::Json(it) => it.sample(),
+        }
+    }
+
     /// The full name of the Avro record or the first Protobuf message, or the JSON schema's title.
     pub fn record_name(&self) -> Option<String> {
         match &self.0 {

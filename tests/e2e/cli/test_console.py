@@ -576,3 +576,9 @@ def test_pages_explain_a_dead_broker(standalone: Any, tmp_path: Path) -> None:
         assert "Last known" in browser.get("/").text
     finally:
         cluster.kill()
+
+
+def test_page_without_a_sql_worker_shows_how_to_install_one(own: Any) -> None:
+    node = own(arguments=["--console", "127.0.0.1:0"]).start()
+    page = Browser(node.stdout()).log_in().get("/sql").text
+    assert "cargo install --locked --path sql" in page and "ottla sql serve" in page and "`" not in page

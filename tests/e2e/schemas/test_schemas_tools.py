@@ -1,5 +1,6 @@
 """Schemas in `ottla schema`, `produce`, `consume`, `mirror` and the console, checked with Confluent's Python client."""
 
+import html
 import json
 import re
 import subprocess
@@ -426,6 +427,19 @@ def test_console_decodes_and_encodes_records(ottla: Site, name: str) -> None:
     assert f"AVRO schema {schema}" in found and "<x-evil" in found and "offset 1" not in found.replace("at offset 1", "")
     assert json.loads(browser.get("/topic/download", name=name, record="0:0").body)["value_schema_id"] == schema
     assert re.search(rf'name="value-schema"[^>]* value="{schema}"', browser.get("/topic/produce", name=name, record="0:0").body)
+
+
+def test_console_starts_the_produce_form_with_a_sample(ottla: Site, name: str) -> None:
+    browser = Browser(ottla.node.stdout()).log_in()
+    ottla.register(f"{name}-value", avro(ID, NOTE))
+    ottla.register(f"{name}-key", '"long"')
+    browser.perform("/topic/create", name=name)
+    form = browser.get("/topic/produce", name=name).body
+    value = html.unescape(re.findall(r'(?s)<textarea name="value"[^>]*>(.*?)</textarea>', form)[0])
+    assert list(json.loads(value)) == ["id", "note"] and f"/schema?subject={name}-value" in form
+    key = re.findall(r'name="key" value="(.*?)"', form)[0]
+    browser.perform("/topic/produce", name=name, key=key, value=value, **{"key-schema": "latest", "value-schema": "latest"})
+    assert len(ottla.values(name)) == 1
 
 
 def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ use ottla_client::{Error, Producer};
 use ottla_operations::records::{Codec, Draft, Encoding, Form, Record, parse_json, write_json};
 use ottla_operations::schemas::optional;
 use ottla_operations::shell;
-use ottla_schema_client::{Part, Which};
+use ottla_schema_client::{Part, Registry, Which};
 use std::time::Duration;
 
 use super::scan;
@@ -17,6 +17,7 @@ use crate::response::Response;
 use crate::view::action::Action;
 use crate::view::form;
 use crate::view::format::count;
+use crate::view::widgets::subject_link;
 use crate::visit::Visit;
 
 const SCHEMA_FIELDS: [(Part, &str); 2] = [(Part::Key, "key-schema"), (Part::Value, "value-schema")];
@@ -26,6 +27,7 @@ const COPIED_PARTITION: &str = "copied-partition";
 
 pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     let mut visit = visit.clone();
+    let mut subjects = Vec::new();
     if visit.fields.has("record") && !visit.is_post {
         let record = scan::fetch_one(&visit, EDITED_BYTES).await?;
         let mut fields = visit.fields.clone();
@@ -35,14 +37,14 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
         });
         visit.fields = copied.await?;
     } else if !visit.is_post && !visit.fields.has("json") {
-        suggest_schemas(&mut visit).await?;
+        subjects = suggest_schemas(&mut visit).await?;
     }
     let (fields, name) = (&visit.fields, visit.fields.required("name")?);
     let action = Action {
         title: "Produce",
         parent: (name, &link("/topic/records", &[("name", name)])),
         identity: &["name", "json"],
-        form: form(fields, name, visit.schemas().is_ok()),
+        form: form(fields, name, visit.schemas().is_ok(), &subjects),
         command: command(&visit, name),
         ..Action::default()
     };
@@ -63,23 +65,49 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     action.respond(&visit, perform).await
 }
 
-/// Selects the latest schemas of the topic's subjects, so that a typed record is encoded too.
-async fn suggest_schemas(visit: &mut Visit) -> Result<(), Problem> {
+/// Selects the latest schemas of the topic's subjects, so that a typed record is encoded too, and
+/// starts the key and the value with their samples. Returns those subjects.
+async fn suggest_schemas(visit: &mut Visit) -> Result<Vec<String>, Problem> {
     let Ok(schemas) = visit.schemas() else {
-        return Ok(());
+        return Ok(Vec::new());
     };
-    let topic = visit.fields.required("name")?.to_owned();
+    let topic = visit.fields.required("name")?;
+    let subjects = SCHEMA_FIELDS.map(|(part, _)| part.subject(topic));
     let found = schemas.call(move |registry| {
-        let exists = |part: Part| optional(registry.versions(&part.subject(&topic), false));
-        Ok([exists(Part::Key)?, exists(Part::Value)?])
+        let [key, value] = subjects;
+        Ok([
+            latest_sample(registry, key)?,
+            latest_sample(registry, value)?,
+        ])
     });
     // The form must work without the registry. It reports the failure if a schema is chosen.
-    for (versions, (_, field)) in found.await.unwrap_or_default().iter().zip(SCHEMA_FIELDS) {
-        visit
-            .fields
-            .add([(field, versions.as_ref().map_or("", |_| "latest"))]);
+    let found = found.await.unwrap_or_default();
+    let mut subjects = Vec::new();
+    for (found, (_, schema_field)) in found.into_iter().zip(SCHEMA_FIELDS) {
+        if let Some((subject, sample)) = found {
+            let field = schema_field.trim_end_matches("-schema");
+            visit
+                .fields
+                .add([(schema_field, "latest"), (field, &sample)]);
+            subjects.push(subject);
+        }
     }
-    Ok(())
+    Ok(subjects)
+}
+
+/// The subject with a sample of its latest schema as JSON, if it exists.
+fn latest_sample(
+    registry: &Registry,
+    subject: String,
+) -> Result<Option<(String, String)>, ottla_schema_client::Error> {
+    let Some(latest) = optional(registry.version(&subject, Which::Latest, false))? else {
+        return Ok(None);
+    };
+    // Producing reports a schema that cannot be used.
+    let schema = registry.parse(&latest.definition).ok();
+    let sample = schema.and_then(|it| it.sample().ok());
+    let json = sample.map(|it| it.to_json()).unwrap_or_default();
+    Ok(Some((subject, json)))
 }
 
 async fn encoding(
@@ -113,7 +141,7 @@ fn encode(codec: &Codec, drafts: Vec<Draft>) -> Result<Vec<Draft>, Problem> {
     (1..).zip(drafts).map(encode).collect()
 }
 
-fn form(fields: &Fields, name: &str, has_registry: bool) -> Markup {
+fn form(fields: &Fields, name: &str, has_registry: bool, subjects: &[String]) -> Markup {
     let is_json = fields.has("json");
     let default_partition = match fields.text(COPIED_PARTITION) {
         "" => "Chosen by the key".to_owned(),
@@ -129,6 +157,9 @@ fn form(fields: &Fields, name: &str, has_registry: bool) -> Markup {
             (form::text_area(fields, "Records", "lines", 12,
                 r#"One per line, as `ottla consume --json` prints them: {"key": "7", "value": "paid"}. Binary data goes into value_base64."#))
         } @else {
+            @for subject in subjects {
+                p.muted { "The form starts with a sample of " (subject_link(subject, None)) "." }
+            }
             .pair {
                 (form::input(fields, "Key", "key", "null", ""))
                 (form::input(fields, "Partition", "partition", &default_partition, ""))

@@ -27,15 +27,7 @@ const HEADINGS: [&str; 7] = [
 pub async fn page(visit: &Visit) -> Result<Response, Problem> {
     let frame = Frame::new("SQL");
     let Some(worker) = &visit.app.sql else {
-        let how = "A separate program runs the statements. Start it with the command below. Then \
-                   start a console that knows it: ottla console --sql http://127.0.0.1:8088. For \
-                   the console of a node, the flag is --console-sql. `ottla demo` starts a worker \
-                   by itself if ottla-sql is installed.";
-        let start = command(&visit.schema_command(&["sql"], "serve", &[]));
-        return frame.respond(
-            visit,
-            html! { .card { (empty("No SQL worker", how, start)) } },
-        );
+        return frame.respond(visit, without_worker(visit));
     };
     let queries = match worker.queries(visit.monitor().credentials()).await {
         Ok(queries) => list(&queries),
@@ -55,6 +47,22 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
         (live(queries))
     };
     frame.respond(visit, content)
+}
+
+fn without_worker(visit: &Visit) -> Markup {
+    let why = "The separate program `ottla-sql` runs the statements. If you do not have it, build it \
+               in a checkout of Ottla, with Rust:";
+    let steps = html! {
+        (command("cargo install --locked --path sql"))
+        p { "Start a worker:" }
+        (command(&visit.schema_command(&["sql"], "serve", &[])))
+        p {
+            "Then restart this console with " code { "--sql http://127.0.0.1:8088" } ". For the \
+             console of a node, the flag is " code { "--console-sql" } ". "
+            code { "ottla demo" } " starts a worker by itself once the program is installed."
+        }
+    };
+    html! { .card { (empty("No SQL worker", why, steps)) } }
 }
 
 fn editor(visit: &Visit) -> Markup {

@@ -2,11 +2,12 @@
 
 use maud::{Markup, html};
 
+use super::widgets::prose;
 use crate::fields::Fields;
 use crate::problem::Problem;
 
 pub fn field(label: &str, hint: &str, control: Markup) -> Markup {
-    html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (hint) } } } }
+    html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (prose(hint)) } } } }
 }
 
 pub fn input(fields: &Fields, label: &str, name: &str, placeholder: &str, hint: &str) -> Markup {

@@ -51,6 +51,20 @@ pub fn command(line: &str) -> Markup {
     html! { .command { code { (line) } button.small type="button" data-copy { "Copy" } } }
 }
 
+/// Text in which our commands are set as code. Other backticks may be part of a name, and stay.
+pub fn prose(text: &str) -> Markup {
+    let mut parts = text.split("`ottla");
+    html! {
+        (parts.next().unwrap_or_default())
+        @for part in parts {
+            @match part.split_once('`') {
+                Some((arguments, rest)) => { code { "ottla" (arguments) } (rest) }
+                None => { "`ottla" (part) }
+            }
+        }
+    }
+}
+
 pub fn card(title: &str, aside: impl Render, content: Markup) -> Markup {
     html! { section.card { header { h2 { (title) } span { (aside) } } (content) } }
 }
@@ -62,7 +76,7 @@ pub fn stat(label: &str, value: impl Render, (tone, note): (Tone, impl Render)) 
 
 /// Explains why a list is empty, and what to do next.
 pub fn empty(title: &str, explanation: &str, next: impl Render) -> Markup {
-    html! { .empty { strong { (title) } p { (explanation) } (next) } }
+    html! { .empty { strong { (title) } p { (prose(explanation)) } (next) } }
 }
 
 /// A table that scrolls sideways on a narrow screen.

@@ -12,6 +12,7 @@ mod logical;
 mod names;
 mod parse;
 mod print;
+mod sample;
 mod scalar;
 #[cfg(test)]
 mod tests;
@@ -112,6 +113,10 @@ impl Avro {
 
     pub fn fields(&self) -> Vec<Field> {
         fields::of(&self.types, self.root)
+    }
+
+    pub fn sample(&self) -> Value {
+        sample::of(&self.types, self.root, &mut Default::default())
     }
 
     pub fn record_name(&self) -> Option<String> {

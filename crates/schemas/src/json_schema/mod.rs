@@ -12,6 +12,7 @@ mod fields;
 mod graph;
 mod number;
 mod pattern;
+mod sample;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -92,6 +93,12 @@ impl JsonSchema {
     /// The properties of the root schema, including those behind a `$ref` or an `allOf`.
     pub fn fields(&self) -> Result<Vec<Field>, Error> {
         self.graph.as_ref().map(fields::of).map_err(Error::clone)
+    }
+
+    /// A value with the schema's types.
+    pub fn sample(&self) -> Result<Value, Error> {
+        let graph = self.graph.as_ref().map_err(Error::clone)?;
+        Ok(sample::of(graph, graph.root, &mut Default::default()))
     }
 
     /// The schema's title.

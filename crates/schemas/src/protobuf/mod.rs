@@ -19,6 +19,7 @@ mod names;
 mod opaque;
 mod options;
 mod print;
+mod sample;
 mod scan;
 mod source;
 #[cfg(test)]
@@ -96,6 +97,10 @@ impl Protobuf {
     pub fn fields(&self, message: Option<&str>) -> Result<Vec<Field>, Error> {
         let message = self.descriptor(message)?;
         Ok(message.fields().map(fields::describe).collect())
+    }
+
+    pub fn sample(&self) -> Result<Value, Error> {
+        Ok(sample::of(&self.descriptor(None)?, &mut Default::default()))
     }
 
     pub fn normalized(&self) -> String {
