@@ -28,6 +28,9 @@ pub use ottla_client::{self as client, ErrorKind, Message, Position};
 #[cfg(feature = "schemas")]
 pub use ottla_schema_client as schemas;
 
+/// The version of this crate.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 cfg_if::cfg_if! {
     if #[cfg(feature = "broker")] {
         mod access;

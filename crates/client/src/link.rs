@@ -13,7 +13,7 @@ use ottla_client_core::{
 use ottla_io::{CommandSender, Handle, NoFiles, Setup};
 use ottla_machine::{Level, Note, Rng};
 
-use crate::blocking::Blocking;
+use crate::blocking::{Blocking, poll_again_at};
 use crate::builder::{Builder, Log};
 use crate::hosted::Hosted;
 use crate::runtime::{Runtime, is_client_thread};
@@ -98,6 +98,7 @@ impl Link {
         if waits {
             *waiter = state.waiters.insert(interest, deadline, waker.clone());
             state.set_alarm(deadline);
+            poll_again_at(deadline);
         }
         self.release(state);
         drop(old);

@@ -1,10 +1,10 @@
 //! The producer under faults.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla::client::admin::{CreateTopic, DeleteTopic};
 use ottla::client::{self, Admin, Blocking, ErrorKind, Message, Producer, Recovery};
@@ -257,4 +257,31 @@ fn failures_of_an_application_that_never_flushes_are_all_counted() -> Outcome {
     let error = producer.flush(TIMEOUT).wait().unwrap_err();
     assert!(error.message().starts_with("40 records"), "{error}");
     Ok(producer.close(TIMEOUT).wait()?)
+}
+
+#[test]
+fn timeouts_hold_while_the_log_blocks_the_clients_thread() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    broker.refuse("Produce", "INVALID_RECORD", Requests::next(1))?;
+    let (enter, entered) = mpsc::channel();
+    let (release, released) = mpsc::channel::<()>();
+    let blocks = move |level, _: &str| {
+        if level == client::Level::Warn && enter.send(()).is_ok() {
+            let _ = released.recv_timeout(TIMEOUT);
+        }
+    };
+    let producer = producer(&broker).log(blocks).build()?;
+    producer.send("t", "rejected").wait()?;
+    entered.recv_timeout(TIMEOUT)?;
+    drop(entered);
+    producer.send("t", "waits").wait()?;
+    let short = Duration::from_millis(50);
+    let start = Instant::now();
+    let flushed = producer.flush(short).wait();
+    let closed = producer.close(short).wait();
+    assert!(start.elapsed() < TIMEOUT / 2, "they waited for the log");
+    drop(release);
+    assert_eq!(flushed.unwrap_err().kind(), ErrorKind::TimedOut);
+    assert!(closed.unwrap_err().message().contains("not delivered"));
+    Ok(())
 }
