@@ -154,6 +154,8 @@ pub struct Verifier {
     /// The position and the offset at which the header of a corrupt batch puts its successor.
     successor: Option<(u64, i64)>,
     previous_epoch: Option<i32>,
+    /// Whether an intact batch has another epoch than the expected one.
+    has_refuted_epochs: bool,
     /// The preferred and the smallest useful size of the next read.
     chunk_bytes: usize,
     needs: usize,
@@ -182,6 +184,7 @@ impl Verifier {
             expected: expects.base.0,
             successor: None,
             previous_epoch: None,
+            has_refuted_epochs: false,
             chunk_bytes,
             needs: 1,
             probe: None,
@@ -353,6 +356,11 @@ impl Verifier {
         self.may_hide_batches
     }
 
+    /// Whether batches that agree with each other have outweighed [`Expectations::epochs`].
+    pub(crate) fn has_refuted_epochs(&self) -> bool {
+        self.has_refuted_epochs
+    }
+
     fn is_done(&self) -> bool {
         match self.until {
             Some(until) => until <= self.position || self.open.is_some(),
@@ -447,24 +455,31 @@ impl Verifier {
 
     /// The leader epoch cache has no checksum, so a neighbor with the same epoch outweighs it.
     fn has_wrong_epoch(&self, header: &Header, next: Option<Header>) -> bool {
-        let Some(epochs) = &self.epochs else {
+        if self.epochs.is_none() {
             return false;
-        };
+        }
         let epoch = header.partition_leader_epoch;
         let next_epoch = next.map(|it| it.partition_leader_epoch);
         if [self.previous_epoch, next_epoch].contains(&Some(epoch)) {
             return false;
         }
-        let known = match Offset(header.base_offset) {
-            base if base < self.expects.epochs_end => epochs.at(base),
-            _ => LeaderEpoch::NONE,
-        };
+        let known = self.expected_epoch(header);
         let is_outlier = next_epoch.is_some() && next_epoch == self.previous_epoch;
         known != LeaderEpoch(epoch) && (is_outlier || known != LeaderEpoch::NONE)
     }
 
+    fn expected_epoch(&self, header: &Header) -> LeaderEpoch {
+        match (&self.epochs, Offset(header.base_offset)) {
+            (Some(epochs), base) if base < self.expects.epochs_end => epochs.at(base),
+            _ => LeaderEpoch::NONE,
+        }
+    }
+
     /// Returns whether the batch ends a corrupt range.
     fn on_intact(&mut self, header: &Header) -> bool {
+        let epoch = LeaderEpoch(header.partition_leader_epoch);
+        self.has_refuted_epochs |=
+            ![epoch, LeaderEpoch::NONE].contains(&self.expected_epoch(header));
         let ends_range = self.open.is_some();
         if let Some(mut range) = self.open.take() {
             range.bytes.end = self.position;

@@ -48,6 +48,9 @@ impl Opening {
 
     /// Adds the missing segments to the listing, and restores the lengths of truncated ones.
     pub(super) fn list_lost_segments(&mut self, fx: &mut impl Emit) {
+        if self.log.config.compact {
+            self.merge_replaced_segments();
+        }
         let listed = self.inventory.segments.iter();
         let mut expected: Vec<(i64, u64)> = listed.map(|it| (it.base.0, it.bytes)).collect();
         expected.extend(self.indexed_segments().map(|base| (base, 0)));
@@ -68,6 +71,29 @@ impl Opening {
                 self.found.insert(FileName::Segment(base), bytes.max(1));
             }
         }
+    }
+
+    /// Kafka or an earlier release may have compacted the log, and crashed before anything outdated
+    /// the inventory. A segment whose size has changed therefore stands for the missing ones after
+    /// it. It counts as too short, so its batches show whether any of their offsets are lost.
+    fn merge_replaced_segments(&mut self) {
+        let found = &self.found;
+        self.inventory.segments.dedup_by(|next, first| {
+            let from = FileName::Segment(first.base.0);
+            let mut files = found.range(from..=FileName::Segment(i64::MAX));
+            let len = match (files.next(), files.next()) {
+                (Some((file, len)), Some((FileName::Segment(end), _)))
+                    if *file == from && *len != first.bytes && next.base.0 < *end =>
+                {
+                    *len
+                }
+                _ => return false,
+            };
+            first.bytes = (first.bytes + next.bytes).max(len + 1);
+            first.aborted = first.aborted.saturating_add(next.aborted);
+            first.aborted_checksum = first.aborted_checksum.wrapping_add(next.aborted_checksum);
+            true
+        });
     }
 
     /// The durable segments whose offset index shows that they existed. Only compaction removes a

@@ -86,6 +86,9 @@ pub(crate) struct ScrubState {
     /// How often compaction or repair has replaced a segment's file.
     pub(crate) replacements: u64,
     replacing: Option<Box<replacement::Replacement>>,
+    /// Whether intact batches have shown that the leader epoch cache is wrong. It would otherwise
+    /// fail every read that starts at a segment's last batch, which has no neighbor to confirm it.
+    distrusts_epochs: bool,
     /// The last sealed segment that was verified in order, and the transactions open at its end.
     in_order: Option<Box<(SegmentFile, SeenTransactions)>>,
 }
@@ -141,7 +144,8 @@ impl Log {
     fn verifier(&self, segment: &Segment) -> Verifier {
         // Until a replay, the batches that have filled a hole may contradict the guessed epochs.
         let unreplayed = self.doubts.unreplayed.filter(|it| it.is_outdated);
-        let epochs = match unreplayed.is_some_and(|it| it.epochs_known_to < segment.end) {
+        let are_guessed = unreplayed.is_some_and(|it| it.epochs_known_to < segment.end);
+        let epochs = match are_guessed || self.scrub.distrusts_epochs {
             true => Vec::new(),
             false => self.epochs.known().entries().to_vec(),
         };
@@ -221,6 +225,7 @@ impl Log {
         }
         let is_active = self.written_position().0 == file.base;
         let verifier = verification.verifier;
+        self.scrub.distrusts_epochs |= verifier.has_refuted_epochs();
         let transactions = verification.transactions;
         if let Some(mut transactions) = transactions.filter(|_| verifier.corruption().is_none()) {
             self.correct_aborts(file.base.0, &mut transactions, fx);

@@ -11,6 +11,7 @@ use ottla_shard::{Answer, Query, limits};
 use crate::cluster::Cluster;
 use crate::compaction::record;
 use crate::disk::Disk;
+use crate::holes::{elected, intact};
 use crate::relocations::move_to_the_other_directory;
 use crate::replication::{following_in_small_segments, give, led};
 use crate::world::{SECOND_PATH, Setting, World};
@@ -275,6 +276,78 @@ fn corrupt_leader_epochs_are_restored() {
         panic!("the leader knows the epoch");
     };
     assert_eq!(end_offset, Offset(5));
+}
+
+#[test]
+fn wrong_leader_epochs_without_an_inventory_block_no_read() {
+    let mut world = World::new(Setting::seed(1));
+    world.cluster.topic("t", 1, 1);
+    world.cluster.config("t", "internal.segment.bytes", "250");
+    let mut world = world.up();
+    for _ in 0..9 {
+        world.produce(1, 0, -1, "a");
+        world.run();
+    }
+    let intact = world.batches("t-0");
+    let (mut disk, cluster) = end(world, true);
+    disk.media.unlink(FILE).expect("a file");
+    disk.put("t-0", "leader-epoch-checkpoint", b"0\n1\n4 0\n");
+    let mut world = start(disk, cluster, true);
+    // A read that starts at a segment's last batch has no neighbor to outweigh the file.
+    world.unserved(9);
+    world.serve(2, &[]);
+    assert_eq!(world.unserved(9), []);
+    assert!(world.batches("t-0") == intact);
+}
+
+#[test]
+fn records_survive_the_loss_of_partition_metadata_and_the_inventory() {
+    let (mut disk, cluster) = elected(false);
+    disk.media.unlink(FILE).expect("a file");
+    disk.put("t-0", "partition.metadata", b"junk");
+    let mut world = start(disk, cluster, false);
+    world.serve(2, &[(2, &intact()), (3, &intact())]);
+    world.assert_repaired();
+}
+
+/// The disk after a program without an inventory has compacted the segments 1 to 3 into one, with
+/// these batches, and has crashed before it wrote the recovery points.
+fn compacted_by_another_program(kept: &[i64]) -> (Disk, Cluster) {
+    let mut world = five_segments("delete");
+    let batches = world.batches("t-0");
+    let cluster = &mut world.cluster;
+    // The lag keeps this node's own cleaner from changing the result.
+    cluster.config("t", "min.compaction.lag.ms", "1000000000");
+    cluster.config("t", "cleanup.policy", "compact");
+    let (mut disk, cluster) = end(world, true);
+    (1..4).for_each(|base| remove_segment(&mut disk, base));
+    let kept = Vec::from_iter(kept.iter().map(|it| batches[it].clone()));
+    disk.put("t-0", &segment(1), &kept.concat());
+    (disk, cluster)
+}
+
+#[test]
+fn compaction_that_the_inventory_has_missed_is_no_loss() {
+    let (disk, cluster) = compacted_by_another_program(&[2, 3]);
+    let mut world = start(disk, cluster, false);
+    for is_clean in [false, true] {
+        world.serve(2, &[]);
+        assert_eq!(world.holes(), []);
+        let offsets = Vec::from_iter(world.all(1, 0).into_iter().map(|(offset, _)| offset));
+        assert_eq!(offsets, [0, 2, 3, 4]);
+        let (disk, cluster) = end(world, is_clean);
+        world = start(disk, cluster, is_clean);
+    }
+}
+
+#[test]
+fn changed_segment_before_missing_ones_hides_no_loss() {
+    for (kept, lost) in [(&[][..], (1, 4)), (&[1, 2], (3, 4))] {
+        let (disk, cluster) = compacted_by_another_program(kept);
+        let mut world = start(disk, cluster, false);
+        world.serve(2, &[]);
+        assert_eq!(world.holes(), [lost]);
+    }
 }
 
 #[test]
