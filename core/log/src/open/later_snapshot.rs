@@ -2,7 +2,8 @@
 //!
 //! A producer snapshot may list an open transaction whose marker compaction has since removed. A
 //! replay would leave it open, and the last stable offset would never advance. Recovery therefore
-//! also loads a later snapshot, and continues with that state once the scan reaches its offset.
+//! also loads a later snapshot, and continues with that state once the scan reaches its offset. A
+//! truncation into the compacted part leaves none, so the replay starts before that transaction.
 
 use ottla_machine::Offset;
 
@@ -22,6 +23,14 @@ impl Opening {
     pub(super) fn may_miss_marker(&self) -> bool {
         let is_compacted = self.log.config.compact || Offset(0) < self.log.compaction.cleaned;
         is_compacted && self.log.producers.has_open_transaction()
+    }
+
+    /// Whether the snapshot at `offset` may have such a transaction, and no later one corrects it.
+    pub(super) fn is_outdated_by_compaction(&self, offset: i64, producers: &Producers) -> bool {
+        let Offset(cleaned) = self.log.compaction.cleaned;
+        let later = self.log.snapshots.range(cleaned..).next();
+        let is_corrected = later.is_some_and(|it| *it <= self.end.0);
+        offset < cleaned && producers.has_open_transaction() && !is_corrected
     }
 
     /// Queues the snapshots after `offset` that a truncation keeps. The preferred one is last: the

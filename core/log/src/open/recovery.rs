@@ -85,7 +85,11 @@ impl Opening {
         while let Some(base) = scanning.rest.pop_front() {
             // Remove a segment that a compacted one replaces, or that is beyond the truncation
             // offset. The latter may be empty, so its batches cannot be relied on to show that.
-            if end.is_some_and(|end| base < end.0 || self.end.0 < base) {
+            if let Some(end) = end.filter(|end| base < end.0 || self.end.0 < base) {
+                if self.end.0 < base {
+                    // A truncation into the gap before this segment is no loss.
+                    self.known_end = self.known_end.min(end);
+                }
                 self.remove_segment(base);
                 continue;
             }
@@ -140,7 +144,8 @@ impl Opening {
                 false => Offset(i64::MAX),
             },
             boundary: match is_dense {
-                true => Some(self.boundary),
+                // A truncation has lowered it to an offset that may be in a gap.
+                true => (self.boundary < self.end).then_some(self.boundary),
                 false => distrusts_gaps.then_some(self.inventory.end),
             },
             // The scan rebuilds the epochs that the inventory does not list.

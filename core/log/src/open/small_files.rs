@@ -336,6 +336,9 @@ impl Opening {
             // A snapshot that refers to offsets beyond its own is misplaced, despite its valid CRC.
             Some(bytes) => {
                 match Producers::parse(&bytes).filter(|p| p.known_to() <= Offset(offset)) {
+                    Some(producers) if self.is_outdated_by_compaction(offset, &producers) => {
+                        self.discard_snapshot(offset, fx);
+                    }
                     Some(producers) => {
                         self.adopt_producers(producers, Offset(offset), fx);
                     }
@@ -346,14 +349,18 @@ impl Opening {
                              one"
                         );
                         self.log.note(Level::Warn, &text, fx);
-                        self.log.snapshots.remove(&offset);
-                        self.corrupt_snapshots.push(offset);
-                        self.next_snapshot(fx);
+                        self.discard_snapshot(offset, fx);
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    fn discard_snapshot(&mut self, offset: i64, fx: &mut impl Emit) {
+        self.log.snapshots.remove(&offset);
+        self.corrupt_snapshots.push(offset);
+        self.next_snapshot(fx);
     }
 }
 

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use ottla_log::{LogConfig, LogPhase, RejectionKind, Start};
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_record::{Builder, BuilderSettings};
+use ottla_record::{ABORT, Builder, BuilderSettings};
 use ottla_testdisk::Disk;
 
-use crate::harness::{World, empty};
+use crate::compaction::{marker, transactional};
+use crate::harness::{World, drop_file, empty, put};
 
 /// A batch of three records, as written by the leader of this epoch.
 fn batch(base_offset: i64, leader_epoch: i32) -> Bytes {
@@ -131,4 +132,56 @@ fn truncation_survives_a_power_failure_at_any_step() {
 fn truncation_within_a_durable_batch_is_no_loss() {
     let world = World::cut(written(), small(), 10, 10, 1);
     assert_eq!(world.log.assigned(), Offset(9));
+}
+
+#[test]
+fn truncation_into_compacted_data_reopens_no_transaction() {
+    let config = || LogConfig {
+        compact: true,
+        segment_bytes: 100,
+        ..LogConfig::default()
+    };
+    let mut world = World::new(config());
+    let batches = [
+        transactional(1, 0, 0, &["a"]),
+        marker(1, 1, ABORT),
+        batch(2, 0),
+        batch(5, 0),
+        batch(8, 0),
+    ];
+    for batch in &batches {
+        let appended = world.log.append_as_follower(world.now, batch.clone());
+        appended.expect("the batch follows the log");
+        world.run();
+    }
+    world.stop();
+    // Compaction removes the aborted batch, and later merges the marker's segment without it.
+    let mut disk = world.disk.killed();
+    for name in disk.names("t-0") {
+        let is_merged = [2, 5]
+            .iter()
+            .any(|it| name.starts_with(&format!("{it:020}")));
+        if is_merged || name.ends_with("index") {
+            drop_file(&mut disk, &format!("t-0/{name}"));
+        }
+    }
+    put(&mut disk, &format!("t-0/{:020}.log", 0), &[]);
+    let merged = batches[2..4].concat();
+    put(&mut disk, &format!("t-0/{:020}.log", 1), &merged);
+
+    let mut world = World::cutting(disk, config(), 5, 5, 1);
+    world.log.set_cleaned(Offset(5));
+    world.run();
+    // The snapshot that lists the transaction must not return after a crash either.
+    let start = Start::Recover {
+        from: Offset(5),
+        log_start: Offset(0),
+        show: false,
+    };
+    let restarted = World::opened(world.disk.clone().killed(), config(), start, 1);
+    for mut world in [world, restarted] {
+        assert_eq!(world.log.assigned(), Offset(5));
+        world.log.set_high_watermark(Offset(5));
+        assert_eq!(world.log.first_unstable_offset(), None);
+    }
 }

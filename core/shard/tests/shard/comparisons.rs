@@ -83,6 +83,29 @@ fn elected_replica_copies_a_final_gap_only_if_it_is_committed() {
 }
 
 #[test]
+fn leader_that_crashes_before_it_lists_a_copied_gap_fetches_it_again() {
+    let mut world = with_records();
+    save_inventory(&mut world);
+    for _ in 0..2 {
+        let (disk, mut cluster) = end(world, false);
+        cluster.elect(1, 0, 1);
+        world = World::over(disk.media, cluster, Setting::seed(1)).up();
+        assert!(!world.leads());
+        give(&mut world, 0, ends_at(65));
+        give(&mut world, 2, |it| {
+            (it.records, it.high_watermark) = (led(64, 1, &["c"]), Offset(65));
+        });
+        assert!(world.leads());
+        assert_eq!(world.replica().assigned, Offset(65));
+    }
+    let (disk, mut cluster) = end(world, false);
+    cluster.fence(2);
+    let mut world = start(disk, cluster, false);
+    world.pass(86_400_000);
+    assert!(!world.leads(), "only node 2 has offset 64 now");
+}
+
+#[test]
 fn replica_of_kafka_does_not_delay_the_leader() {
     let mut world = elected_after_a_loss(false);
     world.cluster.kafka_broker(2);

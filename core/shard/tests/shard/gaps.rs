@@ -2,15 +2,17 @@
 //! to other replicas, and a real gap must lose no promised record.
 
 use ottla_log::inventory::FILE;
-use ottla_machine::Offset;
+use ottla_machine::{LeaderEpoch, Offset};
+use ottla_media::Fate;
 use ottla_shard::limits;
 
-use crate::inventory::{edit, end, flip_last_bit, save_inventory, segment, start};
-use crate::replication::{following, give, led};
+use crate::inventory::{edit, end, flip_last_bit, remove_segment, save_inventory, segment, start};
+use crate::replication::{answer, follow_in_new_fetcher, following, give, led};
 use crate::world::{Setting, World};
 
 const POLICIES: [&str; 2] = ["delete", "compact"];
 const FAR: i64 = 1 << 26;
+const FOREVER: &str = "1000000000";
 
 fn follower(setting: &str, value: &str) -> World {
     let mut world = following(1);
@@ -156,4 +158,104 @@ fn only_replica_keeps_a_batch_after_a_final_gap() {
     world.produce(1, 0, -1, "a");
     world.run();
     assert_eq!(log_end(&crash(world, |it| move_batch(it, 0, 4))), 5);
+}
+
+fn unconfirmed_end(world: &World) -> Option<Offset> {
+    let replica = world.replica().replica().expect("a log");
+    replica.log().unconfirmed_end()
+}
+
+/// Checks that recovery has kept the removed bytes, and leaves the end to the other replicas.
+fn assert_set_aside_and_in_doubt(world: &World, end: i64) {
+    assert_eq!(log_end(world), end);
+    assert!(unconfirmed_end(world).is_some() && !world.leads());
+    assert!(world.disk.names("").iter().any(|it| it.ends_with("-stray")));
+}
+
+#[test]
+fn corrupt_header_after_an_unlisted_gap_leaves_the_end_in_doubt() {
+    let mut world = follower("cleanup.policy", "compact");
+    save_inventory(&mut world);
+    replicate(&mut world, &[0, 4, 5]);
+    let magic = 2 * led(0, 1, &["a"]).len() + 16;
+    assert_set_aside_and_in_doubt(&crash(world, |it| it[magic] ^= 1), 1);
+}
+
+#[test]
+fn only_member_of_the_isr_sets_a_batch_with_a_raised_offset_aside() {
+    let mut world = following(1);
+    world.cluster.broker(2, "rack");
+    save_inventory(&mut world);
+    replicate(&mut world, &[0, 1]);
+    world.cluster.isr(1, 0, &[1]);
+    world.cluster.elect(1, 0, 1);
+    assert_set_aside_and_in_doubt(&crash(world, |it| move_batch(it, 1, FAR + 1)), 1);
+}
+
+/// A follower with the offsets 0, 9 and 10, whose leader has just been elected uncleanly and has
+/// responded that the shared epoch ends at offset 5.
+fn truncating_into_a_gap(policy: &str, segment_bytes: &str) -> World {
+    let mut world = follower("cleanup.policy", policy);
+    (world.cluster).config("t", "internal.segment.bytes", segment_bytes);
+    world.cluster.config("t", "min.compaction.lag.ms", FOREVER);
+    world.follow();
+    replicate(&mut world, &[0, 9, 10]);
+    let (mut disk, mut cluster) = end(world, true);
+    // A follower names a segment after its log end offset, but compaction keeps the original name.
+    if let Some(bytes) = disk.bytes(&format!("t-0/{}", segment(1))) {
+        remove_segment(&mut disk, 1);
+        disk.put("t-0", &segment(9), &bytes);
+        disk.media.unlink(FILE).expect("a file");
+    }
+    cluster.elect_uncleanly(1, 0, 2);
+    let mut world = start(disk, cluster, true);
+    save_inventory(&mut world);
+    answer(&mut world, 11, |it| {
+        it.diverging = Some((LeaderEpoch(1), Offset(5)));
+    });
+    world
+}
+
+#[test]
+fn truncation_into_a_gap_is_no_loss() {
+    for policy in POLICIES {
+        for segment_bytes in ["100", "1000"] {
+            // Only compaction leaves a gap between two segments.
+            if (policy, segment_bytes) == ("delete", "100") {
+                continue;
+            }
+            let mut world = truncating_into_a_gap(policy, segment_bytes);
+            world.run();
+            let found = (log_end(&world), unconfirmed_end(&world));
+            assert_eq!(found, (1, None), "{policy}, {segment_bytes}");
+        }
+    }
+}
+
+#[test]
+fn follower_that_crashes_during_a_truncation_into_a_gap_catches_up() {
+    let mut world = truncating_into_a_gap("compact", "1000");
+    let leaders = [led(4, 1, &["b"]), led(5, 2, &["c"])].concat();
+    while !world.is_idle() {
+        world.turn();
+        let mut media = world.disk.media.clone();
+        media.power_cut(|_| Fate::New);
+        let mut restarted = World::over(media, world.cluster.clone(), Setting::seed(1)).up();
+        let from = log_end(&restarted);
+        if 5 < from {
+            give(&mut restarted, from, |it| {
+                it.diverging = Some((LeaderEpoch(1), Offset(5)));
+            });
+            restarted.serve_repairs(1, &[]);
+        }
+        give(&mut restarted, 1, |it| {
+            (it.records, it.high_watermark) = (leaders.clone().into(), Offset(6));
+        });
+        restarted.cluster.isr(1, 0, &[1, 2]);
+        follow_in_new_fetcher(&mut restarted);
+        give(&mut restarted, 6, |it| it.high_watermark = Offset(6));
+        let offsets = Vec::from_iter(restarted.batches("t-0").into_keys());
+        assert_eq!((offsets, restarted.holes()), (vec![0, 4, 5], vec![]));
+        assert_eq!(unconfirmed_end(&restarted), None);
+    }
 }
