@@ -77,6 +77,8 @@ pub struct Log {
     pub(crate) shutdown: Option<Shutdown>,
     /// Whether the log is stopping only to be truncated.
     pub(crate) will_truncate: bool,
+    /// Whether it is stopping for a truncation or a move, while the node keeps running.
+    pub(crate) will_reopen: bool,
     /// Whether opening has failed because of a read.
     pub(crate) is_unreadable: bool,
     /// The segments that the owner's stored inventories may list.
@@ -139,6 +141,7 @@ impl Log {
             opening: None,
             shutdown: None,
             will_truncate: false,
+            will_reopen: false,
             is_unreadable: false,
             pins: Pins::NONE,
             doubts: Doubts::default(),

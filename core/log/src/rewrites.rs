@@ -191,8 +191,8 @@ impl Log {
         out: &mut Vec<LogEvent>,
     ) {
         let closing = self.phase == LogPhase::Closing;
-        // A truncation waits for space, because the node keeps running.
-        if closing && fault == Fault::Full && !self.will_truncate {
+        // A truncation or a move waits for space, because the node keeps running.
+        if closing && fault == Fault::Full && !self.will_reopen {
             return self.offline(fault, "writing the files for a clean shutdown", out);
         }
         if !closing && self.roll_waits_for_epochs() {

@@ -56,15 +56,26 @@ impl Log {
                 self.note(Level::Info, "stopped before loading finished", fx);
                 self.offline_quietly();
             }
+            // A shutdown has interrupted a truncation or a move, and must not wait for space.
+            LogPhase::Closing if self.will_reopen && !self.is_removing() => {
+                self.will_reopen = false;
+                self.retry_at = None;
+            }
             LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closing | LogPhase::Closed => {}
         }
     }
 
-    /// Like [`Log::stop`], but without the indexes and the snapshot if possible, because
+    /// Like [`Log::stop`], but waits for space on a full disk instead of going offline.
+    pub fn stop_for_reopening(&mut self, now: Now, fx: &mut impl Emit) {
+        self.stop(now, fx);
+        self.will_reopen = true;
+    }
+
+    /// The same, but without the indexes and the snapshot if possible, because
     /// [`Log::open_truncated`] would discard them. They take six consecutive syncs.
     pub fn stop_for_truncation(&mut self, now: Now, fx: &mut impl Emit) {
         self.will_truncate = true;
-        self.stop(now, fx);
+        self.stop_for_reopening(now, fx);
     }
 
     /// Defers the removal of dropped segments to the next run, since they are below the log start

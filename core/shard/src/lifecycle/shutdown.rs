@@ -117,8 +117,10 @@ impl ShardShutdown {
             }
             LogPhase::Offline(_) | LogPhase::Corrupt => self.unclean = true,
             LogPhase::Closing if partition.relocating || truncation.is_some() => {
+                replica.log_mut().stop(now, fx);
                 partition.truncation = None;
                 self.closing.insert(slot);
+                partitions.mark_dirty(slot);
             }
             // The truncation is cancelled, so the checkpoints get the log's actual offsets again.
             LogPhase::Closed if truncation.is_some() => {

@@ -64,6 +64,25 @@ fn copy_has_no_bytes_of_a_rejected_write() {
 }
 
 #[test]
+fn full_disk_at_any_write_of_a_move_takes_no_directory_offline() {
+    for nth in 0.. {
+        let mut world = with_record(1);
+        world.disk.write_fails = Some((nth, Fault::Full));
+        start_move(&mut world, SECOND, 0);
+        (0..4).for_each(|_| world.pass(1_000));
+        let has_failed = world.disk.write_fails.take().is_none();
+        assert_eq!(world.offline, [""; 0], "write {nth}");
+        let ticket = world.produce(1, 0, -1, "after");
+        world.run();
+        assert_eq!(world.produce_result(ticket), Some(Ok(1)), "write {nth}");
+        assert_eq!(world.all(1, 0).len(), 2);
+        if !has_failed {
+            return assert_eq!(place(&mut world), (SECOND, false));
+        }
+    }
+}
+
+#[test]
 fn failed_sync_of_the_target_leaves_the_source_online() {
     let mut world = with_record(1);
     start_move(&mut world, SECOND, 0);

@@ -280,7 +280,7 @@ impl Relocator<'_> {
         let action = if replica.awaited().is_none() && replica.leader().is_none_or(is_current) {
             sometimes!(fx, "a log was closed for its move");
             it.stage = RelocationStage::Closing;
-            replica.log_mut().stop(now, fx);
+            replica.log_mut().stop_for_reopening(now, fx);
             self.partitions.mark_dirty(slot);
             Some(RelocationAction::StopFetching(slot))
         } else if until <= now.mono {
