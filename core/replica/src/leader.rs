@@ -15,6 +15,8 @@
 //! - The high watermark never decreases within a leader term.
 //! - It advances only to an offset that every member of the maximal ISR has promised.
 //! - It does not advance while the committed ISR is smaller than `min.insync.replicas`.
+//! - It does not pass a hole of this term while the leader is alone in the ISR, unless the
+//!   partition has no other replica. A follower that returns can then take over without that hole.
 //! - The leader is a member of its own ISR.
 //! - During a handover, acks=1 waits for the in-sync followers. The controller can then elect one
 //!   at any time without losing an acknowledged record, even if this node does not learn of it.
@@ -31,6 +33,7 @@
 //! The leader would then commit records that the eligible leader replicas lack (KIP-966).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch, Time, plant};
 use ottla_protocol::ErrorCode;
@@ -96,6 +99,8 @@ pub struct Leader {
     high_watermark: Offset,
     /// The log end offset when the term started.
     start: Offset,
+    /// The first uncommitted offset of which no member has an intact copy.
+    corrupt_from: Option<Offset>,
     followers: Followers,
     /// The ISR sent to the controller, with the broker epochs in which its members qualified. A
     /// retry must repeat those: a broker that restarted since may have lost records (KIP-903).
@@ -120,6 +125,7 @@ impl Leader {
             joining: BTreeMap::new(),
             high_watermark,
             start: end,
+            corrupt_from: None,
             proposed: None,
             in_flight: false,
             accepted: false,
@@ -385,6 +391,17 @@ impl Leader {
         self.term.partition_epoch
     }
 
+    /// Records the holes of the leader's own log.
+    pub(crate) fn set_holes(&mut self, holes: impl Iterator<Item = Range<Offset>>) {
+        self.corrupt_from = None;
+        if self.isr().count() == 1 && 1 < self.term.replicas.len() {
+            // An earlier leader may have committed the records before this term.
+            let from = self.high_watermark.max(self.start);
+            let mut uncommitted = holes.map(|it| it.start.max(from)..it.end);
+            self.corrupt_from = uncommitted.find(|it| !it.is_empty()).map(|it| it.start);
+        }
+    }
+
     /// Records that a member has promised all offsets below `to`. Returns whether the high
     /// watermark advanced.
     pub fn on_promise(&mut self, node: NodeId, to: Offset) -> bool {
@@ -399,7 +416,8 @@ impl Leader {
             return false;
         }
         let joining = self.joining.values().map(|(to, _)| to);
-        let least = joining.chain(slowest).min().copied();
+        let least = joining.chain(slowest).chain(&self.corrupt_from);
+        let least = least.min().copied();
         match least.filter(|least| *least > self.high_watermark) {
             Some(least) => {
                 self.high_watermark = least;
@@ -511,7 +529,8 @@ impl Leader {
             "the leader is credited with {own:?}, but has flushed up to {flushed}"
         );
         let joining = self.joining.values().map(|(to, _)| to);
-        let least = self.promised.values().chain(joining).min();
+        let least = self.promised.values().chain(joining);
+        let least = least.chain(&self.corrupt_from).min();
         assert!(
             !self.has_enough_replicas() || least <= Some(&self.high_watermark),
             "the high watermark is {}, but all replicas have promised {least:?}",

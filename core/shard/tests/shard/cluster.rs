@@ -230,6 +230,18 @@ impl Cluster {
         }));
     }
 
+    /// Leaves this node as the only replica, within the leader epoch.
+    pub fn remove_other_replicas(&mut self, id: u8, index: i32) {
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            replicas: Some(vec![NODE.0]),
+            isr: Some(vec![NODE.0]),
+            directories: Some(vec![DIR_ID]),
+            ..PartitionChangeRecord::default()
+        }));
+    }
+
     /// Adds this node to a partition that node 2 leads, without a log directory yet.
     pub fn add_this_node(&mut self, id: u8, index: i32, isr: &[i32]) {
         self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {

@@ -7,7 +7,7 @@ use ottla_machine::{Machine, Offset, Part};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
-use ottla_shard::{RepairResponse, ShardCommand};
+use ottla_shard::{IsrOutcome, Query, RepairResponse, ShardCommand};
 
 use crate::cluster::Cluster;
 use crate::comparisons::show_open_log;
@@ -404,11 +404,11 @@ fn failed_read_while_opening_affects_only_its_partition() {
         world.pass(1_000);
         let is_needed = path.ends_with("20.log");
         assert_eq!(world.consume(20) == RECORDS, !is_needed, "{path}");
-        assert_eq!(
-            world.metric("ottla_replicas_unrepairable"),
-            i64::from(is_needed),
-            "{path}"
-        );
+        assert_eq!(world.corruption.contains("t-0"), is_needed, "{path}");
+        if is_needed {
+            world.serve_repairs(45, &[]);
+            assert_eq!(world.metric("ottla_replicas_unrepairable"), 1);
+        }
         assert!(
             world.consume(0) == RECORDS || is_needed || path.ends_with(".log"),
             "{path}"
@@ -419,12 +419,14 @@ fn failed_read_while_opening_affects_only_its_partition() {
 
 #[test]
 fn failed_opening_keeps_the_snapshots_that_it_could_not_read() {
-    let mut world = world(&[1], 1);
-    assert!(world.stop());
+    let mut world = restart(world(&[1], 1));
+    // Only an unreadable end that the inventory does not list keeps a log from opening.
+    world.produce(1, 0, -1, "unlisted");
+    world.run();
     let names = world.disk.names("t-0");
     assert!(names.iter().any(|it| it.ends_with(".snapshot")));
     let (media, cluster) = world.killed();
-    let mut world = World::over(media.clone(), cluster, Setting::clean(1));
+    let mut world = World::over(media.clone(), cluster, Setting::seed(1));
     for (path, file) in media.paths() {
         if path.starts_with("t-0/0") {
             let ends = [0, file.len.saturating_sub(1)];
@@ -485,14 +487,63 @@ fn only_member_of_the_isr_resigns_only_for_an_eligible_follower() {
     }
 }
 
+/// That leader has appended another batch, and the controller has then fenced its follower.
+fn alone_with_corrupt_uncommitted_batch() -> (World, Replica) {
+    let (mut world, follower) = with_corrupt_uncommitted_batch();
+    world.produce(1, 0, -1, "intact");
+    world.serve_repairs(50, &[]);
+    world.cluster.isr(1, 0, &[1]);
+    world.follow();
+    // The leader's resignation has come too late.
+    respond_to_proposal(&mut world, IsrOutcome::Refused);
+    (world, follower)
+}
+
+fn respond_to_proposal(world: &mut World, outcome: IsrOutcome) {
+    let proposal = world.wishes.pop().expect("a proposal");
+    let altered = ShardCommand::Altered(proposal.partition, proposal.leader_epoch, outcome);
+    world.ask(altered);
+    world.run();
+}
+
+/// An idempotent producer takes the success of a batch for that of the earlier ones, and a
+/// coordinator watches only the high watermark.
 #[test]
-fn leader_does_not_acknowledge_a_batch_whose_only_replica_is_corrupt() {
+fn leader_commits_nothing_past_a_batch_whose_only_copy_is_corrupt() {
+    let (mut world, follower) = alone_with_corrupt_uncommitted_batch();
+    let read = world.answer_read(read_at(1, 0, 0)).expect("it leads");
+    assert_eq!(read.high_watermark, Offset(RECORDS));
+    // The follower returns, and takes over without either batch.
+    world.serve_repairs(35, &[(2, &follower)]);
+    world.answer_read(replicating(2, RECORDS)).ok();
+    assert_eq!(world.proposed(), [1, 2]);
+    let partition_epoch = world.wishes[0].partition_epoch + 1;
+    respond_to_proposal(&mut world, IsrOutcome::Granted(partition_epoch));
+    world.cluster.isr(1, 0, &[1, 2]);
+    world.follow();
+    world.answer_read(replicating(2, RECORDS)).ok();
+    assert_eq!(world.proposed(), [2]);
+    let pending = world.sent.values().filter(|it| it.answer.is_none());
+    assert_eq!(pending.count(), 2);
+}
+
+#[test]
+fn leader_commits_again_once_the_loss_of_its_uncommitted_batch_is_accepted() {
+    let (mut world, _) = alone_with_corrupt_uncommitted_batch();
+    let intact = *world.sent.keys().max().expect("a request");
+    world.query(1, 0, Query::AcceptLoss);
+    world.serve_repairs(10, &[]);
+    assert_eq!(world.produce_result(intact), Some(Ok(RECORDS + 1)));
+}
+
+#[test]
+fn leader_rejects_a_corrupt_batch_if_the_partition_has_no_other_replica() {
     let (mut world, _) = with_corrupt_uncommitted_batch();
     let corrupt = *world.sent.keys().max().expect("a request");
     let intact = world.produce(1, 0, -1, "intact");
     world.serve_repairs(50, &[]);
     assert_eq!(world.produce_result(corrupt), None);
-    world.cluster.isr(1, 0, &[1]);
+    world.cluster.remove_other_replicas(1, 0);
     world.follow();
     world.run();
     let error = ErrorCode::KafkaStorageError;

@@ -10,12 +10,13 @@ use ottla_record::{
     Batches, Builder, BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value,
 };
 use ottla_shard::{
-    Answer, Append, CallId, EndTransaction, Isolation, PartitionCall, Read, ShardCommand,
+    Answer, Append, CallId, EndTransaction, Isolation, PartitionCall, Query, Read, ShardCommand,
     Transactional,
 };
 
 use crate::cluster::{Cluster, topic_id};
 use crate::durability::offsets;
+use crate::inventory::{edit, end, flip_last_bit, segment, start};
 use crate::relocations;
 use crate::replication::{following, give, led};
 use crate::world::{Setting, World, batch, partition, read_at};
@@ -484,6 +485,26 @@ fn reloaded_coordinator_completes_a_transaction_only_after_its_own_markers() {
     assert_eq!(world.status(), TransactionStatus::PrepareCommit);
     world.called(own, Ok(()));
     assert_eq!(world.status(), TransactionStatus::CompleteCommit);
+}
+
+#[test]
+fn coordinator_loads_once_the_loss_of_its_corrupt_batch_is_accepted() {
+    let mut world = world(1);
+    world.cluster.topic("__transaction_state", TRANSACTIONS, 1);
+    world.follow();
+    world.run();
+    world.ask_coordinator(init());
+    let (mut disk, cluster) = end(world, true);
+    let dir = "__transaction_state-0";
+    edit(&mut disk, dir, &segment(0), |it| flip_last_bit(it));
+    let mut world = start(disk, cluster, true);
+    world.serve(2, &[]);
+    let is_rejected = |it| matches!(it, transaction::Response::Refused(_));
+    assert!(is_rejected(world.ask_coordinator(init())));
+    world.query(TRANSACTIONS, 0, Query::AcceptLoss);
+    world.serve(2, &[]);
+    world.ask_coordinator(init());
+    assert_eq!(world.status(), TransactionStatus::Empty);
 }
 
 #[test]
