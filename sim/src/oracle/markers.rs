@@ -230,7 +230,8 @@ impl Markers {
     }
 
     fn check_open(&self, scene: &Scene<'_>, producer: i64, partition: Partition) -> Verdict {
-        let Some(truth) = scene.truth(partition) else {
+        // The observer reports no further markers of a partition that may have lost records.
+        let Some(truth) = scene.truth(partition).filter(|it| !it.unclean) else {
             return Ok(());
         };
         if let Some(ONGOING | PREPARE_COMMIT | PREPARE_ABORT) =

@@ -140,7 +140,9 @@ impl Oracle for Monitoring {
                 // Or the partition, so that it had no leader to ask.
                 let has_moved = truth.established.is_some_and(|(_, at)| self.refreshed < at);
                 let is_known = is_refreshed && !(has_moved && scene.script.is_cluster());
-                if group.commit(&topic.name, index).is_some() && !has_lag && is_known {
+                // A commit of -1 means that the group has no offset.
+                let commit = group.commit(&topic.name, index);
+                if commit.is_some_and(|it| it.offset >= 0) && !has_lag && is_known {
                     return fired!(
                         "group {name} has an offset for {}, but no lag",
                         truth.log.dir
