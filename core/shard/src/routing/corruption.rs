@@ -171,8 +171,6 @@ impl Shard {
         let partition = self.partitions.get(slot).filter(|it| it.can_replay());
         if partition.is_some_and(|it| self.is_running() && !self.repairs.is_running(it.id)) {
             sometimes!(fx, "a log was reopened after its repair");
-            // A repaired segment may be shorter than the inventory lists it.
-            self.partitions[slot].record_offsets(&mut self.dirs, fx);
             self.truncate(now, slot, TruncationTarget::Replay, fx);
         }
     }

@@ -48,7 +48,7 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         for part in fetched {
-            if self.on_offset_moved(now, &part) {
+            if !self.fetchers.has_stopped(key, &part) && self.on_offset_moved(now, &part) {
                 continue;
             }
             let (partitions, timers) = (&mut self.partitions, &mut self.timers);
@@ -85,6 +85,9 @@ impl Shard {
             self.fail_waiters(slot, ErrorCode::NotLeaderOrFollower, fx);
         }
         self.fail_queries(slot, fx);
+        // The next opening compares the files with the inventory. An outdated one would miss a
+        // directory that vanishes meanwhile, and would take a repaired segment for shortened.
+        self.partitions[slot].record_offsets(&mut self.dirs, fx);
         self.partitions[slot].truncate(now, target, fx);
         self.partitions.mark_dirty(slot);
     }

@@ -1,11 +1,11 @@
 //! A log that is closed and opened again, for a truncation or a move, keeps its offsets.
 
-use ottla_machine::{Dir, Fault, LeaderEpoch, Offset};
+use ottla_machine::{Dir, DiskOp, Fault, LeaderEpoch, Offset};
 use ottla_record::{BuilderSettings, COMMIT, Compression, control_batch, end_transaction_value};
 use ottla_shard::{Answer, Query, ShardCommand};
 
 use crate::disk::ROOT;
-use crate::replication::{answer, give, led, replicating};
+use crate::replication::{answer, following, give, led, replicating};
 use crate::world::{SECOND, Setting, World, batch, list, partition, read_at};
 
 fn two_directories(seed: u64) -> Setting {
@@ -183,4 +183,35 @@ fn shutdown_after_a_failed_move_keeps_the_log_start_offset() {
         }
     }
     assert!(failed > 10, "only {failed} moves failed");
+}
+
+#[test]
+fn directory_that_vanishes_during_a_truncation_is_a_loss() {
+    for turns in 0.. {
+        // No inventory lists the records yet.
+        let mut world = following(1);
+        give(&mut world, 0, |it| {
+            let batches = [led(0, 1, &["committed"]), led(1, 1, &["diverged"])];
+            (it.records, it.high_watermark) = (batches.concat().into(), Offset(1));
+        });
+        answer(&mut world, 2, |it| {
+            it.diverging = Some((LeaderEpoch(1), Offset(1)))
+        });
+        for _ in 0..turns {
+            world.happen();
+            world.settle();
+        }
+        // Once the log has its files again, only a roll or the scrubber can notice.
+        let is_listing = |op: &DiskOp| matches!(op, DiskOp::List { .. });
+        let is_last = world.issued().any(is_listing);
+        world.remove_directory("t-0");
+        world.run();
+        let replica = world.replica();
+        let unconfirmed_end = replica.replica().and_then(|it| it.log().unconfirmed_end());
+        let is_noticed = replica.damaged || unconfirmed_end.is_some();
+        assert!(is_noticed, "{turns}: {:?}", world.notes);
+        if is_last {
+            return;
+        }
+    }
 }
