@@ -26,6 +26,7 @@ use crate::data_directory::{META, read_identity};
 use crate::metadata_log::MetadataLog;
 
 const NEW_CLUSTER_ID: &str = "No file has the cluster id, so the node gets a new one. It keeps its records, groups and users. Running clients have to be restarted, and a mirror takes it for another cluster. To keep the id, pass it with --cluster-id.";
+const ONLY_ALONE: &str = "The metadata is lost too, so do that only for a single node: it becomes the only voter. Start a node of a cluster on an empty directory instead";
 
 /// Reads or restores the identity of each directory, of which the first has the metadata log. Also
 /// returns whether the cluster gets a new id.
@@ -114,7 +115,12 @@ fn is_alone(log: &MetadataLog) -> bool {
 fn node_id(log: &MetadataLog, flags: &Repair) -> Result<NodeId, String> {
     let only = log.nodes().pop_first().filter(|_| is_alone(log));
     flags.node_id.map(NodeId).or(only).ok_or_else(|| {
-        format!("cannot restore {META} without the node's node.id: pass it with --node-id")
+        let text = format!("cannot restore {META} without the node.id: pass it with --node-id");
+        match log.nodes().is_empty() {
+            // No file shows the other voters, so the repair would start a second quorum.
+            true => format!("{text}. {ONLY_ALONE}"),
+            false => text,
+        }
     })
 }
 

@@ -235,6 +235,7 @@ def test_new_producer_gets_an_unused_id_after_all_metadata_is_lost(cluster: Clus
     shutil.rmtree(node.data / METADATA)
     if loses_identity:
         (node.data / META).unlink()
+        assert "only for a single node" in cli.error("log", "repair", node.data, "--accept-loss", code=2)
     cli("log", "repair", node.data, "--accept-loss", *(["--node-id", 1] if loses_identity else []))
     assert_works(cluster, 1)
 
