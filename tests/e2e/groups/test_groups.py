@@ -201,7 +201,7 @@ def test_damage_in_the_log_of_groups_costs_what_it_said(own, name, harm):
     with Connection(node.address) as raw:
         kept = {group: committed(raw, group, name, 1) for group in "abcde"}
     assert kept == {group: {} if group == lost else {0: place} for place, group in enumerate("abcde")}
-    assert ("__consumer_offsets-0" in node.stderr()) == (harm != "its epoch"), node.stderr()
+    assert "__consumer_offsets-0" in node.stderr(), node.stderr()
     commit("c", 7)
     node.kill()
     node.start()

@@ -425,7 +425,7 @@ def stored(keytype: str, subject: str | None, value: dict[str, Any] | None, vers
 
 
 def test_topic_of_confluents_registry_is_continued(own):
-    node = own(arguments=WITH_REGISTRY).start()
+    node = own(settings={"state.topic.protection.enable": "false"}, arguments=WITH_REGISTRY).start()
     editions = {"schemaType": "PROTOBUF", "schema": 'edition = "2023"; message M {}'}
     with node.connect() as raw:
         raw.create(TOPIC)

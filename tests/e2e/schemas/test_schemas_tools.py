@@ -338,8 +338,9 @@ def test_repeated_cutover_keeps_the_changes_of_a_live_registry(pair: list[Site])
 
 def test_commands_and_console_warn_before_they_erase_the_registry(ottla: Site, name: str) -> None:
     ottla.register(name, avro(ID))
-    for command in (["delete"], ["trim", "--before", "end"], ["alter", "-c", "cleanup.policy=delete"]):
+    for command in (["delete"], ["trim", "--before", "end"]):
         assert "Schema Registry's only store" in ottla.run("topic", *command, "_schemas", "--dry-run").stderr
+    assert "POLICY_VIOLATION" in ottla.run("topic", "alter", "-c", "cleanup.policy=delete", "_schemas", "--dry-run", code=1).stderr
     Browser(ottla.node.stdout()).log_in().sees("Schema Registry's only store", "/topic/delete", name="_schemas")
 
 
