@@ -1,3 +1,5 @@
+//! Tests that the commands and flags of other Kafka tools are translated, or get a tip.
+
 use clap::Subcommand;
 
 use super::*;
