@@ -18,6 +18,7 @@
 #include <functional>
 #include <iterator>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <stdexcept>
 #include <string>
@@ -568,15 +569,40 @@ inline thread_local std::exception_ptr callback_exception;
 // ThreadSanitizer cannot see the library's lock, so this shows it that a send happens before its callback.
 inline std::atomic<unsigned> callbacks_sent;
 
+// A poll can throw only one exception. If it drops that of a failed record, the next flush or close
+// throws the failure.
+class DroppedFailure {
+public:
+    void keep(const Error &error) {
+        const std::lock_guard lock(mutex_);
+        if (!error_) error_ = error;
+    }
+    void rethrow() {
+        const std::lock_guard lock(mutex_);
+        if (auto error = std::exchange(error_, std::nullopt)) throw *error;
+    }
+
+private:
+    std::mutex mutex_;
+    std::optional<Error> error_;
+};
+
+struct Report {
+    DeliveryCallback callback;
+    std::shared_ptr<DroppedFailure> dropped;
+};
+
 inline void report_delivery(void *context, const OttlaError *error, const Position *position) noexcept {
     (void)callbacks_sent.load(std::memory_order_acquire);
-    const std::unique_ptr<DeliveryCallback> callback(static_cast<DeliveryCallback *>(context));
+    const std::unique_ptr<Report> report(static_cast<Report *>(context));
     auto first = std::exchange(callback_exception, nullptr);
+    std::optional<Error> failure;
     try {
-        const auto failure = error ? std::optional(Error(error)) : std::nullopt;
-        (*callback)(failure ? &*failure : nullptr, position ? *position : Position{-1, -1});
+        if (error) failure.emplace(error);
+        report->callback(failure ? &*failure : nullptr, position ? *position : Position{-1, -1});
     } catch (...) {
         if (!first) first = std::current_exception();
+        else if (failure) report->dropped->keep(*failure);
     }
     callback_exception = first;
 }
@@ -597,7 +623,8 @@ public:
     }
     // Like `send`, with a callback that `poll` or `close` runs. Without `close`, it may never run nor be freed.
     void send(Text topic, const Message &message, DeliveryCallback callback) {
-        auto context = std::make_unique<DeliveryCallback>(std::move(callback));
+        if (!callback) return enqueue(topic, message);
+        auto context = std::make_unique<detail::Report>(detail::Report{std::move(callback), dropped_});
         const Delivery delivery = send(topic, message);
         detail::callbacks_sent.fetch_add(1, std::memory_order_release);
         detail::check(ottla_producer_on_delivery(get(), delivery.get(), detail::report_delivery, context.get()));
@@ -633,7 +660,10 @@ public:
         for (const auto &message : messages) all.push_back(message.to_c(headers));
         detail::check(ottla_producer_send_all(get(), topic.c_str(), all.data(), all.size(), nullptr, nullptr));
     }
-    void flush(Timeout timeout = forever) { detail::check(ottla_producer_flush(get(), detail::ms(timeout))); }
+    void flush(Timeout timeout = forever) {
+        detail::check(ottla_producer_flush(get(), detail::ms(timeout)));
+        dropped_->rethrow();
+    }
     [[nodiscard]] Transaction begin() {
         return Transaction(detail::make<OttlaTransaction>(ottla_producer_begin, get(), nullptr, nullptr));
     }
@@ -653,7 +683,11 @@ public:
         const detail::Handle<OttlaError, ottla_error_free> error(ottla_producer_close(get(), detail::ms(timeout)));
         poll();
         if (error.get()) throw Error(error.get());
+        dropped_->rethrow();
     }
+
+private:
+    std::shared_ptr<detail::DroppedFailure> dropped_ = std::make_shared<detail::DroppedFailure>();
 };
 
 class Admin : public detail::Handle<OttlaAdmin, ottla_admin_free> {

@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use ottla::client::{
-    Admin, Consumer, Delivery, Error, Position, Producer, Reports, Runtime, ShareConsumer,
-    Transaction,
+    Admin, Consumer, Delivery, Producer, Reports, Runtime, ShareConsumer, Transaction,
 };
 
+use crate::reports::{Report, RunningPolls};
 use crate::signal::Signal;
 
 /// The two background threads that any number of clients can share.
@@ -19,11 +19,9 @@ pub struct OttlaRuntime(pub(crate) Runtime);
 pub struct OttlaProducer {
     pub(crate) client: Producer,
     pub(crate) reports: Reports<Report>,
+    pub(crate) polls: Arc<RunningPolls>,
     pub(crate) signal: Arc<Signal>,
 }
-
-/// Calls a delivery callback.
-pub(crate) type Report = Box<dyn FnOnce(Result<Position, Error>) + Send>;
 
 /// A consumer.
 pub struct OttlaConsumer {

@@ -2,6 +2,7 @@
 
 use std::ffi::c_int;
 use std::mem::MaybeUninit;
+use std::sync::Arc;
 
 use ottla::client::Producer;
 
@@ -30,6 +31,7 @@ pub unsafe extern "C" fn ottla_producer_new(
         Ok(OttlaProducer {
             signal,
             reports: client.reports(),
+            polls: Arc::default(),
             client,
         })
     };
@@ -44,8 +46,9 @@ pub(crate) fn usable(producer: Option<&OttlaProducer>) -> Result<&OttlaProducer,
 }
 
 fn flush(producer: Option<&OttlaProducer>, timeout_ms: u64) -> Result<Task, OttlaError> {
-    let producer = given(producer, "the producer")?;
+    let producer = usable(producer)?;
     let client = producer.client.clone();
+    producer.polls.leave_failures_to_callbacks();
     Task::new(&producer.signal, || async move {
         client.flush(timeout(timeout_ms)).await
     })
@@ -100,8 +103,9 @@ pub extern "C" fn ottla_producer_clear_fd(producer: Option<&OttlaProducer>) {
 }
 
 fn close(producer: Option<&OttlaProducer>, timeout_ms: u64) -> Result<Task, OttlaError> {
-    let producer = given(producer, "the producer")?;
+    let producer = usable(producer)?;
     let client = producer.client.clone();
+    producer.polls.leave_failures_to_callbacks();
     Task::new(&producer.signal, || async move {
         client.close(timeout(timeout_ms)).await
     })

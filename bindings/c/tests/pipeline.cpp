@@ -79,6 +79,40 @@ static void report_failures(const char *servers) {
     }
 }
 
+template <class Call> static void expect_too_large(Call call) {
+    try {
+        call();
+        assert(false);
+    } catch (const ottla::Error &error) {
+        assert(error.code() == "MESSAGE_TOO_LARGE");
+    }
+}
+
+// A poll throws only its first exception, which here is about a record that was stored.
+static void report_failure_whose_exception_was_dropped(const char *servers, bool closes) {
+    ottla::Producer producer(servers, {}, {nullptr, true});
+    const auto throws = [](const ottla::Error *error, ottla::Position) { throw error != nullptr; };
+    producer.send("small", "fits", throws);
+    producer.flush();
+    producer.send("small", std::string(500, 'x'), throws);
+    // The results of a partition arrive in order.
+    producer.send("small", std::string(10, 'x')).wait();
+    try {
+        producer.poll();
+        assert(false);
+    } catch (bool has_failed) {
+        assert(!has_failed);
+    }
+    expect_too_large([&] { closes ? producer.close() : producer.flush(); });
+    if (!closes) producer.close();
+}
+
+static void report_failure_of_an_empty_callback(const char *servers) {
+    ottla::Producer producer(servers, {}, {nullptr, true});
+    producer.send("small", std::string(500, 'x'), ottla::DeliveryCallback());
+    expect_too_large([&] { producer.close(); });
+}
+
 int main() {
     ottla::Broker broker;
     ottla::Admin admin(broker.bootstrap());
@@ -91,4 +125,7 @@ int main() {
     copy_with_threads(broker.bootstrap());
     commit_explicit_offsets(broker.bootstrap());
     report_failures(broker.bootstrap());
+    for (const bool closes : {false, true})
+        report_failure_whose_exception_was_dropped(broker.bootstrap(), closes);
+    report_failure_of_an_empty_callback(broker.bootstrap());
 }
