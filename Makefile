@@ -1,6 +1,11 @@
 # Ottla for C: `make install PREFIX=/usr/local` puts the client and the embedded broker where C compilers, pkg-config and CMake find it (Linux).
 PREFIX ?= /usr/local
+# The installed files name the prefix, and are read in other directories.
+override PREFIX := $(abspath $(patsubst ~/%,$(HOME)/%,$(PREFIX)))
 DESTDIR ?=
+# With this flag from pkg-config, a program finds the shared library. The loader knows /usr.
+RPATH_FLAG := -Wl,-rpath,$${libdir}
+RPATH ?= $(if $(filter /usr,$(PREFIX)),,$(RPATH_FLAG))
 CARGO ?= cargo
 # The Cargo profile: `release`, `prebuilt` or `dev`.
 PROFILE ?= release
@@ -25,8 +30,9 @@ install: all
 	ln -sf libottla.so.$(VERSION) $(TO)/lib/libottla.so.0
 	ln -sf libottla.so.0 $(TO)/lib/libottla.so
 	install -m 644 $(TARGET)/libottla_c.a $(TO)/lib/libottla.a
-	sed 's|@PREFIX@|$(PREFIX)|; s|@VERSION@|$(VERSION)|' bindings/c/ottla.pc.in > $(TO)/lib/pkgconfig/ottla.pc
+	sed 's|@PREFIX@|$(PREFIX)|; s|@VERSION@|$(VERSION)|; s|@RPATH@|$(RPATH)|' bindings/c/ottla.pc.in > $(TO)/lib/pkgconfig/ottla.pc
 	install -m 644 bindings/c/ottlaConfig.cmake $(TO)/lib/cmake/ottla
+	sed 's|@VERSION@|$(VERSION)|' bindings/c/ottlaConfigVersion.cmake.in > $(TO)/lib/cmake/ottla/ottlaConfigVersion.cmake
 
 # The library depends on no packages, so a local --source keeps the build offline.
 dotnet: all

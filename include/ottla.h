@@ -45,6 +45,12 @@
 // A timeout that never expires.
 #define OTTLA_FOREVER UINT64_MAX
 
+// The version of this header.
+#define OTTLA_VERSION "0.3.0"
+#define OTTLA_VERSION_MAJOR 0
+#define OTTLA_VERSION_MINOR 3
+#define OTTLA_VERSION_PATCH 0
+
 // A flag of `OttlaOptions`: encrypt the clients' connections with a generated certificate.
 #define OTTLA_TLS 1
 
@@ -561,6 +567,9 @@ typedef bool (*OttlaChaosProgress)(void *context, const char *line);
 #ifdef __cplusplus
 extern "C" {
 #endif // __cplusplus
+
+// Returns the version of the loaded library. `OTTLA_VERSION` is that of the header.
+const char *ottla_version(void);
 
 // Returns the category of an error, or `OTTLA_ERROR_KIND_NONE` for NULL.
 enum OttlaErrorKind ottla_error_kind(const struct OttlaError *error);

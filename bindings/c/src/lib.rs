@@ -34,4 +34,5 @@ mod signal;
 mod token;
 mod topics;
 mod transaction;
+mod version;
 mod wait;

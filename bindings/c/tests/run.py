@@ -19,12 +19,12 @@ from typing import Any
 sys.dont_write_bytecode = True
 
 import client_scenarios  # noqa: E402
+import installation  # noqa: E402
+from installation import START  # noqa: E402
 from library import (  # noqa: E402
     HERE, ROOT, Committed, Error, Group, Header, Library, LogLine, Message, NewTopic, Options, Position, Record, Requests, Setting, Topic,
     build, data, holds, run, text, utf8,
 )
-
-START = ROOT / "examples" / "embed-a-broker" / "start.c"
 
 
 class Broker:
@@ -278,7 +278,7 @@ def main() -> None:
         prefix = Path(name)
         run("make", "-C", ROOT, "install", f"PROFILE={os.environ.get('PROFILE', 'dev')}", "ALSO=--package ottla-server", f"PREFIX={prefix}")
         library = Library(prefix / "lib" / "libottla.so.0")
-        sources = [HERE / "client.c", HERE / "chaos.c", HERE / "steps.cpp", HERE / "pipeline.cpp"]
+        sources = [HERE / "client.c", HERE / "callbacks.c", HERE / "chaos.c", HERE / "steps.cpp", HERE / "pipeline.cpp"]
         builds = {source.name: compilers.submit(build, source, prefix) for source in sources}
         tests: dict[str, Callable[[], object]] = {
             "cmake": lambda: cmake(prefix),
@@ -292,6 +292,9 @@ def main() -> None:
         for told in json.loads((ROOT / "bindings" / "scenarios.json").read_text())["scenarios"]:
             tests[told["name"]] = lambda told=told: scenario(library, told)
         tests["client.c"] = lambda: run(builds["client.c"].result())
+        tests["callbacks.c"] = lambda: run(builds["callbacks.c"].result())
+        for check in installation.TESTS:
+            tests[check.__name__] = lambda check=check: check(prefix)
         tests["chaos.c"] = lambda: run(builds["chaos.c"].result(), prefix / "chaos")
         tests["ottla.hpp"] = lambda: run(builds["steps.cpp"].result(), "check")
         tests["pipeline.cpp"] = lambda: run(builds["pipeline.cpp"].result())

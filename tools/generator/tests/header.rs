@@ -6,7 +6,8 @@ use std::path::Path;
 use cbindgen::{Builder, Config};
 
 /// The source files, in the order in which the header presents them.
-const SOURCES: [&str; 26] = [
+const SOURCES: [&str; 27] = [
+    "version",
     "error",
     "broker",
     "topics",
@@ -35,11 +36,27 @@ const SOURCES: [&str; 26] = [
     "chaos",
 ];
 
+/// All crates of the workspace have the same version.
+fn version_macros() -> String {
+    format!(
+        "\n\n// The version of this header.\n\
+         #define OTTLA_VERSION \"{}\"\n\
+         #define OTTLA_VERSION_MAJOR {}\n\
+         #define OTTLA_VERSION_MINOR {}\n\
+         #define OTTLA_VERSION_PATCH {}",
+        env!("CARGO_PKG_VERSION"),
+        env!("CARGO_PKG_VERSION_MAJOR"),
+        env!("CARGO_PKG_VERSION_MINOR"),
+        env!("CARGO_PKG_VERSION_PATCH"),
+    )
+}
+
 #[test]
 fn c_header_is_up_to_date() {
     let crate_root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bindings/c");
-    let config =
+    let mut config =
         Config::from_file(crate_root.join("cbindgen.toml")).expect("cbindgen.toml is valid");
+    *config.after_includes.get_or_insert_default() += &version_macros();
     let mut builder = Builder::new().with_config(config);
     for name in SOURCES {
         builder = builder.with_src(crate_root.join(format!("src/{name}.rs")));
