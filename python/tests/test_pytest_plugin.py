@@ -176,3 +176,9 @@ def test_free_kafka_option_works_with_testpaths(pytester: pytest.Pytester, kafka
     address = ["--kafka", kafka.bootstrap] if is_autoloaded else [f"--kafka={kafka.bootstrap}"]
     for arguments in [], ["--remote", *address]:
         pytester.runpytest_subprocess(*arguments).assert_outcomes(passed=1)
+
+
+def test_suite_without_the_fixtures_does_not_import_the_package(pytester: pytest.Pytester) -> None:
+    """On free-threaded Python, that import would enable the GIL for the suite, or fail."""
+    pytester.makepyfile("import sys\ndef test_it(pytestconfig): assert pytestconfig.pluginmanager.has_plugin('ottla') and 'ottla' not in sys.modules")
+    pytester.runpytest_subprocess().assert_outcomes(passed=1)

@@ -14,7 +14,7 @@ from .paths import CACHE, PYTHON, SIM, SIM_TARGET, SQL, TARGET, TESTS
 from .prerequisites import pip_install, python_environment
 
 # The crates and files that each package is built from, as inputs of a stage.
-PYTHON_PACKAGE = ("ottla-python", "python/ottla/*", "python/README.md", "pyproject.toml", "tests/requirements.txt")
+PYTHON_PACKAGE = ("ottla-python", "python/ottla/*", "python/_ottla_pytest/*", "python/README.md", "pyproject.toml", "tests/requirements.txt")
 NODE_PACKAGE = ("ottla-node", "node/*", "package.json")
 C_LIBRARY = ("ottla-c", "include/*", "Makefile")
 # Selecting the server too reuses the crates that the other stages have built.

@@ -37,8 +37,8 @@ def lint() -> None:
     typed_scripts = ("test", "jepsen/run", "jepsen/check", "jepsen/compare", "scripts/release", "scripts/reference")
     run(PYTHON, "-m", "ruff", "check", "--quiet", "--no-cache", "--isolated", *rules, ".", *typed_scripts, "bench/run", "scripts/fuzz")
     # Only source is type-checked: the package, and the tools that run the tests.
-    folders = ("python/ottla", "python/ottla/compat", "jepsen", "jepsen/comparison", "jepsen/overload", "bench", "scripts",
-               "scripts/references", "tests/runner", "tests/runner/stages", "sql/query/src/python")
+    folders = ("python/ottla", "python/ottla/compat", "python/_ottla_pytest", "jepsen", "jepsen/comparison", "jepsen/overload",
+               "bench", "scripts", "scripts/references", "tests/runner", "tests/runner/stages", "sql/query/src/python")
     sources = [path for folder in folders for path in sorted((ROOT / folder).glob("*.py")) if not path.name.startswith("test_")]
     run(PYTHON, "-m", "mypy", "--config-file", TESTS / "mypy.ini", "--cache-dir", CACHE / "mypy", "--scripts-are-modules",
         *typed_scripts, TESTS / "support" / "launcher.py", *sources,
