@@ -6,6 +6,7 @@ failure as unreported until the record's callback has returned, and `flush` and 
 
 import contextlib
 import math
+import sys
 import threading
 import time
 from collections import deque
@@ -19,6 +20,9 @@ from ottla.values import DeliveryCallback, Position
 
 GRACE_SECONDS = 0.25
 """The least time that a flush gives the callbacks. A `close` that times out has just failed their records."""
+
+_CHECK_SECONDS = 0.02
+"""How often a flush checks whether the callback that it waits for is waiting for the flush."""
 
 
 class Report:
@@ -44,6 +48,15 @@ def _take_failure(delivery: Delivery) -> KafkaError | None:
     except KafkaError as error:
         return error.with_traceback(None)
     return None
+
+
+def _waits_for_callers_handler(thread: int) -> bool:
+    """Whether a thread is logging to a handler whose lock the caller holds, as its `emit` and `flush` do."""
+    frame = sys._current_frames().get(thread)
+    if frame is None or frame.f_globals.get("__name__") != "logging":
+        return False
+    lock = getattr(frame.f_locals.get("self"), "lock", None)
+    return lock is not None and hasattr(lock, "_is_owned") and bool(lock._is_owned())
 
 
 class Callbacks:
@@ -139,18 +152,24 @@ class ThreadCallbacks(Callbacks):
     def __init__(self, reports: "_ottla.Reports[Report]") -> None:
         super().__init__(reports)
         self._turn = threading.RLock()
+        self._runner = 0
+        """The thread that last had the turn."""
         self._progress = threading.Condition()
         self._waiters = 0
         self._is_served = True
         threading.Thread(target=self._serve, name="ottla-delivery", daemon=True).start()
 
     def wait(self, deadline: float) -> bool:
-        """Waits for the callbacks of all results so far. Returns ``False`` after the deadline."""
+        """Waits for the callbacks of all results so far. Returns ``False`` after the deadline.
+
+        It skips callbacks that cannot continue until the caller returns. The flush then raises their failures.
+        """
         if self.caller() is not None:
             return True
         if deadline == math.inf:
             # On the caller's thread, a callback can take a reentrant lock that the caller holds.
-            self._run()
+            while not self._try_run(_CHECK_SECONDS) and not self._is_blocked_by_caller():
+                pass
             return True
         due, deadline = self._due(), max(deadline, time.monotonic() + GRACE_SECONDS)
 
@@ -162,7 +181,9 @@ class ThreadCallbacks(Callbacks):
         with self._progress:
             self._waiters += 1
             try:
-                self._progress.wait_for(lambda: are_finished() or not self._is_served, min(deadline - time.monotonic(), threading.TIMEOUT_MAX))
+                while self._is_served and not are_finished() and (left := deadline - time.monotonic()) > 0:
+                    if not self._progress.wait(min(left, _CHECK_SECONDS)) and self._is_blocked_by_caller():
+                        return True
             finally:
                 self._waiters -= 1
         if not self._is_served:
@@ -170,8 +191,21 @@ class ThreadCallbacks(Callbacks):
             self._run()
         return are_finished()
 
+    def _is_blocked_by_caller(self) -> bool:
+        return _waits_for_callers_handler(self._runner)
+
+    def _try_run(self, seconds: float) -> bool:
+        if not self._turn.acquire(timeout=seconds):
+            return False
+        try:
+            self._run()
+        finally:
+            self._turn.release()
+        return True
+
     def _run(self) -> None:
         with self._turn:
+            self._runner = threading.get_ident()
             self._arrived.extend(self.reports.take())
             while self._arrived:
                 try:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import subprocess
 import sys
 import threading
 import time
@@ -208,3 +209,35 @@ def test_logging_to_a_topic_does_not_feed_on_its_own_failures(kafka: ottla.Broke
     finally:
         logger.removeHandler(shipper)
     assert len(lines) < 20
+
+
+LOG_SHIPPER = """
+import logging, sys, threading, ottla
+servers, topic = sys.argv[1:]
+producer, entered = ottla.Producer(servers), threading.Event()
+
+def report(error, position):
+    entered.set()
+    logging.getLogger("shipper").warning("result: %s", error)
+
+class Shipper(logging.Handler):
+    def emit(self, record):
+        if record.name == "shop":
+            producer.send(topic, record.getMessage(), on_delivery=report)
+            entered.wait()
+            try:
+                producer.flush()
+                print("stored")
+            except ottla.KafkaError as error:
+                print(error.code)
+
+logging.getLogger().addHandler(Shipper())
+logging.getLogger("shop").warning("a line")
+producer.close()
+"""
+
+
+@pytest.mark.parametrize(("topic", "result"), [("t", "stored"), ("rejecting", "INVALID_RECORD")])
+def test_flush_in_a_logging_handler_does_not_wait_for_a_callback_that_logs(kafka: ottla.Broker, topic: str, result: str) -> None:
+    done = subprocess.run([sys.executable, "-c", LOG_SHIPPER, kafka.bootstrap, topic], capture_output=True, text=True, timeout=20)
+    assert (done.returncode, done.stdout) == (0, f"{result}\n"), done.stderr
