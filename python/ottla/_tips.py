@@ -9,8 +9,13 @@ from ottla.producer import BaseProducer
 
 _TRANSACTION = "use `with producer.transaction(batch):`, which begins, commits and aborts"
 _TOPICS = "call Admin.list_topics() or Admin.describe_topic(topic)"
+_ALL_CLIENTS = {
+    "cluster_id": "call Admin.describe_cluster()",
+    "set_sasl_credentials": "create a client with the new password, or pass a token_provider for OAuth",
+}
 _TIPS: dict[type, dict[str, str]] = {
     BaseProducer: {
+        **_ALL_CLIENTS,
         "produce": "call send(topic, value, key=key, on_delivery=callback)",
         "produce_batch": "call send for each record; the producer batches them",
         "poll": "remove the call; delivery callbacks run without it, and flush() waits for them",
@@ -20,6 +25,7 @@ _TIPS: dict[type, dict[str, str]] = {
         **dict.fromkeys(("begin_transaction", "send_offsets_to_transaction", "commit_transaction", "abort_transaction"), _TRANSACTION),
     },
     BaseConsumer: {
+        **_ALL_CLIENTS,
         "consume": "call poll(timeout, max_records=count)",
         "store_offsets": "call mark_done(record) for every record",
         "get_watermark_offsets": "call watermarks((topic, partition))",
@@ -31,6 +37,7 @@ _TIPS: dict[type, dict[str, str]] = {
         **dict.fromkeys(("incremental_assign", "incremental_unassign"), "remove the call; the consumer applies each rebalance itself"),
     },
     BaseAdmin: {
+        **_ALL_CLIENTS,
         "list_consumer_groups": "call list_groups",
         "describe_consumer_groups": "call describe_group",
         "delete_consumer_groups": "call delete_group",
@@ -46,8 +53,16 @@ _TIPS: dict[type, dict[str, str]] = {
         ("error", "value", "key", "topic", "partition", "offset", "headers", "timestamp"),
         "poll returns a batch and raises its errors; write `for record in batch:`, and read record.value without parentheses",
     ),
-    ConsumerRecord: {"error": "remove the check, because a poll raises its errors; read record.value and record.key without parentheses"},
+    ConsumerRecord: {
+        "error": "remove the check, because a poll raises its errors; read record.value and record.key without parentheses",
+        "deserialized_key": "read record.key, which the consumer's key_deserializer has converted",
+        "deserialized_value": "read record.value, which the consumer's value_deserializer has converted",
+        "latency": "call the producer's metrics()",
+        "leader_epoch": "remove the call; the consumer tracks leader epochs itself",
+        **dict.fromkeys(("set_error", "set_headers", "set_key", "set_topic", "set_value"), "construct another ConsumerRecord(topic, value)"),
+    },
     KafkaError: {
+        "name": "read error.code, which is Kafka's name of the error",
         "retriable": 'check error.recovery == "retry"',
         "txn_requires_abort": 'check error.recovery == "abort"',
         "fatal": 'check error.recovery == "fatal"',

@@ -92,3 +92,12 @@ def test_timestamp_may_be_a_datetime(kafka: ottla.Broker) -> None:
         producer.try_send("t", "v", timestamp=moment)
     asyncio.run(send())
     assert [it.timestamp for it in kafka.records("t")] == [int(moment.timestamp()) * 1000 + 5] * 4
+
+
+def test_every_method_of_confluent_kafka_exists_or_has_a_tip() -> None:
+    from confluent_kafka import Consumer, KafkaError, Message, Producer
+    from confluent_kafka.admin import AdminClient
+
+    pairs = {Producer: ottla.Producer, Consumer: ottla.Consumer, AdminClient: ottla.Admin, Message: ottla.ConsumerRecord, KafkaError: ottla.KafkaError}
+    for theirs, ours in pairs.items():
+        assert [name for name in dir(theirs) if name[0].islower() and name not in dir(ours)] == []
