@@ -10,7 +10,7 @@ use ottla_machine::Endpoint;
 
 use crate::address::{Address, Named, host_name};
 use crate::roles;
-use crate::settings::{Misuse, Setting, Settings, Source};
+use crate::settings::{Asker, Misuse, Setting, Settings, Source};
 
 /// A listener that the node binds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -326,18 +326,25 @@ fn replaced(settings: &Settings) -> Result<Option<Replaced>, Misuse> {
 /// Rejects a wildcard listener without an advertised address. An empty host is fine: as in Kafka,
 /// it advertises this machine's name.
 fn reachable(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> {
-    match client
-        .iter()
-        .find(|l| l.advertised.is_none() && l.bind.is_wildcard() && !l.bind.host.is_empty())
-    {
-        None => Ok(()),
-        Some(listener) => Err(Misuse(format!(
-            "{}: cannot advertise the wildcard address {}: add --advertise HOST:PORT (advertised.listeners={}://HOST:PORT) with a host that clients can reach",
-            describe_either(settings, "listen", "listeners"),
-            listener.bind,
-            listener.name,
-        ))),
-    }
+    let is_unreachable =
+        |l: &&Listener| l.advertised.is_none() && l.bind.is_wildcard() && !l.bind.host.is_empty();
+    let Some(Listener { name, bind, .. }) = client.iter().find(is_unreachable) else {
+        return Ok(());
+    };
+    let advice = match settings.asker {
+        Asker::CommandLine => format!(
+            "add --advertise HOST:PORT (advertised.listeners={name}://HOST:PORT) with a host that clients can reach"
+        ),
+        // An embedded cluster or a secured broker derives its advertised listeners.
+        Asker::Program => format!(
+            "listen on an address that clients can reach, or give a single node without security the setting advertised.listeners={name}://HOST:{}",
+            bind.port
+        ),
+    };
+    let setting = describe_either(settings, "listen", "listeners");
+    Err(Misuse(format!(
+        "{setting}: cannot advertise the wildcard address {bind}: {advice}"
+    )))
 }
 
 fn inter_broker(settings: &Settings, client: &[Listener]) -> Result<(), Misuse> {
