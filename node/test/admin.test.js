@@ -19,10 +19,15 @@ test('every operation of the Rust client has a typed method', () => {
 })
 
 test('every setting of the Rust client has a type', () => {
-  const settings = found(read('../../core/client/src/config/table.rs'), /^ +"(?:all|producer|consumer)" "([a-z.]+)"/gm)
+  const table = read('../../core/client/src/config/table.rs')
+  const [ignored] = table.match(/^const IGNORED:[^;]+;/m)
+  const settings = found(table.replace(ignored, ''), /^ +"(?:all|producer|consumer)" "([a-z.]+)"/gm)
   const typed = [...found(read('../client/options.d.ts'), /^ {2}(\w+)\?:/gm), 'bootstrapServers']
   assert.ok(settings.includes('lingerMs'))
   assert.deepEqual(settings.filter((name) => !typed.includes(name)), [])
+  // An editor should not suggest a setting without an effect. Its type is the signature for names with a dot.
+  assert.match(read('../client/options.d.ts'), /^ {2}\[kafkaName: `\$\{string\}\.\$\{string\}`\]/m)
+  assert.deepEqual(found(ignored, /^ +"\w+" "([^."]+)"/gm), [])
 })
 
 test('fields are in camel case, and config names are unchanged', async (t) => {

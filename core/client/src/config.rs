@@ -143,14 +143,7 @@ impl Config {
     pub fn parse<'a>(
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Config, Error> {
-        let mut values = Values(BTreeMap::new());
-        for (name, value) in settings {
-            let name = table::find(name)?.name;
-            let is_verbatim = name == "sasl.password";
-            values
-                .0
-                .insert(name, if is_verbatim { value } else { value.trim() });
-        }
+        let values = Values::collect(settings)?;
         values.choice("client.dns.lookup", &[("use_all_dns_ips", ())])?;
         let protocols = security::PROTOCOLS.map(|name| (name, name));
         let protocol = values.choice("security.protocol", &protocols)?;
@@ -192,7 +185,25 @@ impl Config {
 /// The settings that the application has set.
 struct Values<'a>(BTreeMap<&'static str, &'a str>);
 
-impl Values<'_> {
+impl<'a> Values<'a> {
+    /// Reports all unknown names together, so that one edit can port another client's settings.
+    fn collect(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Self, Error> {
+        let mut values = BTreeMap::new();
+        let mut unknown = Vec::new();
+        for (name, value) in settings {
+            match table::find(name).map(|it| it.name) {
+                Ok(name @ "sasl.password") => _ = values.insert(name, value),
+                Ok(name) => _ = values.insert(name, value.trim()),
+                Err(_) if table::is_turned_off(name, value) => {}
+                Err(error) => unknown.push(error.message().to_owned()),
+            }
+        }
+        match unknown.is_empty() {
+            true => Ok(Values(values)),
+            false => Err(Error::invalid(unknown.join("; "))),
+        }
+    }
+
     fn producer(&self) -> Result<ProducerConfig, Error> {
         // The client needs a response to report a delivery, so acks=0 is sent as acks=1.
         let acks = self.choice("acks", &[("all", -1), ("-1", -1), ("1", 1), ("0", 1)])?;
@@ -417,16 +428,28 @@ fn endpoints(list: &str, protocol: &str) -> Result<Vec<Endpoint>, Error> {
     }
 }
 
+/// The remedy for a scheme that is not the security protocol.
+fn scheme_advice(scheme: &str, protocol: &str) -> String {
+    let scheme = scheme.to_ascii_uppercase();
+    if security::PROTOCOLS.contains(&&*scheme) {
+        return format!("but security.protocol is {protocol}: make them agree");
+    }
+    let advice = "but the address of a broker is not a URL: write HOST:PORT";
+    // Providers such as Heroku ask for TLS with `kafka+ssl://`.
+    let names_tls = scheme.contains("SSL") || scheme.contains("TLS") || scheme == "KAFKAS";
+    match names_tls && !protocol.ends_with("SSL") {
+        true => format!("{advice}, and set security.protocol to SSL or SASL_SSL"),
+        false => advice.to_owned(),
+    }
+}
+
 fn endpoint(text: &str, protocol: &str) -> Result<Endpoint, Error> {
     const DEFAULT_PORT: &str = "9092";
     let rejected =
         |why: &str| Error::invalid(format!("bootstrap.servers has {}, {why}", quoted(text)));
     let address = match text.split_once("://") {
         Some((scheme, address)) if scheme.eq_ignore_ascii_case(protocol) => address,
-        Some(_) => {
-            let why = format!("but security.protocol is {protocol}: make them agree");
-            return Err(rejected(&why));
-        }
+        Some((scheme, _)) => return Err(rejected(&scheme_advice(scheme, protocol))),
         None => text,
     };
     let (host, port) = match address.strip_prefix('[').and_then(|it| it.split_once(']')) {

@@ -146,6 +146,55 @@ const COMPATIBLE: &[Setting] = settings! {
     "oauth" "sasl.oauthbearer.sub.claim.name" "" ""
 };
 
+/// Settings of other clients that tune a mechanism which this client lacks or handles by itself. No
+/// value changes which records a program sends or receives, so they are accepted and ignored.
+const IGNORED: &[Setting] = settings! {
+    "all" "api.version" "" ""
+    "all" "api.version.auto.timeout.ms" "" ""
+    "all" "api.version.fallback.ms" "" ""
+    "all" "api.version.request" "" ""
+    "all" "api.version.request.timeout.ms" "" ""
+    "all" "broker.address.ttl" "" ""
+    "all" "broker.version.fallback" "" ""
+    "all" "client.software.name" "" ""
+    "all" "client.software.version" "" ""
+    "all" "connections.max.idle.ms" "" ""
+    "all" "coordinator.query.interval.ms" "" ""
+    "all" "enable.metrics.push" "" ""
+    "all" "enable.random.seed" "" ""
+    "all" "fetch.error.backoff.ms" "" ""
+    "all" "fetch.queue.backoff.ms" "" ""
+    "all" "internal.termination.signal" "" ""
+    "all" "log.connection.close" "" ""
+    "all" "log.queue" "" ""
+    "all" "log.thread.name" "" ""
+    "all" "metadata.max.idle.ms" "" ""
+    "all" "metrics.num.samples" "" ""
+    "all" "metrics.recording.level" "" ""
+    "all" "metrics.sample.window.ms" "" ""
+    "all" "queued.min.messages" "" ""
+    "all" "receive.buffer.bytes" "" ""
+    "all" "send.buffer.bytes" "" ""
+    "all" "socket.blocking.max.ms" "" ""
+    "all" "socket.keepalive.enable" "" ""
+    "all" "socket.max.fails" "" ""
+    "all" "socket.nagle.disable" "" ""
+    "all" "socket.receive.buffer.bytes" "" ""
+    "all" "socket.send.buffer.bytes" "" ""
+    "all" "topic.metadata.refresh.fast.cnt" "" ""
+    "all" "topic.metadata.refresh.fast.interval.ms" "" ""
+    "all" "topic.metadata.refresh.sparse" "" ""
+};
+
+/// Features of librdkafka that this client lacks, with the value that turns each of them off.
+const TURNED_OFF: &[(&str, &str)] = &[
+    ("broker.address.family", "any"),
+    ("delivery.report.only.error", "false"),
+    ("enable.gapless.guarantee", "false"),
+    ("enable.partition.eof", "false"),
+    ("statistics.interval.ms", "0"),
+];
+
 /// The names that librdkafka and kafka-python have for the same settings.
 const ALIASES: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
@@ -188,7 +237,6 @@ const ADVICE: &[(&str, &str)] = &[
     ),
     ("statistics.", "call metrics"),
     ("metric", "call metrics"),
-    ("enable.metrics.push", "call metrics"),
     ("interceptor.", "wrap the calls, or turn on tracing"),
     (
         "partitioner.",
@@ -210,25 +258,9 @@ const ADVICE: &[(&str, &str)] = &[
     ("debug", "set the level of the client's log"),
     ("log.", "set the level of the client's log"),
     ("socket.connection.setup.", "set request.timeout.ms"),
-    (
-        "socket.nagle.disable",
-        "remove it: the client always sets TCP_NODELAY",
-    ),
-    (
-        "broker.version.fallback",
-        "remove it: the client negotiates versions",
-    ),
     ("max.batch.size", "set batch.size"),
     ("consumer.timeout.ms", "pass a timeout to poll"),
     ("rebalance.timeout.ms", "set max.poll.interval.ms"),
-    (
-        "socket.keepalive.enable",
-        "remove it: the client replaces a connection that is silent for request.timeout.ms",
-    ),
-    (
-        "connections.max.idle.ms",
-        "remove it: the client reconnects when it needs a connection that has been closed",
-    ),
     (
         "reconnect.backoff.",
         "set retry.backoff.ms and retry.backoff.max.ms, which also apply to connections",
@@ -238,15 +270,25 @@ const ADVICE: &[(&str, &str)] = &[
     ("queued.m", "set buffer.memory, in bytes"),
     ("batch.num.messages", "set batch.size, in bytes"),
     ("topic.metadata.refresh.", "set metadata.max.age.ms"),
-    ("api.version", "remove it: the client negotiates versions"),
+    ("brokers", "set bootstrap.servers"),
+    ("user", "set sasl.username"),
+    ("pass", "set sasl.password"),
+    ("tls.", "set security.protocol and the ssl. settings"),
 ];
+
+/// Whether a setting only turns off a feature that this client lacks.
+pub(super) fn is_turned_off(given: &str, value: &str) -> bool {
+    let name = given.replace('_', ".");
+    let mut all = TURNED_OFF.iter();
+    all.any(|(feature, off)| *feature == name && off.eq_ignore_ascii_case(value.trim()))
+}
 
 /// Looks up a setting by its name or alias, in which `_` may stand for `.`.
 pub(super) fn find(given: &str) -> Result<&'static Setting, Error> {
     let dotted = given.replace('_', ".");
     let alias = ALIASES.iter().find(|(alias, _)| *alias == dotted);
     let name = alias.map_or(&*dotted, |(_, name)| name);
-    let mut all = SETTINGS.iter().chain(COMPATIBLE);
+    let mut all = SETTINGS.iter().chain(COMPATIBLE).chain(IGNORED);
     if let Some(setting) = all.find(|setting| setting.name == name) {
         return Ok(setting);
     }
