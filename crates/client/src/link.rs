@@ -13,7 +13,7 @@ use ottla_client_core::{
 use ottla_io::{CommandSender, Handle, NoFiles, Setup};
 use ottla_machine::{Level, Note, Rng};
 
-use crate::blocking::{Blocking, poll_again_at};
+use crate::blocking::Blocking;
 use crate::builder::{Builder, Log};
 use crate::hosted::Hosted;
 use crate::runtime::{Runtime, is_client_thread};
@@ -22,6 +22,10 @@ use crate::state::{Interest, Output, Shared, State, locked, unlock};
 
 /// How long dropping a client that was not closed may block.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long after its deadline a future waits for the client's thread to wake it. That turn advances
+/// the state machine's clock, without which the timeout cannot name a silent broker as its cause.
+const TURN_GRACE: Duration = Duration::from_millis(100);
 
 /// Everything that a future needs. It does not keep the client open.
 pub(crate) struct Link {
@@ -94,11 +98,13 @@ impl Link {
         let mut state = self.lock()?;
         let old = state.waiters.remove(std::mem::take(waiter));
         let result = check(&mut state);
-        let waits = matches!(result, Ok(None)) && deadline.is_none_or(|at| Instant::now() < at);
+        // A waiter is still registered only if the client's thread has not woken it.
+        let grace = old.as_ref().map_or(Duration::ZERO, |_| TURN_GRACE);
+        let has_time = |at: Instant| at.checked_add(grace).is_none_or(|end| Instant::now() < end);
+        let waits = matches!(result, Ok(None)) && deadline.is_none_or(has_time);
         if waits {
             *waiter = state.waiters.insert(interest, deadline, waker.clone());
             state.set_alarm(deadline);
-            poll_again_at(deadline);
         }
         self.release(state);
         drop(old);

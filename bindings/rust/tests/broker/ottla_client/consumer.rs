@@ -1,6 +1,7 @@
 //! The consumer in classic groups, and under faults.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use ottla::client::admin::{
@@ -342,5 +343,24 @@ fn seek_to_a_future_time_starts_at_the_end() -> Outcome {
     );
     consumer.assign([(id.clone(), Start::Timestamp(i64::MAX))])?;
     assert_eq!(consumer.position(&id).wait()?, 3);
+    Ok(())
+}
+
+#[test]
+fn idle_check_finds_a_silent_broker_if_the_poll_is_polled_at_its_deadline() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    fill(&broker, 0, &numbers(1));
+    let builder = Consumer::builder(broker.bootstrap()).log(|_, _| {});
+    let consumer = builder.set("fetch.max.wait.ms", 10).build()?;
+    consumer.assign([(TopicPartition::new("t", 0), Start::Earliest)])?;
+    batch(&consumer, 1)?;
+    broker.pause()?;
+    let idle = Duration::from_millis(1500);
+    let mut poll = pin!(consumer.poll(1, idle));
+    // These polls notice the deadline before the client's thread does.
+    while Blocking::wait_for(poll.as_mut(), Duration::from_micros(50)).is_pending() {}
+    let checked = consumer.check_idle(idle);
+    broker.resume()?;
+    assert!(checked.unwrap_err().message().contains("is not responding"));
     Ok(())
 }
