@@ -254,6 +254,10 @@ pub struct Repair {
     )]
     pub cluster_id: Option<String>,
 
+    /// Correct the ids in a meta.properties that this command has restored
+    #[arg(long, conflicts_with = "from")]
+    pub replace_identity: bool,
+
     /// All log directories of one node, which must be stopped
     #[arg(value_name = "DIR", required = true)]
     pub dirs: Vec<PathBuf>,

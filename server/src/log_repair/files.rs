@@ -21,6 +21,16 @@ use ottla_quorum::{QuorumState, RECEIVED, Snapshot, SnapshotId, is_log_file};
 
 use crate::data_directory::{BOOTSTRAP, META, METADATA_DIR, names};
 
+/// The first line of a restored `meta.properties`. As a comment, it is written atomically with the
+/// ids, and Kafka ignores it.
+const RESTORED: &[u8] = b"#Restored by ottla log repair\n";
+
+/// Whether `meta.properties` is an intact file from [`replace_identity`].
+pub fn has_restored_identity(root: &Path) -> bool {
+    let bytes = fs::read(root.join(META)).unwrap_or_default();
+    bytes.starts_with(RESTORED) && MetaProperties::parse(&bytes).is_ok()
+}
+
 /// Renames a corrupt `bootstrap.checkpoint`, with which Kafka cannot start.
 pub fn set_bootstrap_aside(root: &Path) -> io::Result<()> {
     let aside = root.join(format!("{BOOTSTRAP}.corrupt"));
@@ -30,18 +40,20 @@ pub fn set_bootstrap_aside(root: &Path) -> io::Result<()> {
 
 /// Replaces `meta.properties` atomically, and keeps a previous file as `meta.properties.corrupt`.
 pub fn replace_identity(root: &Path, meta: &MetaProperties) -> io::Result<()> {
-    if root.join(META).exists() {
+    // A correction must not overwrite the copy of the original, which may show the right ids.
+    if root.join(META).exists() && !has_restored_identity(root) {
         let aside = root.join(format!("{META}.corrupt"));
         // After an interruption this is a link to the file, and a copy would truncate both.
         remove_if_present(&aside)?;
         keep_copy(&root.join(META), &aside)?;
     }
-    write_identity(root, &format!("{META}.tmp"), meta)
+    let contents = [RESTORED, &meta.print()].concat();
+    write_identity(root, &format!("{META}.tmp"), &contents)
 }
 
 /// Writes the file `temporary`, and renames it to `meta.properties`.
-pub fn write_identity(root: &Path, temporary: &str, meta: &MetaProperties) -> io::Result<()> {
-    create_file(&root.join(temporary), &*meta.print())?;
+pub fn write_identity(root: &Path, temporary: &str, contents: &[u8]) -> io::Result<()> {
+    create_file(&root.join(temporary), contents)?;
     fs::rename(root.join(temporary), root.join(META))?;
     sync(root)
 }

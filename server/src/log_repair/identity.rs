@@ -8,18 +8,21 @@
 //!
 //! Invariants:
 //! - No guess in a cluster: all nodes have the same metadata, so it does not show whose copy it is.
-//! - No replaced intact file: only a file with which the node cannot start is restored.
+//! - No replaced intact file: only a file with which the node cannot start is restored. The ids in
+//!   a restored file may be mistyped, so `--replace-identity` replaces such a file, and no other.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ottla_broker::MetaProperties;
+use ottla_broker::{MetaProperties, clean_shutdown};
 use ottla_machine::NodeId;
 use ottla_metadata::{Image, Resource};
 use ottla_protocol::Uuid;
+use ottla_quorum::{PROMISE_FILE, Promised};
 use ottla_runtime::node::Failure;
 
+use super::files::has_restored_identity;
 use super::{LogDir, read_log};
 use crate::arguments::Repair;
 use crate::data_directory::{META, read_identity};
@@ -35,7 +38,10 @@ pub fn identify(
     flags: &Repair,
     lines: &mut Vec<String>,
 ) -> Result<(Vec<LogDir>, bool), Failure> {
-    let mut stored: Vec<_> = paths.iter().map(|path| read_identity(path)).collect();
+    let mut stored: Vec<_> = paths
+        .iter()
+        .map(|path| stored_identity(path, flags))
+        .collect();
     let log = read_log(paths[0], stored[0].as_ref().ok())?;
     if let Some(why) = stored[0].as_ref().ok().and_then(|it| log.contradiction(it)) {
         stored[0] = Err(why);
@@ -76,6 +82,23 @@ pub fn identify(
     Ok((dirs, is_new))
 }
 
+/// The identity of a directory, or the reason to restore it.
+fn stored_identity(dir: &Path, flags: &Repair) -> Result<MetaProperties, String> {
+    let bytes = fs::read(dir.join(META));
+    if bytes.is_ok_and(|it| !String::from_utf8_lossy(&it).contains("version")) {
+        // The parser would take it for version 0.
+        return Err("the file is corrupt: it is empty or incomplete".to_owned());
+    }
+    let meta = read_identity(dir)?;
+    if flags.replace_identity && has_restored_identity(dir) {
+        return Err(format!(
+            "an earlier repair has restored it as node {} of cluster {}",
+            meta.node_id, meta.cluster_id
+        ));
+    }
+    Ok(meta)
+}
+
 /// An id as Kafka generates them.
 pub fn random_id() -> Result<Uuid, Failure> {
     let mut bytes = [0; 16];
@@ -99,9 +122,18 @@ fn common_identity<'a>(
         if let Ok(meta) = stored
             && (meta.node_id != node_id || meta.cluster_id != *cluster_id)
         {
+            let remedy = if has_restored_identity(path) {
+                "if an earlier repair was given a wrong id, add --replace-identity"
+            } else if flags.replace_identity {
+                "--replace-identity applies only to a file that this command has restored"
+            } else {
+                "pass the directories of one node"
+            };
             return Err(format!(
-                "{} belongs to another node than node {node_id} of cluster {cluster_id}: pass the directories of one node",
-                path.display()
+                "{} belongs to node {} of cluster {}, not to node {node_id} of cluster {cluster_id}: {remedy}",
+                path.display(),
+                meta.node_id,
+                meta.cluster_id
             ));
         }
     }
@@ -209,7 +241,29 @@ fn has_partition_of(dir: &Path, id: Uuid, image: &Image) -> bool {
     })
 }
 
-/// Rejects what a second run could not correct, because it would find an intact file.
+/// The node that has written the files of `dir`, and the file that shows it. A broker epoch and a
+/// directory id each belong to one node. Partitions are no evidence, because they move.
+fn owner(dir: &Path, log: &MetadataLog) -> Option<(NodeId, &'static str)> {
+    let image = log.replay.image();
+    for file in [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE] {
+        let epoch = clean_shutdown::parse(&fs::read(dir.join(file)).unwrap_or_default());
+        if let Some(broker) = image.brokers().find(|it| Some(it.epoch) == epoch) {
+            return Some((broker.id, file));
+        }
+    }
+    let promise = fs::read(dir.join(PROMISE_FILE)).ok()?;
+    // A promise is valid only with the id of its directory.
+    let is_own = |id: &Uuid| Promised::parse(promise.clone().into(), *id, &[]).is_some();
+    let mut nodes = log.nodes().into_iter();
+    let node = nodes.find(|node| {
+        let registered = image.broker(*node).into_iter().flat_map(|it| &it.dirs);
+        let voter = voter_directory(log, *node);
+        registered.chain(&voter).any(is_own)
+    })?;
+    Some((node, PROMISE_FILE))
+}
+
+/// Rejects ids that the directory contradicts.
 fn check_restorable(dir: &Path, meta: &MetaProperties, log: &MetadataLog) -> Result<(), String> {
     let path = dir.join(META);
     let nodes = log.nodes();
@@ -222,7 +276,13 @@ fn check_restorable(dir: &Path, meta: &MetaProperties, log: &MetadataLog) -> Res
         _ if !nodes.is_empty() && !nodes.contains(&meta.node_id) => {
             format!("the metadata has no node {}", meta.node_id)
         }
-        _ => return Ok(()),
+        _ => match owner(dir, log) {
+            Some((owner, file)) if owner != meta.node_id => format!(
+                "{file} shows that the directory belongs to node {owner}, not to node {}",
+                meta.node_id
+            ),
+            _ => return Ok(()),
+        },
     };
     Err(format!("cannot restore {}: {why}", path.display()))
 }

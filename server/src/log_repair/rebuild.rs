@@ -62,7 +62,7 @@ pub fn rebuild(survivor: &Path, flags: &Repair, out: &mut impl Write) -> Result<
     let _lock = Locked::take(dir, flags)?;
     clear(dir).map_err(failed(dir))?;
     copy_log(survivor, &log, dir).map_err(failed(dir))?;
-    files::write_identity(dir, REBUILDING, &meta).map_err(failed(dir))?;
+    files::write_identity(dir, REBUILDING, &meta.print()).map_err(failed(dir))?;
     let mut done = vec![format!("Rebuilt voter {node} in {shown}.")];
     done.extend((!is_intact).then(|| REPAIR_NEXT.to_owned()));
     print(&done, out).map(|()| is_intact)

@@ -65,7 +65,7 @@ def contents(directory: Path) -> dict[Path, bytes]:
 
 
 def identity(directory: Path) -> dict[str, str]:
-    return dict(line.split("=", 1) for line in (directory / META).read_text().splitlines())
+    return dict(line.split("=", 1) for line in (directory / META).read_text().splitlines() if not line.startswith("#"))
 
 
 def refusal(node: Ottla) -> str:
@@ -180,9 +180,28 @@ def test_node_of_a_cluster_gets_its_identity_back_only_with_its_ids(cluster: Clu
         assert "--node-id" in cli.error(*repair, code=2)
         assert "--cluster-id" in cli.error(*repair, "--node-id", number, code=2)
         assert "has no node 7" in cli.error(*repair, "--node-id", 7, "--cluster-id", before["cluster.id"], code=2)
+        assert f"belongs to node {number}," in cli.error(*repair, "--node-id", 3 - number, "--cluster-id", before["cluster.id"], code=2)
         cli(*repair, "--node-id", number, "--cluster-id", before["cluster.id"])
         assert identity(node.data) == before
     assert_works(cluster, 1, 2)
+
+
+def test_only_a_restored_identity_can_be_corrected(cluster: Cluster, cli: Cli) -> None:
+    start(cluster, ["controller", "broker"])
+    cluster.kill()
+    for number, node in cluster.nodes.items():
+        before = identity(node.data)
+        repair = ["log", "repair", node.data, "--accept-loss", "--node-id"]
+        wrong, right = ([*repair, number, "--cluster-id", it] for it in ("mistyped", before["cluster.id"]))
+        assert "applies only to" in cli.error(*wrong, "--replace-identity", code=2)
+        (node.data / META).write_bytes(b"")
+        assert "the file is corrupt" in cli(*wrong)
+        assert "add --replace-identity" in cli.error(*right, code=2)
+        other = [*repair, 3 - number, "--cluster-id", before["cluster.id"], "--replace-identity"]
+        assert f"belongs to node {number}," in cli.error(*other, code=2)
+        cli(*right, "--replace-identity")
+        assert identity(node.data) == before and (node.data / f"{META}.corrupt").read_bytes() == b""
+    assert_works(cluster, 2)
 
 
 def single_node(cluster: Cluster, settings: dict[str, str] | None = None) -> Ottla:
