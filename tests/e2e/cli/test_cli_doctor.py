@@ -355,13 +355,15 @@ def test_apache_kafka(own: Any, tmp_path: Path) -> None:
 def test_state_topics_with_unsafe_configs_are_found_and_corrected(own: Any, tmp_path: Path) -> None:
     cli = Cli(tmp_path, own(settings={**SETTINGS, "state.topic.protection.enable": "false"}).start().address)
     cli("topic", "create", "_schemas", "__share_group_state", "--partitions", 1)
-    cli("cluster", "config", "--yes", "-c", "state.topic.protection.enable=true")
+    unprotected = find(cli, "state-topics-unprotected")
+    assert unprotected["severity"] == "info"
+    fix(cli, unprotected)
     for topic in ("_schemas", "__share_group_state"):
         fix(cli, find(cli, "state-topic-config", topic), topic)
 
 
 def test_future_timestamp_is_found_where_it_blocks_retention(own: Any, tmp_path: Path) -> None:
-    node = own(settings={**SETTINGS, "log.message.timestamp.after.max.ms": str(1000 * HOUR_MS)}).start()
+    node = own(settings={**SETTINGS, "log.message.timestamp.after.max.ms": str(1000 * HOUR_MS), "log.retention.check.interval.ms": "200"}).start()
     cli = Cli(tmp_path, node.address)
     cli("topic", "create", "blocked", "punctual", "--partitions", 1)
     cli("topic", "create", "unlimited", "--partitions", 1, "-c", "retention.ms=-1")
@@ -369,3 +371,11 @@ def test_future_timestamp_is_found_where_it_blocks_retention(own: Any, tmp_path:
         produce_old(node, topic, 1, age_ms)
     [finding] = [it for it in doctor(cli) if it["name"] == "future-timestamp"]
     assert "1 partition has" in str(finding) and "blocked-0" in str(finding) and "offset 1" in str(finding)
+    assert "topic trim" in finding["advice"] and "compact" not in str(finding)
+    cli("topic", "trim", "blocked", "-p", 0, "--before", "end", "--yes")
+    wait_until(lambda: not (node.data / "blocked-0" / f"{0:020}.log").exists(), "the deletion of the segment", seconds=60)
+    produce_old(node, "blocked", 1, 200 * HOUR_MS)
+    wait_until(lambda: not cli("consume", "blocked", "--from", "start", "--until", "end", "--json"), "retention", seconds=60)
+    cli("topic", "alter", "unlimited", "-c", "cleanup.policy=compact", "--yes")
+    advice = find(cli, "future-timestamp", "unlimited-0")["advice"]
+    assert "max.compaction.lag.ms" in advice and "trim" not in advice

@@ -1,10 +1,10 @@
 //! Checks that retention and compaction remove what they should, and nothing else.
 
-use ottla_formats::state_topics::{required_configs, unsafe_configs};
+use ottla_formats::state_topics::{PROTECTION, required_configs, unsafe_configs};
 
-use super::finding::Severity::{Critical, Warning};
-use super::finding::{Finding, listed, subject};
-use crate::snapshot::Snapshot;
+use super::finding::Severity::{Critical, Info, Warning};
+use super::finding::{Finding, brokers, listed, subject};
+use crate::snapshot::{Configs, Snapshot};
 use crate::units::time;
 
 /// Ottla's controller rejects these configs, but Kafka's and earlier ones do not.
@@ -29,6 +29,23 @@ pub(super) fn endangered_state(now: &Snapshot) -> Vec<Finding> {
     now.topics.keys().filter_map(finding).collect()
 }
 
+pub(super) fn unprotected_state(now: &Snapshot) -> Option<Finding> {
+    let is_off = |configs: &Configs| {
+        let entry = configs.get(PROTECTION);
+        entry.is_some_and(|it| it.value.as_deref() == Some("false"))
+    };
+    let nodes = now.broker_configs.iter();
+    let nodes = Vec::from_iter(nodes.filter_map(|(id, it)| is_off(it).then_some(*id)));
+    let title = "The protection of state topics is off".into();
+    (!nodes.is_empty()).then(|| {
+        Finding::new(Info, "state-topics-unprotected", title)
+            .because(format!("{PROTECTION} is false on {}.", brokers(&nodes)))
+            .because("One request can delete all group offsets, transactions or schemas.")
+            .advise("Turn it on, unless you are about to change such a topic:")
+            .fix(&format!("cluster config -c {PROTECTION}=true"))
+    })
+}
+
 pub(super) fn future_timestamps(now: &Snapshot) -> Option<Finding> {
     let records = now.future_records.iter().map(|(id, record)| {
         let at = record.timestamp.map_or_else(|| "later".to_owned(), time);
@@ -36,13 +53,28 @@ pub(super) fn future_timestamps(now: &Snapshot) -> Option<Finding> {
     });
     let partitions = subject(now.future_records.len(), "partition", "has", "have");
     let title = format!("{partitions} a record with a timestamp in the future");
-    let finding = Finding::new(Warning, "future-timestamp", title)
-        .because_of(records)
-        .because("Until then, retention.ms deletes neither its segment nor any later one.")
-        .because("That segment may also not roll by age, which delays compaction.")
-        .advise(
-            "Correct the producer's clock, and lower message.timestamp.after.max.ms. To clean up \
-             meanwhile, set retention.bytes or max.compaction.lag.ms, or use `ottla topic trim`.",
+    let mut finding = Finding::new(Warning, "future-timestamp", title).because_of(records);
+    let mut advice =
+        vec!["Correct the producer's clock, and lower message.timestamp.after.max.ms."];
+    let topics = || now.future_records.keys().map(|id| &*id.topic);
+    if topics().any(|topic| now.retention(topic, "retention.ms").is_some()) {
+        finding = finding
+            .because("Until then, retention.ms deletes neither its segment nor any later one.");
+        // retention.bytes is no remedy: it spares a partition that has only one segment.
+        advice.push(
+            "To delete records meanwhile, run `ottla topic trim TOPIC -p PARTITION --before \
+             OFFSET`. retention.ms applies again once the record's entire segment is trimmed, \
+             which `--before end` ensures by emptying the partition.",
         );
+    }
+    let is_compacted = |topic| {
+        let policy = now.topic_config::<String>(topic, "cleanup.policy");
+        policy.is_some_and(|it| it.contains("compact"))
+    };
+    if topics().any(is_compacted) {
+        finding = finding.because("Its segment may not roll by age, which delays compaction.");
+        advice.push("To compact a topic meanwhile, set its max.compaction.lag.ms.");
+    }
+    let finding = finding.advise(advice.join(" "));
     (!now.future_records.is_empty()).then_some(finding)
 }

@@ -50,6 +50,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     transactions::check(earlier, later, &mut findings);
     groups::check(earlier, later, &mut findings);
     findings.extend(cleanup::endangered_state(later));
+    findings.extend(cleanup::unprotected_state(later));
     findings.extend(cleanup::future_timestamps(later));
     settings::check(later, &mut findings);
     // The order of the checks puts causes before their effects.

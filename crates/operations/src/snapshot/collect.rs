@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ottla_client::admin::*;
 use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
+use ottla_formats::state_topics::PROTECTION;
 use ottla_machine::CollectBTree;
 
 use super::state::{
@@ -44,6 +45,7 @@ const BROKER_CONFIGS: &[&str] = &[
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "log.flush.on.ack",
+    PROTECTION,
     "transaction.max.timeout.ms",
 ];
 
