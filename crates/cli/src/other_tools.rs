@@ -184,6 +184,7 @@ impl<'a> Line<'a> {
         let mut rest = Vec::new();
         while let Some(word) = self.words.pop_front() {
             let Some((name, attached)) = word.to_str().and_then(split_flag) else {
+                self.reject_foreign_subcommand(&word.to_string_lossy())?;
                 let ends_flags = word == "--";
                 rest.push(word);
                 if ends_flags {
@@ -218,6 +219,19 @@ impl<'a> Line<'a> {
         }
         positional.append(&mut rest);
         Ok(positional)
+    }
+
+    /// Fails if the word is a subcommand in another tool, as in `cluster config get`.
+    fn reject_foreign_subcommand(&self, word: &str) -> Result<(), clap::Error> {
+        let command = self.command();
+        if command.has_subcommands() || command.get_positionals().next().is_some() {
+            // The word may be an argument, or `descend` has left it to clap.
+            return Ok(());
+        }
+        match self.meanings(&self.scope(), word).next() {
+            Some(Meaning::Tip(tip)) => Err(self.error(word, tip)),
+            _ => Ok(()),
+        }
     }
 
     /// Puts our flags in the place of one that has just been taken.

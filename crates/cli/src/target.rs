@@ -309,9 +309,13 @@ pub(crate) fn parse_settings(
 
 fn parse_setting(pair: &str) -> Result<(&'static str, String)> {
     let (name, value) = parse_pair(pair).map_err(|why| Error::usage(why).within("-X"))?;
-    let name = setting_name(&name).map_err(|why| why.within("-X"))?;
+    let name = match name.as_str() {
+        // This is rpk's name.
+        "brokers" => BOOTSTRAP,
+        name => setting_name(name).map_err(|why| why.within("-X"))?,
+    };
     let why = match name {
-        BOOTSTRAP => "use --bootstrap",
+        BOOTSTRAP => "use --bootstrap HOST:PORT, or -b",
         "group.id" => "use --group",
         _ if is_secret(name, &value) && schemas::Access::find(name).is_some() => {
             "other users can see arguments: put the secret in a profile, in a --command-config \

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use ottla_client::admin::{
-    CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeConfigs,
-    DescribeTopics, PartitionOffset, Resource, TopicDescription,
+    CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeCluster,
+    DescribeConfigs, DescribeTopics, PartitionOffset, Resource, TopicDescription,
 };
 use ottla_client::{Blocking, ErrorCode, TopicPartition};
-use ottla_formats::state_topics::PROTECTION;
+use ottla_formats::state_topics::{PROTECTION, is_state_topic};
 use ottla_machine::CollectBTree;
 use ottla_operations::records::Position;
 use ottla_operations::reset::{Located, locate};
@@ -285,12 +285,23 @@ fn warn_about_state<'a>(topics: impl IntoIterator<Item = &'a String>, cx: &Conte
     warnings.for_each(|it| cx.out.warn(it));
 }
 
-/// Whether an operator has allowed the deletion of state topics.
-fn is_protection_off(cx: &Context) -> bool {
-    let resource = Resource::Cluster;
-    let configs = cx.run(DescribeConfigs { resource }).unwrap_or_default();
-    let mut configs = configs.iter();
-    configs.any(|it| it.name == PROTECTION && it.value.as_deref() == Some("false"))
+/// Whether the cluster protects its state topics. It is unknown if the broker lacks the setting, as
+/// Kafka does, or if the user may not read it.
+fn protection(cx: &Context) -> Option<bool> {
+    // Unlike the cluster's configs, a broker's include static settings and defaults.
+    let cluster = cx.run(DescribeCluster {}).ok()?;
+    let resource = Resource::Broker(cluster.brokers.first()?.id);
+    let configs = cx.run(DescribeConfigs { resource }).ok()?;
+    let entry = configs.into_iter().find(|it| it.name == PROTECTION)?;
+    entry.value?.parse().ok()
+}
+
+fn is_protected(topic: &str, cx: &Context) -> bool {
+    is_state_topic(topic) && protection(cx) == Some(true)
+}
+
+fn protection_notice(action: &str, topic: &str) -> String {
+    format!("cannot {action} topic {topic}: the cluster protects it while {PROTECTION} is true")
 }
 
 fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) -> Result {
@@ -299,22 +310,33 @@ fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) 
     found
         .0
         .retain(|_, it| !(if_exists && it.as_ref().is_err_and(is_missing)));
-    let found: BTreeMap<String, TopicDescription> = found.all()?;
+    let mut found: BTreeMap<String, TopicDescription> = found.all()?;
     // Kafka's controllers, and those of earlier releases, would delete it.
     if let Some(topic) = found.values().find(|it| it.internal)
-        && !is_protection_off(cx)
+        && protection(cx) != Some(false)
     {
         let why = format!(
             "topic {} is internal: the cluster keeps its own state there",
             topic.name
         );
-        return Err(Error::usage(why));
+        let hint = format!("To delete it anyway, set Ottla's cluster config {PROTECTION}=false.");
+        return Err(Error::usage(why).hint(hint));
     }
     if found.is_empty() {
         cx.out.note("No topics to delete.");
         return Ok(());
     }
     warn_about_state(found.keys(), cx);
+    // In a real run, the controller rejects these topics.
+    if confirm.dry_run {
+        for (topic, _) in found.extract_if(.., |topic, _| is_protected(topic, cx)) {
+            cx.out.warn(protection_notice("delete", &topic));
+        }
+        if found.is_empty() {
+            cx.out.note("Dry run: this would delete no topics.");
+            return Ok(());
+        }
+    }
     let action = format!("delete {} with all records", count(found.len(), "topic"));
     if !cx.confirm(confirm, &action, &topic_views::summary(found.values(), cx)?)? {
         return Ok(());
@@ -397,6 +419,16 @@ fn trim(arguments: Trim, cx: &Context) -> Result {
     let plan = trim_table(topic, &located);
     let total: i64 = located.values().map(|it| it.offset - it.start).sum();
     warn_about_state([topic], cx);
+    // The protection also rejects the change of cleanup.policy that is advised below.
+    if is_protected(topic, cx) {
+        let notice = protection_notice("trim", topic);
+        if !arguments.confirm.dry_run {
+            return Err(Error::failed(notice));
+        }
+        cx.out.warn(notice);
+        cx.out.note("Dry run: this would delete no records.");
+        return Ok(());
+    }
     if is_only_compacted(cx.admin()?, topic).wait()? {
         match arguments.confirm.dry_run {
             true => cx.out.warn(compaction_notice(topic)),

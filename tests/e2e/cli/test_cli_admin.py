@@ -305,3 +305,21 @@ def test_closed_pipe_is_not_an_error_but_a_full_disk_is(cli: Cli) -> None:
             with cli.start("cluster", "describe", stdout=output) as process:
                 errors = process.communicate(timeout=DEADLINE_SECONDS)[1]
             assert (process.returncode, b"cannot write" in errors) == (code, code == 1)
+
+
+def test_commands_name_the_protection_of_state_topics(own: Any, tmp_path: Path) -> None:
+    protection = "state.topic.protection.enable"
+    cli = Cli(tmp_path, own().start().address)
+    cli("topic", "create", "_schemas", "__transaction_state", "plain", "--partitions", 1)
+    assert "a tombstone removes it" in cli.run("produce", "_schemas", "--tombstone", "--key", "k").stderr
+    trim = ["topic", "trim", "_schemas", "--before", "end"]
+    for command in (["topic", "delete", "_schemas"], trim):
+        notes = cli.run(*command, "--dry-run").stderr
+        assert protection in notes and "would delete no" in notes
+    assert "would delete 1 topic" in cli.run("topic", "delete", "_schemas", "plain", "--dry-run").stderr
+    error = cli.error(*trim, "--yes")
+    assert protection in error and "compact,delete" not in error
+    assert protection in cli.error("topic", "delete", "__transaction_state", "--yes", code=2)
+    cli("cluster", "config", "--yes", "-c", f"{protection}=false")
+    assert "would delete 2 topics" in cli.run("topic", "delete", "_schemas", "__transaction_state", "--dry-run").stderr
+    assert "compact,delete" in cli.error(*trim, "--yes")

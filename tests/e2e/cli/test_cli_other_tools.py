@@ -31,7 +31,17 @@ def test_command_lines_of_other_tools_work(tmp_path: Path, broker: Broker, name:
     ("topic add-partitions t --num 2", "ottla topic alter"),
     ("topic list --zookeeper 127.0.0.1:1", "--bootstrap"),
     ("cluster info --password=hunter2", "OTTLA_SASL_PASSWORD"),
+    ("cluster config get log.retention.ms", "--all"),
+    ("topic consume t -o :end", "--until end"),
+    ("topic consume t -o @-1h", "--from -1h"),
+    ("-C -t t -o s@1000", "is @1000"),
+    ("reassign-partitions --list", "ottla cluster moves"),
 ])
 def test_flag_or_command_without_an_equivalent_gets_a_tip(tmp_path: Path, line: str, tip: str) -> None:
     error = Cli(tmp_path, "127.0.0.1:1").error(*line.split(), code=2)
     assert tip in error.partition("tip: ")[2].splitlines()[0] and "hunter2" not in error
+
+
+@pytest.mark.parametrize(("line", "advice"), [("topic produce t -H a:b", "write = instead"), ("topic list -X brokers=127.0.0.1:1", "or -b")])
+def test_value_in_the_syntax_of_rpk_gets_advice(tmp_path: Path, line: str, advice: str) -> None:
+    assert advice in Cli(tmp_path, "127.0.0.1:1").error(*line.split(), code=2)

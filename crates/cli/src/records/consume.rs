@@ -79,7 +79,15 @@ pub(crate) struct Arguments {
 }
 
 fn position(text: &str) -> Result<Position, String> {
-    Position::parse(text, now_ms())
+    // rpk and kcat have forms such as `5:end`, `@-1h` and `s@1000`. A time of day has colons too.
+    let is_foreign = text.contains('@') || (text.contains(':') && !text.contains(['T', ' ']));
+    Position::parse(text, now_ms()).map_err(|why| match is_foreign {
+        true => format!(
+            "{why}\n\n  tip: give each end its own flag, as in --from -1h --until end; a time in \
+             milliseconds is @1000"
+        ),
+        false => why,
+    })
 }
 
 pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {

@@ -16,6 +16,7 @@ use ottla_client::admin::{DescribeConfigs, DescribeTopic, Resource};
 use ottla_client::{Blocking, Delivery, ErrorCode, Outcome, Position, Producer};
 use ottla_operations::records::csv::Table;
 use ottla_operations::records::{Codec, DataType, DataTypes, Draft, Lines, parse_typed_json};
+use ottla_operations::state_topics::write_warning;
 use ottla_operations::units::count;
 use ottla_schema_client::Part;
 
@@ -62,7 +63,7 @@ pub(crate) struct Arguments {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
     /// A header to add to each record; repeatable
-    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = parse_pair)]
+    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = parse_header)]
     header: Vec<(String, String)>,
     /// The partition of all records [default: chosen by the key]
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
@@ -86,6 +87,14 @@ pub(crate) struct Arguments {
     schemas: SchemaFlags,
     #[command(flatten)]
     csv: CsvFlags,
+}
+
+/// rpk writes a header as `NAME:VALUE`.
+fn parse_header(text: &str) -> Result<(String, String), String> {
+    parse_pair(text).map_err(|_| match text.contains(':') {
+        true => "expected NAME=VALUE: write = instead of the colon".into(),
+        false => "expected NAME=VALUE".into(),
+    })
 }
 
 /// Where a record comes from: the index of its file, and its line or 0.
@@ -145,6 +154,9 @@ pub(crate) fn run(mut arguments: Arguments, cx: &Context) -> Result {
         let command = cx.connection()?.command(["topic", "create", topic]);
         let why = format!("topic {topic} does not exist, and the broker does not create topics");
         return Err(Error::failed(why).hint(format!("Create it first: {command}")));
+    }
+    if let Some(warning) = write_warning(topic) {
+        cx.out.warn(warning);
     }
     let is_typed = io::stdin().is_terminal() && arguments.files == [Path::new("-")];
     if is_typed {
