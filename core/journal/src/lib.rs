@@ -257,6 +257,11 @@ impl Journal {
         due.min().filter(|_| self.stage != JournalStage::Failed)
     }
 
+    /// Removes the files, which still hold the bytes of retired generations. Later syncs get new ones.
+    pub fn erase(&mut self) {
+        self.store.discard();
+    }
+
     /// Starts a shutdown, after which the segments need no journal.
     pub fn stop(&mut self) {
         if self.stage == JournalStage::Running {

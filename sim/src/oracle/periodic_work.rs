@@ -378,7 +378,9 @@ fn check_compaction_lag(
     let segments = on_disk::segments(scene.media, dir);
     let newest = segments.values().map(|it| size(scene, dir, it).1).max();
     let lag = layers.integer("max.compaction.lag.ms");
-    let is_overdue = newest.is_some_and(|it| 0 <= it && lag < rest.half() - it);
+    // The wait starts when a record arrives, however old its timestamp is.
+    let has_waited = lag < rest.wall - rest.half();
+    let is_overdue = has_waited && newest.is_some_and(|it| 0 <= it && lag < rest.half() - it);
     let end = held.written.0;
     require!(
         !is_overdue || end <= cleaned.max(held.log_start.0),

@@ -37,12 +37,17 @@ impl Log {
             return false;
         }
         for segment in self.segments.values_mut().filter(|it| it.size > 0) {
-            segment.dirty_since_ms.get_or_insert(now.timestamp());
+            // The clock may have been set back.
+            let since = segment.dirty_since_ms.unwrap_or(i64::MAX);
+            segment.dirty_since_ms = Some(since.min(now.timestamp()));
         }
         let Some(active) = self.active().filter(|it| it.size > 0) else {
             return false;
         };
-        let first = active.first_timestamp.filter(|it| 0 <= *it);
+        // Timestamps count only for records from an earlier run. A producer of old timestamps would
+        // otherwise cause a roll and a compaction at every check.
+        let is_inherited = active.base < self.compaction.opened_end.0;
+        let first = active.first_timestamp.filter(|it| is_inherited && 0 <= *it);
         let mut times = first.into_iter().chain(active.dirty_since_ms);
         let is_overdue = times.any(|it| now.age_ms(it) > lag);
         plant!(fx, "idle-segment-never-rolled" => let is_overdue = false);

@@ -45,12 +45,24 @@ fn max_compaction_lag_holds_in_an_idle_log_with_any_timestamps() {
         ..config()
     };
     let begin = World::new(config.clone()).now.wall.0;
-    for timestamp in [begin, begin + 1_000 * HOUR] {
+    for timestamp in [0, begin, begin + 1_000 * HOUR] {
         let mut world = with_deleted_value(config.clone(), timestamp);
         assert_eq!(offsets_after(&mut world, 0), [0, 1]);
         assert_eq!(offsets_after(&mut world, HOUR), [0, 1]);
         assert_eq!(offsets_after(&mut world, 1), [1]);
     }
+}
+
+#[test]
+fn restart_does_not_postpone_the_deadline() {
+    let config = LogConfig {
+        max_compaction_lag_ms: HOUR,
+        ..config()
+    };
+    let begin = World::new(config.clone()).now;
+    let mut world = with_deleted_value(config, begin.wall.0).restarted();
+    world.now = begin;
+    assert_eq!(offsets_after(&mut world, HOUR + 1), [1]);
 }
 
 #[test]
@@ -61,7 +73,8 @@ fn tombstone_of_an_idle_log_expires_even_after_a_restart() {
     };
     for restarts in [false, true] {
         let mut world = with_deleted_value(config.clone(), 0);
-        assert_eq!(offsets_after(&mut world, 0), [1]);
+        assert_eq!(offsets_after(&mut world, 0), [0, 1]);
+        assert_eq!(offsets_after(&mut world, 2), [1]);
         if restarts {
             let (now, cleaned) = (world.now, world.log.cleaned());
             world = world.restarted();

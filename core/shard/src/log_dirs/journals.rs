@@ -78,6 +78,13 @@ impl Journals {
         }
     }
 
+    /// Removes the copies of all records from the journal of a log directory.
+    pub fn erase(&mut self, dir: usize) {
+        if let Some(journal) = self.journals.get_mut(dir) {
+            journal.erase();
+        }
+    }
+
     /// The next result of an operation that a journal has taken.
     pub fn completion(&mut self) -> Option<Completion> {
         self.journals.iter_mut().find_map(Journal::completion)

@@ -194,8 +194,8 @@ impl LogCleaner<'_> {
         }
     }
 
-    /// Handles a compaction that has finished or was aborted.
-    pub fn on_cleaned(&mut self, now: Now, finished: u32) {
+    /// Handles a compaction that has finished or was aborted. Returns whether it made progress.
+    pub fn on_cleaned(&mut self, now: Now, finished: u32) -> bool {
         if let CleanerStage::Compacting {
             slot,
             generation,
@@ -209,8 +209,10 @@ impl LogCleaner<'_> {
             if replica.is_some_and(|it| has_progressed(it.log())) {
                 self.partitions.mark_offsets_changed(slot);
                 self.start_scan(now);
+                return true;
             }
         }
+        false
     }
 
     /// The log in a slot, if its topic is compacted and it can be cleaned now.

@@ -94,7 +94,7 @@ impl Shard {
                 LogEvent::Warm(base) => {
                     self.retry_parked(now, slot, |wait| wait == Wait::Warm(base), fx);
                 }
-                LogEvent::Cleaned => self.log_cleaner().on_cleaned(now, slot),
+                LogEvent::Cleaned => self.on_cleaned(now, slot),
                 LogEvent::Renamed(name) => {
                     self.opener
                         .on_renamed(slot, name, &mut self.partitions, &mut self.dirs);
@@ -129,6 +129,15 @@ impl Shard {
         self.truncations.on_set_aside(bytes);
         if let Some(partition) = self.partitions.get(slot) {
             self.strays.add(now, partition.dir, name, &mut self.timers);
+        }
+    }
+
+    fn on_cleaned(&mut self, now: Now, slot: u32) {
+        let has_progressed = self.log_cleaner().on_cleaned(now, slot);
+        let partition = &self.partitions[slot];
+        // A deadline is meant to erase values, of which the journal may have copies.
+        if has_progressed && partition.settings.log.max_compaction_lag_ms < i64::MAX {
+            self.journals.erase(partition.dir);
         }
     }
 

@@ -7,7 +7,7 @@ use ottla_record::{
 };
 use ottla_shard::{Fetched, Follower, Isolation, Read, ShardCommand};
 
-use crate::world::{Setting, World, read_at};
+use crate::world::{Setting, World, is_journaled, read_at};
 
 const TOMBSTONE: i64 = 1;
 const ABORT_MARKER: i64 = 3;
@@ -153,4 +153,28 @@ fn tombstones_and_markers_stay_until_every_replica_is_in_sync() {
     world.follow();
     world.run();
     assert_eq!(compact_as_leader(&mut world, &[2, 3]), [0; 0]);
+}
+
+#[test]
+fn compaction_deadline_erases_the_copies_in_the_journal() {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic("t", 1, 8);
+    let mut world = world.up();
+    // The first writes create the segments and the journal.
+    for value in ["first", "second", "third", "secret"] {
+        for index in 0..8 {
+            world.produce(1, index, -1, value);
+        }
+        world.run();
+    }
+    let has_copy =
+        |world: &World| (0..8).any(|it| is_journaled(&world.disk, &format!("t-{it}"), "secret"));
+    clean(&mut world);
+    assert!(has_copy(&world));
+    world.cluster.config("t", "cleanup.policy", "compact");
+    world.cluster.config("t", "max.compaction.lag.ms", "1000");
+    world.follow();
+    clean(&mut world);
+    clean(&mut world);
+    assert!(!has_copy(&world));
 }

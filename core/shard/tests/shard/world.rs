@@ -716,7 +716,7 @@ pub fn recovery_points(disk: &Disk) -> Option<Vec<(String, i32, i64)>> {
 }
 
 /// Whether a journal file names the partition directory `dir` and has a record with this value.
-fn is_journaled(disk: &Disk, dir: &str, value: &str) -> bool {
+pub fn is_journaled(disk: &Disk, dir: &str, value: &str) -> bool {
     use ottla_journal::format::{DIRECTORY, FILES};
     let journals = [DIRECTORY.to_owned(), format!("{SECOND_PATH}/{DIRECTORY}")];
     let paths = journals
