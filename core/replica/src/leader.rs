@@ -33,7 +33,6 @@
 //! The leader would then commit records that the eligible leader replicas lack (KIP-966).
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Switch, Time, plant};
 use ottla_protocol::ErrorCode;
@@ -99,8 +98,8 @@ pub struct Leader {
     high_watermark: Offset,
     /// The log end offset when the term started.
     start: Offset,
-    /// The first uncommitted offset of which no member has an intact copy.
-    corrupt_from: Option<Offset>,
+    /// The first uncommitted offset of this term that is in a hole of the leader's log.
+    hole: Option<Offset>,
     followers: Followers,
     /// The ISR sent to the controller, with the broker epochs in which its members qualified. A
     /// retry must repeat those: a broker that restarted since may have lost records (KIP-903).
@@ -125,7 +124,7 @@ impl Leader {
             joining: BTreeMap::new(),
             high_watermark,
             start: end,
-            corrupt_from: None,
+            hole: None,
             proposed: None,
             in_flight: false,
             accepted: false,
@@ -391,15 +390,16 @@ impl Leader {
         self.term.partition_epoch
     }
 
-    /// Records the holes of the leader's own log.
-    pub(crate) fn set_holes(&mut self, holes: impl Iterator<Item = Range<Offset>>) {
-        self.corrupt_from = None;
-        if self.isr().count() == 1 && 1 < self.term.replicas.len() {
-            // An earlier leader may have committed the records before this term.
-            let from = self.high_watermark.max(self.start);
-            let mut uncommitted = holes.map(|it| it.start.max(from)..it.end);
-            self.corrupt_from = uncommitted.find(|it| !it.is_empty()).map(|it| it.start);
-        }
+    /// Records the leader's own holes. `next_hole` finds the first one from an offset on.
+    pub(crate) fn find_hole(&mut self, next_hole: impl FnOnce(Offset) -> Option<Offset>) {
+        // An earlier leader may have committed the records before this term.
+        self.hole = next_hole(self.high_watermark.max(self.start));
+    }
+
+    /// The hole, if no other member can have its records, but another replica may return.
+    fn uncopied_hole(&self) -> Option<&Offset> {
+        let is_alone = || self.isr().count() == 1 && 1 < self.term.replicas.len();
+        self.hole.as_ref().filter(|_| is_alone())
     }
 
     /// Records that a member has promised all offsets below `to`. Returns whether the high
@@ -416,7 +416,7 @@ impl Leader {
             return false;
         }
         let joining = self.joining.values().map(|(to, _)| to);
-        let least = joining.chain(slowest).chain(&self.corrupt_from);
+        let least = joining.chain(slowest).chain(self.uncopied_hole());
         let least = least.min().copied();
         match least.filter(|least| *least > self.high_watermark) {
             Some(least) => {
@@ -530,7 +530,7 @@ impl Leader {
         );
         let joining = self.joining.values().map(|(to, _)| to);
         let least = self.promised.values().chain(joining);
-        let least = least.chain(&self.corrupt_from).min();
+        let least = least.chain(self.uncopied_hole()).min();
         assert!(
             !self.has_enough_replicas() || least <= Some(&self.high_watermark),
             "the high watermark is {}, but all replicas have promised {least:?}",

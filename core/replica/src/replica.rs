@@ -317,7 +317,7 @@ impl Replica {
             return self.follow_watermark(promised);
         };
         let node = leader.node();
-        leader.set_holes(self.log.holes());
+        leader.find_hole(|from| self.log.next_hole(from));
         let moved = leader.on_promise(node, promised) | std::mem::take(&mut self.moved);
         let high_watermark = leader.high_watermark();
         let enough = leader.has_enough_replicas();

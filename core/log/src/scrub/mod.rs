@@ -237,7 +237,11 @@ impl Log {
         match verifier.tail() {
             Some(tail) if !tail.offsets.is_empty() => segment.corrupt.push(tail.clone()),
             // These bytes hold no records. Kafka has preallocated them, or a repair has saved them.
-            Some(tail) if !is_active => segment.size = tail.bytes.start,
+            Some(tail) if !is_active => {
+                segment.size = tail.bytes.start;
+                // The cleaner may have taken them for corruption.
+                self.compaction.uncleanable = false;
+            }
             _ => {}
         }
         // The file may be missing, and only a sealed one can be replaced.
@@ -269,6 +273,14 @@ impl Log {
     pub fn holes(&self) -> impl Iterator<Item = Range<Offset>> {
         let ranges = self.corrupt_ranges();
         ranges.map(|(_, it)| it.offsets.start.max(self.start)..it.offsets.end)
+    }
+
+    /// The first offset from `from` on that is in a hole. It visits no earlier segment.
+    pub fn next_hole(&self, from: Offset) -> Option<Offset> {
+        let segments = self.segments.values().rev().take_while(|it| from < it.end);
+        let holes = segments.flat_map(|it| &it.corrupt).map(|it| &it.offsets);
+        let remains = holes.map(|it| it.start.max(from)..it.end);
+        remains.filter(|it| !it.is_empty()).map(|it| it.start).min()
     }
 
     /// All known corrupt ranges of a segment, also those of deleted records.

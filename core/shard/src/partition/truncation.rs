@@ -16,8 +16,11 @@
 //! Shutdown waits for a log that is opening and leaves the others unchanged. The next run detects
 //! again that they need truncation.
 
+use std::ops::Range;
+
 use ottla_log::files::aside_name;
 use ottla_machine::{Emit, Level, Name, Now, Offset, Time, WallMs};
+use ottla_replica::Replica;
 
 use super::Partition;
 use crate::ShardEffects;
@@ -83,8 +86,14 @@ impl Partition {
             started: false,
             set_aside_at: sets_aside.then_some(now.wall),
         });
-        if let Some(replica) = self.replica_mut() {
-            replica.log_mut().stop_for_truncation(now, fx);
+        if let Some(log) = self.replica_mut().map(Replica::log_mut) {
+            // What remains of the hole may look like a gap that compaction has left.
+            let splits =
+                |hole: Range<Offset>| hole.start < target.end() && target.end() <= hole.end;
+            if log.unconfirmed_end().is_none() && log.holes().any(splits) {
+                log.doubt_end();
+            }
+            log.stop_for_truncation(now, fx);
         }
         let name = &self.dir_name;
         let text = match target {

@@ -259,3 +259,32 @@ fn follower_that_crashes_during_a_truncation_into_a_gap_catches_up() {
         assert_eq!(unconfirmed_end(&restarted), None);
     }
 }
+
+#[test]
+fn truncation_into_a_hole_of_a_compacted_log_leaves_the_end_in_doubt() {
+    let mut world = follower("cleanup.policy", "compact");
+    world.cluster.config("t", "min.compaction.lag.ms", FOREVER);
+    let (mut disk, cluster) = end(world, true);
+    let batch = |offset| led(offset, 1, &["a"]);
+    disk.put("t-0", &segment(0), &[batch(0), batch(3)].concat());
+    disk.put("t-0", &segment(4), &batch(4));
+    disk.media.unlink(FILE).expect("a file");
+    let mut world = start(disk, cluster, false);
+    give(&mut world, 5, |it| it.high_watermark = Offset(5));
+    save_inventory(&mut world);
+    let (mut disk, mut cluster) = end(world, true);
+    disk.put("t-0", &segment(0), &batch(0));
+    cluster.elect_uncleanly(1, 0, 2);
+    let mut world = start(disk, cluster, true);
+    world.serve_repairs(5, &[]);
+    assert_eq!(
+        (world.holes(), unconfirmed_end(&world)),
+        (vec![(1, 4)], None)
+    );
+    answer(&mut world, 5, |it| {
+        it.diverging = Some((LeaderEpoch(1), Offset(3)));
+    });
+    world.run();
+    assert_eq!(log_end(&world), 1);
+    assert!(unconfirmed_end(&world).is_some());
+}
