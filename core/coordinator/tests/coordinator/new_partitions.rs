@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::{JoinGroup, Request, Response, SyncGroup};
+use ottla_coordinator::{ConsumerHeartbeat, JoinGroup, Request, Response, SyncGroup};
 use ottla_machine::{Entry, Offset, ProducerId};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::GroupRecord;
@@ -131,6 +131,40 @@ fn recreated_topic_starts_at_zero() {
     world.pass(1);
     world.recreate("t", 2);
     assert_eq!(world.offsets_of_t(3), [0, 0, NONE]);
+}
+
+#[test]
+fn position_in_a_deleted_topic_is_not_committed_for_its_successor() {
+    let mut world = reading(&[]);
+    world.recreate("t", 2);
+    let error = world.committed(identity_of("a", 2), "t", 7);
+    assert_eq!(error, ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(world.offsets_of_t(2), [0, 0]);
+}
+
+#[test]
+fn running_group_remembers_a_deleted_topic_until_its_offsets_would_expire() {
+    let mut world = World::new(&[
+        ("offsets.retention.minutes", "1"),
+        ("offsets.retention.check.interval.ms", "1000"),
+    ]);
+    let by_regex = ConsumerHeartbeat {
+        topics: None,
+        regex: Some("t".into()),
+        ..joining("a")
+    };
+    world.try_beat(by_regex.clone()).unwrap();
+    world.pass(1);
+    world.offsets_of_t(1);
+    world.topics(&[]);
+    world.view_changed();
+    for is_known in [true, false] {
+        for _ in 0..40 {
+            world.try_beat(by_regex.clone()).unwrap();
+            world.pass(1_000);
+        }
+        assert_eq!(world.knows_t(), is_known);
+    }
 }
 
 #[test]

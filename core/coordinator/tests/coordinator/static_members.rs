@@ -248,6 +248,32 @@ fn static_leader_that_missed_new_partitions_gets_a_new_generation() {
 }
 
 #[test]
+fn topic_that_grows_after_the_restart_of_a_static_leader_starts_a_rebalance() {
+    let mut world = World::new(&[]);
+    let join = world.assign_to_static_leader(&[0, 1, 2, 3]);
+    let ticket = world.join(join);
+    world.commit();
+    let leader = world.joined(ticket).member;
+    assert_eq!(world.heartbeat(&leader, 1), Ok(()));
+    world.topics(&[("t", 5)]);
+    assert_eq!(
+        world.heartbeat(&leader, 1),
+        Err(ErrorCode::RebalanceInProgress)
+    );
+}
+
+#[test]
+fn static_leader_may_leave_partitions_unassigned() {
+    let mut world = World::new(&[]);
+    world.assign_to_static_leader(&[0]);
+    let group = world.runtime.state().group("g").unwrap();
+    let leader = group.metadata.as_ref().unwrap().members[0].id.clone();
+    for _ in 0..2 {
+        assert_eq!(world.heartbeat(&leader, 1), Ok(()));
+    }
+}
+
+#[test]
 fn static_member_of_a_consumer_group_does_not_inherit_a_subscription() {
     let by_regex = ConsumerHeartbeat {
         topics: None,

@@ -376,13 +376,14 @@ impl World {
     }
 
     pub fn commit_offset(&mut self, identity: MemberIdentity, topic: &str, offset: i64) -> u32 {
+        let current = self.view.image.topic_named(topic).map(|it| it.id);
         self.send(Request::Commit(Box::new(CommitOffsets {
             identity,
             knows_group_not_found: true,
             retention_ms: -1,
             commits: vec![NewCommit {
                 topic: topic.into(),
-                topic_id: topic_id(topic),
+                topic_id: current.unwrap_or_else(|| topic_id(topic)),
                 partition: 0,
                 offset,
                 leader_epoch: -1,

@@ -341,6 +341,9 @@ impl ClassicGroup {
             member.is_new = false;
         }
         let leads = self.is_leader(&id);
+        if leads {
+            self.complete_generation = Some(self.generation);
+        }
         let result = if join.can_skip_assignment {
             JoinGroupResult {
                 skip_assignment: leads,

@@ -30,6 +30,8 @@ pub(in crate::group) struct ClassicGroup {
     pub(super) pending: BTreeSet<Arc<str>>,
     /// The wall time of the last phase change.
     pub(super) since: i64,
+    /// The last generation whose static leader was seen to have assigned every partition.
+    pub(super) complete_generation: Option<i32>,
 }
 
 /// The progress of the JoinGroup round.
@@ -172,6 +174,7 @@ impl ClassicGroup {
             members,
             pending: BTreeSet::new(),
             since: metadata.since,
+            complete_generation: None,
         }
     }
 

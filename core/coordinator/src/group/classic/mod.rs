@@ -38,6 +38,6 @@ pub(super) use heartbeat::heartbeat;
 pub(super) use join::{join, validate_join};
 pub(super) use leave::leave;
 pub(super) use members::ClassicGroup;
-pub(super) use subscriptions::{SubscribedTopics, is_assigned};
+pub(super) use subscriptions::{SubscribedTopics, last_assigned};
 pub(super) use sync::sync;
 pub(super) use timeouts::{join_expired, member_expired, sync_expired};

@@ -68,7 +68,9 @@ impl SubscribedTopics {
 }
 
 /// The highest assigned partition of each topic, or `None` if an assignment cannot be parsed.
-fn last_assigned(metadata: &ClassicGroupMetadata) -> Option<BTreeMap<Cow<'_, str>, i32>> {
+pub(in crate::group) fn last_assigned(
+    metadata: &ClassicGroupMetadata,
+) -> Option<BTreeMap<Cow<'_, str>, i32>> {
     if &*metadata.protocol_type != CONSUMER {
         return None;
     }
@@ -84,16 +86,6 @@ fn last_assigned(metadata: &ClassicGroupMetadata) -> Option<BTreeMap<Cow<'_, str
         }
     }
     Some(last)
-}
-
-/// Whether the group's leader knew of this partition when it made the stored assignment.
-pub(in crate::group) fn is_assigned(
-    metadata: &ClassicGroupMetadata,
-    topic: &str,
-    partition: i32,
-) -> bool {
-    let last = last_assigned(metadata).and_then(|it| it.get(topic).copied());
-    last.is_some_and(|last| partition <= last)
 }
 
 /// Whether a subscribed topic has partitions beyond those in the stored assignment.

@@ -3,7 +3,7 @@
 use ottla_machine::{Emit, plant};
 use ottla_protocol::ErrorCode;
 
-use crate::group::messages::{CommitOffsets, NewCommit};
+use crate::group::messages::{CommitOffsets, MemberIdentity, NewCommit};
 use crate::group::state::ConsumerGroup;
 use crate::group::turn::Turn;
 
@@ -37,6 +37,28 @@ pub(in crate::group) fn validate_commit<E: Emit>(
         false if is_classic || !commit.knows_group_not_found => Err(ErrorCode::IllegalGeneration),
         false => Err(ErrorCode::StaleMemberEpoch),
     }
+}
+
+/// Whether a member commits its position in a deleted topic, whose name a new topic has taken. It
+/// then still holds that partition of a deleted topic, and not of the one that it names.
+pub(in crate::group) fn is_for_deleted_topic<E>(
+    turn: &Turn<'_, E>,
+    identity: &MemberIdentity,
+    new: &NewCommit,
+) -> bool {
+    let group = turn.consumer_group(&identity.group);
+    let Some(current) = group.and_then(|it| it.membership.currents.get(&identity.member)) else {
+        return false;
+    };
+    let held = [&current.assigned, &current.revoking];
+    let mut of_named = held.iter().filter_map(|it| it.get(&new.topic_id));
+    if of_named.any(|it| it.contains_key(&new.partition)) {
+        return false;
+    }
+    let mut topics = held.into_iter().flatten();
+    let is_deleted = |id| turn.view.image.topic(id).is_none();
+    topics.any(|(id, partitions)| partitions.contains_key(&new.partition) && is_deleted(*id))
+        && turn.view.reads_new_partitions(&identity.group)
 }
 
 /// Accepts only the member's current epoch.

@@ -43,7 +43,7 @@ pub(super) use self::classic_members::{
 };
 pub(super) use self::describe::describe;
 pub(super) use self::expiry::{check_members, on_timer, restore};
-pub(super) use self::fencing::{validate_commit, validate_fetch};
+pub(super) use self::fencing::{is_for_deleted_topic, validate_commit, validate_fetch};
 pub(super) use self::heartbeat::heartbeat;
 pub use self::regex::TopicRegex;
 pub use self::settings::consumer_assignors;

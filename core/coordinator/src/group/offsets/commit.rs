@@ -36,17 +36,20 @@ pub(in crate::group) fn commit<E: Emit>(
     let mut counts = BTreeMap::new();
     for new in commit.commits {
         // Kafka measures the length in UTF-16 code units.
-        let too_large = new.metadata.encode_utf16().count() > max;
+        let error = if new.metadata.encode_utf16().count() > max {
+            ErrorCode::OffsetMetadataTooLarge
+        } else if consumer::is_for_deleted_topic(turn, &commit.identity, &new) {
+            ErrorCode::UnknownTopicOrPartition
+        } else {
+            ErrorCode::None
+        };
         results.push(OffsetResult {
             topic: new.topic.clone(),
             topic_id: new.topic_id,
             partition: new.partition,
-            error: match too_large {
-                true => ErrorCode::OffsetMetadataTooLarge,
-                false => ErrorCode::None,
-            },
+            error,
         });
-        if too_large {
+        if error != ErrorCode::None {
             continue;
         }
         let mut offset = CommittedOffset {

@@ -166,9 +166,11 @@ impl GroupExpiry<'_> {
                 *cursor = Some((Arc::clone(topic), *partition));
                 let should_delete = self.should_delete(turn, topic, commit, is_subscribed)
                     && !turn.hard.has_pending(self.group, topic, *partition);
+                let is_wanted = is_subscribed
+                    || (!commit.is_placeholder() && self.may_await_topic(turn, topic, commit));
                 let count = commit
                     .known_partitions
-                    .filter(|_| should_delete && is_subscribed);
+                    .filter(|_| should_delete && is_wanted);
                 let placeholder =
                     count.map(|it| CommittedOffset::placeholder(commit.topic_id, it, turn.wall()));
                 has_offsets |= !should_delete || placeholder.is_some();
@@ -192,6 +194,17 @@ impl GroupExpiry<'_> {
         first.is_some_and(|(topic, partition)| (topic, partition) <= (&after.0, &after.1))
     }
 
+    /// Whether the members may still want a deleted topic. Patterns, and librdkafka's subscriptions,
+    /// have only the topics that exist.
+    fn may_await_topic<E>(
+        &self,
+        turn: &Turn<'_, E>,
+        topic: &str,
+        commit: &CommittedOffset,
+    ) -> bool {
+        self.state != ClassicGroupState::Empty && !is_current(turn.view, topic, commit)
+    }
+
     fn should_delete<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
@@ -200,7 +213,9 @@ impl GroupExpiry<'_> {
         is_subscribed: bool,
     ) -> bool {
         if commit.is_placeholder() {
-            return !is_subscribed;
+            let age_ms = turn.now.age_ms(commit.commit_timestamp);
+            let is_recent = age_ms < turn.view.settings.offsets_retention_ms;
+            return !(is_subscribed || (is_recent && self.may_await_topic(turn, topic, commit)));
         }
         if !is_current(turn.view, topic, commit) {
             return true;

@@ -1,13 +1,14 @@
 //! OffsetFetch: returns committed offsets, except those of deleted or recreated topics. It
 //! also gives new partitions their first offsets.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_machine::{CollectBTree, Emit, Ticket};
 use ottla_protocol::ErrorCode;
 
-use super::new_partitions;
+use super::new_partitions::{self, partition_count};
 use crate::group::messages::{FetchedOffset, FetchedTopic, Response};
 use crate::group::record::CommittedOffset;
 use crate::group::stored::StoredGroup;
@@ -37,6 +38,13 @@ pub(in crate::group) fn fetch<E: Emit>(
         }
         None => BTreeMap::new(),
     };
+    // This parses all assignments, and few requests need it.
+    let ahead = LazyCell::new(|| new_partitions::ahead_of_image(turn, group));
+    let is_ahead = |topic: &str, partition: i32| {
+        let known = turn.view.image.topic_named(topic);
+        known.is_some_and(|it| partition_count(it) <= partition)
+            && ahead.get(topic).is_some_and(|it| it.contains(&partition))
+    };
     let offset_of = |topic: &str, partition: i32| {
         let commit = stored.and_then(|it| it.commit(topic, partition));
         if let Some(commit) =
@@ -44,8 +52,8 @@ pub(in crate::group) fn fetch<E: Emit>(
         {
             return Some(fetched(commit));
         }
-        let is_new = new.get(topic).is_some_and(|it| it.contains(&partition))
-            || new_partitions::is_ahead_of_image(turn, group, topic, partition);
+        let is_new =
+            new.get(topic).is_some_and(|it| it.contains(&partition)) || is_ahead(topic, partition);
         is_new.then(|| FetchedOffset {
             offset: 0,
             ..FetchedOffset::none()
@@ -93,7 +101,7 @@ fn all_partitions(view: &GroupView, stored: Option<&StoredGroup>) -> Vec<(Arc<st
         if let Some(topic) = view.image.topic_named(name)
             && let Some(known) = new_partitions::known_partitions(stored, topic)
         {
-            partitions.extend(known..new_partitions::partition_count(topic));
+            partitions.extend(known..partition_count(topic));
         }
         (Arc::clone(name), partitions.into_iter().collect())
     };

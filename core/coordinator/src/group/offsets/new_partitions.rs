@@ -9,13 +9,13 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use ottla_machine::{Emit, sometimes};
+use ottla_machine::{CollectBTree, Emit, sometimes};
 use ottla_metadata::Topic;
 
-use crate::group::classic::{SubscribedTopics, is_assigned};
+use crate::group::classic::{SubscribedTopics, last_assigned};
 use crate::group::record::{CommittedOffset, Record};
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
@@ -168,20 +168,21 @@ impl TopicOffsets<'_> {
     }
 }
 
-/// Whether a classic group's leader has assigned a new partition that this node's metadata does not
-/// have yet. The leader may have got its metadata from another broker.
-pub(super) fn is_ahead_of_image<E>(
-    turn: &Turn<'_, E>,
+/// The new partitions that a classic group's leader has assigned, but that this node's metadata does
+/// not have yet. The leader may have got its metadata from another broker.
+pub(super) fn ahead_of_image<'a, E>(
+    turn: &Turn<'a, E>,
     group: &str,
-    topic: &str,
-    partition: i32,
-) -> bool {
-    let (Some(stored), Some(topic)) = (turn.stored(group), turn.view.image.topic_named(topic))
-    else {
-        return false;
+) -> BTreeMap<&'a str, RangeInclusive<i32>> {
+    let stored = turn.stored(group);
+    let Some(stored) = stored.filter(|_| turn.view.reads_new_partitions(group)) else {
+        return BTreeMap::new();
     };
-    partition_count(topic) <= partition
-        && known_partitions(stored, topic).is_some()
-        && turn.view.reads_new_partitions(group)
-        && (stored.metadata.as_deref()).is_some_and(|it| is_assigned(it, &topic.name, partition))
+    let assigned = stored.metadata.as_deref().and_then(last_assigned);
+    let ahead = assigned.into_iter().flatten().filter_map(|(name, last)| {
+        let topic = turn.view.image.topic_named(&name)?;
+        known_partitions(stored, topic)?;
+        Some((&*topic.name, partition_count(topic)..=last))
+    });
+    ahead.collect_btree()
 }
