@@ -9,7 +9,7 @@ use ottla::client::{
     Admin, Consumer, Delivery, Producer, Reports, Runtime, ShareConsumer, Transaction,
 };
 
-use crate::reports::{Report, RunningPolls};
+use crate::running_polls::{Report, RunningPolls};
 use crate::signal::Signal;
 
 /// The two background threads that any number of clients can share.

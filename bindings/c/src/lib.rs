@@ -28,6 +28,7 @@ mod pointers;
 mod producer;
 mod records;
 mod reports;
+mod running_polls;
 mod send;
 mod share_consumer;
 mod signal;

@@ -1,15 +1,11 @@
 //! Delivery callbacks. They run on the thread that asks for them, never on the client's.
-//!
-//! Invariant: a flush reports a failure until the record's callback is called, because an earlier
-//! callback may block that thread until the process exits.
 
 use std::ffi::c_void;
 use std::mem::MaybeUninit;
 use std::ptr::{from_ref, null};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, ThreadId};
+use std::sync::Arc;
 
-use ottla::client::{Blocking, Delivery, Error, ErrorKind, Position};
+use ottla::client::{Blocking, Error, ErrorKind, Position};
 
 use crate::error::{OttlaError, call};
 use crate::handles::{OttlaDelivery, OttlaProducer};
@@ -17,6 +13,7 @@ use crate::operation::timeout;
 use crate::pointers::given;
 use crate::producer::usable;
 use crate::records::OttlaPosition;
+use crate::running_polls::Report;
 
 /// Receives the result of a record: either `error` or `position` is NULL. Both are valid until it
 /// returns. It may use the producer, but it must not unwind.
@@ -48,59 +45,6 @@ impl Callback {
     }
 }
 
-/// A record whose callback has yet to be called.
-pub(crate) struct Report {
-    delivery: Arc<Delivery>,
-    callback: Callback,
-}
-
-/// A poll that is calling callbacks.
-struct RunningPoll {
-    thread: ThreadId,
-    failed: Vec<Arc<Delivery>>,
-}
-
-/// The running polls of a producer. A callback may poll too, so the innermost of a thread is last.
-#[derive(Default)]
-pub(crate) struct RunningPolls(Mutex<Vec<RunningPoll>>);
-
-impl RunningPolls {
-    fn lock(&self) -> MutexGuard<'_, Vec<RunningPoll>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Keeps a flush inside a callback from reporting the failures that the next callbacks will get.
-    pub(crate) fn leave_failures_to_callbacks(&self) {
-        let polls = self.lock();
-        let own = polls
-            .iter()
-            .filter(|it| it.thread == thread::current().id());
-        for delivery in own.flat_map(|poll| &poll.failed) {
-            delivery.result();
-        }
-    }
-
-    fn run_callbacks(&self, due: Vec<(Report, Result<Position, Error>)>) {
-        if due.is_empty() {
-            return;
-        }
-        let thread = thread::current().id();
-        let failed = due.iter().filter(|(_, result)| result.is_err());
-        let failed = failed.map(|(report, _)| report.delivery.clone()).collect();
-        self.lock().push(RunningPoll { thread, failed });
-        for (report, result) in due {
-            if result.is_err() {
-                // This counts the failure as reported.
-                report.delivery.result();
-            }
-            report.callback.run(result);
-        }
-        let mut polls = self.lock();
-        let innermost = polls.iter().rposition(|it| it.thread == thread);
-        polls.remove(innermost.expect("only this poll removes its entry"));
-    }
-}
-
 /// Makes `ottla_producer_poll` call `callback` once, when this producer's record has its result.
 /// The delivery may be freed right away. Flushing and closing report no failure that a callback got.
 #[unsafe(no_mangle)]
@@ -118,9 +62,10 @@ pub unsafe extern "C" fn ottla_producer_on_delivery(
                 "the delivery is from another producer".into(),
             ));
         }
+        let callback = Callback(callback, context);
         let report = Report {
             delivery: it.delivery.clone(),
-            callback: Callback(callback, context),
+            callback: Box::new(move |result| callback.run(result)),
         };
         Ok(producer.reports.observe(&it.delivery, report)?)
     })
