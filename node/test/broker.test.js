@@ -42,8 +42,7 @@ test('a test waits for what a client writes', async () => {
 test('records are views of one page, and null differs from empty', async () => {
   const kafka = await Broker.start({ topics: { orders: { partitions: 1, settings: { 'max.message.bytes': 200 } } } })
   await kafka.produce('orders', { key: '', value: null, headers: { none: null, from: 'till' }, timestamp: 5 })
-  // The current time would roll a segment, and a page ends with its segment.
-  await kafka.produce('orders', { value: 'a letter', timestamp: 6 })
+  await kafka.produce('orders', 'a letter')
   await assert.rejects(kafka.produce('orders', Buffer.alloc(300)), { code: 'MESSAGE_TOO_LARGE' })
   const [first, second] = await kafka.records('orders')
   const headers = { none: null, from: Buffer.from('till') }

@@ -418,8 +418,7 @@ def test_error_names_the_partition_to_seek(kafka: ottla.Broker) -> None:
 @pytest.mark.parametrize("deserializer", [None, lambda data: [data]])
 def test_records_and_batches_can_be_pickled_and_copied(kafka: ottla.Broker, deserializer: Any) -> None:
     kafka.produce("t", "v", key="", headers=[("h", "1"), ("h", None)], timestamp=5)
-    # The current time would roll a segment, and a fetch ends with its segment.
-    kafka.produce("t", None, timestamp=6)
+    kafka.produce("t", None)
 
     def fields(records: Any) -> list[Any]:
         return [(it.topic, it.partition, it.offset, it.timestamp, it.key, it.value, it.raw_value, it.headers) for it in records]

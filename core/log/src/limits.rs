@@ -50,6 +50,9 @@ pub const MAX_ALLOCATION: Limit = Limit::new("room of a segment", 8 << 20, 16 <<
 /// lag of readers that keep up; slower readers are served from the page cache.
 pub const CACHE_BYTES: Limit = Limit::new("bytes of a tail", 128 << 10, 1);
 
+/// A read of up to this size continues from a sealed segment into the next, if it is all in memory.
+pub const ROLLED_TAIL_BYTES: Limit = Limit::new("bytes of a read across a roll", 4 << 10, 1);
+
 /// Small batches share buffers of up to this size, so that they form one allocation and one part of
 /// a response. It is a fraction of [`CACHE_BYTES`], because the cache frees only whole buffers.
 pub const SHARED_BUFFER_BYTES: Limit = Limit::new("bytes of a shared buffer", 32 << 10, 1);

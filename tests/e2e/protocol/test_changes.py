@@ -147,9 +147,7 @@ def test_the_brokers_time_counts_from_now_on(raw: Connection, topic: str) -> Non
     assert alter(raw, TOPIC, topic, ("message.timestamp.type", SET, "LogAppendTime"))[0] == 0
     before = now_ms()
     brokers.wait_until(lambda: raw.produce(topic, old).log_append_time_ms >= before, "the broker's time")
-    # The new time rolls a segment, and a fetch ends with its segment.
-    first, *_ = batches(raw.fetch(topic).records)
-    [last] = batches(raw.fetch(topic, raw.list_offset(topic, -1).offset - 1).records)
+    first, *_, last = batches(raw.fetch(topic).records)
     assert first.attributes & LOG_APPEND_TIME == 0 and last.attributes & LOG_APPEND_TIME
 
 

@@ -18,15 +18,6 @@ from ..stage import stage
 # The previous release asserts that it lacks this event of KafkaJS, which the package now has.
 OBSOLETE_ASSERTION = "assert.throws(() => consumer.on(consumer.events.FETCH, () => {}), /does not/)"
 
-# Two of its tests expect a record from 1970 and one from today in the same fetch. The second rolls a segment, and as in
-# Kafka, a fetch now ends with its segment. These replacements give both records an old timestamp.
-ONE_SEGMENT_PYTHON = ('timestamp=5)\n    kafka.produce("t", None)', 'timestamp=5)\n    kafka.produce("t", None, timestamp=6)')
-ONE_SEGMENT_NODE = ("5 })\n  await kafka.produce('orders', 'a letter')", "5 })\n  await kafka.produce('orders', { value: 'a letter', timestamp: 6 })")
-
-
-def replace_in(path: Path, old: str, new: str) -> None:
-    path.write_text(path.read_text().replace(old, new))
-
 
 @stage("tests/e2e/upgrade/*", "docs/upgrading.md", uses=(*HARNESS, *builds.RELEASED_SERVER, "ottla-sql"), kind="long")
 def upgrade() -> None:
@@ -43,7 +34,6 @@ def old_python() -> None:
     builds.python_package()
     with previous_release.sources() as old:
         shutil.rmtree(old / "python" / "ottla")
-        replace_in(old / "python" / "tests" / "test_client.py", *ONE_SEGMENT_PYTHON)
         run(PYTHON, "-m", "pytest", "--quiet", *options.pytest_arguments, "python/tests", cwd=old)
 
 
@@ -59,8 +49,8 @@ def old_node() -> None:
         shutil.copy(ROOT / "package.json", old)
         (old / "old-node" / "test").rename(old / "node" / "test")
         (old / "tests" / "node" / "node_modules").symlink_to(TESTS / "node" / "node_modules")
-        replace_in(old / "node" / "test" / "runners" / "kafkajs.test.mjs", OBSOLETE_ASSERTION, "")
-        replace_in(old / "node" / "test" / "broker.test.js", *ONE_SEGMENT_NODE)
+        kafkajs = old / "node" / "test" / "runners" / "kafkajs.test.mjs"
+        kafkajs.write_text(kafkajs.read_text().replace(OBSOLETE_ASSERTION, ""))
         run("node", "--test", *sorted((old / "node" / "test").glob("*.test.js")), cwd=old)
         run("node", "node/test/install.mjs", old / "installed", cwd=old)
         run("node", "node/test/installed.mjs", old / "installed", cwd=old)

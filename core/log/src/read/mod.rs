@@ -23,7 +23,8 @@ use bytes::Bytes;
 use ottla_machine::{File, LeaderEpoch, Offset, Part, Parts};
 use ottla_record::{HEADER_LEN, Header};
 
-use crate::limits::BLOCK_BYTES;
+use crate::limits::{BLOCK_BYTES, ROLLED_TAIL_BYTES};
+use crate::read::allowance::FileRanges;
 use crate::read::tail_cache::Cached;
 use crate::segments::{Opened, Segment};
 use crate::{Absent, BlockKey, Blocks, Log, LogPhase, Slice};
@@ -64,7 +65,7 @@ impl Log {
         let recent = self
             .cache
             .read(from, upto, max_bytes, at_least_one, is_recent);
-        if let Some(slice) = recent {
+        if let Some(slice) = recent.or_else(|| self.read_across_roll(from, upto, max_bytes)) {
             return Ok(slice);
         }
         let Some((segment, found)) = self.locate(blocks, from)? else {
@@ -100,6 +101,23 @@ impl Log {
             follows_gap: from.0 < found.header.base_offset && !self.config.compact,
             unparsed_end: (length > size as u64).then_some((segment.base, found.position + length)),
             ..nothing
+        })
+    }
+
+    /// All batches of a short range that starts in a sealed segment, if their bytes are cached. A
+    /// few records then arrive in one response, wherever the log has rolled.
+    fn read_across_roll(&self, from: Offset, upto: Offset, max_bytes: usize) -> Option<Slice> {
+        let is_intact = |batch: &Cached| {
+            let segment = self.segments.range(..=batch.base.0).next_back();
+            self.is_open(batch) && segment.is_some_and(|(_, it)| it.corrupt.is_empty())
+        };
+        let most = max_bytes.min(ROLLED_TAIL_BYTES.of(self.switch));
+        let slice = self.cache.read(from, upto, most, false, is_intact)?;
+        let is_in_memory = (slice.parts.0.iter()).all(|it| matches!(it, Part::Bytes(_)));
+        (slice.next == upto && is_in_memory).then(|| Slice {
+            // A response must not send the files instead, which nothing has verified.
+            ranges: FileRanges::default(),
+            ..slice
         })
     }
 
