@@ -206,7 +206,8 @@ def test_every_record_is_copied_once_while_the_broker_is_killed(own: Any, tmp_pa
 
     def copied() -> int:
         assert copier.poll() in (None, 0), (tmp_path / "java.log").read_text()[-3000:]
-        lines = (tmp_path / "java.log").read_text().splitlines()
+        # A read can return half of a line that crosses a page.
+        *lines, _ = (tmp_path / "java.log").read_text().split("\n")
         told = [json.loads(line) for line in lines if line.startswith("{")]
         return max((int(each.get("totalProcessed", 0)) for each in told), default=0)
     try:
