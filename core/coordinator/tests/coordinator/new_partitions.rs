@@ -156,13 +156,17 @@ fn running_group_remembers_a_deleted_topic_until_its_offsets_would_expire() {
     world.try_beat(by_regex.clone()).unwrap();
     world.pass(1);
     world.offsets_of_t(1);
-    world.topics(&[]);
-    world.view_changed();
-    for is_known in [true, false] {
-        for _ in 0..40 {
+    let run = |world: &mut World, seconds| {
+        for _ in 0..seconds {
             world.try_beat(by_regex.clone()).unwrap();
             world.pass(1_000);
         }
+    };
+    run(&mut world, 70);
+    world.topics(&[]);
+    world.view_changed();
+    for is_known in [true, false] {
+        run(&mut world, 40);
         assert_eq!(world.knows_t(), is_known);
     }
 }

@@ -263,6 +263,18 @@ fn topic_that_grows_after_the_restart_of_a_static_leader_starts_a_rebalance() {
 }
 
 #[test]
+fn topic_that_grows_during_a_failover_starts_a_rebalance_under_a_static_leader() {
+    let mut world = World::new(&[]);
+    world.assign_to_static_leader(&[0, 1, 2, 3]);
+    let mut world = world.crash(&[]);
+    world.topics(&[("t", 5)]);
+    let group = world.runtime.state().group("g").unwrap();
+    let leader = group.metadata.as_ref().unwrap().members[0].id.clone();
+    let response = world.heartbeat(&leader, 1);
+    assert_eq!(response, Err(ErrorCode::RebalanceInProgress));
+}
+
+#[test]
 fn static_leader_may_leave_partitions_unassigned() {
     let mut world = World::new(&[]);
     world.assign_to_static_leader(&[0]);

@@ -216,8 +216,13 @@ impl Compaction {
 
     /// Aborts the compaction and marks the log as uncleanable until it is repaired or reopened.
     pub(super) fn abort_on_corruption(&mut self, log: &mut Log, why: &str, fx: &mut impl Emit) {
-        sometimes!(fx, "a compaction found corruption");
         let base = self.source.map_or(0, |source| source.base);
+        let size = log.segments.get(&base).map(|it| it.size);
+        if self.source.is_some_and(|it| Some(it.size) != size) {
+            // A verification has meanwhile found that the last bytes hold no records.
+            return self.abort(log, fx);
+        }
+        sometimes!(fx, "a compaction found corruption");
         let text = format!(
             "compaction is disabled for this partition because segment {base} is corrupt: {why}"
         );

@@ -57,7 +57,7 @@ fn watch_partitions<E: Emit>(live: &mut ClassicGroup, turn: &mut Turn<'_, E>, le
     if !stored.is_some_and(|it| has_unassigned(it, &turn.view.image)) {
         live.complete_generation = Some(live.generation);
     } else if live.complete_generation == Some(live.generation) {
-        // An assignor that leaves partitions out on purpose never gets here.
+        // An assignor that leaves partitions out on purpose gets here only once per failover.
         live.log_member(
             turn,
             leader,

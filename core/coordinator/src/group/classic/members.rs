@@ -30,7 +30,7 @@ pub(in crate::group) struct ClassicGroup {
     pub(super) pending: BTreeSet<Arc<str>>,
     /// The wall time of the last phase change.
     pub(super) since: i64,
-    /// The last generation whose static leader was seen to have assigned every partition.
+    /// The last generation whose static leader is taken to have assigned every partition.
     pub(super) complete_generation: Option<i32>,
 }
 
@@ -174,7 +174,8 @@ impl ClassicGroup {
             members,
             pending: BTreeSet::new(),
             since: metadata.since,
-            complete_generation: None,
+            // A topic may have grown during the failover.
+            complete_generation: Some(metadata.generation),
         }
     }
 

@@ -167,12 +167,9 @@ impl GroupExpiry<'_> {
                 let should_delete = self.should_delete(turn, topic, commit, is_subscribed)
                     && !turn.hard.has_pending(self.group, topic, *partition);
                 let is_wanted = is_subscribed
-                    || (!commit.is_placeholder() && self.may_await_topic(turn, topic, commit));
-                let count = commit
-                    .known_partitions
-                    .filter(|_| should_delete && is_wanted);
-                let placeholder =
-                    count.map(|it| CommittedOffset::placeholder(commit.topic_id, it, turn.wall()));
+                    || (!marks_deletion(commit) && self.may_await_topic(turn, topic, commit));
+                let placeholder = (should_delete && is_wanted && commit.known_partitions.is_some())
+                    .then(|| CommittedOffset::placeholder(commit.topic_id, 0, turn.wall()));
                 has_offsets |= !should_delete || placeholder.is_some();
                 if should_delete {
                     turn.append(Record::Commit {
@@ -212,7 +209,7 @@ impl GroupExpiry<'_> {
         commit: &CommittedOffset,
         is_subscribed: bool,
     ) -> bool {
-        if commit.is_placeholder() {
+        if marks_deletion(commit) {
             let age_ms = turn.now.age_ms(commit.commit_timestamp);
             let is_recent = age_ms < turn.view.settings.offsets_retention_ms;
             return !(is_subscribed || (is_recent && self.may_await_topic(turn, topic, commit)));
@@ -220,10 +217,15 @@ impl GroupExpiry<'_> {
         if !is_current(turn.view, topic, commit) {
             return true;
         }
-        self.kind == ScanKind::Expired
-            && !is_subscribed
-            && has_expired(turn, self.state, self.stored, commit)
+        let is_expired =
+            || self.kind == ScanKind::Expired && has_expired(turn, self.state, self.stored, commit);
+        !is_subscribed && (commit.is_placeholder() || is_expired())
     }
+}
+
+/// Whether a commit only records that its topic was deleted, and when.
+fn marks_deletion(commit: &CommittedOffset) -> bool {
+    commit.is_placeholder() && commit.known_partitions == Some(0)
 }
 
 /// Deletes a group that has no members and no offsets.
