@@ -124,7 +124,7 @@ fn corrupt_log_affects_only_its_partition() {
 }
 
 #[test]
-fn restart_restores_a_log_that_failed_reads_took_offline() {
+fn log_that_opens_with_unreadable_files_recovers_its_records() {
     let mut world = calm(Arm::Contract);
     // After a clean shutdown, the logs open a second after the node is ready.
     world.ask_to_stop(NODE, SECOND);
@@ -134,7 +134,11 @@ fn restart_restores_a_log_that_failed_reads_took_offline() {
     chances.rates.insert(Chance::ReadFails, 1);
     let dice = Dice::new(world.around.draw, 0, chances);
     world.around.node(NODE).dice = dice;
-    world.reach(|world| world.brokers().any(|it| it.logs().any(|log| log.damaged)));
+    world.reach(|world| {
+        let logs = world.brokers().flat_map(|it| it.logs());
+        let mut replicas = logs.filter_map(|it| it.replica());
+        replicas.any(|it| it.log().holes().next().is_some())
+    });
     world.around.node(NODE).dice.stop();
     assert_passes(world);
 }
