@@ -452,6 +452,8 @@ def test_a_replica_without_its_directory_copies_only_the_local_records(pair: Clu
     first, second = pair.nodes[1], pair.nodes[2]
     produce(first.address, range(1000))
     await_remote(first, 1000)
+    # The follower deletes its copy later, and would keep it under the next configs.
+    wait_until(lambda: not (second.data / "t-0" / f"{0:020}.log").exists(), "the follower to delete its copy", 60, 0.05)
     Cli(tmp_path, pair.address)("topic", "alter", "t", "--yes", "-c", "remote.log.upload.max.wait.ms=3600000", "-c", "local.retention.bytes=-2")
     produce(first.address, range(1000, 1010))
     # The replica that stops last is the only one that can be elected.
