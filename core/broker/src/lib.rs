@@ -13,7 +13,9 @@
 //! | `network` | Accepted connections, their memory, and quotas. | `limits`, `log_throttle`, `request`, `security`, `config`, `health` |
 //! | `peers` | This node's requests to other nodes. | `limits`, `log_throttle`, `log_dirs`, `request`, `security`, `health` |
 //! | `metadata_node` | The quorum, the controller, metadata images and registration. | `limits`, `log_dirs`, `security`, `config`, `health`, `peers` |
-//! | `state` | The state that APIs share, such as fetch sessions and share partitions. | all above |
+//! | `fetch_session` | Fetch sessions, and the fetches that wait in them. | `limits`, `request`, `config` |
+//! | `share` | Share sessions, and the share partitions that this broker leads. | `limits`, `request`, `config`, `network` |
+//! | `state` | The request context: the state that APIs share, and their calls to partitions. | all above |
 //! | `api` | One handler per API, grouped by subject. | all above |
 //! | `front` | Authenticates connections, and runs their requests through the APIs. | all above |
 //! | `node` | [`Broker`]: routing, startup, shutdown and metrics. | all above |
@@ -29,6 +31,7 @@
 
 mod api;
 pub mod config;
+mod fetch_session;
 mod front;
 mod health;
 pub mod limits;
@@ -40,6 +43,7 @@ mod node;
 mod peers;
 mod request;
 mod security;
+mod share;
 mod state;
 #[cfg(test)]
 mod tests;

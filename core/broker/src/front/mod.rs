@@ -29,6 +29,7 @@ use ottla_shard::{AppendTimes, Isolation, PartitionId, ShardCommand, ShardReply}
 use crate::Broker;
 use crate::api::{self, ApiOutcome};
 use crate::config::BrokerConfig;
+use crate::fetch_session::FetchStatus;
 use crate::limits;
 use crate::network::connection::NextFrame;
 use crate::network::foreign_protocol::ForeignProtocol;
@@ -37,10 +38,9 @@ use crate::request::forwarding;
 use crate::request::pending_request::{ApiCall, PendingRequest, ReplyTarget, RequestId};
 use crate::request::timeline::Phase;
 use crate::request::waiter::Waiter;
-use crate::state::fetch_session::FetchStatus;
+use crate::share::ClosedBy;
 use crate::state::reconfiguration;
 use crate::state::request_context::{PartResult, RequestContext};
-use crate::state::share::ClosedBy;
 use authentication::Authenticator;
 use request_faults::{FaultOutcome, RequestFault, RequestFaults};
 

@@ -7,9 +7,9 @@ use ottla_metadata::{Broker, Image, Partition, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::PartitionId;
 
-use super::fetch_session::TopicKey;
 use super::request_context::RequestContext;
 use crate::config::BrokerConfig;
+use crate::fetch_session::TopicKey;
 use crate::security::security_config::Destination;
 
 /// The topics that clients may not write to.

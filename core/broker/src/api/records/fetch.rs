@@ -33,15 +33,15 @@ use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Hole, Reader, 
 use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 
 use crate::api::{Access, Api, ApiOutcome, access, authorize_replica, epoch, isolation, never};
+use crate::fetch_session::{
+    Fetch, FetchStatus, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey,
+};
 use crate::network::connection::Reply;
 use crate::peers::repair_fetch::DEBUGGING_REPLICA_ID;
 use crate::request::pending_request::ApiCall;
 use crate::request::waiter::Waiter;
 use crate::security::authorization::{Operation, Resource};
 use crate::state::cluster::{self, BrokerAddress};
-use crate::state::fetch_session::{
-    Fetch, FetchStatus, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey,
-};
 use crate::state::request_context::RequestContext;
 
 pub(in crate::api) const API: Api = Api {

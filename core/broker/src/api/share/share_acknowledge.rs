@@ -22,8 +22,8 @@ use super::share_requests::{
 use crate::api::{Access, Api, ApiOutcome, never};
 use crate::network::connection::Reply;
 use crate::request::pending_request::ApiCall;
+use crate::share::{Failure, ShareRequest};
 use crate::state::request_context::RequestContext;
-use crate::state::share::{Failure, ShareRequest};
 
 pub(in crate::api) const API: Api = Api {
     key: ApiKey::ShareAcknowledge,

@@ -30,11 +30,11 @@ use crate::api::records::fetch::{encode_with_batches, size};
 use crate::api::{Access, Api, ApiOutcome, never};
 use crate::network::connection::Reply;
 use crate::request::pending_request::ApiCall;
-use crate::state::request_context::RequestContext;
-use crate::state::share::{
+use crate::share::{
     ClosedBy, Delivery, FINAL_EPOCH, Failure, Fetch, FetchLimits, INITIAL_EPOCH, Member, SessionId,
     ShareRequest,
 };
+use crate::state::request_context::RequestContext;
 
 pub(in crate::api) const API: Api = Api {
     key: ApiKey::ShareFetch,

@@ -4,9 +4,9 @@ use ottla_machine::Now;
 use ottla_protocol::ApiKey;
 
 use super::{share_acknowledge, share_fetch, share_state};
+use crate::share::Handle;
 use crate::state::calls::share_state::Origin;
 use crate::state::request_context::RequestContext;
-use crate::state::share::Handle;
 
 /// Delivers results to the share partitions, lets them work within `budget`, and passes their
 /// output on. Returns whether they have made calls, which the caller must then serve.

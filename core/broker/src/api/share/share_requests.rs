@@ -15,9 +15,9 @@ use crate::api::groups::group_features;
 use crate::limits;
 use crate::request::pending_request::ApiCall;
 use crate::security::authorization::{Guard, Operation, Resource};
+use crate::share::{FINAL_EPOCH, Failure, Member, ShareRequest};
 use crate::state::cluster::{self, BrokerAddress};
 use crate::state::request_context::RequestContext;
-use crate::state::share::{FINAL_EPOCH, Failure, Member, ShareRequest};
 
 /// The maximum length of a member id, which is a UUID in Kafka's clients.
 pub(super) const MEMBER_ID_CHARS: usize = 36;

@@ -20,13 +20,12 @@ use ottla_shard::ShardCommand;
 use super::auto_creation::AutoCreations;
 use super::calls::PartitionCalls;
 use super::departures::Departures;
-use super::fetch_session::Sessions;
 use super::loggers::Loggers;
 use super::partial_rejection::RejectedTopics;
 use super::producer_ids::ProducerIds;
-use super::share::Shares;
 use super::store_checks::StoreChecks;
 use crate::config::BrokerConfig;
+use crate::fetch_session::Sessions;
 use crate::log_throttle::LogThrottle;
 use crate::metadata_node::quorum_view::QuorumView;
 use crate::network::connection::Reply;
@@ -39,6 +38,7 @@ use crate::request::forwarding::Forwarding;
 use crate::request::pending_request::{ApiCall, PendingRequest, PendingRequests, ReplyTarget};
 use crate::request::waiter::Waiter;
 use crate::security::authorization::{Audit, Authorizer, Guard, Operation, Resource};
+use crate::share::Shares;
 
 /// The result of one part of a request.
 #[derive(Clone, Debug)]

@@ -21,10 +21,10 @@ use ottla_shard::{Extracted, Selection, ShardCommand};
 use self::target::Target;
 use crate::limits;
 use crate::peers::partition_requests::PartitionRequest;
+use crate::share::Handle;
 use crate::state::calls::CallPurpose;
 use crate::state::calls::dead_letters::Source;
 use crate::state::request_context::RequestContext;
-use crate::state::share::Handle;
 
 /// An offset beyond all dead letters.
 const ALL: Offset = Offset(i64::MAX);
