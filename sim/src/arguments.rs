@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
-use ottla_sim::planted::PLANTED;
+use ottla_sim::faults::planted::PLANTED;
 use ottla_sim::script::Script;
 use ottla_sim::search::{self, Search, VARIANTS};
 use ottla_sim::swarm::Profile;

@@ -6,10 +6,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use ottla_sim::pairs::{EXCLUDED, Feature, Pairs};
+use ottla_sim::history::pairs::{EXCLUDED, Feature, Pairs};
+use ottla_sim::script::text;
 use ottla_sim::search::{self, Run, Search};
 use ottla_sim::summary::{self, Summary};
-use ottla_sim::{failing, shrink, sites, text};
+use ottla_sim::{failing, shrink, sites};
 
 use crate::arguments::{CoverageArgs, HuntArgs, Outputs};
 
@@ -49,8 +50,8 @@ pub fn coverage(args: CoverageArgs) -> Result<bool, String> {
     for (name, count) in &rows {
         println!("{count:>12}  {name}");
     }
-    for (kind, (answered, done)) in &summary.tally.0 {
-        println!("{done:>12}  {kind} succeeded, of {answered}");
+    for (kind, (responded, done)) in &summary.tally.0 {
+        println!("{done:>12}  {kind} succeeded, of {responded}");
     }
     for (api, [allowed, denied]) in &summary.tally.1 {
         println!("{allowed:>12}  calls of {api} were allowed, and {denied} denied");

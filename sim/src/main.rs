@@ -17,10 +17,12 @@ use clap::Parser;
 use ottla_sim::draw::mix;
 use ottla_sim::mutants::{self, Search};
 use ottla_sim::mutation::{list, trial};
+use ottla_sim::oracle::node::panics;
 use ottla_sim::script::Script;
+use ottla_sim::script::text;
 use ottla_sim::swarm::Profile;
 use ottla_sim::world::{World, scale};
-use ottla_sim::{determinism, failing, panics, resident_mib, search, shrink, text};
+use ottla_sim::{determinism, failing, resident_mib, search, shrink};
 
 use arguments::{Arguments, Command, MutantsArgs};
 
@@ -298,8 +300,8 @@ fn run(name: &str, script: Arc<Script>, trace: bool) -> Outcome {
         "{name}: {} steps, {} processes, {}/{} requests answered, {:.3} virtual seconds, hash {}",
         report.counts.steps,
         report.counts.lives,
-        report.counts.answered,
-        report.counts.asked,
+        report.counts.responded,
+        report.counts.sent,
         report.ended as f64 / 1e9,
         report.hash
     );

@@ -6,8 +6,9 @@ use std::time::Duration;
 use std::{env, fs};
 
 use ottla_sim::demonstration::{self, Demonstration, Finding};
-use ottla_sim::planted::{PLANTED, Planted};
-use ottla_sim::{shrink, text};
+use ottla_sim::faults::planted::{PLANTED, Planted};
+use ottla_sim::script::text;
+use ottla_sim::shrink;
 
 use crate::arguments::PlantedArgs;
 use crate::{Outcome, campaign};

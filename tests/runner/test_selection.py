@@ -61,7 +61,7 @@ def test_file_affects_the_stages_that_read_it(path, expected):
     ("bindings/rust/src/lib.rs", {"rust", "c", "python", "node"}),
     ("python/ottla/aio.py", {"python"}),
     ("sql/engine/src/lib.rs", {"sql-rust", "sql"}),
-    ("sim/src/oracle/quorum.rs", {"sim", "planted"}),
+    ("sim/src/oracle/replication/quorum.rs", {"sim", "planted"}),
     ("tests/e2e/java/test_new.py", {"java"}),
     ("tests/runner/stages/faults.py", {"jepsen"}),
     ("README.md", set()),

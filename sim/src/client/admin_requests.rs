@@ -27,7 +27,7 @@ use super::task::Task;
 use super::{Client, Sent};
 use crate::environment::net::NodeId;
 use crate::environment::storage::DIR_NAMES;
-use crate::history::Ask;
+use crate::history::Request;
 use crate::script::share::share_group_name;
 use crate::script::{ConfigResource, Operation, Place};
 
@@ -64,8 +64,8 @@ impl Client {
         let frame = self.frame_since(key, 0, &mut task);
         let timeout_ms = self.timeout_ms(&mut task.stream);
         let bytes = encode(frame, operation, timeout_ms);
-        let ask = Ask::Admin(operation.clone());
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Admin(operation.clone());
+        self.send_request(task, frame, body, bytes, 0);
         Sent::Done
     }
 }

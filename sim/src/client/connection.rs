@@ -44,7 +44,7 @@ pub(crate) enum State {
 #[derive(Clone, Debug)]
 pub(crate) struct InFlight {
     pub frame: Frame,
-    pub asked: Arc<SentRequest>,
+    pub sent: Arc<SentRequest>,
     pub task: Task,
     /// When an infinitely fast broker would respond. A long poll may wait.
     pub expected: Nanos,

@@ -11,7 +11,7 @@ use super::task::{INTERNAL, List, Task, TaskKind};
 use super::topics;
 use super::{Client, Sent};
 use crate::draw::Stream;
-use crate::history::{Ask, Fetched, Named, SentRequest};
+use crate::history::{Fetched, Named, Request, SentRequest};
 use crate::script::{MS, Operation, Place};
 
 /// Returns a wrong session id or epoch, as a client might send after a lost response.
@@ -175,7 +175,7 @@ impl Client {
     pub(super) fn send_fetch_plan(&mut self, task: Task, version: i16, limits: Limits, plan: Plan) {
         let frame = self.frame(ApiKey::Fetch, version);
         let bytes = frame.fetch(limits, &plan);
-        let ask = Ask::Fetch {
+        let body = Request::Fetch {
             max_wait_ms: limits.max_wait_ms,
             min_bytes: limits.min_bytes,
             max_bytes: limits.max_bytes,
@@ -185,22 +185,22 @@ impl Client {
             epochs: plan.epochs,
         };
         let waits = u64::from(limits.max_wait_ms.max(0).unsigned_abs()) * MS;
-        self.send_request(task, frame, ask, bytes, waits);
+        self.send_request(task, frame, body, bytes, waits);
     }
 
     pub(super) fn on_fetched(
         &mut self,
         task: Task,
-        asked: &SentRequest,
+        sent: &SentRequest,
         error: i16,
         session: i32,
         parts: &[(Named, Fetched)],
     ) {
-        let Ask::Fetch {
+        let Request::Fetch {
             session: ours,
             wanted,
             ..
-        } = &asked.ask
+        } = &sent.body
         else {
             return;
         };

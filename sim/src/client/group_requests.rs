@@ -20,7 +20,7 @@ use crate::history::consumer_and_streams;
 use crate::history::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, NO_GENERATION, Subscription, Who,
 };
-use crate::history::{Ask, Named};
+use crate::history::{Named, Request};
 use crate::script::{Assignor, MS, Nanos, Operation, Place};
 
 /// The first OffsetFetch version with `require_stable`.
@@ -217,8 +217,8 @@ impl Client {
         let least = i16::from(transactional);
         let frame = self.frame_since(ApiKey::FindCoordinator, least, &mut task);
         let bytes = frame.find_coordinator(&group, transactional);
-        let ask = Ask::Group(GroupRequest::FindCoordinator { group });
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Group(GroupRequest::FindCoordinator { group });
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     fn send_join(&mut self, mut task: Task, who: Who, config: &JoinConfig) {
@@ -236,7 +236,7 @@ impl Client {
         });
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, config.session_ms, config.rebalance_ms, &protocols);
-        let ask = Ask::Group(GroupRequest::Join {
+        let body = Request::Group(GroupRequest::Join {
             who,
             session_ms: config.session_ms,
             // Version 0 uses the session timeout as the rebalance timeout.
@@ -249,7 +249,7 @@ impl Client {
             protocols,
         });
         let waits = u64::from(config.rebalance_ms.unsigned_abs()) * MS + JOIN_SLACK;
-        self.send_request(task, frame, ask, bytes, waits);
+        self.send_request(task, frame, body, bytes, waits);
     }
 
     /// Requests a member id without joining, which works from version 4 on (KIP-394).
@@ -266,14 +266,14 @@ impl Client {
         let protocols = assignors.iter().map(|it| (it.name().into(), wants.clone()));
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, session_ms, session_ms, &protocols);
-        let ask = Ask::Group(GroupRequest::Join {
+        let body = Request::Group(GroupRequest::Join {
             who,
             session_ms,
             rebalance_ms: session_ms,
             topics: Vec::new(),
             protocols,
         });
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     fn send_sync(&mut self, mut task: Task, who: Who, partitions: &BTreeMap<Arc<str>, i32>) {
@@ -290,24 +290,24 @@ impl Client {
         let rebalance = self.member.config.as_ref();
         let rebalance = rebalance.map_or(0, |config| config.rebalance_ms);
         let waits = u64::from(rebalance.unsigned_abs()) * MS;
-        let ask = Ask::Group(GroupRequest::Sync { who, assignments });
-        self.send_request(task, frame, ask, bytes, waits);
+        let body = Request::Group(GroupRequest::Sync { who, assignments });
+        self.send_request(task, frame, body, bytes, waits);
     }
 
     fn send_heartbeat(&mut self, mut task: Task, who: Who) {
         let least = if who.instance.is_some() { 3 } else { 0 };
         let frame = self.frame_since(ApiKey::Heartbeat, least, &mut task);
         let bytes = frame.heartbeat(&who);
-        let ask = Ask::Group(GroupRequest::Heartbeat { who });
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Group(GroupRequest::Heartbeat { who });
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     fn send_leave(&mut self, mut task: Task, who: Who) {
         let least = if who.instance.is_some() { 3 } else { 0 };
         let frame = self.frame_since(ApiKey::LeaveGroup, least, &mut task);
         let bytes = frame.leave_group(&who);
-        let ask = Ask::Group(GroupRequest::Leave { who });
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Group(GroupRequest::Leave { who });
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     /// Sends OffsetCommit. The commit metadata identifies the request.
@@ -351,8 +351,8 @@ impl Client {
         });
         let parts: Vec<(Named, Commit)> = parts.collect();
         let bytes = frame.offset_commit(&who, &parts);
-        let ask = Ask::Group(GroupRequest::Commit { who, parts });
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Group(GroupRequest::Commit { who, parts });
+        self.send_request(task, frame, body, bytes, 0);
         Sent::Done
     }
 
@@ -382,7 +382,7 @@ impl Client {
     }
 
     fn send_to_coordinator(&mut self, mut task: Task, operation: &Operation) -> Sent {
-        let (frame, bytes, ask) = match operation {
+        let (frame, bytes, body) = match operation {
             Operation::KnockAtGroup {
                 group,
                 session_ms,
@@ -430,7 +430,7 @@ impl Client {
                 (frame, frame.list_groups(), GroupRequest::List)
             }
         };
-        self.send_request(task, frame, Ask::Group(ask), bytes, 0);
+        self.send_request(task, frame, Request::Group(body), bytes, 0);
         Sent::Done
     }
 
@@ -457,23 +457,29 @@ impl Client {
         let is_named = |who: &&Who| version >= MEMBER_EPOCH_SINCE && self.is_modern(who);
         let member = who.as_ref().filter(is_named);
         let bytes = frame.offset_fetch(&group, parts.as_deref(), member, stable);
-        let ask = Ask::Group(GroupRequest::Fetch {
+        let body = Request::Group(GroupRequest::Fetch {
             group,
             parts,
             who,
             stable,
         });
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
     }
 
-    pub(super) fn on_group(&mut self, task: Task, ask: &Ask, reply: &GroupResponse, sent: Nanos) {
-        let Ask::Group(ask) = ask else {
+    pub(super) fn on_group(
+        &mut self,
+        task: Task,
+        body: &Request,
+        reply: &GroupResponse,
+        sent: Nanos,
+    ) {
+        let Request::Group(body) = body else {
             return;
         };
         match &task.kind {
             TaskKind::Member => {
                 self.member.busy = false;
-                if self.on_member(ask, reply, sent) {
+                if self.on_member(body, reply, sent) {
                     self.member_failed();
                 }
             }
@@ -506,7 +512,7 @@ impl Client {
                     | GroupResponse::Delete { error } => *error,
                     _ => 0,
                 };
-                let group = ask.group().cloned().unwrap_or_default();
+                let group = body.group().cloned().unwrap_or_default();
                 self.retry_group_request(task, &group, error);
             }
         }
@@ -527,9 +533,9 @@ impl Client {
     }
 
     /// Applies a response to the member. Returns whether to retry after a backoff.
-    fn on_member(&mut self, ask: &GroupRequest, reply: &GroupResponse, sent: Nanos) -> bool {
+    fn on_member(&mut self, body: &GroupRequest, reply: &GroupResponse, sent: Nanos) -> bool {
         let now = self.now;
-        match (ask, reply) {
+        match (body, reply) {
             (_, GroupResponse::FindCoordinator { error: 0, .. }) => self.member.on_found(),
             (_, GroupResponse::FindCoordinator { error, .. }) => {
                 return is_retriable(*error) || self.member.on_error(*error);
@@ -547,7 +553,7 @@ impl Client {
                 }
                 self.member.on_joined(now, reply);
             }
-            _ if ask.who().is_some_and(|who| !self.member.is(who)) => {}
+            _ if body.who().is_some_and(|who| !self.member.is(who)) => {}
             (_, GroupResponse::Sync { error, assignment })
                 if self.member.state == State::Syncing =>
             {

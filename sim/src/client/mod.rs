@@ -87,7 +87,7 @@ pub enum Act {
     /// Reports a request that is about to be sent.
     SentRequest(Arc<SentRequest>),
     /// Reports a response.
-    Answered(Arc<SentRequest>, Reply),
+    Responded(Arc<SentRequest>, Reply),
     /// Reports the throttle time of the response that is reported next.
     Throttled(Nanos),
     /// Reports that a request will get no response.
@@ -269,14 +269,14 @@ impl Client {
         &mut self,
         now: Nanos,
         wall_ms: i64,
-        tell: ClientSocketEvent,
+        notification: ClientSocketEvent,
         acts: &mut Vec<Act>,
     ) {
         (self.now, self.wall) = (now, wall_ms);
         let (ClientSocketEvent::Connected(link)
         | ClientSocketEvent::Received(link, _)
         | ClientSocketEvent::HungUp(link)
-        | ClientSocketEvent::Gone(link)) = tell;
+        | ClientSocketEvent::Gone(link)) = notification;
         let Some(at) = self
             .connections
             .iter()
@@ -286,7 +286,7 @@ impl Client {
         };
         self.choose(at);
         let connection = &mut self.connections[at];
-        match tell {
+        match notification {
             ClientSocketEvent::Connected(_) => {
                 connection.up(link);
                 let mechanism = self.script.security.as_ref().map(|it| it.brokers);
@@ -309,7 +309,7 @@ impl Client {
                 let open = connection
                     .in_flight
                     .iter()
-                    .map(|request| Arc::clone(&request.asked));
+                    .map(|request| Arc::clone(&request.sent));
                 self.acts.push(Act::HungUp(connection.node, open.collect()));
             }
             ClientSocketEvent::Gone(_) => self.on_disconnected(),
@@ -514,7 +514,7 @@ impl Client {
             return Err("response without a request".to_owned());
         };
         let (key, version) = (request.frame.key, request.frame.version);
-        let reply = decode::response(request.frame, &request.asked.ask, frame)?;
+        let reply = decode::response(request.frame, &request.sent.body, frame)?;
         if self.script.security.is_some() {
             self.acts
                 .extend(decode::throttle_time(key, version, frame).map(Act::Throttled));
@@ -523,9 +523,9 @@ impl Client {
             self.connections[self.at].failures = 0;
             // The response precedes the effects that it causes.
             let at = self.acts.len();
-            self.learn_coordinator(&request.asked.ask, &reply);
-            self.on_answer(request.task, &request.asked, &reply);
-            self.acts.insert(at, Act::Answered(request.asked, reply));
+            self.learn_coordinator(&request.sent.body, &reply);
+            self.on_reply(request.task, &request.sent, &reply);
+            self.acts.insert(at, Act::Responded(request.sent, reply));
         }
         Ok(())
     }
@@ -544,8 +544,8 @@ impl Client {
         self.connections[self.at].failures += 1;
         self.forget_routes();
         for request in self.connections[self.at].down(self.now + backoff) {
-            self.acts.push(Act::Lost(Arc::clone(&request.asked)));
-            self.on_lost(request.task, &request.asked);
+            self.acts.push(Act::Lost(Arc::clone(&request.sent)));
+            self.on_lost(request.task, &request.sent);
         }
     }
 

@@ -13,7 +13,7 @@ use super::task::{INTERNAL, Task, TaskKind};
 use super::{Client, Sent, topics};
 use crate::history::consumer_and_streams::{self, Held, LiveMember, ModernRequest, Protocol};
 use crate::history::groups::{GroupResponse, Who};
-use crate::history::{Ask, Reply};
+use crate::history::{Reply, Request};
 use crate::script::{Nanos, Operation, Place, Subscribed};
 
 impl Client {
@@ -139,20 +139,20 @@ impl Client {
         };
         let frame = self.frame_since(key, least, &mut task);
         let bytes = frame.modern_heartbeat(&heartbeat);
-        let ask = Ask::Modern(ModernRequest::Heartbeat(Box::new(heartbeat)));
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Modern(ModernRequest::Heartbeat(Box::new(heartbeat)));
+        self.send_request(task, frame, body, bytes, 0);
         true
     }
 
     /// Handles the response to a request of the member `id`, or with `None`, its loss.
-    pub(super) fn on_modern(&mut self, id: &Arc<str>, exchange: Option<(&Ask, &Reply)>) {
+    pub(super) fn on_modern(&mut self, id: &Arc<str>, exchange: Option<(&Request, &Reply)>) {
         let Some(mut member) = self.modern.take_if(|it| it.live.who.member == *id) else {
             return;
         };
         member.busy = false;
         let retry_at = self.now + self.backoff(member.failures, self.orders);
         let continues = match exchange {
-            Some((Ask::Modern(ModernRequest::Heartbeat(sent)), Reply::Modern(response))) => {
+            Some((Request::Modern(ModernRequest::Heartbeat(sent)), Reply::Modern(response))) => {
                 member.on_response((self.now, retry_at), sent.who.generation, response)
             }
             Some((_, Reply::Group(GroupResponse::FindCoordinator { error: 0, .. }))) => {
@@ -176,8 +176,8 @@ impl Client {
         let group = group_name(group);
         let frame = self.frame_since(key, 0, &mut task);
         let bytes = frame.modern_describe(&group);
-        let ask = Ask::Modern(ModernRequest::Describe(protocol, group));
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Modern(ModernRequest::Describe(protocol, group));
+        self.send_request(task, frame, body, bytes, 0);
         Sent::Done
     }
 }

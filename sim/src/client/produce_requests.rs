@@ -21,7 +21,7 @@ use super::topics::{self, NO_ID};
 use super::{Client, Sent, is_retriable};
 use crate::draw::Stream;
 use crate::history::batch::{self, Recipe};
-use crate::history::{Ask, Batch, Named, Produced, Producer, SentRequest, Wrong};
+use crate::history::{Batch, Named, Produced, Producer, Request, SentRequest, Wrong};
 use crate::script::{Fault, Operation, Place};
 
 /// The width of a sequence gap. No later batch reaches that sequence.
@@ -292,14 +292,14 @@ impl Client {
         let bytes = batches.iter().map(|encoded| &encoded.bytes);
         let entries = parts.iter().map(|(named, _)| named).zip(bytes);
         let bytes = frame.produce(transactional_id, acks, timeout, entries);
-        let ask = Ask::Produce { acks, parts, again };
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Produce { acks, parts, again };
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     pub(super) fn on_produced(
         &mut self,
         mut task: Task,
-        asked: &SentRequest,
+        sent: &SentRequest,
         parts: &[(Named, Produced)],
     ) {
         let TaskKind::Produce(produce) = &mut task.kind else {
@@ -328,7 +328,7 @@ impl Client {
                         let time = encoded.batch.records.last().map_or(-1, |record| record.1);
                         self.producer.on_acked(place, task.order, named.id, time);
                     }
-                    self.producer.remember(asked.number, encoded);
+                    self.producer.remember(sent.number, encoded);
                 }
                 error if is_retriable(error) && (numbered || plain) => again.push(encoded),
                 OUT_OF_ORDER_SEQUENCE_NUMBER | UNKNOWN_PRODUCER_ID if numbered => {

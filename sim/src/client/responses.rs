@@ -2,7 +2,7 @@
 
 use super::task::{Task, TaskKind};
 use super::{Client, is_retriable, topics};
-use crate::history::{Ask, Listed, Named, Reply, SentRequest};
+use crate::history::{Listed, Named, Reply, Request, SentRequest};
 use crate::script::{MS, Nanos, Operation};
 
 /// The minimum number of retries of requests other than Produce, regardless of the script.
@@ -22,13 +22,13 @@ const UNKNOWN_TOPIC_ID: i16 = 100;
 const INCONSISTENT_TOPIC_ID: i16 = 103;
 
 impl Client {
-    pub(super) fn on_answer(&mut self, task: Task, asked: &SentRequest, reply: &Reply) {
+    pub(super) fn on_reply(&mut self, task: Task, sent: &SentRequest, reply: &Reply) {
         match &task.kind {
             TaskKind::Sweep(step) => return self.on_step(step, reply),
-            TaskKind::Transact(step) => return self.on_transacted(*step, asked, reply),
-            TaskKind::Modern(id) => return self.on_modern(id, Some((&asked.ask, reply))),
+            TaskKind::Transact(step) => return self.on_transacted(*step, sent, reply),
+            TaskKind::Modern(id) => return self.on_modern(id, Some((&sent.body, reply))),
             TaskKind::Share | TaskKind::ShareAdmin(_) => {
-                return self.on_share_result(task, asked, Some(reply));
+                return self.on_share_result(task, sent, Some(reply));
             }
             _ => {}
         }
@@ -39,7 +39,7 @@ impl Client {
                 if let TaskKind::Refresh = task.kind {
                     self.topics.pending = false;
                     self.topics.not_before = self.now + REFRESH;
-                    self.topics.wants_ids &= asked.version < IDS_SINCE;
+                    self.topics.wants_ids &= sent.version < IDS_SINCE;
                 }
             }
             Reply::InitProducerId {
@@ -47,12 +47,12 @@ impl Client {
                 producer,
                 epoch,
             } => self.on_producer_id(task, *error, *producer, *epoch),
-            Reply::Produce { parts } => self.on_produced(task, asked, parts),
+            Reply::Produce { parts } => self.on_produced(task, sent, parts),
             Reply::Fetch {
                 error,
                 session,
                 parts,
-            } => self.on_fetched(task, asked, *error, *session, parts),
+            } => self.on_fetched(task, sent, *error, *session, parts),
             Reply::ListOffsets { parts } => self.on_listed(task, parts),
             Reply::EpochEnd { parts } => {
                 let errors = parts.iter().map(|(named, end)| (named, end.error));
@@ -76,11 +76,11 @@ impl Client {
             }
             // A broker without the replica has noted the log directory all the same.
             Reply::Admin { .. }
-                if matches!(asked.ask, Ask::Admin(Operation::MoveReplica { .. })) => {}
+                if matches!(sent.body, Request::Admin(Operation::MoveReplica { .. })) => {}
             Reply::Admin { error } if is_retriable(*error) && *error != UNKNOWN_TOPIC => {
                 self.retry_limited(task)
             }
-            Reply::Group(reply) => self.on_group(task, &asked.ask, reply, asked.at),
+            Reply::Group(reply) => self.on_group(task, &sent.body, reply, sent.at),
             Reply::Admin { .. }
             | Reply::DescribeConfigs { .. }
             | Reply::Transaction(_)
@@ -176,7 +176,7 @@ impl Client {
     }
 
     /// Handles a request that will get no response.
-    pub(super) fn on_lost(&mut self, task: Task, asked: &SentRequest) {
+    pub(super) fn on_lost(&mut self, task: Task, sent: &SentRequest) {
         match &task.kind {
             TaskKind::Versions => {}
             TaskKind::Refresh => self.topics.pending = false,
@@ -185,7 +185,7 @@ impl Client {
                     sweep.failed(self.now);
                 }
             }
-            TaskKind::Share | TaskKind::ShareAdmin(_) => self.on_share_result(task, asked, None),
+            TaskKind::Share | TaskKind::ShareAdmin(_) => self.on_share_result(task, sent, None),
             TaskKind::Member => self.member_failed(),
             TaskKind::Modern(id) => self.on_modern(id, None),
             TaskKind::Transact(step) => {

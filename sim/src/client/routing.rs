@@ -8,7 +8,7 @@ use super::task::Task;
 use super::{Client, Sent};
 use crate::environment::net::NodeId;
 use crate::history::groups::{GroupRequest, GroupResponse};
-use crate::history::{Ask, Reply};
+use crate::history::{Reply, Request};
 use crate::script::Place;
 
 impl Client {
@@ -106,8 +106,8 @@ impl Client {
         }
     }
 
-    pub(super) fn learn_coordinator(&mut self, ask: &Ask, reply: &Reply) {
-        if let Ask::Group(GroupRequest::FindCoordinator { group }) = ask
+    pub(super) fn learn_coordinator(&mut self, body: &Request, reply: &Reply) {
+        if let Request::Group(GroupRequest::FindCoordinator { group }) = body
             && let Reply::Group(GroupResponse::FindCoordinator { error: 0, node }) = reply
         {
             self.coordinators.insert(group.clone(), NodeId(*node));

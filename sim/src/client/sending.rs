@@ -11,7 +11,7 @@ use super::task::{INTERNAL, Intent, List, Task, TaskKind};
 use super::topics::{Found, NO_ID};
 use super::{Act, Client, Sent};
 use crate::draw::{Domain, Stream};
-use crate::history::{Ask, SentRequest};
+use crate::history::{Request, SentRequest};
 use crate::script::{MS, NEVER, Nanos, Operation, Place};
 
 /// The maximum timeout in a request.
@@ -218,32 +218,32 @@ impl Client {
         &mut self,
         task: Task,
         frame: Frame,
-        ask: Ask,
+        body: Request,
         bytes: Bytes,
         waits: Nanos,
     ) {
         let State::Up { link } = self.connections[self.at].state else {
             unreachable!("a request needs an open connection");
         };
-        let asked = Arc::new(SentRequest {
+        let sent = Arc::new(SentRequest {
             number: self.number(frame),
             client: self.id(),
             node: self.connections[self.at].node,
             link: link.0,
             at: self.now,
             version: frame.version,
-            ask,
+            body,
         });
-        self.acts.push(Act::SentRequest(Arc::clone(&asked)));
+        self.acts.push(Act::SentRequest(Arc::clone(&sent)));
         self.acts.push(Act::Send(link, bytes));
-        if matches!(asked.ask, Ask::Produce { acks: 0, .. }) {
-            self.acts.push(Act::Lost(asked));
+        if matches!(sent.body, Request::Produce { acks: 0, .. }) {
+            self.acts.push(Act::Lost(sent));
             return;
         }
         let patience = self.request_timeout();
         let request = InFlight {
             frame,
-            asked,
+            sent,
             task,
             expected: 0,
             deadline: 0,
@@ -278,7 +278,7 @@ impl Client {
         let known = ottla_protocol::versions(ApiKey::ApiVersions);
         let frame = self.frame(ApiKey::ApiVersions, version);
         let bytes = frame.api_versions(version.min(*known.end()));
-        self.send_request(task, frame, Ask::ApiVersions, bytes, 0);
+        self.send_request(task, frame, Request::ApiVersions, bytes, 0);
     }
 
     pub(super) fn send_metadata(&mut self, task: Task, topics: Option<&[u32]>, creates: bool) {
@@ -302,15 +302,15 @@ impl Client {
         let topics = topics.map(|numbers| self.topics.names(numbers));
         let frame = self.frame_since(ApiKey::Metadata, least, &mut task);
         let bytes = frame.metadata(topics.as_deref(), creates);
-        let ask = Ask::Metadata { topics, creates };
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::Metadata { topics, creates };
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     pub(super) fn send_producer_id(&mut self, mut task: Task) {
         let frame = self.frame_since(ApiKey::InitProducerId, 0, &mut task);
         let bytes = frame.init_producer(None, 60_000, None);
-        let ask = Ask::InitProducerId;
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::InitProducerId;
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     /// A request's `timeout_ms`: usually the client's timeout, sometimes as short as a disk write.
@@ -347,12 +347,12 @@ impl Client {
         let name = self.topics.name(topic);
         let frame = self.frame(ApiKey::CreateTopics, version);
         let bytes = frame.create_topic(&name, partitions, replicas, settings, timeout);
-        let ask = Ask::CreateTopic {
+        let body = Request::CreateTopic {
             name,
             partitions,
             settings: settings.to_vec(),
         };
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     fn send_delete(&mut self, mut task: Task, topic: u32, by_id: bool) -> Sent {
@@ -366,8 +366,8 @@ impl Client {
         let timeout = self.timeout_ms(&mut task.stream);
         let name = self.topics.name(topic);
         let bytes = frame.delete_topic(&name, by_id.then_some(id), timeout);
-        let ask = Ask::DeleteTopic { name, id, by_id };
-        self.send_request(task, frame, ask, bytes, 0);
+        let body = Request::DeleteTopic { name, id, by_id };
+        self.send_request(task, frame, body, bytes, 0);
         Sent::Done
     }
 
@@ -377,11 +377,11 @@ impl Client {
         let frame = self.frame(ApiKey::DescribeConfigs, version);
         let (synonyms, documentation) = (task.stream.coin(), version >= 3 && task.stream.coin());
         let bytes = frame.describe_configs(&name, synonyms, documentation);
-        let ask = Ask::DescribeConfigs {
+        let body = Request::DescribeConfigs {
             name,
             documentation,
         };
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
     }
 
     fn send_epoch_end(&mut self, task: Task, place: Place, epoch: i32) -> Sent {
@@ -397,11 +397,11 @@ impl Client {
         };
         let frame = self.frame(ApiKey::OffsetForLeaderEpoch, version);
         let bytes = frame.epoch_end(&named, epoch, leader_epoch);
-        let ask = Ask::EpochEnd {
+        let body = Request::EpochEnd {
             parts: vec![(named, epoch)],
             epochs: vec![leader_epoch],
         };
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
         Sent::Done
     }
 
@@ -418,10 +418,10 @@ impl Client {
         let timeout = self.timeout_ms(&mut task.stream);
         let named = self.topics.named(place, false);
         let bytes = frame.delete_records(&named, before, timeout);
-        let ask = Ask::DeleteRecords {
+        let body = Request::DeleteRecords {
             parts: vec![(named, before)],
         };
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
         Sent::Done
     }
 
@@ -482,11 +482,11 @@ impl Client {
         let entries = parts.iter().zip(&epochs);
         let entries = entries.map(|((named, timestamp), epoch)| (named, *timestamp, *epoch));
         let bytes = frame.list_offsets(committed, entries);
-        let ask = Ask::ListOffsets {
+        let body = Request::ListOffsets {
             committed,
             parts,
             epochs,
         };
-        self.send_request(task, frame, ask, bytes, 0);
+        self.send_request(task, frame, body, bytes, 0);
     }
 }

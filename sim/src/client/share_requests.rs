@@ -13,7 +13,7 @@ use super::{Client, Sent, is_retriable};
 use crate::history::share::{
     self, CLOSE, Delivery, OPEN, SessionRequest, ShareFetch, ShareRequest, ShareResponse,
 };
-use crate::history::{Ask, Named, Partition, Reply, SentRequest};
+use crate::history::{Named, Partition, Reply, Request, SentRequest};
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{MS, Nanos, Operation, Place};
 
@@ -284,14 +284,14 @@ impl Client {
         };
         let frame = self.frame_since(key, least, &mut task);
         let bytes = frame.share(&group, &request);
-        self.send_request(task, frame, Ask::Share(group, request), bytes, waits);
+        self.send_request(task, frame, Request::Share(group, request), bytes, waits);
     }
 
     /// Handles the response to a share task's request, or its loss.
     pub(super) fn on_share_result(
         &mut self,
         task: Task,
-        asked: &SentRequest,
+        sent: &SentRequest,
         reply: Option<&Reply>,
     ) {
         let response = match reply {
@@ -299,9 +299,9 @@ impl Client {
             _ => None,
         };
         let error = response.map(ShareResponse::error);
-        if let Ask::Share(group, request) = &asked.ask {
+        if let Request::Share(group, request) = &sent.body {
             if let ShareRequest::Session(request) = request {
-                return self.on_share_session_result(asked.at, request, response);
+                return self.on_share_session_result(sent.at, request, response);
             }
             let has_moved = [
                 ErrorCode::NotCoordinator,
@@ -317,22 +317,26 @@ impl Client {
             self.described_ends.extend(ends);
         }
         match task.kind {
-            TaskKind::Share => _ = self.on_share_group_result(&asked.ask, response),
+            TaskKind::Share => _ = self.on_share_group_result(&sent.body, response),
             _ if error.is_none_or(is_retriable) => self.retry_limited(task),
             _ => {}
         }
     }
 
-    fn on_share_group_result(&mut self, ask: &Ask, response: Option<&ShareResponse>) -> Option<()> {
+    fn on_share_group_result(
+        &mut self,
+        body: &Request,
+        response: Option<&ShareResponse>,
+    ) -> Option<()> {
         let now = self.now;
         let member = self.share_member()?;
         member.is_busy = false;
-        match (ask, response) {
-            (Ask::Share(_, ShareRequest::Heartbeat { epoch: CLOSE, .. }), _) => {
+        match (body, response) {
+            (Request::Share(_, ShareRequest::Heartbeat { epoch: CLOSE, .. }), _) => {
                 member.closes_by = Some(now);
             }
             (
-                Ask::Share(_, ShareRequest::Heartbeat { topics, .. }),
+                Request::Share(_, ShareRequest::Heartbeat { topics, .. }),
                 Some(ShareResponse::Heartbeat {
                     error: 0,
                     epoch,
@@ -364,7 +368,7 @@ impl Client {
                 member.confirmed = None;
                 (member.heartbeat_at, member.describe_at) = (now + BACKOFF, now + 2 * BACKOFF);
                 // A consumer that closes does not retry.
-                let is_lookup = matches!(ask, Ask::Group(_));
+                let is_lookup = matches!(body, Request::Group(_));
                 member.closes_by = member.closes_by.map(|it| if is_lookup { now } else { it });
             }
         }

@@ -39,7 +39,7 @@ fn outcome(change: fn(&mut Vec<u8>)) -> [bool; 3] {
     );
     client.on_time(600 * SECOND, 0, &mut acts);
     [
-        acts.iter().any(|it| matches!(it, Act::Answered(..))),
+        acts.iter().any(|it| matches!(it, Act::Responded(..))),
         acts.iter().any(|it| matches!(it, Act::Garbled(..))),
         acts.iter()
             .any(|it| matches!(it, Act::Lost(lost) if lost.number == first)),

@@ -15,7 +15,7 @@ use super::{Client, is_retriable};
 use crate::history::batch::{self, Recipe};
 use crate::history::groups::{Commit, GroupResponse};
 use crate::history::transactions::{Of, TransactionRequest, TransactionResponse};
-use crate::history::{Ask, Named, Produced, Producer, Reply, SentRequest};
+use crate::history::{Named, Produced, Producer, Reply, Request, SentRequest};
 use crate::script::{Nanos, Operation, Place};
 
 /// The last versions before KIP-890. Older clients use at most these, and newer ones later ones.
@@ -167,12 +167,12 @@ impl Client {
         let least = if known.is_some() { KNOWN_SINCE } else { 0 };
         let frame = self.frame_since(ApiKey::InitProducerId, least, &mut task);
         let bytes = frame.init_producer(Some(&spec.id), spec.timeout_ms, known);
-        let ask = TransactionRequest::Init {
+        let body = TransactionRequest::Init {
             id: Arc::clone(&spec.id),
             known,
             timeout_ms: spec.timeout_ms,
         };
-        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0);
+        self.send_request(task, frame, Request::Transaction(body), bytes, 0);
     }
 
     fn send_rest(&mut self, mut task: Task, step: Step, spec: &TxnSpec, of: Of, places: &[Place]) {
@@ -184,7 +184,7 @@ impl Client {
         };
         let version = self.version(key, &mut task.stream, least, most);
         let frame = self.frame(key, version);
-        let (ask, bytes) = match step {
+        let (body, bytes) = match step {
             Step::AddPartitions => {
                 let parts = self.topics.all_named(places, false);
                 let bytes = frame.add_partitions_to_txn(&of, &parts);
@@ -201,7 +201,7 @@ impl Client {
                 (TransactionRequest::End { of, commit }, bytes)
             }
         };
-        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0);
+        self.send_request(task, frame, Request::Transaction(body), bytes, 0);
     }
 
     fn send_writes(&mut self, mut task: Task, spec: &TxnSpec, at: usize) {
@@ -280,16 +280,16 @@ impl Client {
         let parts: Vec<_> = named.into_iter().map(|it| (it, commit.clone())).collect();
         let who = spec.member.clone();
         let bytes = frame.txn_offset_commit(&of, &group, who.as_ref(), &parts);
-        let ask = TransactionRequest::Commit {
+        let body = TransactionRequest::Commit {
             of,
             group,
             who,
             parts,
         };
-        self.send_request(task, frame, Ask::Transaction(ask), bytes, 0);
+        self.send_request(task, frame, Request::Transaction(body), bytes, 0);
     }
 
-    pub(super) fn on_transacted(&mut self, step: Step, asked: &SentRequest, reply: &Reply) {
+    pub(super) fn on_transacted(&mut self, step: Step, sent: &SentRequest, reply: &Reply) {
         let again = self.retry_at();
         let error = match reply {
             Reply::Produce { parts } => return self.on_written(step, parts, again),
@@ -319,7 +319,7 @@ impl Client {
                     fatal.or(errors.max()).unwrap_or(0)
                 }
             },
-            _ => unreachable!("request #{} is not part of a transaction", asked.number),
+            _ => unreachable!("request #{} is not part of a transaction", sent.number),
         };
         if matches!(error, COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR) {
             self.transactor.forget_coordinator(step);

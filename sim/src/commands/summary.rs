@@ -25,7 +25,7 @@ pub struct Summary {
     /// How often each `sometimes!` site was reached.
     pub sites: BTreeMap<&'static str, u64>,
     /// The numbers of requests and responses.
-    pub asked: (u64, u64),
+    pub sent: (u64, u64),
     /// The responses by API.
     pub tally: Tally,
     /// The features that have met on one partition.
@@ -64,8 +64,8 @@ impl Summary {
         self.events += report.counts.steps;
         self.virtual_time += u128::from(report.ended);
         self.busy += run.cost;
-        self.asked.0 += report.counts.asked;
-        self.asked.1 += report.counts.answered;
+        self.sent.0 += report.counts.sent;
+        self.sent.1 += report.counts.responded;
         self.tally.add(&report.tally);
         self.pairs.add(&report.pairs);
         for (site, count) in &report.sites {

@@ -86,7 +86,7 @@ pub enum ScheduledEvent {
     /// A fault whose trigger has occurred.
     Triggered(usize, Occasion),
     /// A temporary condition ends.
-    Over(Over),
+    FaultEnd(FaultEnd),
     /// A node's process starts.
     Start(NodeId),
     /// A cluster's periodic checks run.
@@ -107,7 +107,7 @@ impl ScheduledEvent {
             ScheduledEvent::Job(life, number) => (6, u64::from(*life), *number),
             ScheduledEvent::Client(id) => (7, u64::from(*id), 0),
             ScheduledEvent::Fault(_) => (8, 0, 0),
-            ScheduledEvent::Over(_) => (9, 0, 0),
+            ScheduledEvent::FaultEnd(_) => (9, 0, 0),
             ScheduledEvent::Start(node) => (10, node.0 as u64 - 1, 0),
             ScheduledEvent::Triggered(place, _) => (12, *place as u64, 0),
             ScheduledEvent::Tick => (13, 0, 0),
@@ -142,7 +142,7 @@ impl Occasion {
 
 /// A temporary condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Over {
+pub enum FaultEnd {
     /// The wall clock was frozen.
     WallFreeze,
     /// The disk was full.

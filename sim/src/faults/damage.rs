@@ -1,6 +1,6 @@
 //! Corrupts the files of a stopped node, in both the page cache and the media.
 //!
-//! The atlas entry has the first changed byte and, for a segment, the first offset that may be
+//! The fault log entry has the first changed byte and, for a segment, the first offset that may be
 //! lost. A truncation or deletion is durable, as if the kernel had written everything back first.
 
 use ottla_media::{Node, SECTOR};
@@ -9,7 +9,7 @@ use ottla_record::Header;
 use crate::draw::{Domain, Draw, Stream};
 use crate::environment::storage::Storage;
 use crate::history::Partition;
-use crate::history::injected_faults::Entry;
+use crate::history::fault_log::Entry;
 use crate::readers::observer::LogCursor;
 use crate::readers::on_disk;
 use crate::script::{Damage, DamageKind, Target};
@@ -276,7 +276,7 @@ mod tests {
     use crate::draw::Draw;
     use crate::environment::storage::Storage;
     use crate::history::Partition;
-    use crate::history::injected_faults::Entry;
+    use crate::history::fault_log::Entry;
     use crate::readers::on_disk::{
         self,
         made::{put, segment},
@@ -340,7 +340,7 @@ mod tests {
         (Target::Segment, ".log"),
     ];
 
-    /// The expected atlas entry for the one file that has changed.
+    /// The expected fault log entry for the one file that has changed.
     fn expected(
         before: &BTreeMap<String, Vec<u8>>,
         after: &BTreeMap<String, Vec<u8>>,
@@ -403,19 +403,19 @@ mod tests {
         for ((target, suffix), kind) in cases {
             for place in (0..60).map(|place| place * 7919) {
                 let mut media = intact.clone();
-                let asked = Damage {
+                let sent = Damage {
                     target,
                     place,
                     kind,
                 };
-                let Some(entry) = damage(&mut media, &asked, Draw::new(3)) else {
+                let Some(entry) = damage(&mut media, &sent, Draw::new(3)) else {
                     // All candidate sectors have the same content.
                     let same = target == Target::LeaderEpochs;
                     assert!(kind == DamageKind::Misdirected && same);
                     continue;
                 };
                 media.power_cut(|_| Fate::Old);
-                assert_eq!(entry, expected(&before, &files(&media), asked));
+                assert_eq!(entry, expected(&before, &files(&media), sent));
                 if let Entry::Damaged { path, .. } = entry {
                     assert!(path.ends_with(suffix));
                     damaged.entry(target).or_default().insert(path);
@@ -440,12 +440,12 @@ mod tests {
                 media.mark_sent(status.node, 0, status.len).expect("a file");
             }
         }
-        let asked = Damage {
+        let sent = Damage {
             target: Target::Segment,
             place: 100,
             kind: DamageKind::Cut,
         };
-        let entry = damage(&mut media, &asked, Draw::new(1));
+        let entry = damage(&mut media, &sent, Draw::new(1));
         assert!(matches!(entry, Some(Entry::Damaged { from: 1.., .. })));
         assert_eq!(media.changed_sent_bytes(), None);
     }
@@ -453,11 +453,11 @@ mod tests {
     #[test]
     fn empty_disk_is_left_alone() {
         let mut media = Storage::new(1 << 20);
-        let asked = Damage {
+        let sent = Damage {
             target: Target::Segment,
             place: 5,
             kind: DamageKind::Gone,
         };
-        assert_eq!(damage(&mut media, &asked, Draw::new(1)), None);
+        assert_eq!(damage(&mut media, &sent, Draw::new(1)), None);
     }
 }

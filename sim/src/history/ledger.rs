@@ -1,7 +1,7 @@
 //! The results that clients have seen, which several oracles share. The ledger records an event
 //! after the oracles have checked it, and checks nothing itself.
 //!
-//! It forgets an acknowledged or fetched batch only for a fault in the atlas: a wiped disk, a
+//! It forgets an acknowledged or fetched batch only for a fault in the fault log: a wiped disk, a
 //! corrupt segment, or a power loss or disk failure before a sync (a relaxed topic or node, or
 //! acks=1). It ignores requests that address a topic by a name that was ever deleted, because the
 //! name may now belong to another topic.
@@ -12,12 +12,12 @@ use std::sync::Arc;
 use ottla_machine::NodeId;
 
 use crate::environment::storage::Storage;
-use crate::history::injected_faults::Atlas;
+use crate::history::fault_log::FaultLog;
 use crate::history::kafka_transactions::Transactions;
 use crate::history::transactions::{self, TransactionRequest};
 use crate::history::{
-    Appended, Ask, Batch, Death, Fetched, FetchedBatch, Key, Named, Partition, Produced, RecordId,
-    Reply, Seen, SentRequest, TopicId, What,
+    Appended, Batch, Death, Fetched, FetchedBatch, Key, Named, Partition, Produced, RecordId,
+    Reply, Request, Seen, SentRequest, TopicId, What,
 };
 use crate::readers::group_log;
 use crate::readers::observer::ClusterEvent;
@@ -39,8 +39,10 @@ impl Book {
     /// The highest log start offset and high watermark that clients had seen before `at`. A
     /// response may be delayed, so oracles compare it with the state when its request was sent.
     pub fn offsets_seen_before(&self, at: Nanos) -> (i64, i64) {
-        let known = self.told.partition_point(|(told, ..)| *told < at);
-        let last = known.checked_sub(1).map(|last| self.told[last]);
+        let known = self
+            .reported
+            .partition_point(|(reported, ..)| *reported < at);
+        let last = known.checked_sub(1).map(|last| self.reported[last]);
         last.map_or((0, 0), |(_, start, high)| (start, high))
     }
 
@@ -49,8 +51,8 @@ impl Book {
         self.log_start = self.log_start.max(log_start);
         self.high_watermark = self.high_watermark.max(high_watermark);
         if more {
-            let start = self.told.last().map_or(0, |(_, start, _)| *start);
-            self.told
+            let start = self.reported.last().map_or(0, |(_, start, _)| *start);
+            self.reported
                 .push((at, start.max(log_start), self.high_watermark));
         }
     }
@@ -79,7 +81,7 @@ pub struct Book {
     /// The highest high watermark in any response.
     pub high_watermark: i64,
     /// The history of those two: time, log start offset and high watermark.
-    pub told: Vec<(Nanos, i64, i64)>,
+    pub reported: Vec<(Nanos, i64, i64)>,
     /// When a fault last removed entries.
     pub struck: Option<Nanos>,
 }
@@ -90,7 +92,7 @@ pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
     /// When its deletion was first requested.
-    pub delete_asked: Option<Nanos>,
+    pub delete_sent: Option<Nanos>,
     /// When a client first saw it.
     pub since: Nanos,
 }
@@ -122,7 +124,7 @@ pub struct Ledger {
     /// Topics by id.
     pub topics: BTreeMap<TopicId, Topic>,
     /// The names of topics whose deletion was requested, or that were lost with a wiped disk.
-    pub unsure: BTreeSet<Arc<str>>,
+    pub ambiguous: BTreeSet<Arc<str>>,
     /// Partitions.
     pub books: BTreeMap<Partition, Book>,
     /// When a process last died, or a partition last changed its leader epoch.
@@ -226,15 +228,17 @@ impl Ledger {
     }
 
     /// Whether a power loss may lose this topic's acknowledged records. A cluster keeps them.
-    pub fn may_lose(&self, atlas: &Atlas, topic: &str) -> bool {
-        !atlas.flush_on_ack || !self.is_cluster && self.is_relaxed(topic)
+    pub fn may_lose(&self, fault_log: &FaultLog, topic: &str) -> bool {
+        !fault_log.flush_on_ack || !self.is_cluster && self.is_relaxed(topic)
     }
 
     /// As [`Ledger::may_lose`]. A topic that no client has seen yet may be any of the script's.
-    pub fn may_lose_partition(&self, atlas: &Atlas, partition: Partition) -> bool {
+    pub fn may_lose_partition(&self, fault_log: &FaultLog, partition: Partition) -> bool {
         let name = self.topics.get(&partition.topic).map(|it| &it.name);
         let name = name.or(self.relaxed.first());
-        name.map_or(!atlas.flush_on_ack, |name| self.may_lose(atlas, name))
+        name.map_or(!fault_log.flush_on_ack, |name| {
+            self.may_lose(fault_log, name)
+        })
     }
 
     /// Whether the log of this partition may be compacted.
@@ -328,15 +332,15 @@ impl Ledger {
     }
 
     /// The partition that `named` refers to, unless its topic name is ambiguous.
-    pub fn sure(&self, named: &Named) -> Option<Partition> {
+    pub fn unambiguous(&self, named: &Named) -> Option<Partition> {
         let known = named.id != [0; 16];
-        let sure = known && (named.by_id || !self.unsure.contains(&named.topic));
-        sure.then_some(Partition::new(named.id, named.index))
+        let unambiguous = known && (named.by_id || !self.ambiguous.contains(&named.topic));
+        unambiguous.then_some(Partition::new(named.id, named.index))
     }
 
     /// That partition and its book, if it has one.
     pub fn book(&self, named: &Named) -> Option<(Partition, &Book)> {
-        let partition = self.sure(named)?;
+        let partition = self.unambiguous(named)?;
         Some((partition, self.books.get(&partition)?))
     }
 
@@ -344,7 +348,7 @@ impl Ledger {
     pub fn may_be_deleted(&self, topic: &TopicId) -> bool {
         self.topics
             .get(topic)
-            .is_none_or(|topic| topic.delete_asked.is_some() || self.unsure.contains(&topic.name))
+            .is_none_or(|topic| topic.delete_sent.is_some() || self.ambiguous.contains(&topic.name))
     }
 
     /// Whether a process has ended since then, or a leader has changed.
@@ -358,22 +362,22 @@ impl Ledger {
     }
 
     /// Records an event.
-    pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, atlas: &Atlas, media: &Storage) {
+    pub fn take(&mut self, at: Nanos, seen: &Seen<'_>, fault_log: &FaultLog, media: &Storage) {
         match seen {
-            Seen::SentRequest(asked) => self.asked(at, asked),
-            Seen::Answered(asked, reply) => self.answered(at, asked, reply, atlas),
-            Seen::Died { how, .. } => self.died(at, how, atlas, media),
+            Seen::SentRequest(sent) => self.on_request(at, sent),
+            Seen::Responded(sent, reply) => self.on_response(at, sent, reply, fault_log),
+            Seen::Died { how, .. } => self.died(at, how, fault_log, media),
             Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
             Seen::DiskLost => self.rolled_back |= on_disk::directory_id(media).is_some(),
-            Seen::Started { .. } => self.started(at, atlas),
-            Seen::Visited { left } => left.iter().for_each(|left| self.visited(at, left)),
+            Seen::Started { .. } => self.started(at, fault_log),
+            Seen::KafkaWrote { left } => left.iter().for_each(|left| self.visited(at, left)),
             _ => {}
         }
     }
 
-    fn asked(&mut self, at: Nanos, asked: &SentRequest) {
-        match &asked.ask {
-            Ask::Produce { parts, .. } => {
+    fn on_request(&mut self, at: Nanos, sent: &SentRequest) {
+        match &sent.body {
+            Request::Produce { parts, .. } => {
                 for (named, batch) in parts {
                     self.sending(at, named, batch);
                     if batch.transactional {
@@ -382,16 +386,16 @@ impl Ledger {
                     }
                 }
             }
-            Ask::Transaction(TransactionRequest::AddPartitions { parts, .. }) => {
+            Request::Transaction(TransactionRequest::AddPartitions { parts, .. }) => {
                 let added = parts.iter().map(|it| (Arc::clone(&it.topic), it.index));
                 self.added_to_transactions.extend(added);
             }
-            Ask::Transaction(TransactionRequest::Commit { group, .. })
+            Request::Transaction(TransactionRequest::Commit { group, .. })
                 if crate::history::consumer_and_streams::group_number(group).is_none() =>
             {
                 self.transacted.insert(Arc::clone(group));
             }
-            Ask::DeleteRecords { parts } => {
+            Request::DeleteRecords { parts } => {
                 // The broker rejects an offset beyond the end of the log.
                 for (named, before) in parts.iter().filter(|(_, before)| *before < NEVER) {
                     let of = (Arc::clone(&named.topic), named.index);
@@ -400,11 +404,11 @@ impl Ledger {
                     *known = before.max(*known);
                 }
             }
-            Ask::DeleteTopic { name, id, .. } => {
-                self.unsure.insert(Arc::clone(name));
+            Request::DeleteTopic { name, id, .. } => {
+                self.ambiguous.insert(Arc::clone(name));
                 for (known, topic) in &mut self.topics {
                     if known == id || topic.name == *name {
-                        topic.delete_asked.get_or_insert(at);
+                        topic.delete_sent.get_or_insert(at);
                     }
                 }
             }
@@ -450,25 +454,25 @@ impl Ledger {
         }
     }
 
-    fn answered(&mut self, at: Nanos, asked: &SentRequest, reply: &Reply, atlas: &Atlas) {
+    fn on_response(&mut self, at: Nanos, sent: &SentRequest, reply: &Reply, fault_log: &FaultLog) {
         // The response may come from a process that has since lost unsynced data.
-        let late = self.lossy.is_some_and(|lossy| lossy >= asked.at);
-        match (&asked.ask, reply) {
-            (Ask::Produce { acks, parts, .. }, Reply::Produce { parts: answers }) => {
-                for (named, produced) in answers {
+        let late = self.lossy.is_some_and(|lossy| lossy >= sent.at);
+        match (&sent.body, reply) {
+            (Request::Produce { acks, parts, .. }, Reply::Produce { parts: responses }) => {
+                for (named, produced) in responses {
                     let batch = requested(parts, named);
-                    let weak = *acks != -1 || self.may_lose(atlas, &named.topic);
+                    let weak = *acks != -1 || self.may_lose(fault_log, &named.topic);
                     // A new leader may lack what only the old one had.
                     let revocable = *acks != -1 && self.is_cluster;
                     if let Some(batch) = batch.filter(|_| !(late && weak || revocable)) {
-                        self.produced(at, asked, *acks, named, batch, produced);
+                        self.produced(at, sent, *acks, named, batch, produced);
                     }
                 }
             }
             (_, Reply::Fetch { parts, .. }) => {
                 for (named, fetched) in parts {
-                    if !(late && self.may_lose(atlas, &named.topic)) {
-                        self.fetched(at, asked, named, fetched);
+                    if !(late && self.may_lose(fault_log, &named.topic)) {
+                        self.fetched(at, sent, named, fetched);
                     }
                 }
             }
@@ -478,7 +482,7 @@ impl Ledger {
                 }
             }
             (
-                Ask::CreateTopic { name, .. },
+                Request::CreateTopic { name, .. },
                 Reply::CreateTopic {
                     error: 0,
                     id: Some(id),
@@ -492,7 +496,7 @@ impl Ledger {
         if id != [0; 16] {
             self.topics.entry(id).or_insert_with(|| Topic {
                 name: Arc::clone(name),
-                delete_asked: None,
+                delete_sent: None,
                 since: at,
             });
         }
@@ -501,20 +505,20 @@ impl Ledger {
     fn produced(
         &mut self,
         at: Nanos,
-        asked: &SentRequest,
+        sent: &SentRequest,
         acks: i16,
         named: &Named,
         batch: &Arc<Batch>,
         produced: &Produced,
     ) {
-        let Some(partition) = self.sure(named) else {
+        let Some(partition) = self.unambiguous(named) else {
             return;
         };
         if produced.error != 0 || produced.base_offset < 0 {
             return;
         }
         self.known(at, partition.topic, &named.topic);
-        let of_this_life = !self.died_since(asked.at);
+        let of_this_life = !self.died_since(sent.at);
         let book = self.books.entry(partition).or_default();
         book.record_offsets(at, if of_this_life { produced.log_start } else { -1 }, 0);
         let acked = book
@@ -535,11 +539,11 @@ impl Ledger {
         }
     }
 
-    fn fetched(&mut self, at: Nanos, asked: &SentRequest, named: &Named, fetched: &Fetched) {
-        let Some(partition) = self.sure(named).filter(|_| fetched.error == 0) else {
+    fn fetched(&mut self, at: Nanos, sent: &SentRequest, named: &Named, fetched: &Fetched) {
+        let Some(partition) = self.unambiguous(named).filter(|_| fetched.error == 0) else {
             return;
         };
-        let of_this_life = !self.died_since(asked.at);
+        let of_this_life = !self.died_since(sent.at);
         let book = self.books.entry(partition).or_default();
         let start = if of_this_life { fetched.log_start } else { -1 };
         book.record_offsets(at, start, fetched.high_watermark);
@@ -640,18 +644,18 @@ impl Ledger {
         };
         self.died = Some(at);
         if let Some(book) = self.books.get_mut(&partition) {
-            book.told.push((at, 0, book.high_watermark));
+            book.reported.push((at, 0, book.high_watermark));
         }
     }
 
     /// Forgets the unsynced data that a single node may have lost.
-    fn died(&mut self, at: Nanos, how: &Death, atlas: &Atlas, media: &Storage) {
+    fn died(&mut self, at: Nanos, how: &Death, fault_log: &FaultLog, media: &Storage) {
         self.died = Some(at);
         for book in self.books.values_mut() {
             // As in Kafka, segments that retention was deleting may reappear.
-            book.told.push((at, 0, book.high_watermark));
+            book.reported.push((at, 0, book.high_watermark));
         }
-        let lossy = *how == Death::PowerCut || atlas.failed_in_last_life();
+        let lossy = *how == Death::PowerCut || fault_log.failed_in_last_life();
         self.rolled_back |= lossy && self.is_lossy && self.is_cluster;
         if !lossy || self.is_cluster {
             return;
@@ -661,7 +665,7 @@ impl Ledger {
         let mut books = std::mem::take(&mut self.books);
         for (partition, book) in &mut books {
             let end = logs.get(partition).map_or(0, |log| log.end);
-            if !self.may_lose_partition(atlas, *partition) {
+            if !self.may_lose_partition(fault_log, *partition) {
                 book.acked
                     .retain(|base, acked| acked.acks == -1 || *base < end);
             } else {
@@ -671,22 +675,22 @@ impl Ledger {
         self.books = books;
     }
 
-    fn started(&mut self, at: Nanos, atlas: &Atlas) {
-        if atlas.wiped().is_some() {
+    fn started(&mut self, at: Nanos, fault_log: &FaultLog) {
+        if fault_log.wiped().is_some() {
             let names = self.topics.values().map(|topic| Arc::clone(&topic.name));
-            self.unsure.extend(names);
+            self.ambiguous.extend(names);
         }
-        let wiped = atlas.wiped();
+        let wiped = fault_log.wiped();
         for (id, topic) in &mut self.topics {
             if wiped.is_some_and(|wiped| topic.since <= wiped) {
-                topic.delete_asked.get_or_insert(at);
+                topic.delete_sent.get_or_insert(at);
                 self.books.retain(|partition, _| partition.topic != *id);
                 self.transactions
                     .retain(|partition, _| partition.topic != *id);
             }
         }
         for (partition, book) in &mut self.books {
-            if let Some(from) = atlas.damaged_from(*partition) {
+            if let Some(from) = fault_log.damaged_from(*partition) {
                 forget_from(book, at, from);
             }
         }
@@ -701,22 +705,22 @@ fn forget_from(book: &mut Book, at: Nanos, from: i64) {
         .retain(|base, acked| *base + acked.batch.records.len() as i64 <= from);
     book.high_watermark = book.high_watermark.min(from);
     book.log_start = book.log_start.min(from);
-    book.told = vec![(at, 0, book.high_watermark)];
+    book.reported = vec![(at, 0, book.high_watermark)];
     book.struck = Some(at);
 }
 
 /// Whether a request and a response refer to the same partition.
-pub fn same(asked: &Named, answered: &Named) -> bool {
-    let topic = if asked.by_id {
-        asked.id == answered.id
+pub fn same(sent: &Named, responded: &Named) -> bool {
+    let topic = if sent.by_id {
+        sent.id == responded.id
     } else {
-        asked.topic == answered.topic
+        sent.topic == responded.topic
     };
-    topic && asked.index == answered.index
+    topic && sent.index == responded.index
 }
 
 /// The value that a request has for a partition of its response.
-pub fn requested<'a, T>(parts: &'a [(Named, T)], answered: &Named) -> Option<&'a T> {
-    let found = parts.iter().find(|(asked, _)| same(asked, answered));
+pub fn requested<'a, T>(parts: &'a [(Named, T)], responded: &Named) -> Option<&'a T> {
+    let found = parts.iter().find(|(sent, _)| same(sent, responded));
     found.map(|(_, value)| value)
 }

@@ -4,8 +4,8 @@
 
 pub(crate) mod batch;
 pub mod consumer_and_streams;
+pub mod fault_log;
 pub mod groups;
-pub mod injected_faults;
 pub mod kafka_transactions;
 pub mod ledger;
 pub mod pairs;
@@ -96,13 +96,13 @@ pub struct SentRequest {
     /// The request's version.
     pub version: i16,
     /// The request's body.
-    pub ask: Ask,
+    pub body: Request,
 }
 
 /// The body of a request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]
-pub enum Ask {
+pub enum Request {
     ApiVersions,
     Metadata {
         topics: Option<Vec<Arc<str>>>,
@@ -382,7 +382,7 @@ pub enum Seen<'a> {
     /// A client has sent a request.
     SentRequest(&'a SentRequest),
     /// A client has received a response.
-    Answered(&'a SentRequest, &'a Reply),
+    Responded(&'a SentRequest, &'a Reply),
     /// No response will arrive: the connection broke, or the client timed out. The broker may have
     /// executed the request, or may still do so.
     Lost(&'a SentRequest),
@@ -422,7 +422,7 @@ pub enum Seen<'a> {
         how: &'a Death,
     },
     /// The simulated Apache Kafka broker has written to the logs while the node was down.
-    Visited {
+    KafkaWrote {
         /// Its batches, in order.
         left: &'a [Appended],
     },

@@ -9,7 +9,7 @@ use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::security::{Body, Outcome, UserRequest};
 use crate::history::share::ShareResponse;
 use crate::history::transactions::TransactionResponse;
-use crate::history::{Ask, Named, Reply};
+use crate::history::{Named, Reply, Request};
 use crate::script::security::Action;
 
 /// The numbers of responses and of successful ones, by API. Then those of the users' calls of any
@@ -22,11 +22,11 @@ pub struct Tally(
 
 impl Tally {
     /// Counts a response.
-    pub fn count(&mut self, ask: &Ask, reply: &Reply) {
+    pub fn count(&mut self, body: &Request, reply: &Reply) {
         // These deletions aim at groups with members, to check that they are rejected.
-        if let Ask::Group(
+        if let Request::Group(
             GroupRequest::Delete { group } | GroupRequest::DeleteOffsets { group, .. },
-        ) = ask
+        ) = body
             && consumer_and_streams::group_number(group).is_some()
         {
             return;
@@ -57,16 +57,16 @@ impl Tally {
     }
 
     fn count_kind(&mut self, kind: &'static str, succeeded: bool) {
-        let (answered, done) = self.0.entry(kind).or_default();
-        *answered += 1;
+        let (responded, done) = self.0.entry(kind).or_default();
+        *responded += 1;
         *done += u64::from(succeeded);
     }
 
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Tally) {
-        for (kind, (answered, done)) in &other.0 {
+        for (kind, (responded, done)) in &other.0 {
             let own = self.0.entry(kind).or_default();
-            own.0 += answered;
+            own.0 += responded;
             own.1 += done;
         }
         for (api, [allowed, denied]) in &other.1 {

@@ -41,8 +41,8 @@ fn name(seed: u64, rig: &Rig) -> String {
 /// Half of the disks start stalled.
 fn disks(capacity: u64) -> Vec<(String, Rig)> {
     let disks = hosts(SEEDS).map(|(seed, mut rig)| {
-        rig.around.nodes[0].media.resize(capacity);
-        rig.around.nodes[0].stalled = u64::from(seed % 4 < 2) * SECOND;
+        rig.env.nodes[0].media.resize(capacity);
+        rig.env.nodes[0].stalled = u64::from(seed % 4 < 2) * SECOND;
         (name(seed, &rig), rig)
     });
     disks.collect()
@@ -75,15 +75,15 @@ impl Wire {
 
     /// The next event that a client observes.
     fn client_observation(&mut self) -> Option<Observation> {
-        while let Some(tell) = self.rig.client_events.get(self.reported) {
+        while let Some(notification) = self.rig.client_events.get(self.reported) {
             self.reported += 1;
             let (ClientSocketEvent::Connected(link)
             | ClientSocketEvent::HungUp(link)
             | ClientSocketEvent::Received(link, _)
-            | ClientSocketEvent::Gone(link)) = tell;
+            | ClientSocketEvent::Gone(link)) = notification;
             let known = self.callers.iter().position(|caller| caller.link == *link);
             let peer = known.expect("the link belongs to a caller");
-            match tell {
+            match notification {
                 ClientSocketEvent::Received(_, bytes) => {
                     return Some(Observation::PeerReceived(peer, bytes.clone()));
                 }
@@ -117,7 +117,7 @@ impl Network for Wire {
         let link = self
             .rig
             .on_net(|net, air| net.connect(client(peer), NODE, listener, air));
-        let end = self.rig.around.net.client_end(link);
+        let end = self.rig.env.net.client_end(link);
         self.callers.push(Caller {
             link,
             address: end.expect("the link was just created").0,
@@ -169,12 +169,12 @@ impl Network for Wire {
     }
 
     fn unsent(&self, peer: usize) -> usize {
-        let end = self.rig.around.net.client_end(self.callers[peer].link);
+        let end = self.rig.env.net.client_end(self.callers[peer].link);
         end.map_or(0, |(_, held_back)| held_back)
     }
 
     fn send_buffer_bound(&self) -> usize {
-        10 * self.rig.around.weather.socket as usize
+        10 * self.rig.env.weather.socket as usize
     }
 
     fn receive_buffer_bound(&self) -> usize {
@@ -210,7 +210,7 @@ fn both_hosts_pass_network_checks() {
     run_network_checks(NETWORK_CHECKS, || wires(0..24));
 }
 
-/// Harmless faults must not reach the atlas, where they would excuse failures.
+/// Harmless faults must not reach the fault log, where they would excuse failures.
 #[test]
 fn short_and_interrupted_calls_are_not_recorded_as_failures() {
     let (mut fired, mut on_wires) = (0, 0);
@@ -218,16 +218,16 @@ fn short_and_interrupted_calls_are_not_recorded_as_failures() {
     for (_, act) in DISK_CHECKS {
         for (_, mut rig) in harmless() {
             act(&mut rig);
-            assert!(rig.around.nodes[0].failed.is_empty());
-            fired += rig.around.nodes[0].dice.fired().len();
+            assert!(rig.env.nodes[0].failed.is_empty());
+            fired += rig.env.nodes[0].dice.fired().len();
         }
     }
     for play in NETWORK_CHECKS {
         for (_, rig) in harmless() {
             let mut wire = Wire::new(rig);
             play.on(&mut wire);
-            assert!(wire.rig.around.nodes[0].failed.is_empty());
-            on_wires += wire.rig.around.nodes[0].dice.fired().len();
+            assert!(wire.rig.env.nodes[0].failed.is_empty());
+            on_wires += wire.rig.env.nodes[0].dice.fired().len();
         }
     }
     assert!(fired > 100 && on_wires > 100, "{fired} and {on_wires}");

@@ -71,9 +71,9 @@ pub struct Outside<'a> {
     pub uses: &'a mut Uses,
     /// The bad bytes that reads meet.
     pub flaws: &'a mut Flaws,
-    /// Injected disk failures that are not in the atlas yet.
+    /// Injected disk failures that are not in the fault log yet.
     pub failed: &'a mut Vec<String>,
-    /// The ends of the stalls of single operations that are not in the atlas yet.
+    /// The ends of the stalls of single operations that are not in the fault log yet.
     pub stalls: &'a mut Vec<Nanos>,
 }
 
@@ -157,15 +157,15 @@ pub struct Hardware {
     pub slow_reads: Nanos,
     /// Whether all disks are full.
     pub full: bool,
-    /// Injected disk failures that are not in the atlas yet.
+    /// Injected disk failures that are not in the fault log yet.
     pub failed: Vec<String>,
-    /// The ends of the stalls of single operations that are not in the atlas yet.
+    /// The ends of the stalls of single operations that are not in the fault log yet.
     pub stalls: Vec<Nanos>,
 }
 
 /// Everything around the processes. Its owner makes an [`Outside`] from it for each call to a host.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct Environment {
     /// The random choices that belong to no node.
     pub draw: Draw,
     /// How long things take.
@@ -178,14 +178,14 @@ pub struct Surroundings {
     pub nodes: Vec<Hardware>,
 }
 
-impl Surroundings {
+impl Environment {
     /// Empty disks, no connections and no pending events.
     pub fn new(
         draw: Draw,
         topology: &Topology,
         weather: Weather,
         chances: &Chances,
-    ) -> Surroundings {
+    ) -> Environment {
         let hardware = |index: usize| Hardware {
             draw: draw.of_node(index),
             dice: Dice::new(draw.of_node(index), index, chances.clone()),
@@ -197,7 +197,7 @@ impl Surroundings {
             failed: Vec::new(),
             stalls: Vec::new(),
         };
-        Surroundings {
+        Environment {
             draw,
             nodes: (0..topology.nodes.len()).map(hardware).collect(),
             weather,
@@ -253,7 +253,7 @@ pub trait Host {
     fn take(&mut self, effect: Effect<Broker>, outside: &mut Outside<'_>);
 
     /// Handles a notification from the network.
-    fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>);
+    fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>);
 
     /// Handles an event that this host has scheduled.
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>);

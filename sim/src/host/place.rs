@@ -35,7 +35,7 @@ impl Place {
         outside.dice.fires(chance, self.entity, self.n)
     }
 
-    /// Whether this call fails. Records the failure for the atlas.
+    /// Whether this call fails. Records the failure for the fault log.
     pub(super) fn fails(&self, chance: Chance, path: &str, outside: &mut Outside<'_>) -> bool {
         let is_error = !matches!(chance, Chance::Busy | Chance::Full);
         let fails = self.fires(chance, outside)
@@ -47,7 +47,7 @@ impl Place {
         fails
     }
 
-    /// How long this call stalls, given 16 random bits. Records the stall for the atlas.
+    /// How long this call stalls, given 16 random bits. Records the stall for the fault log.
     pub(super) fn stall(&self, bits: u64, outside: &mut Outside<'_>) -> Nanos {
         if !self.fires(Chance::Stall, outside) {
             return 0;

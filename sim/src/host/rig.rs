@@ -19,7 +19,7 @@ use crate::environment::chance::Dice;
 use crate::environment::net::{ClientSocketEvent, Link, NODE, Net, NetContext, Notification};
 use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
-use crate::host::{Host, Outside, Surroundings};
+use crate::host::{Environment, Host, Outside};
 use crate::script::{Arm, Chance, Chances, MS, Nanos, Span, Topology, US, Weather};
 
 pub(super) const CLIENT: u32 = 1;
@@ -30,7 +30,7 @@ pub(super) struct Rig {
     pub(super) arm: Arm,
     pub(super) contract: Contract,
     pub(super) core: DriverHost,
-    pub(super) around: Surroundings,
+    pub(super) env: Environment,
     pub(super) now: Nanos,
     pub(super) life: u32,
     /// Selects the driver's limits.
@@ -87,14 +87,13 @@ impl Rig {
     }
 
     pub(super) fn with(seed: u64, chances: Chances) -> Rig {
-        let mut around =
-            Surroundings::new(Draw::new(seed), &Topology::default(), weather(), &chances);
-        around.net.listening(NODE, true);
+        let mut env = Environment::new(Draw::new(seed), &Topology::default(), weather(), &chances);
+        env.net.listening(NODE, true);
         Rig {
             arm: Arm::Contract,
             contract: Contract::new(ROOT),
             core: DriverHost::new(Switch::default()),
-            around,
+            env,
             now: 0,
             life: 1,
             switch: Switch::default(),
@@ -118,7 +117,7 @@ impl Rig {
 
     /// Makes this fault hit every later call.
     pub(super) fn fail_always(&mut self, chance: Chance) {
-        let (node, rates) = (&mut self.around.nodes[0], [(chance, 1)].into());
+        let (node, rates) = (&mut self.env.nodes[0], [(chance, 1)].into());
         node.dice = Dice::new(node.draw, 0, Chances { rates, only: None });
     }
 
@@ -147,7 +146,7 @@ impl Rig {
         &mut self,
         act: impl FnOnce(&mut dyn Host, &mut Outside<'_>) -> T,
     ) -> T {
-        let mut outside = self.around.outside(self.now, self.life);
+        let mut outside = self.env.outside(self.now, self.life);
         let host: &mut dyn Host = match self.arm {
             Arm::Contract => &mut self.contract,
             Arm::DriverCore => &mut self.core,
@@ -157,7 +156,7 @@ impl Rig {
 
     /// Calls the network.
     pub(super) fn on_net<T>(&mut self, act: impl FnOnce(&mut Net, &mut NetContext<'_>) -> T) -> T {
-        let (net, mut air) = self.around.air(self.now);
+        let (net, mut air) = self.env.air(self.now);
         act(net, &mut air)
     }
 
@@ -222,7 +221,7 @@ impl Rig {
 
     /// Handles the next scheduled event. Returns false if there is none.
     pub(super) fn happen(&mut self) -> bool {
-        let Some((at, what)) = self.around.agenda.take() else {
+        let Some((at, what)) = self.env.agenda.take() else {
             return false;
         };
         self.now = at;
@@ -242,12 +241,12 @@ impl Rig {
     }
 
     pub(super) fn deliver(&mut self, tells: Vec<Notification>) {
-        for tell in tells {
-            match tell {
-                Notification::Node(_, tell) => {
-                    self.on_host(|host, outside| host.net(tell, outside))
+        for notification in tells {
+            match notification {
+                Notification::Node(_, notification) => {
+                    self.on_host(|host, outside| host.net(notification, outside))
                 }
-                Notification::Client(_, tell) => self.client_events.push(tell),
+                Notification::Client(_, notification) => self.client_events.push(notification),
             }
         }
     }
@@ -261,11 +260,11 @@ impl Rig {
                 Event::Sent(..) => continue,
                 other => panic!("expected Done, got {other:?}"),
             };
-            let answer = result.map(|output| match output {
+            let response = result.map(|output| match output {
                 Output::Disk(output) => output,
                 Output::Product(_) | Output::Store(_) => panic!("there are only files"),
             });
-            dones.push((seq, answer));
+            dones.push((seq, response));
         }
         dones
     }
@@ -281,7 +280,7 @@ impl Rig {
 
     /// Kills and restarts the process.
     pub(super) fn dies(&mut self) {
-        self.around.nodes[0].media.kill();
+        self.env.nodes[0].media.kill();
         self.begins();
     }
 
@@ -293,13 +292,13 @@ impl Rig {
 
     /// Cuts the power, losing everything that is not synced, and restarts the process.
     pub(super) fn loses_power(&mut self) {
-        self.around.nodes[0].media.power_cut(|_| Fate::Old);
+        self.env.nodes[0].media.power_cut(|_| Fate::Old);
         self.begins();
     }
 
     /// The content of a file.
     pub(super) fn bytes(&self, path: &str) -> Option<Bytes> {
-        crate::readers::on_disk::file(&self.around.nodes[0].media, path)
+        crate::readers::on_disk::file(&self.env.nodes[0].media, path)
     }
 }
 
@@ -313,12 +312,12 @@ impl Disk for Rig {
             |seq: u64| seq.checked_sub(first).expect("an operation completes once") as usize;
         let completed = self.rest().into_iter();
         completed
-            .map(|(seq, answer)| (number(seq), answer))
+            .map(|(seq, response)| (number(seq), response))
             .collect()
     }
 
     fn after_power_loss(&mut self, path: &str) -> Option<Vec<u8>> {
-        let durable = self.around.nodes[0].media.durable_image();
+        let durable = self.env.nodes[0].media.durable_image();
         crate::readers::on_disk::file(&durable, path).map(|bytes| bytes.to_vec())
     }
 }

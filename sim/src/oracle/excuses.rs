@@ -1,4 +1,4 @@
-//! The excuses and time bounds that several oracles share. Each follows from the atlas, the
+//! The excuses and time bounds that several oracles share. Each follows from the fault log, the
 //! settings or the script.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,9 +7,9 @@ use std::sync::Arc;
 use ottla_coordinator::partition_of;
 
 use super::Scene;
+use crate::history::fault_log::{Entry, Slow};
 use crate::history::groups::GroupResponse;
-use crate::history::injected_faults::{Entry, Slow};
-use crate::history::{Ask, Death, Reply, Seen, SentRequest};
+use crate::history::{Death, Reply, Request, Seen, SentRequest};
 use crate::readers::group_log::TOPIC;
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation, Place};
@@ -53,7 +53,7 @@ pub(super) fn log_corrupted_since(scene: &Scene<'_>, index: i32, since: Nanos) -
         Entry::Damaged { path, .. } => path.starts_with(&dir),
         _ => false,
     };
-    let mut entries = scene.atlas.entries();
+    let mut entries = scene.fault_log.entries();
     entries.any(|(at, entry)| at >= since && hurts(entry))
 }
 
@@ -70,7 +70,7 @@ pub(super) fn is_failover(scene: &Scene<'_>, seen: &Seen<'_>) -> bool {
 
 /// Whether the current response to this client has a throttle time.
 pub(super) fn is_throttled(scene: &Scene<'_>, client: u32) -> bool {
-    let mut current = scene.atlas.entries().filter(|(at, _)| *at == scene.at);
+    let mut current = scene.fault_log.entries().filter(|(at, _)| *at == scene.at);
     scene.script.security.is_some()
         && current
             .any(|(_, it)| matches!(it, Entry::Late { what, .. } if *what == Slow::Client(client)))
@@ -78,8 +78,8 @@ pub(super) fn is_throttled(scene: &Scene<'_>, client: u32) -> bool {
 
 /// Whether this death may lose acknowledged data.
 pub(super) fn loses(scene: &Scene<'_>, how: &Death) -> bool {
-    let hard = *how == Death::PowerCut || scene.atlas.failed_in_last_life();
-    hard && !scene.atlas.flush_on_ack
+    let hard = *how == Death::PowerCut || scene.fault_log.failed_in_last_life();
+    hard && !scene.fault_log.flush_on_ack
 }
 
 /// Whether a coordinator may have checked for expired offsets. It does so periodically, and when a
@@ -87,7 +87,7 @@ pub(super) fn loses(scene: &Scene<'_>, how: &Death) -> bool {
 pub(super) fn may_have_checked_expiry(scene: &Scene<'_>) -> bool {
     let often = setting(scene, "offsets.retention.check.interval.ms", CHECKS);
     scene.at >= often * MS
-        || !scene.ledger.unsure.is_empty()
+        || !scene.ledger.ambiguous.is_empty()
         || scene.script.deleted_by_users().next().is_some()
 }
 
@@ -128,23 +128,23 @@ pub(super) struct Pipelines {
 }
 
 impl Pipelines {
-    pub(super) fn on_sent(&mut self, asked: &SentRequest) {
-        let open = self.links.entry(asked.link).or_default();
+    pub(super) fn on_sent(&mut self, sent: &SentRequest) {
+        let open = self.links.entry(sent.link).or_default();
         *open += 1;
         if *open == 1 {
-            self.alone.insert(asked.number);
+            self.alone.insert(sent.number);
         }
     }
 
     /// Records a response or a loss. Returns whether the request was sent on an idle connection.
-    pub(super) fn on_ended(&mut self, asked: &SentRequest) -> bool {
-        if let Some(open) = self.links.get_mut(&asked.link) {
+    pub(super) fn on_ended(&mut self, sent: &SentRequest) -> bool {
+        if let Some(open) = self.links.get_mut(&sent.link) {
             *open -= 1;
             if *open == 0 {
-                self.links.remove(&asked.link);
+                self.links.remove(&sent.link);
             }
         }
-        self.alone.remove(&asked.number)
+        self.alone.remove(&sent.number)
     }
 }
 
@@ -160,10 +160,10 @@ impl Loaded {
     pub(super) fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
             seen if is_failover(scene, seen) => self.since.clear(),
-            Seen::Answered(asked, Reply::Group(reply)) => {
-                if let Ask::Group(ask) = &asked.ask
-                    && let Some(group) = ask.group()
-                    && !scene.ledger.died_since(asked.at)
+            Seen::Responded(sent, Reply::Group(reply)) => {
+                if let Request::Group(body) = &sent.body
+                    && let Some(group) = body.group()
+                    && !scene.ledger.died_since(sent.at)
                 {
                     if is_loaded(reply) {
                         let since = self.since.entry(Arc::clone(group));
@@ -182,9 +182,9 @@ impl Loaded {
         self.since.get(group).copied()
     }
 
-    /// Whether the coordinator has checked a heartbeat that was sent at `asked`.
-    pub(super) fn hears(&self, scene: &Scene<'_>, group: &Arc<str>, asked: Nanos) -> bool {
-        let since = self.since(group).filter(|since| *since < asked);
+    /// Whether the coordinator has checked a heartbeat that was sent at `sent`.
+    pub(super) fn hears(&self, scene: &Scene<'_>, group: &Arc<str>, sent: Nanos) -> bool {
+        let since = self.since(group).filter(|since| *since < sent);
         since.is_some_and(|since| !tenure_ended_since(scene, since))
     }
 }
@@ -298,12 +298,12 @@ pub(super) fn undone_since(scene: &Scene<'_>, since: Nanos) -> bool {
         Entry::Reloaded => at >= since,
         _ => false,
     };
-    scene.atlas.entries().any(undone)
+    scene.fault_log.entries().any(undone)
 }
 
 /// Whether a crash since then may have lost acknowledged data.
 pub(super) fn lossy_since(scene: &Scene<'_>, since: Nanos) -> bool {
-    !scene.atlas.flush_on_ack && scene.ledger.lossy.is_some_and(|lossy| lossy >= since)
+    !scene.fault_log.flush_on_ack && scene.ledger.lossy.is_some_and(|lossy| lossy >= since)
 }
 
 /// Whether the wall clock, which times transactions, jumps or freezes.
@@ -360,7 +360,7 @@ mod tests {
         };
         loses(&mut rig, Death::Kill, false);
         let what = "a sync of t0-0".to_owned();
-        rig.atlas.note(rig.at, Entry::Failed { what });
+        rig.fault_log.record(rig.at, Entry::Failed { what });
         loses(&mut rig, Death::Kill, true);
         loses(&mut rig, Death::Kill, false);
         loses(&mut rig, Death::PowerCut, true);
@@ -382,13 +382,13 @@ mod tests {
             partition: None,
             offset: None,
         };
-        rig.atlas.note(rig.at, damaged);
+        rig.fault_log.record(rig.at, damaged);
         let then = rig.at;
         rig.start();
         assert!(hurt(&mut rig, "g1", 0));
         assert!(!hurt(&mut rig, "g1", then + 1));
         assert!(!hurt(&mut rig, "g2", 0));
-        rig.atlas.note(rig.at, Entry::Wiped);
+        rig.fault_log.record(rig.at, Entry::Wiped);
         assert!(hurt(&mut rig, "g2", 0));
     }
 
@@ -399,13 +399,14 @@ mod tests {
         let mut rig = Rig::<NoRules>::new();
         assert!(!undone(&mut rig, 0));
         let what = "a sync of t0-0".to_owned();
-        rig.atlas.note(5 * MS, Entry::Failed { what });
+        rig.fault_log.record(5 * MS, Entry::Failed { what });
         rig.at = 9 * MS;
         assert!(undone(&mut rig, 8 * MS));
         rig.die(Death::Offline("a sync failed".to_owned()));
         rig.start();
         assert!(!undone(&mut rig, 12 * MS));
-        rig.atlas.note(20 * MS, Entry::Full { until: 30 * MS });
+        rig.fault_log
+            .record(20 * MS, Entry::Full { until: 30 * MS });
         assert!(undone(&mut rig, 25 * MS));
         assert!(!undone(&mut rig, 35 * MS));
     }

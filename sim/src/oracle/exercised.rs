@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::NodeId;
 
-use super::{Scene, fetch_offset, tiered};
+use super::storage::tiered;
+use super::{Scene, fetch_offset};
 use crate::history::consumer_and_streams::group_number;
 use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::ledger::requested;
 use crate::history::pairs::{Feature, Pairs};
 use crate::history::share::ShareResponse;
-use crate::history::{Ask, Death, Fetched, Named, Partition, Reply, Seen, SentRequest};
+use crate::history::{Death, Fetched, Named, Partition, Reply, Request, Seen, SentRequest};
 use crate::readers::observer::{Assignment, ClusterEvent, ReplicaState, StoredBatch};
 use crate::script::topology::index;
 
@@ -63,7 +64,7 @@ impl Exercised {
                 before: Some(before),
                 after,
             }) => self.on_changed(scene, *partition, before, after),
-            Seen::Answered(asked, reply) => self.on_response(scene, asked, reply),
+            Seen::Responded(sent, reply) => self.on_response(scene, sent, reply),
             Seen::Died { how, .. } => match how {
                 Death::Stopped { clean: true } => _ = self.crashed.remove(&scene.node),
                 _ => _ = self.crashed.insert(scene.node),
@@ -122,23 +123,23 @@ impl Exercised {
         }
     }
 
-    fn on_response(&mut self, scene: &Scene<'_>, asked: &SentRequest, reply: &Reply) {
-        match (&asked.ask, reply) {
+    fn on_response(&mut self, scene: &Scene<'_>, sent: &SentRequest, reply: &Reply) {
+        match (&sent.body, reply) {
             (_, Reply::Fetch { parts, .. }) => {
                 for (named, fetched) in parts {
-                    self.on_fetched(scene, asked, named, fetched);
+                    self.on_fetched(scene, sent, named, fetched);
                 }
             }
             (
-                Ask::Produce {
-                    parts: sent,
+                Request::Produce {
+                    parts: batches,
                     again: Some(_),
                     ..
                 },
                 Reply::Produce { parts },
             ) => {
                 for (named, _) in parts.iter().filter(|(_, it)| it.error == 0) {
-                    if requested(sent, named).is_some_and(|it| it.producer.is_some()) {
+                    if requested(batches, named).is_some_and(|it| it.producer.is_some()) {
                         self.note_named(scene, named, Feature::IdempotentRetry);
                     }
                 }
@@ -151,7 +152,7 @@ impl Exercised {
                 }
             }
             (
-                Ask::Group(GroupRequest::Commit { who, .. }),
+                Request::Group(GroupRequest::Commit { who, .. }),
                 Reply::Group(GroupResponse::Commit { parts }),
             ) if !who.member.is_empty() => {
                 let feature = match group_number(&who.group) {
@@ -166,7 +167,7 @@ impl Exercised {
                 for delivery in parts {
                     if let Some((offset, _)) = delivery.offsets().next() {
                         self.note(delivery.partition, Feature::ShareGroup);
-                        self.on_read(asked.node, delivery.partition, offset);
+                        self.on_read(sent.node, delivery.partition, offset);
                     }
                 }
             }
@@ -177,26 +178,27 @@ impl Exercised {
     fn on_fetched(
         &mut self,
         scene: &Scene<'_>,
-        asked: &SentRequest,
+        sent: &SentRequest,
         named: &Named,
         fetched: &Fetched,
     ) {
-        let (Some(partition), Some(first)) = (scene.ledger.sure(named), fetched.batches.first())
+        let (Some(partition), Some(first)) =
+            (scene.ledger.unambiguous(named), fetched.batches.first())
         else {
             return;
         };
-        self.on_read(asked.node, partition, first.last_offset);
-        if let Ask::Fetch {
+        self.on_read(sent.node, partition, first.last_offset);
+        if let Request::Fetch {
             committed: true, ..
-        } = asked.ask
+        } = sent.body
         {
             self.note(partition, Feature::ReadCommitted);
         }
         if !scene.compacted(named) {
             return;
         }
-        let mut next = fetch_offset(asked, named).unwrap_or(first.base_offset);
-        for batch in scene.sound(asked, named, fetched) {
+        let mut next = fetch_offset(sent, named).unwrap_or(first.base_offset);
+        for batch in scene.intact(sent, named, fetched) {
             let gap = (partition, next)..(partition, batch.base_offset.max(next));
             if self.markers.range(gap).next().is_some() {
                 self.note(partition, Feature::ExpiredMarker);

@@ -2,80 +2,21 @@
 //! and returns a [`Violation`] if a rule is broken.
 //!
 //! Oracles change nothing and use no randomness, so a run is the same with and without them. Every
-//! excuse needs an entry in the [`Atlas`].
+//! excuse needs an entry in the [`FaultLog`].
 
-mod accepted_loss;
-mod acked_durability;
-mod acks_zero;
-mod alarms;
-mod bounds;
-mod commits;
-mod compaction;
-mod consumer_and_streams;
-mod controller;
-mod convergence;
-mod credits;
-mod cursors;
-mod deletions;
-mod describe_producers;
-mod disk_retries;
-mod early_expiry;
-mod epochs;
 mod excuses;
 mod exercised;
-mod failover;
-mod fencing;
-mod fetch_sessions;
-mod flushes;
-mod forgotten;
-mod generations;
-mod groups_replay;
-mod hang_ups;
-mod high_watermarks;
-mod idempotence;
-mod invariants;
-mod isolation;
-mod isr_changes;
-mod known_errors;
-pub mod liveness;
-mod log_dirs;
-mod log_files;
-mod log_truth;
-mod markers;
-mod membership;
-mod memory;
-mod metadata_replay;
-mod monitoring;
-mod offsets;
-mod ownership;
-pub mod panics;
-mod periodic_work;
-mod polls;
-mod preservation;
-mod progress;
-mod promises;
-mod quorum;
-mod rebalances;
-mod receipts;
-mod recovery;
-mod refusal;
+mod groups;
+pub mod node;
 mod replication;
-mod replies;
-mod responses;
-mod retention;
+mod requests;
 mod security;
-pub mod sent_bytes;
 mod share;
-mod surviving_records;
+pub mod storage;
 #[cfg(test)]
 mod tests;
-mod tiered;
-mod topics;
-mod transaction_index;
 mod transactions;
-mod transactions_replay;
 mod verdict;
-mod visibility;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,12 +28,12 @@ use ottla_machine::{NodeId, Note};
 use crate::environment::clock::Clock;
 use crate::environment::storage::Storage;
 use crate::history::consumer_and_streams::LiveMember;
+use crate::history::fault_log::FaultLog;
 use crate::history::groups::{GroupRequest, GroupResponse};
-use crate::history::injected_faults::Atlas;
 use crate::history::ledger::{Ledger, same};
 use crate::history::pairs::Pairs;
 use crate::history::{
-    Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest, TopicId,
+    Fetched, FetchedBatch, Named, Partition, Reply, Request, Seen, SentRequest, TopicId,
 };
 use crate::readers::group_log;
 use crate::readers::observer::{
@@ -101,9 +42,9 @@ use crate::readers::observer::{
 use crate::readers::on_disk::{self, LogOnDisk};
 use crate::script::topology::index;
 use crate::script::{Nanos, Script};
-pub use bounds::step_budget;
-pub use disk_retries::DiskRetries;
-pub use periodic_work::Rest;
+pub use node::bounds::step_budget;
+pub use storage::disk_retries::DiskRetries;
+pub use storage::periodic_work::Rest;
 #[cfg(test)]
 pub(crate) use tests::{rig, rig_groups};
 pub(crate) use transactions::read as read_committed;
@@ -153,7 +94,7 @@ pub struct Stage<'a> {
     /// The wall clocks and their history.
     pub clock: &'a Clock,
     /// The injected faults.
-    pub atlas: &'a Atlas,
+    pub fault_log: &'a FaultLog,
     /// The process, if one is running.
     pub broker: Option<&'a Broker>,
     /// The disk.
@@ -252,29 +193,29 @@ impl<'a> Scene<'a> {
 
     /// Whether the partition's current leader has served the request. A follower, or a leader that
     /// does not know that it was replaced, serves committed data but may lag.
-    pub fn is_from_leader(&self, asked: &SentRequest, named: &Named) -> bool {
+    pub fn is_from_leader(&self, sent: &SentRequest, named: &Named) -> bool {
         let has_led = |partition| {
             let current = self.truth(partition).and_then(|it| it.current_since);
-            let may_lag = matches!(asked.ask, Ask::Fetch { .. })
-                && current.is_none_or(|since| since > asked.at);
-            self.observer.has_led_since(asked.node, partition, asked.at) && !may_lag
+            let may_lag = matches!(sent.body, Request::Fetch { .. })
+                && current.is_none_or(|since| since > sent.at);
+            self.observer.has_led_since(sent.node, partition, sent.at) && !may_lag
         };
-        !self.script.is_cluster() || self.ledger.sure(named).is_some_and(has_led)
+        !self.script.is_cluster() || self.ledger.unambiguous(named).is_some_and(has_led)
     }
 
     /// Whether the process that got the request has led the partition, in one epoch, since then.
-    fn has_led_since(&self, asked: &SentRequest, named: &Named, since: Nanos) -> bool {
-        let has_led = |partition| self.observer.has_led_since(asked.node, partition, since);
+    fn has_led_since(&self, sent: &SentRequest, named: &Named, since: Nanos) -> bool {
+        let has_led = |partition| self.observer.has_led_since(sent.node, partition, since);
         match self.script.is_cluster() {
-            true => self.ledger.sure(named).is_some_and(has_led),
+            true => self.ledger.unambiguous(named).is_some_and(has_led),
             false => !self.ledger.died_since(since),
         }
     }
 
     /// As [`Scene::is_from_leader`], for the coordinator of a group.
-    fn is_from_coordinator(&self, asked: &SentRequest, group: &str) -> bool {
+    fn is_from_coordinator(&self, sent: &SentRequest, group: &str) -> bool {
         let partition = self.group_partition(group);
-        partition.is_some_and(|it| self.observer.has_led_since(asked.node, it, asked.at))
+        partition.is_some_and(|it| self.observer.has_led_since(sent.node, it, sent.at))
     }
 
     /// The partition of `__consumer_offsets` that stores a group.
@@ -286,22 +227,22 @@ impl<'a> Scene<'a> {
 
     /// Whether this is a response from the memory of a node that may not be the group's coordinator
     /// any more. It proves nothing, unlike the acknowledgement of a write.
-    fn is_stale(&self, asked: &SentRequest, reply: &Reply) -> bool {
+    fn is_stale(&self, sent: &SentRequest, reply: &Reply) -> bool {
         let is_fenced = |error: i16| {
-            let mut errors = known_errors::FENCED_MEMBER.iter();
+            let mut errors = requests::known_errors::FENCED_MEMBER.iter();
             errors.any(|it| it.code() == error)
         };
         let rejects_member = matches!(reply, Reply::Group(GroupResponse::Commit { parts })
             if parts.iter().all(|(_, error)| is_fenced(*error)));
-        match &asked.ask {
-            Ask::Group(
+        match &sent.body {
+            Request::Group(
                 GroupRequest::Commit { .. }
                 | GroupRequest::DeleteOffsets { .. }
                 | GroupRequest::Delete { .. },
             ) if !rejects_member => false,
-            Ask::Group(ask) if self.script.is_cluster() => ask
+            Request::Group(body) if self.script.is_cluster() => body
                 .group()
-                .is_some_and(|group| !self.is_from_coordinator(asked, group)),
+                .is_some_and(|group| !self.is_from_coordinator(sent, group)),
             _ => false,
         }
     }
@@ -312,30 +253,30 @@ impl<'a> Scene<'a> {
             let topic = self.ledger.topics.get(id);
             *id == named.id || topic.is_none_or(|topic| topic.name == named.topic)
         };
-        let damaged = self.atlas.damaged_partitions();
+        let damaged = self.fault_log.damaged_partitions();
         let of = damaged.filter(|(of, _)| of.index == named.index && meant(&of.topic));
         of.map(|(_, from)| from).min()
     }
 
     /// Whether the node has taken this partition offline because a segment was corrupted.
     pub fn is_refused(&self, partition: Partition) -> bool {
-        let damaged = self.atlas.damaged_from(partition).is_some();
+        let damaged = self.fault_log.damaged_from(partition).is_some();
         let mut logs = self.broker.into_iter().flat_map(Broker::logs);
         damaged && logs.any(|held| held.damaged && Partition::of(&held) == partition)
     }
 
     /// The fetched batches that precede any corruption. Later ones may be arbitrary, including
     /// their offsets, which no checksum covers.
-    pub fn sound<'f>(
+    pub fn intact<'f>(
         &self,
-        asked: &SentRequest,
+        sent: &SentRequest,
         named: &Named,
         fetched: &'f Fetched,
     ) -> &'f [FetchedBatch] {
         let Some(damaged) = self.damaged(named) else {
             return &fetched.batches;
         };
-        let mut next = fetch_offset(asked, named).unwrap_or(damaged);
+        let mut next = fetch_offset(sent, named).unwrap_or(damaged);
         let given_behind = |batch: &FetchedBatch| {
             let behind = next >= damaged;
             next = batch.last_offset.saturating_add(1);
@@ -352,18 +293,18 @@ impl<'a> Scene<'a> {
 
     /// Whether this is a `read_committed` request that an open transaction may hold back. The
     /// `transactions` oracle checks how far those may read.
-    pub fn may_stop_at_open_transaction(&self, asked: &SentRequest, named: &Named) -> bool {
-        let committed = match asked.ask {
-            Ask::Fetch { committed, .. } | Ask::ListOffsets { committed, .. } => committed,
+    pub fn may_stop_at_open_transaction(&self, sent: &SentRequest, named: &Named) -> bool {
+        let committed = match sent.body {
+            Request::Fetch { committed, .. } | Request::ListOffsets { committed, .. } => committed,
             _ => false,
         };
-        let partition = self.ledger.sure(named).filter(|_| committed);
+        let partition = self.ledger.unambiguous(named).filter(|_| committed);
         let known = partition.and_then(|of| self.ledger.transactions.get(&of));
         if committed && self.ledger.is_written_in_transactions(named) {
             return true;
         }
         // The response may come from an earlier process, in which they were still open.
-        known.is_some_and(|of| of.open().next().is_some() || self.ledger.died_since(asked.at))
+        known.is_some_and(|of| of.open().next().is_some() || self.ledger.died_since(sent.at))
     }
 
     /// The logs on a disk.
@@ -388,8 +329,8 @@ impl<'a> Scene<'a> {
 }
 
 /// The fetch offset of a partition in a request.
-fn fetch_offset(asked: &SentRequest, named: &Named) -> Option<i64> {
-    let Ask::Fetch { wanted, .. } = &asked.ask else {
+fn fetch_offset(sent: &SentRequest, named: &Named) -> Option<i64> {
+    let Request::Fetch { wanted, .. } = &sent.body else {
         return None;
     };
     let of = wanted.iter().find(|(of, ..)| same(of, named));
@@ -438,13 +379,13 @@ pub struct Oracles {
     /// Rules about what the members of classic groups see. They skip the groups that may migrate.
     of_classic_groups: Vec<Box<dyn Oracle>>,
     /// Rules about consumer and streams groups. They hold while `of_nodes` do.
-    modern: consumer_and_streams::ModernGroups,
-    commits: commits::Commits,
-    known_errors: known_errors::KnownErrors,
-    cursors: cursors::Cursors,
-    periodic_work: periodic_work::PeriodicWork,
-    groups_replay: groups_replay::GroupsReplay,
-    early_expiry: early_expiry::EarlyExpiry,
+    modern: groups::consumer_and_streams::ModernGroups,
+    commits: groups::commits::Commits,
+    known_errors: requests::known_errors::KnownErrors,
+    cursors: replication::cursors::Cursors,
+    periodic_work: storage::periodic_work::PeriodicWork,
+    groups_replay: groups::replay::GroupsReplay,
+    early_expiry: replication::early_expiry::EarlyExpiry,
     exercised: exercised::Exercised,
 }
 
@@ -454,66 +395,66 @@ impl Oracles {
         Oracles {
             ledger: Ledger::new(script),
             unconditional: vec![
-                Box::<replies::Replies>::default(),
-                Box::<bounds::ResourceBounds>::default(),
-                Box::<invariants::Invariants>::default(),
-                Box::<memory::Memory>::default(),
-                Box::<preservation::Preservation>::default(),
-                Box::<accepted_loss::AcceptedLoss>::default(),
+                Box::<requests::replies::Replies>::default(),
+                Box::<node::bounds::ResourceBounds>::default(),
+                Box::<node::invariants::Invariants>::default(),
+                Box::<node::memory::Memory>::default(),
+                Box::<replication::preservation::Preservation>::default(),
+                Box::<storage::accepted_loss::AcceptedLoss>::default(),
             ],
             of_nodes: vec![
-                Box::<quorum::Quorum>::default(),
-                Box::<controller::Controller>::default(),
-                Box::<failover::Failover>::default(),
-                Box::<replication::Replication>::default(),
-                Box::<flushes::Flushes>::default(),
-                Box::<credits::Credits>::default(),
-                Box::<tiered::Tiered>::default(),
-                Box::<responses::Responses>::default(),
-                Box::<isr_changes::IsrChanges>::default(),
-                Box::<promises::Promises>::default(),
-                Box::<log_dirs::LogDirs>::default(),
-                Box::<log_files::LogFiles>::default(),
-                Box::<convergence::Convergence>::default(),
-                Box::<markers::Markers>::default(),
-                Box::<surviving_records::SurvivingRecords>::default(),
-                Box::<transaction_index::TransactionIndex>::default(),
-                Box::<transactions_replay::TransactionsReplay>::default(),
-                Box::<progress::Progress>::default(),
-                Box::<isolation::Isolation>::default(),
-                Box::<monitoring::Monitoring>::default(),
-                Box::<describe_producers::DescribeProducers>::default(),
+                Box::<replication::quorum::Quorum>::default(),
+                Box::<replication::controller::Controller>::default(),
+                Box::<replication::failover::Failover>::default(),
+                Box::<replication::eligible_replicas::Replication>::default(),
+                Box::<storage::flushes::Flushes>::default(),
+                Box::<replication::credits::Credits>::default(),
+                Box::<storage::tiered::Tiered>::default(),
+                Box::<replication::responses::Responses>::default(),
+                Box::<replication::isr_changes::IsrChanges>::default(),
+                Box::<replication::promises::Promises>::default(),
+                Box::<storage::log_dirs::LogDirs>::default(),
+                Box::<storage::log_files::LogFiles>::default(),
+                Box::<replication::convergence::Convergence>::default(),
+                Box::<transactions::markers::Markers>::default(),
+                Box::<storage::surviving_records::SurvivingRecords>::default(),
+                Box::<transactions::index::TransactionIndex>::default(),
+                Box::<transactions::replay::TransactionsReplay>::default(),
+                Box::<replication::progress::Progress>::default(),
+                Box::<replication::isolation::Isolation>::default(),
+                Box::<replication::monitoring::Monitoring>::default(),
+                Box::<transactions::describe_producers::DescribeProducers>::default(),
                 Box::<security::Security>::default(),
                 Box::new(share::ShareGroups::new(script)),
             ],
             of_clients: vec![
-                Box::<log_truth::LogTruth>::default(),
-                Box::<visibility::Visibility>::default(),
-                Box::<acked_durability::AckedDurability>::default(),
-                Box::<idempotence::Idempotence>::default(),
-                Box::<offsets::Offsets>::default(),
-                Box::<epochs::Epochs>::default(),
-                Box::<topics::Topics>::default(),
+                Box::<storage::log_truth::LogTruth>::default(),
+                Box::<requests::visibility::Visibility>::default(),
+                Box::<storage::acked_durability::AckedDurability>::default(),
+                Box::<requests::idempotence::Idempotence>::default(),
+                Box::<requests::offsets::Offsets>::default(),
+                Box::<requests::epochs::Epochs>::default(),
+                Box::<replication::topics::Topics>::default(),
                 Box::<transactions::Transactions>::default(),
-                Box::<metadata_replay::MetadataReplay>::default(),
-                Box::<recovery::Recovery>::default(),
-                Box::<refusal::Refusal>::default(),
-                Box::<retention::Retention>::default(),
-                Box::<acks_zero::AcksZero>::default(),
-                Box::<compaction::Compaction>::default(),
-                Box::<deletions::Deletions>::default(),
-                Box::<fencing::Fencing>::default(),
-                Box::<fetch_sessions::FetchSessions>::default(),
-                Box::<hang_ups::HangUps>::default(),
-                Box::<high_watermarks::HighWatermarks>::default(),
-                Box::<polls::Polls>::default(),
-                Box::<receipts::Receipts>::default(),
+                Box::<replication::metadata_replay::MetadataReplay>::default(),
+                Box::<storage::recovery::Recovery>::default(),
+                Box::<storage::refusal::Refusal>::default(),
+                Box::<storage::retention::Retention>::default(),
+                Box::<requests::acks_zero::AcksZero>::default(),
+                Box::<storage::compaction::Compaction>::default(),
+                Box::<storage::deletions::Deletions>::default(),
+                Box::<requests::fencing::Fencing>::default(),
+                Box::<requests::fetch_sessions::FetchSessions>::default(),
+                Box::<requests::hang_ups::HangUps>::default(),
+                Box::<requests::high_watermarks::HighWatermarks>::default(),
+                Box::<requests::polls::Polls>::default(),
+                Box::<requests::receipts::Receipts>::default(),
             ],
             of_classic_groups: vec![
-                Box::<ownership::Ownership>::default(),
-                Box::<generations::Generations>::default(),
-                Box::<membership::Membership>::default(),
-                Box::<rebalances::Rebalances>::default(),
+                Box::<groups::ownership::Ownership>::default(),
+                Box::<groups::generations::Generations>::default(),
+                Box::<groups::membership::Membership>::default(),
+                Box::<groups::rebalances::Rebalances>::default(),
             ],
             ..Oracles::default()
         }
@@ -526,15 +467,15 @@ impl Oracles {
         ledger.compacted.extend(compacted.map(Arc::from));
         Oracles {
             ledger,
-            unconditional: vec![Box::<invariants::Invariants>::default()],
+            unconditional: vec![Box::<node::invariants::Invariants>::default()],
             of_nodes: vec![
-                Box::<quorum::Quorum>::default(),
-                Box::<controller::Controller>::default(),
-                Box::<replication::Replication>::default(),
-                Box::<isr_changes::IsrChanges>::default(),
-                Box::<log_files::LogFiles>::default(),
-                Box::<transaction_index::TransactionIndex>::default(),
-                Box::<transactions_replay::TransactionsReplay>::default(),
+                Box::<replication::quorum::Quorum>::default(),
+                Box::<replication::controller::Controller>::default(),
+                Box::<replication::eligible_replicas::Replication>::default(),
+                Box::<replication::isr_changes::IsrChanges>::default(),
+                Box::<storage::log_files::LogFiles>::default(),
+                Box::<transactions::index::TransactionIndex>::default(),
+                Box::<transactions::replay::TransactionsReplay>::default(),
             ],
             ..Oracles::default()
         }
@@ -542,7 +483,7 @@ impl Oracles {
 
     /// Checks an event, then records it in the ledger.
     pub fn see(&mut self, stage: &Stage<'_>, seen: &Seen<'_>) -> Verdict {
-        if let Seen::DiskLost | Seen::MetadataCorrupted | Seen::Visited { .. } = seen {
+        if let Seen::DiskLost | Seen::MetadataCorrupted | Seen::KafkaWrote { .. } = seen {
             self.ledger.edited.insert(stage.node);
         }
         let scene = stage.with(&self.ledger);
@@ -567,14 +508,14 @@ impl Oracles {
         // Even a deposed coordinator must not store a commit that it has rejected.
         let commit = matches!(
             seen,
-            Seen::Answered(_, Reply::Group(GroupResponse::Commit { .. }))
+            Seen::Responded(_, Reply::Group(GroupResponse::Commit { .. }))
         )
         .then_some(seen);
         let seen = match seen {
-            Seen::Answered(asked, reply) if scene.is_stale(asked, reply) => &Seen::Lost(asked),
+            Seen::Responded(sent, reply) if scene.is_stale(sent, reply) => &Seen::Lost(sent),
             seen => seen,
         };
-        let is_classic = consumer_and_streams::group_of(seen).is_none();
+        let is_classic = groups::consumer_and_streams::group_of(seen).is_none();
         self.of_clients
             .iter_mut()
             .chain(self.of_classic_groups.iter_mut().filter(|_| is_classic))
@@ -582,13 +523,14 @@ impl Oracles {
         if is_classic {
             self.commits.see(&scene, commit.unwrap_or(seen))?;
         }
-        self.ledger.take(stage.at, seen, stage.atlas, stage.media);
+        self.ledger
+            .take(stage.at, seen, stage.fault_log, stage.media);
         Ok(())
     }
 
     /// Checks a warning or an error that a node has logged.
     pub fn logged(&self, stage: &Stage<'_>, note: &Note) -> Verdict {
-        alarms::check(&stage.with(&self.ledger), note)
+        storage::alarms::check(&stage.with(&self.ledger), note)
     }
 
     /// Checks a node after a turn. This runs millions of times, so most oracles are left out.

@@ -647,7 +647,7 @@ impl Generator<'_> {
                 .for_each(|it| _ = it.settings.remove(name));
             lasts += 2 * LAG_MS * MS;
         }
-        // These leave no entry in the atlas, so nothing is checked while they can occur.
+        // These leave no entry in the fault log, so nothing is checked while they can occur.
         for chance in [Chance::SegmentBreaks, Chance::AcceptRefused, Chance::Busy] {
             script.chances.rates.remove(&chance);
         }

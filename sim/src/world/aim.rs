@@ -10,7 +10,7 @@ use crate::draw::Domain;
 use crate::environment::agenda::{Occasion, ScheduledEvent};
 use crate::environment::net::RpcEvent;
 use crate::history::Seen;
-use crate::history::injected_faults::{Entry, Slow};
+use crate::history::fault_log::{Entry, Slow};
 use crate::readers::observer::{Assignment, ClusterEvent, LogCursor};
 use crate::readers::on_disk::METADATA_DIR;
 use crate::script::{Aim, Nanos, SECOND, Trigger};
@@ -30,14 +30,14 @@ impl World {
 
     /// Schedules the faults that wait for this trigger.
     pub(super) fn trigger(&mut self, trigger: Trigger, occasion: Occasion) {
-        let (faults, agenda, now) = (&self.script.faults, &mut self.around.agenda, self.now);
+        let (faults, agenda, now) = (&self.script.faults, &mut self.env.agenda, self.now);
         self.armed.retain(|place| {
             let delay = faults[*place]
                 .after
                 .filter(|(awaited, _)| awaited.accepts(trigger));
             if let Some((_, delay)) = delay.filter(|_| self.phase == Phase::Faulty) {
                 let halvings = self.injected.get(place).map_or(0, |nth| {
-                    self.around
+                    self.env
                         .draw
                         .below(Domain::Crash, faults[*place].at, u64::from(*nth), 10)
                 });
@@ -52,13 +52,13 @@ impl World {
 
     /// Passes the traffic between nodes to the triggers and the oracles.
     pub(super) fn observe_rpcs(&mut self) {
-        for rpc in self.around.net.take_rpcs() {
+        for rpc in self.env.net.take_rpcs() {
             let towards = |target| Occasion::new(rpc.from, target, Some(rpc.link));
             if let RpcEvent::Request(key) = rpc.event {
                 self.trigger(Trigger::Request(key.code()), towards(rpc.to));
                 self.delay_if_slow(key, rpc.link);
                 self.count_request(rpc.from, key);
-                self.say(Lane::Node(rpc.from), || {
+                self.trace(Lane::Node(rpc.from), || {
                     format!("sends {key} to node {}", rpc.to)
                 });
                 // The oracles need only the requests that start a connection or a login.
@@ -68,7 +68,7 @@ impl World {
             }
             if rpc.event == RpcEvent::OldFormatFetched {
                 let (what, until) = (Slow::Node, self.now + OLD_FORMAT_BACKOFF);
-                self.note(rpc.from, Entry::Late { what, until });
+                self.record_fault(rpc.from, Entry::Late { what, until });
             }
             if let RpcEvent::IsrProposed(basis, members) = &rpc.event
                 && let Some(current) = self.observer.assignment(basis.partition)
@@ -76,7 +76,7 @@ impl World {
             {
                 self.trigger(Trigger::IsrProposal, towards(*new));
             }
-            self.tell(Lane::Node(rpc.from), rpc.from, &Seen::Rpc(&rpc));
+            self.notify(Lane::Node(rpc.from), rpc.from, &Seen::Rpc(&rpc));
         }
     }
 
@@ -85,7 +85,7 @@ impl World {
         let between = |source, target| Occasion::new(source, target, None);
         match event {
             ClusterEvent::Elected { previous, .. } => {
-                self.around.net.on_founded();
+                self.env.net.on_founded();
                 self.count_uncommitted_epochs();
                 self.trigger(Trigger::Election, between(node, previous.unwrap_or(node)));
             }

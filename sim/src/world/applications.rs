@@ -17,7 +17,7 @@ impl World {
             self.oracles = Some(Oracles::for_applications(&self.script));
             for application in &self.script.applications {
                 let event = ScheduledEvent::Client(application.id);
-                self.around.agenda.at(0, event);
+                self.env.agenda.at(0, event);
             }
         }
     }
@@ -30,7 +30,7 @@ impl World {
         if let Some(ClientSocketEvent::Received(_, bytes)) = event {
             self.hash.bytes(bytes);
         }
-        let (net, air) = self.around.air(self.now);
+        let (net, air) = self.env.air(self.now);
         let mut wire = Wire {
             net,
             air,
@@ -45,7 +45,7 @@ impl World {
             self.on_sites(node, sites);
         }
         for (key, node, link) in requests {
-            self.counts.asked += 1;
+            self.counts.sent += 1;
             let occasion = Occasion::new(node, node, Some(link));
             self.trigger(Trigger::Request(key.code()), occasion);
         }
@@ -81,7 +81,7 @@ impl World {
         let findings = self.applications.as_ref().map(Applications::take_findings);
         let (lines, violation) = findings.unwrap_or_default();
         for (id, line) in lines {
-            self.say(Lane::Client(id), || line);
+            self.trace(Lane::Client(id), || line);
         }
         // After a loss that the cluster does not tolerate, the committed logs are unknown.
         if !self.is_tolerated() {

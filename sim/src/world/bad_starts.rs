@@ -17,7 +17,7 @@ const NAME: &str = "bad-starts";
 
 impl World {
     pub(super) fn rehearse_bad_start(&mut self) {
-        let choice = self.around.draw.below(Domain::Fork, 1, 0, 8);
+        let choice = self.env.draw.below(Domain::Fork, 1, 0, 8);
         let verdict = match (self.script.is_cluster(), choice) {
             (false, 0..=3) => self.start_with_other_voters(),
             (false, _) if self.is_tolerated() => self.start_with_unreadable_transaction(),
@@ -48,7 +48,7 @@ impl World {
     fn start_with_unreadable_transaction(&self) -> Verdict {
         let mut copy = self.copy(self.script.topology.clone());
         let dir = format!("{}-0", transactions::TOPIC);
-        if damage::garble_last_key(&mut copy.around.node(NODE).media, &dir).is_none() {
+        if damage::garble_last_key(&mut copy.env.node(NODE).media, &dir).is_none() {
             return Ok(());
         }
         let serves = |node: &Broker| node.transactions().any(|(id, ..)| id.index == 0);
@@ -66,7 +66,7 @@ impl World {
         }
         topology.nodes.iter_mut().for_each(|it| it.older = true);
         let mut copy = self.copy(topology);
-        copy.around.net.imitate_kafka_3_8();
+        copy.env.net.imitate_kafka_3_8();
         copy.lines = Lines::new(true);
         let (mut read, mut has_warned) = (0, false);
         copy.run_until(|world| {

@@ -7,7 +7,7 @@ use crate::client::{Act, Client};
 use crate::environment::agenda::ScheduledEvent;
 use crate::environment::net::ClientSocketEvent;
 use crate::history::Seen;
-use crate::history::injected_faults::{Entry, Slow};
+use crate::history::fault_log::{Entry, Slow};
 use crate::script::Script;
 use crate::world::trace::Lane;
 
@@ -15,7 +15,7 @@ impl World {
     /// Adds the client at this position of a script.
     pub(super) fn join(&mut self, script: &Arc<Script>, place: usize) {
         self.clients
-            .push(Client::new(Arc::clone(script), place, self.around.draw));
+            .push(Client::new(Arc::clone(script), place, self.env.draw));
         self.awake.push(None);
         self.wake(self.clients.len() - 1);
     }
@@ -37,17 +37,17 @@ impl World {
         self.perform(place, acts);
     }
 
-    pub(super) fn on_client_net(&mut self, id: u32, tell: ClientSocketEvent) {
-        self.run_application(id, Some(&tell));
-        self.run_user(id, Some(&tell));
+    pub(super) fn on_client_net(&mut self, id: u32, notification: ClientSocketEvent) {
+        self.run_application(id, Some(&notification));
+        self.run_user(id, Some(&notification));
         let Some(place) = self.place_of(id) else {
             return;
         };
-        if let ClientSocketEvent::Received(_, bytes) = &tell {
+        if let ClientSocketEvent::Received(_, bytes) = &notification {
             self.hash.bytes(bytes);
         }
         let mut acts = Vec::new();
-        self.clients[place].on_net(self.now, self.clock.wall(self.now), tell, &mut acts);
+        self.clients[place].on_net(self.now, self.clock.wall(self.now), notification, &mut acts);
         self.perform(place, acts);
     }
 
@@ -55,7 +55,7 @@ impl World {
         let client = self.clients[place].id();
         let lane = Lane::Client(client);
         for act in acts {
-            let (net, mut air) = self.around.air(self.now);
+            let (net, mut air) = self.env.air(self.now);
             match act {
                 Act::Connect { node, listener } => {
                     let link = net.connect(client, node, listener, &mut air);
@@ -66,26 +66,26 @@ impl World {
                     net.client_send(link, bytes, &mut air);
                 }
                 Act::Close(link) => net.client_close(link, &mut air),
-                Act::SentRequest(asked) => {
-                    self.counts.asked += 1;
-                    self.tell(lane, asked.node, &Seen::SentRequest(&asked));
+                Act::SentRequest(sent) => {
+                    self.counts.sent += 1;
+                    self.notify(lane, sent.node, &Seen::SentRequest(&sent));
                 }
-                Act::Answered(asked, reply) => {
-                    self.counts.answered += 1;
-                    self.tally.count(&asked.ask, &reply);
-                    self.tell(lane, asked.node, &Seen::Answered(&asked, &reply));
+                Act::Responded(sent, reply) => {
+                    self.counts.responded += 1;
+                    self.tally.count(&sent.body, &reply);
+                    self.notify(lane, sent.node, &Seen::Responded(&sent, &reply));
                 }
                 Act::Throttled(lasts) => {
                     let (what, until) = (Slow::Client(client), self.now + lasts);
-                    self.atlas.note(self.now, Entry::Late { what, until });
+                    self.fault_log.record(self.now, Entry::Late { what, until });
                     self.reached("a model client was throttled");
                 }
-                Act::Lost(asked) => self.tell(lane, asked.node, &Seen::Lost(&asked)),
+                Act::Lost(sent) => self.notify(lane, sent.node, &Seen::Lost(&sent)),
                 Act::HungUp(node, ref open) => {
-                    self.tell(lane, node, &Seen::HungUp { client, open })
+                    self.notify(lane, node, &Seen::HungUp { client, open })
                 }
                 Act::Garbled(node, ref what) => {
-                    self.tell(lane, node, &Seen::Garbled { client, what })
+                    self.notify(lane, node, &Seen::Garbled { client, what })
                 }
             }
         }

@@ -10,7 +10,7 @@ use super::World;
 use super::disks::Extent;
 use crate::draw::Domain;
 use crate::faults::corruption::{metadata, replica};
-use crate::history::injected_faults::Entry;
+use crate::history::fault_log::Entry;
 use crate::history::{Partition, Seen};
 use crate::readers::journal;
 use crate::readers::observer::{Assignment, Loss};
@@ -29,12 +29,12 @@ impl World {
         if !self.spares_metadata(id) {
             return;
         }
-        let mut stream = self.around.draw.stream(Domain::Damage, place);
+        let mut stream = self.env.draw.stream(Domain::Damage, place);
         let log = self.view(id).metadata_log().filter(|_| is_running);
         let what = match log {
             Some(log) => {
                 let committed = log.high_watermark.0.min(self.observer.metadata.log.end());
-                let media = &mut self.around.node(id).media;
+                let media = &mut self.env.node(id).media;
                 let flipped = metadata::corrupt_running(media, committed, &mut stream);
                 let latent = flipped.clone().map(Latent::Metadata);
                 self.latent.extend(latent.map(|it| (id, it)));
@@ -42,18 +42,18 @@ impl World {
             }
             None => {
                 self.stop_for_editing(id);
-                metadata::corrupt_stopped(&mut self.around.node(id).media, &mut stream)
+                metadata::corrupt_stopped(&mut self.env.node(id).media, &mut stream)
             }
         };
         let Some(what) = what else { return };
         self.reached("a node's metadata files were corrupted");
-        self.say(Lane::Fault, || format!("node {id}: {what}"));
+        self.trace(Lane::Fault, || format!("node {id}: {what}"));
         if log.is_some() {
             // A truncation reads the log again. If it meets the flaw first, the node stops.
-            self.note(id, Entry::Failed { what });
+            self.record_fault(id, Entry::Failed { what });
         }
-        self.note_loss(id, false, true);
-        self.tell(Lane::Disk(id), id, &Seen::MetadataCorrupted);
+        self.record_loss(id, false, true);
+        self.notify(Lane::Disk(id), id, &Seen::MetadataCorrupted);
     }
 
     pub(super) fn corrupt_replica(&mut self, id: NodeId, place: u64, is_running: bool) {
@@ -67,7 +67,7 @@ impl World {
         if !is_spare || partitions.is_empty() {
             return;
         }
-        let mut stream = self.around.draw.stream(Domain::Damage, place);
+        let mut stream = self.env.draw.stream(Domain::Damage, place);
         let partition = *stream.pick(&partitions);
         let log = &self.observer.partitions[&partition].log;
         let (dir, committed) = (log.dir.clone(), log.end());
@@ -75,7 +75,7 @@ impl World {
             self.stop_for_editing(id);
         }
         let intact = self.intact_batches(partition);
-        let media = &mut self.around.node(id).media;
+        let media = &mut self.env.node(id).media;
         let before = media.clone();
         let corruption = match is_running {
             true => replica::corrupt_running(media, &dir, committed, &mut stream),
@@ -84,25 +84,25 @@ impl World {
         let Some(corruption) = corruption else { return };
         if self.is_corrupt_anywhere(partition) {
             if !self.intact_batches(partition).is_superset(&intact) {
-                self.around.node(id).media = before;
+                self.env.node(id).media = before;
                 return;
             }
             self.reached("several replicas of a partition were corrupt");
         }
         self.reached("a replica's files were corrupted");
-        self.say(Lane::Fault, || format!("node {id}: {}", corruption.what));
+        self.trace(Lane::Fault, || format!("node {id}: {}", corruption.what));
         let latent = corruption.flawed.map(|it| Latent::Segment(partition, it));
         self.latent.extend(latent.map(|it| (id, it)));
         if corruption.is_producer_state {
-            self.note(id, Entry::ProducerStateLost(partition));
+            self.record_fault(id, Entry::ProducerStateLost(partition));
         }
-        self.note_loss(id, false, false);
+        self.record_loss(id, false, false);
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.of_replica = Some(partition);
             loss.is_unlisted = corruption.is_unlisted;
             loss.is_traceless = corruption.is_traceless;
         }
-        self.tell(Lane::Disk(id), id, &Seen::DiskLost);
+        self.notify(Lane::Disk(id), id, &Seen::DiskLost);
     }
 
     fn is_corrupt_anywhere(&self, partition: Partition) -> bool {

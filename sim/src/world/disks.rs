@@ -4,7 +4,7 @@
 //! a minority of affected voters. A node counts as affected until it has caught up, which a voter
 //! must also do after its first start. Further losses are skipped unless the script requests them;
 //! then only the `preservation` oracle applies. On a single node no loss is skipped, and the
-//! oracles accept the losses that the atlas records.
+//! oracles accept the losses that the fault log records.
 
 use ottla_broker::clean_shutdown;
 use ottla_machine::NodeId;
@@ -13,11 +13,11 @@ use ottla_protocol::Uuid;
 
 use super::World;
 use super::process::Crash;
-use crate::environment::agenda::Over;
+use crate::environment::agenda::FaultEnd;
 use crate::environment::node_config;
 use crate::environment::storage::Storage;
 use crate::faults::damage;
-use crate::history::injected_faults::{Entry, Slow};
+use crate::history::fault_log::{Entry, Slow};
 use crate::history::{Death, Partition, Seen};
 use crate::readers::observer::{
     Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement,
@@ -51,27 +51,27 @@ impl World {
             self.script.topology.node(id).log_dirs(),
         );
         match *fault {
-            Fault::SyncFails => self.around.node(id).dice.arm(),
+            Fault::SyncFails => self.env.node(id).dice.arm(),
             Fault::DiskStall { lasts } => {
                 self.late(id, Slow::Disk, lasts);
-                self.around.node(id).stalled = self.end_of(lasts);
+                self.env.node(id).stalled = self.end_of(lasts);
             }
             Fault::SlowReads { lasts } => {
                 self.late(id, Slow::Disk, lasts);
-                self.around.node(id).slow_reads = self.end_of(lasts);
+                self.env.node(id).slow_reads = self.end_of(lasts);
             }
             Fault::DiskFull { lasts } => {
                 let until = self.end_of(lasts);
-                self.around.node(id).full = true;
-                self.note(id, Entry::Full { until });
-                self.over_at(until, Over::DiskFull(id));
+                self.env.node(id).full = true;
+                self.record_fault(id, Entry::Full { until });
+                self.schedule_end(until, FaultEnd::DiskFull(id));
             }
             Fault::LogDir { dir, what, lasts } => self.inject_into_dir(id, dir, what, lasts),
             Fault::Damage(ref what) => self.damage(id, what),
             Fault::Wipe if self.may_lose(id, Extent::Everything) => {
                 self.replace_disk(id, Extent::Everything, |_| formatted(empty));
                 if !self.script.is_cluster() {
-                    self.atlas.note(self.now, Entry::Wiped);
+                    self.fault_log.record(self.now, Entry::Wiped);
                 }
             }
             Fault::Unmount { lasts }
@@ -80,13 +80,13 @@ impl World {
             {
                 self.node(id).unmounted =
                     Some(self.replace_disk(id, Extent::Everything, |_| empty));
-                self.over_at(self.end_of(lasts), Over::Unmount(id));
+                self.schedule_end(self.end_of(lasts), FaultEnd::Unmount(id));
             }
             Fault::CorruptMetadata { place, running } => self.corrupt_metadata(id, place, running),
             Fault::CorruptReplica { place, running } => self.corrupt_replica(id, place, running),
             Fault::Age => self.age(),
             Fault::Backup if !self.is_sole_voter_for_now(id) => {
-                self.node(id).backup = Some(self.around.node(id).media.durable_image())
+                self.node(id).backup = Some(self.env.node(id).media.durable_image())
             }
             Fault::Restore => {
                 if let Some(backup) = self.nodes[index(id)].backup.clone()
@@ -98,7 +98,7 @@ impl World {
             Fault::LoseReplica { place, corrupt }
                 if self.is_within_tolerance(id, Extent::Partitions) =>
             {
-                let draw = self.around.draw;
+                let draw = self.env.draw;
                 self.replace_disk(id, Extent::Partitions, |media| {
                     damage::lose_replica(media, place, corrupt, draw)
                 });
@@ -126,7 +126,7 @@ impl World {
                 self.replace_disk(id, Extent::SinceBackup, |_| volume);
             }
         } else if self.now + SECOND < self.script.horizon {
-            self.over_at(self.now + SECOND, Over::Unmount(id));
+            self.schedule_end(self.now + SECOND, FaultEnd::Unmount(id));
         }
     }
 
@@ -148,10 +148,10 @@ impl World {
         for (partition, topic, assignment) in self.observer.user_assignments() {
             let dir = format!("{}-{}", topic.name, partition.index);
             let is_empty =
-                |id: &NodeId| damage::is_empty_replica(&self.around.nodes[index(*id)].media, &dir);
+                |id: &NodeId| damage::is_empty_replica(&self.env.nodes[index(*id)].media, &dir);
             if assignment.replicas.iter().all(is_empty) {
                 for id in &assignment.replicas {
-                    let media = &mut self.around.nodes[index(*id)].media;
+                    let media = &mut self.env.nodes[index(*id)].media;
                     damage::start_at(media, &dir, i64::from(i32::MAX) - 20);
                 }
                 *self
@@ -165,16 +165,16 @@ impl World {
     /// Kills a node, and leaves its records in the segments alone.
     pub(super) fn stop_for_editing(&mut self, id: NodeId) {
         self.crash(id, Crash::Kill, None);
-        journal::settle(&mut self.around.node(id).media);
+        journal::settle(&mut self.env.node(id).media);
         self.node(id).replayed = None;
     }
 
     fn damage(&mut self, id: NodeId, what: &Damage) {
         self.stop_for_editing(id);
-        let draw = self.around.draw;
-        if let Some(entry) = damage::damage(&mut self.around.node(id).media, what, draw) {
-            self.say(Lane::Fault, || format!("{entry:?}"));
-            self.note(id, entry);
+        let draw = self.env.draw;
+        if let Some(entry) = damage::damage(&mut self.env.node(id).media, what, draw) {
+            self.trace(Lane::Fault, || format!("{entry:?}"));
+            self.record_fault(id, entry);
             if matches!(what.target, Target::Segment | Target::LeaderEpochs) {
                 self.stop_observing();
             }
@@ -190,7 +190,7 @@ impl World {
     ) -> Storage {
         let is_tolerated = self.is_within_tolerance(id, extent);
         self.crash(id, Crash::Kill, None);
-        self.note_loss(id, true, extent != Extent::Partitions);
+        self.record_loss(id, true, extent != Extent::Partitions);
         if !self.script.is_cluster() {
             self.stop_observing();
         } else if is_tolerated {
@@ -199,7 +199,7 @@ impl World {
             self.reached("a cluster lost more disks than it tolerates");
             self.observer.guarantee = Guarantee::Preservation;
         }
-        let media = &mut self.around.node(id).media;
+        let media = &mut self.env.node(id).media;
         let new = new(media);
         let old = std::mem::replace(media, new);
         self.update_replayed(id);
@@ -207,7 +207,7 @@ impl World {
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.is_silent |= is_silent;
         }
-        self.tell(Lane::Disk(id), id, &Seen::DiskLost);
+        self.notify(Lane::Disk(id), id, &Seen::DiskLost);
         old
     }
 
@@ -224,14 +224,15 @@ impl World {
     /// Whether an operation on one of the node's marker files was made to fail.
     fn has_failed_marker(&self, id: NodeId) -> bool {
         let is_marker = |what: &str| MARKERS.iter().any(|it| what.ends_with(it));
-        let atlas = self.atlas.of(id);
-        let mut entries = atlas.entries();
+        let fault_log = self.fault_log.of(id);
+        let mut entries = fault_log.entries();
         entries.any(|(_, it)| matches!(it, Entry::Failed { what } if is_marker(what)))
     }
 
     /// Whether a fault may have kept a new leader from comparing its log with the other replicas'.
     fn may_miss_peers(&self, id: NodeId) -> bool {
-        self.atlas.hinders(id, self.now.saturating_sub(COMPARISON))
+        self.fault_log
+            .hinders(id, self.now.saturating_sub(COMPARISON))
     }
 
     fn lacks_committed(&self, id: NodeId, partition: Partition) -> bool {
@@ -254,7 +255,7 @@ impl World {
             && self.may_miss_peers(id)
             && self.lacks_committed(id, partition)
         {
-            self.note_unclean(partition);
+            self.record_unclean(partition);
         }
     }
 
@@ -320,15 +321,15 @@ impl World {
 
     /// Handles the unclean shutdown of a node that may have acknowledged unsynced records.
     pub(super) fn on_unsynced_death(&mut self, id: NodeId, how: &Death) {
-        let of_data = *how == Death::PowerCut || self.atlas.of(id).failed_in_last_life();
+        let of_data = *how == Death::PowerCut || self.fault_log.of(id).failed_in_last_life();
         let is_risky = of_data || self.observer.has_lost_data();
         if is_risky && !self.is_within_tolerance(id, Extent::Partitions) {
             self.stop_observing();
         }
-        self.note_loss(id, of_data, false);
+        self.record_loss(id, of_data, false);
     }
 
-    pub(super) fn note_loss(&mut self, id: NodeId, of_data: bool, of_metadata: bool) {
+    pub(super) fn record_loss(&mut self, id: NodeId, of_data: bool, of_metadata: bool) {
         let is_voter = self.script.topology.node(id).role.is_controller();
         let end = (of_metadata && is_voter).then(|| self.observer.metadata.log.end());
         let earlier = self.observer.losses[index(id)];
@@ -441,7 +442,7 @@ impl World {
             if view.ready && has_noticed && is_in_sync && has_metadata && !has_holes {
                 self.observer.losses[index(id)] = None;
                 self.latent.remove(&id);
-                self.say(Lane::Cluster, || format!("node {id} has caught up"));
+                self.trace(Lane::Cluster, || format!("node {id} has caught up"));
             }
         }
     }

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use crate::history::ledger::requested;
 use crate::history::transactions::{Name, TransactionRequest, TransactionResponse};
-use crate::history::{Ask, Death, Fetched, Named, Produced, RecordId, Reply, Seen, SentRequest};
+use crate::history::{
+    Death, Fetched, Named, Produced, RecordId, Reply, Request, Seen, SentRequest,
+};
 use crate::oracle::read_committed;
 use crate::script::{Nanos, Operation, Script};
 
@@ -86,12 +88,12 @@ impl Export {
     pub fn see(&mut self, at: Nanos, node: NodeId, seen: &Seen<'_>) {
         self.now = at;
         match seen {
-            Seen::Answered(asked, Reply::Produce { parts }) => parts.iter().for_each(|(named, it)| self.on_produced(asked, named, it)),
-            Seen::Answered(asked, Reply::Fetch { parts, .. }) if asked.client > self.last_client => {
-                parts.iter().for_each(|(named, it)| self.on_fetched(asked, named, it));
+            Seen::Responded(sent, Reply::Produce { parts }) => parts.iter().for_each(|(named, it)| self.on_produced(sent, named, it)),
+            Seen::Responded(sent, Reply::Fetch { parts, .. }) if sent.client > self.last_client => {
+                parts.iter().for_each(|(named, it)| self.on_fetched(sent, named, it));
             }
-            Seen::Answered(asked, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
-                if let Ask::Transaction(TransactionRequest::End { of, commit }) = &asked.ask
+            Seen::Responded(sent, Reply::Transaction(TransactionResponse::End { error: 0, .. })) => {
+                if let Request::Transaction(TransactionRequest::End { of, commit }) = &sent.body
                     && let Some(transaction) = self.transactions.get_mut(&of.name)
                 {
                     transaction["outcome"] = json!(if *commit { "committed" } else { "aborted" });
@@ -113,8 +115,8 @@ impl Export {
         }
     }
 
-    fn on_produced(&mut self, asked: &SentRequest, named: &Named, produced: &Produced) {
-        let Ask::Produce { parts, .. } = &asked.ask else {
+    fn on_produced(&mut self, sent: &SentRequest, named: &Named, produced: &Produced) {
+        let Request::Produce { parts, .. } = &sent.body else {
             return;
         };
         let batch = requested(parts, named);
@@ -122,7 +124,7 @@ impl Export {
         let Some((batch, producer)) = batch.and_then(|it| Some((it, it.producer?))) else {
             return;
         };
-        let (began, ended) = (seconds(asked.at), seconds(self.now));
+        let (began, ended) = (seconds(sent.at), seconds(self.now));
         for (offset, (id, _)) in (produced.base_offset..).zip(&batch.records) {
             let (who, transaction) = match batch.transactional {
                 true => (format!("client-{}", id.client), i64::from(id.op)),
@@ -151,10 +153,10 @@ impl Export {
         }
     }
 
-    fn on_fetched(&mut self, asked: &SentRequest, named: &Named, fetched: &Fetched) {
+    fn on_fetched(&mut self, sent: &SentRequest, named: &Named, fetched: &Fetched) {
         let is_committed = matches!(
-            asked.ask,
-            Ask::Fetch {
+            sent.body,
+            Request::Fetch {
                 committed: true,
                 ..
             }

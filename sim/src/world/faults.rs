@@ -6,9 +6,9 @@ use ottla_protocol::ApiKey;
 use super::process::Crash;
 use super::{Phase, World};
 use crate::draw::Domain;
-use crate::environment::agenda::{Occasion, Over, ScheduledEvent};
+use crate::environment::agenda::{FaultEnd, Occasion, ScheduledEvent};
 use crate::environment::net::{Link, LinkSelector};
-use crate::history::injected_faults::{Entry, Slow};
+use crate::history::fault_log::{Entry, Slow};
 use crate::script::topology::index;
 use crate::script::{Aim, BreakHow, Direction, Fault, Nanos};
 use crate::world::trace::Lane;
@@ -26,7 +26,7 @@ impl World {
             self.armed.push(place);
         }
         for id in self.targets(fault.aim, occasion) {
-            self.say(Lane::Fault, || format!("node {id}: {:?}", fault.what));
+            self.trace(Lane::Fault, || format!("node {id}: {:?}", fault.what));
             if fault.down > 0 {
                 self.node(id).down = fault.down;
             }
@@ -55,17 +55,17 @@ impl World {
             }
             (Fault::Stop { patience, power }, Some(process)) => {
                 process.unplugged |= power;
-                self.ask_to_stop(id, patience);
+                self.request_stop(id, patience);
             }
             (Fault::Visit { patience }, Some(_)) => {
                 node.visitor = true;
-                self.ask_to_stop(id, patience);
+                self.request_stop(id, patience);
             }
             (Fault::Pause { lasts }, _) => {
                 let until = self.end_of(lasts);
                 let node = self.node(id);
                 node.paused = node.paused.max(until);
-                self.note(id, Entry::Away { until });
+                self.record_fault(id, Entry::Away { until });
             }
             (Fault::RestartLoop { times, power }, _) => {
                 node.loops = (times, Crash::of(power));
@@ -73,7 +73,7 @@ impl World {
             }
             (Fault::WallFreeze { lasts }, _) => {
                 self.clock.freeze(self.now);
-                self.over_at(self.now + lasts, Over::WallFreeze);
+                self.schedule_end(self.now + lasts, FaultEnd::WallFreeze);
             }
             _ => {}
         }
@@ -86,17 +86,17 @@ impl World {
                 // An end that is alone on its link may not learn that before the horizon.
                 let until = self.until(self.script.horizon.saturating_sub(self.now).max(lasts));
                 let what = client.map_or(Slow::Clients, Slow::Client);
-                self.atlas.note(self.now, Entry::Late { what, until });
-                self.around.net.cut(client.into(), self.until(lasts));
+                self.fault_log.record(self.now, Entry::Late { what, until });
+                self.env.net.cut(client.into(), self.until(lasts));
             }
             Fault::Hog(hog) => self.start_hog(id, hog),
             Fault::Hurry { client } => self.hurry(client),
             Fault::SlowReader { client, lasts } if index(id) == 0 => {
                 let (what, until) = (Slow::Client(client), self.until(lasts));
-                self.atlas.note(self.now, Entry::Late { what, until });
+                self.fault_log.record(self.now, Entry::Late { what, until });
                 let (net, mut air) = self.air();
                 net.reading(client, false, &mut air);
-                self.over_at(until, Over::SlowReader(client));
+                self.schedule_end(until, FaultEnd::SlowReader(client));
             }
             _ => {}
         }
@@ -115,7 +115,7 @@ impl World {
                 let others = self.script.topology.ids().filter(|other| *other != id);
                 self.isolate(id, others.clone().filter(is_cut), direction, clients, until);
                 match (others.clone().all(|it| is_cut(&it)), direction) {
-                    (true, Direction::Both) => self.note(id, Entry::Away { until }),
+                    (true, Direction::Both) => self.record_fault(id, Entry::Away { until }),
                     (true, _) => self.late(id, Slow::OneWay, lasts),
                     (false, _) => self.late(id, Slow::Links, lasts),
                 }
@@ -123,12 +123,12 @@ impl World {
             Fault::Firewall { lasts } => {
                 let until = self.end_of(lasts);
                 self.late(id, Slow::Inbound, lasts);
-                self.around.net.block_broker_ports(id, until);
+                self.env.net.block_broker_ports(id, until);
             }
             Fault::StallPeers { lasts } => {
                 self.late(id, Slow::Node, lasts);
                 for link in self.some_peer_links(id, link) {
-                    self.around
+                    self.env
                         .net
                         .cut(LinkSelector::Link(link), self.until(lasts));
                 }
@@ -156,9 +156,9 @@ impl World {
             }
             Fault::Refuse { lasts } => {
                 let until = self.end_of(lasts);
-                self.note(id, Entry::Refuses { until });
-                self.around.net.refuse(id, until);
-                let links = self.around.net.peer_links();
+                self.record_fault(id, Entry::Refuses { until });
+                self.env.net.refuse(id, until);
+                let links = self.env.net.peer_links();
                 let links = links.filter(|(_, from, to)| [*from, *to].contains(&id));
                 for (link, ..) in links.collect::<Vec<_>>() {
                     self.break_links(LinkSelector::Link(link), BreakHow::Reset);
@@ -171,29 +171,29 @@ impl World {
     /// Stalls the connection of a request that was just sent, if its kind is slow.
     pub(super) fn delay_if_slow(&mut self, key: ApiKey, link: Link) {
         if let Some(&(most, until)) = self.slow_requests.get(&key.code()) {
-            let draw = self.around.draw;
+            let draw = self.env.draw;
             let delay = draw.below(Domain::Crash, link.0, self.now, most.max(1));
             let until = until.min(self.until(delay));
-            self.around.net.cut(LinkSelector::Link(link), until);
+            self.env.net.cut(LinkSelector::Link(link), until);
         }
     }
 
     /// The given connection, or else about half of those between this node and others.
     fn some_peer_links(&self, id: NodeId, given: Option<Link>) -> Vec<Link> {
-        let links = self.around.net.peer_links();
+        let links = self.env.net.peer_links();
         let links = links.filter(|(link, from, to)| match given {
             Some(given) => given == *link,
             None => {
                 [*from, *to].contains(&id)
-                    && self.around.draw.one_in(Domain::Crash, link.0, self.now, 2)
+                    && self.env.draw.one_in(Domain::Crash, link.0, self.now, 2)
             }
         });
         links.map(|(link, ..)| link).collect()
     }
 
     fn break_links(&mut self, whose: LinkSelector, how: BreakHow) {
-        let (net, mut air) = self.around.air(self.now);
-        net.break_links(whose, how, &mut air, &mut self.said);
+        let (net, mut air) = self.env.air(self.now);
+        net.break_links(whose, how, &mut air, &mut self.notifications);
     }
 
     /// Drops all packets to and from a node until the given time.
@@ -209,7 +209,7 @@ impl World {
         clients: bool,
         until: Nanos,
     ) {
-        let net = &mut self.around.net;
+        let net = &mut self.env.net;
         for other in others {
             if direction != Direction::In {
                 net.cut_between(id, other, until);
@@ -228,30 +228,30 @@ impl World {
         self.until(lasts).min(self.script.horizon.max(self.now + 1))
     }
 
-    /// Records in the atlas that operations which use this part of a node may be delayed.
+    /// Records in the fault log that operations which use this part of a node may be delayed.
     pub(super) fn late(&mut self, id: NodeId, what: Slow, lasts: Nanos) {
         let until = self.end_of(lasts);
-        self.note(id, Entry::Late { what, until });
+        self.record_fault(id, Entry::Late { what, until });
     }
 
-    pub(super) fn over_at(&mut self, at: Nanos, over: Over) {
-        self.schedule(at, ScheduledEvent::Over(over));
+    pub(super) fn schedule_end(&mut self, at: Nanos, over: FaultEnd) {
+        self.schedule(at, ScheduledEvent::FaultEnd(over));
     }
 
-    pub(super) fn on_over(&mut self, over: Over) {
-        self.say(Lane::Fault, || format!("over: {over:?}"));
+    pub(super) fn on_fault_end(&mut self, over: FaultEnd) {
+        self.trace(Lane::Fault, || format!("over: {over:?}"));
         match over {
-            Over::WallFreeze => self.clock.thaw(self.now),
-            Over::Rest => {}
-            Over::HoleCheck => self.accept_losses(),
-            Over::DiskFull(id) => {
-                self.around.node(id).full = false;
+            FaultEnd::WallFreeze => self.clock.thaw(self.now),
+            FaultEnd::Rest => {}
+            FaultEnd::HoleCheck => self.accept_losses(),
+            FaultEnd::DiskFull(id) => {
+                self.env.node(id).full = false;
                 // The failed writes are undone, and have not been retried yet.
                 self.judge(id, |oracles, stage| oracles.sweep(stage));
             }
-            Over::Unmount(id) => self.mount(id),
-            Over::Offline(life) => self.restart_for_repair(life),
-            Over::SlowReader(client) => {
+            FaultEnd::Unmount(id) => self.mount(id),
+            FaultEnd::Offline(life) => self.restart_for_repair(life),
+            FaultEnd::SlowReader(client) => {
                 let (net, mut air) = self.air();
                 net.reading(client, true, &mut air);
             }

@@ -15,7 +15,7 @@ use ottla_protocol::messages::delete_records_request::{
 
 use super::inquiries::frame;
 use super::{Phase, World};
-use crate::environment::agenda::Over;
+use crate::environment::agenda::FaultEnd;
 use crate::history::{Partition, Seen};
 use crate::readers::observer::{LogCursor, Requirement};
 use crate::script::topology::index;
@@ -30,10 +30,10 @@ impl World {
     pub(super) fn plan_hole_check(&mut self) {
         let has_cause = match self.script.is_cluster() {
             true => self.observer.losses.iter().any(Option::is_some),
-            false => self.atlas.damaged_partitions().next().is_some(),
+            false => self.fault_log.damaged_partitions().next().is_some(),
         };
         if has_cause && self.phase < Phase::Stopping {
-            self.over_at(self.now + SECOND, Over::HoleCheck);
+            self.schedule_end(self.now + SECOND, FaultEnd::HoleCheck);
         }
     }
 
@@ -45,9 +45,9 @@ impl World {
             self.reached("an operator accepted the loss of a hole");
             let truth = self.observer.partitions.get(&partition);
             if self.script.is_cluster() && truth.is_some_and(|it| !it.unclean) {
-                self.note_unclean(partition);
+                self.record_unclean(partition);
             }
-            self.tell(Lane::Fault, id, &Seen::LossAccepted(partition));
+            self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             self.send_acceptance(id, partition, topic);
         }
         self.plan_hole_check();
@@ -60,7 +60,7 @@ impl World {
             return;
         }
         let is_away = |id: &NodeId| {
-            let since = self.atlas.away_since(*id, self.now);
+            let since = self.fault_log.away_since(*id, self.now);
             since.is_some_and(|it| it + PATIENCE <= self.now)
         };
         let mut waiting = Vec::new();
@@ -166,7 +166,7 @@ impl World {
     /// Whether a fault has destroyed the only copy of a committed batch in this hole.
     fn is_lost_everywhere(&self, id: NodeId, partition: Partition, hole: Range<i64>) -> bool {
         if !self.script.is_cluster() {
-            return self.atlas.damaged_from(partition).is_some();
+            return self.fault_log.damaged_from(partition).is_some();
         }
         let truth = self.observer.partitions.get(&partition);
         let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {

@@ -10,10 +10,11 @@ use crate::environment::agenda::{Occasion, ScheduledEvent};
 use crate::environment::node_config;
 use crate::environment::storage::Storage;
 use crate::faults::kafka_writes::visit;
-use crate::history::injected_faults::Entry;
+use crate::history::fault_log::Entry;
 use crate::history::{Death, Seen};
-use crate::host::Surroundings;
-use crate::oracle::{DiskRetries, liveness};
+use crate::host::Environment;
+use crate::oracle::DiskRetries;
+use crate::oracle::node::liveness;
 use crate::readers::journal;
 use crate::readers::observer::NodeView;
 use crate::script::topology::{self, index};
@@ -73,11 +74,11 @@ impl Node {
         self.process.as_ref().map(|process| &process.broker)
     }
 
-    pub(super) fn view<'a>(&'a self, around: &'a Surroundings, now: Nanos) -> NodeView<'a> {
+    pub(super) fn view<'a>(&'a self, env: &'a Environment, now: Nanos) -> NodeView<'a> {
         NodeView {
             id: self.id,
             broker: self.broker(),
-            media: (self.replayed.as_ref()).unwrap_or(&around.nodes[index(self.id)].media),
+            media: (self.replayed.as_ref()).unwrap_or(&env.nodes[index(self.id)].media),
             life: self.life,
             ready: self.ready,
             is_running: self.process.is_some() && self.paused <= now,
@@ -97,7 +98,7 @@ impl Node {
 impl World {
     /// Starts a process, unless one is running or the node's downtime has not elapsed.
     pub(super) fn start(&mut self, id: NodeId) {
-        let (draw, now) = (self.around.draw, self.now);
+        let (draw, now) = (self.env.draw, self.now);
         let node = &mut self.nodes[index(id)];
         if node.process.is_some() || now < node.start_at || self.phase >= Phase::Stopping {
             return;
@@ -113,7 +114,7 @@ impl World {
                 .to_le_bytes()[at % 8]
         });
         let start = node_config::start(&self.script, id, seed);
-        process.ask(BrokerCommand::Start(Box::new(start)));
+        process.command(BrokerCommand::Start(Box::new(start)));
         if node.loops.0 > 0 {
             node.loops.0 -= 1;
             let after = draw.below(Domain::Restart, life.into(), 1, 200);
@@ -121,17 +122,17 @@ impl World {
         }
         self.node(id).process = Some(process);
         self.counts.lives += 1;
-        self.around.net.listening(id, true);
-        self.tell(Lane::Node(id), id, &Seen::Started { life });
+        self.env.net.listening(id, true);
+        self.notify(Lane::Node(id), id, &Seen::Started { life });
         self.trigger(Trigger::Start, Occasion::new(id, id, None));
     }
 
     /// Asks a node to shut down.
-    pub(super) fn ask_to_stop(&mut self, id: NodeId, patience: Nanos) {
+    pub(super) fn request_stop(&mut self, id: NodeId, patience: Nanos) {
         let until = self.until(patience);
-        self.note(id, Entry::Stops { until });
+        self.record_fault(id, Entry::Stops { until });
         if let Some(process) = &mut self.node(id).process {
-            process.ask(BrokerCommand::Stop {
+            process.command(BrokerCommand::Stop {
                 by: Time(process.origin + until),
             });
         }
@@ -161,7 +162,7 @@ impl World {
         drop(process);
         match how {
             Death::PowerCut => self.cut_power(id),
-            _ => self.around.node(id).media.kill(),
+            _ => self.env.node(id).media.kill(),
         }
         self.update_replayed(id);
         if self.phase < Phase::Stopping {
@@ -170,7 +171,7 @@ impl World {
         let (net, mut air) = self.air();
         net.process_died(id, &mut air);
         self.observer.on_death(id);
-        self.note_death(id, &how);
+        self.record_death(id, &how);
         if visitor && how == CLEAN {
             self.visit(id);
         }
@@ -184,7 +185,7 @@ impl World {
         {
             self.stop_observing();
         }
-        if let Err(violation) = liveness::may_end(&how, &self.atlas.of(id))
+        if let Err(violation) = liveness::may_end(&how, &self.fault_log.of(id))
             && (self.is_tolerated() || !self.script.is_cluster())
         {
             self.fail(violation);
@@ -193,23 +194,23 @@ impl World {
             self.lose_power(id);
         }
         // A node of a cluster cannot start without the others.
-        if !self.script.is_cluster() && self.around.draw.one_in(Domain::Fork, life.into(), 0, 3) {
+        if !self.script.is_cluster() && self.env.draw.one_in(Domain::Fork, life.into(), 0, 3) {
             self.rehearse();
         }
     }
 
     fn plan_restart(&mut self, id: NodeId, is_silent: bool) {
         let node = &mut self.nodes[index(id)];
-        let draw = self.around.draw;
+        let draw = self.env.draw;
         let soon = self.now + MS + draw.below(Domain::Restart, node.life.into(), 0, 2_000) * MS;
         let until = match std::mem::take(&mut node.down) {
             0 => soon,
             down => (self.now + down).min(self.script.horizon.max(soon)),
         };
-        self.around.agenda.at(until, ScheduledEvent::Start(id));
+        self.env.agenda.at(until, ScheduledEvent::Start(id));
         if self.script.is_cluster() {
             node.start_at = until;
-            self.note(id, Entry::Away { until });
+            self.record_fault(id, Entry::Away { until });
             // A machine without power neither resets nor refuses connections.
             if is_silent {
                 self.isolate_completely(id, until);
@@ -219,16 +220,16 @@ impl World {
 
     fn visit(&mut self, id: NodeId) {
         let (life, wall) = (self.nodes[index(id)].life, self.clock.wall(self.now));
-        let is_hurt = |partition| self.atlas.damaged_from(partition).is_some();
-        let media = &mut self.around.nodes[index(id)].media;
-        let left = visit(media, self.around.draw, life, wall, is_hurt);
+        let is_hurt = |partition| self.fault_log.damaged_from(partition).is_some();
+        let media = &mut self.env.nodes[index(id)].media;
+        let left = visit(media, self.env.draw, life, wall, is_hurt);
         self.stop_observing();
-        self.tell(Lane::Fault, id, &Seen::Visited { left: &left });
+        self.notify(Lane::Fault, id, &Seen::KafkaWrote { left: &left });
     }
 
-    fn note_death(&mut self, id: NodeId, how: &Death) {
+    fn record_death(&mut self, id: NodeId, how: &Death) {
         let life = self.nodes[index(id)].life;
-        self.note(
+        self.record_fault(
             id,
             Entry::Died {
                 life,
@@ -238,29 +239,29 @@ impl World {
         if self.script.is_lossy() && *how != CLEAN {
             self.on_unsynced_death(id, how);
         }
-        self.tell(Lane::Node(id), id, &Seen::Died { life, how });
+        self.notify(Lane::Node(id), id, &Seen::Died { life, how });
     }
 
     /// Cuts the power of a node that is down. After a clean shutdown, no data may be lost.
     fn lose_power(&mut self, id: NodeId) {
         self.cut_power(id);
         self.update_replayed(id);
-        if self.atlas.of(id).last_death() != Some(&CLEAN) {
-            self.note_death(id, &Death::PowerCut);
+        if self.fault_log.of(id).last_death() != Some(&CLEAN) {
+            self.record_death(id, &Death::PowerCut);
         }
     }
 
     pub(super) fn update_replayed(&mut self, id: NodeId) {
-        self.node(id).replayed = journal::replayed(&self.around.node(id).media);
+        self.node(id).replayed = journal::replayed(&self.env.node(id).media);
     }
 
     /// Any subset of the unsynced changes survives.
     fn cut_power(&mut self, id: NodeId) {
-        let (draw, cut) = (self.around.draw, u64::from(self.nodes[index(id)].life));
+        let (draw, cut) = (self.env.draw, u64::from(self.nodes[index(id)].life));
         // One power loss keeps everything, another nothing, and others some part.
         let keep = draw.below(Domain::CutSector, cut, 0, 5);
         let mut n = 0;
-        self.around.node(id).media.power_cut(|unsynced| {
+        self.env.node(id).media.power_cut(|unsynced| {
             n += 1;
             crate::faults::power_loss::fate(draw, cut, n, keep, unsynced)
         });
@@ -268,7 +269,7 @@ impl World {
 
     /// A node has ended in the final shutdown.
     fn stopped(&mut self, id: NodeId, how: &Death, has_corrupt_log: bool) {
-        if let Err(violation) = liveness::may_stop(how, has_corrupt_log, &self.atlas.of(id)) {
+        if let Err(violation) = liveness::may_stop(how, has_corrupt_log, &self.fault_log.of(id)) {
             return self.fail(violation);
         }
         if *how == CLEAN {
@@ -277,7 +278,7 @@ impl World {
         if self.brokers().next().is_some() {
             return;
         }
-        if !self.script.is_cluster() || self.around.draw.one_in(Domain::Fork, 0, 0, 4) {
+        if !self.script.is_cluster() || self.env.draw.one_in(Domain::Fork, 0, 0, 4) {
             self.rehearse();
         }
         self.rehearse_bad_start();

@@ -5,8 +5,8 @@ use ottla_machine::{Fault, Level, NodeId, Note};
 
 use super::World;
 use crate::draw::Domain;
-use crate::environment::agenda::Over;
-use crate::history::injected_faults::{Entry, Slow};
+use crate::environment::agenda::FaultEnd;
+use crate::history::fault_log::{Entry, Slow};
 use crate::oracle::Violation;
 use crate::script::topology::{index, node_of};
 use crate::script::{DirFault, MS, Nanos, SECOND};
@@ -20,7 +20,7 @@ impl World {
             dir % self.script.topology.node(id).log_dirs(),
             self.end_of(lasts),
         );
-        let disk = &mut self.around.node(id).disks[dir];
+        let disk = &mut self.env.node(id).disks[dir];
         match what {
             DirFault::Stalls => {
                 disk.stalled = disk.stalled.max(until);
@@ -30,11 +30,11 @@ impl World {
                 (disk.slow, disk.delay) = (until, delay);
                 // Operations that have started by then still take their time.
                 let (what, until) = (Slow::Disk, until + delay);
-                self.note(id, Entry::Late { what, until });
+                self.record_fault(id, Entry::Late { what, until });
             }
             DirFault::Fills => {
                 disk.full = disk.full.max(until);
-                self.note(id, Entry::Full { until });
+                self.record_fault(id, Entry::Full { until });
             }
             DirFault::Fails if dir > 0 => disk.broken = disk.broken.max(until),
             DirFault::Replaced if dir > 0 => self.replace_dir(id, dir),
@@ -46,7 +46,7 @@ impl World {
         // The coordinator stops at some point between these two messages.
         let steps = [": moving to log directory", ": moved to log directory"];
         if note.text.starts_with("__") && steps.iter().any(|it| note.text.contains(it)) {
-            self.note(id, Entry::Reloaded);
+            self.record_fault(id, Entry::Reloaded);
         }
     }
 
@@ -64,28 +64,24 @@ impl World {
             return;
         }
         let life = self.nodes[index(id)].life;
-        if !self.atlas.of(id).disk_failed_in_this_life() {
+        if !self.fault_log.of(id).disk_failed_in_this_life() {
             let what = format!("node {id} has no disk fault, but {}", note.text);
             return self.fail(Violation::new("log-dirs", what));
         }
-        let disks = self.around.node(id).disks;
+        let disks = self.env.node(id).disks;
         let works_at = disks.iter().map(|it| it.broken).fold(self.now, Nanos::max);
-        let delay = self
-            .around
-            .draw
-            .below(Domain::Restart, life.into(), 2, 4_000)
-            * MS;
+        let delay = self.env.draw.below(Domain::Restart, life.into(), 2, 4_000) * MS;
         let until = self.end_of(works_at - self.now + delay);
         self.node(id).needs_repair = true;
-        self.note(id, Entry::Offline { until });
-        self.over_at(until, Over::Offline(life));
+        self.record_fault(id, Entry::Offline { until });
+        self.schedule_end(until, FaultEnd::Offline(life));
     }
 
     pub(super) fn restart_for_repair(&mut self, life: u32) {
         let id = node_of(life);
         let node = &self.nodes[index(id)];
         if node.life == life && node.process.is_some() {
-            self.ask_to_stop(id, RESTART_TIMEOUT);
+            self.request_stop(id, RESTART_TIMEOUT);
         }
     }
 }

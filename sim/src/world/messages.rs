@@ -1,16 +1,16 @@
 //! Formats observations for the trace.
 
-use crate::history::{Appended, Ask, Reply, Seen, What};
+use crate::history::{Appended, Reply, Request, Seen, What};
 
 /// Formats one observation as a line.
-pub fn say(seen: &Seen<'_>) -> String {
+pub fn trace(seen: &Seen<'_>) -> String {
     match seen {
-        Seen::SentRequest(asked) => format!(
+        Seen::SentRequest(sent) => format!(
             "#{} to {} v{} {}",
-            asked.number,
-            asked.node.0,
-            asked.version,
-            request(&asked.ask)
+            sent.number,
+            sent.node.0,
+            sent.version,
+            request(&sent.body)
         ),
         Seen::Rpc(rpc) => format!("to node {}: {:?}", rpc.to.0, rpc.event),
         Seen::User(it, None) => format!("#{} to {} {:?}", it.id, it.node.0, it.body),
@@ -19,8 +19,8 @@ pub fn say(seen: &Seen<'_>) -> String {
         Seen::MetadataCorrupted => "has corrupt metadata".to_owned(),
         Seen::DiskLost => "has lost data".to_owned(),
         Seen::Cluster(_) | Seen::Tick | Seen::Warned(_) => String::new(),
-        Seen::Answered(asked, reply) => format!("#{} -> {}", asked.number, response(reply)),
-        Seen::Lost(asked) => format!("#{} -> no response: connection lost", asked.number),
+        Seen::Responded(sent, reply) => format!("#{} -> {}", sent.number, response(reply)),
+        Seen::Lost(sent) => format!("#{} -> no response: connection lost", sent.number),
         Seen::HungUp { client, open } => {
             let open: Vec<String> = open
                 .iter()
@@ -32,7 +32,7 @@ pub fn say(seen: &Seen<'_>) -> String {
         Seen::Started { life } => format!("process {life} starts"),
         Seen::Ready { life } => format!("process {life} is ready"),
         Seen::Died { life, how } => format!("process {life} ended: {how:?}"),
-        Seen::Visited { left } => {
+        Seen::KafkaWrote { left } => {
             let left = left.iter().map(|left| {
                 let Appended {
                     topic,
@@ -57,9 +57,9 @@ pub fn say(seen: &Seen<'_>) -> String {
     }
 }
 
-fn request(ask: &Ask) -> String {
-    match ask {
-        Ask::Produce { acks, parts, again } => {
+fn request(body: &Request) -> String {
+    match body {
+        Request::Produce { acks, parts, again } => {
             let parts = parts.iter().map(|(named, batch)| {
                 let producer = batch.producer.map_or(String::new(), |producer| {
                     format!(
@@ -75,7 +75,7 @@ fn request(ask: &Ask) -> String {
                 parts.collect::<Vec<_>>().join(", ")
             )
         }
-        Ask::Fetch {
+        Request::Fetch {
             max_wait_ms,
             session,
             wanted,
@@ -87,7 +87,7 @@ fn request(ask: &Ask) -> String {
             let wanted = wanted.collect::<Vec<_>>().join(", ");
             format!("Fetch session {session:?} wait {max_wait_ms} ms: {wanted}")
         }
-        Ask::Modern(request) => format!("{request:x?}"),
+        Request::Modern(request) => format!("{request:x?}"),
         other => format!("{other:?}"),
     }
 }

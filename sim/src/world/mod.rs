@@ -47,13 +47,13 @@ use crate::environment::clock::Clock;
 use crate::environment::net::{Link, Net, NetContext, Notification};
 use crate::environment::node_config;
 pub use crate::environment::node_config::ROOT;
-use crate::history::injected_faults::{Atlas, Entry, Slow};
+use crate::history::fault_log::{Entry, FaultLog, Slow};
 use crate::history::pairs::Pairs;
 use crate::history::tally::Tally;
 use crate::history::{Death, Seen};
-use crate::host::{Outside, Surroundings};
-use crate::oracle::liveness;
-pub use crate::oracle::liveness::Phase;
+use crate::host::{Environment, Outside};
+use crate::oracle::node::liveness;
+pub use crate::oracle::node::liveness::Phase;
 use crate::oracle::{Oracles, Stage, Verdict, Violation};
 use crate::readers::observer::{Guarantee, NodeView, Observer};
 use crate::script::topology::{MAX_NODES, index, node_of};
@@ -72,9 +72,9 @@ pub struct Counts {
     /// Processes that were started.
     pub lives: u64,
     /// Requests that clients sent.
-    pub asked: u64,
+    pub sent: u64,
     /// Responses that clients received.
-    pub answered: u64,
+    pub responded: u64,
 }
 
 /// The outcome of a run.
@@ -120,12 +120,12 @@ pub struct World {
     script: Arc<Script>,
     now: Nanos,
     clock: Clock,
-    around: Surroundings,
+    env: Environment,
     store: store::Traffic,
     nodes: Vec<Node>,
     /// The nodes that may want a turn, as one bit each.
     stirred: u8,
-    atlas: Atlas,
+    fault_log: FaultLog,
     clients: Vec<Client>,
     applications: Option<Applications>,
     users: Vec<User>,
@@ -162,19 +162,19 @@ pub struct World {
     visits: visits::Visits,
     failure: Option<Failure>,
     /// Network events that have not been delivered yet.
-    said: Vec<Notification>,
+    notifications: Vec<Notification>,
 }
 
 impl World {
     /// Creates a run without starting it. If `lines` is set, the run records a trace.
     pub fn new(script: Arc<Script>, lines: bool) -> World {
         let draw = Draw::new(script.seed);
-        let mut atlas = Atlas::new(script.flushes_on_ack() || script.is_cluster());
-        atlas.recovery = node_config::recovery_time(&script);
+        let mut fault_log = FaultLog::new(script.flushes_on_ack() || script.is_cluster());
+        fault_log.recovery = node_config::recovery_time(&script);
         let mut world = World {
             now: 0,
             clock: Clock::new(&script.weather),
-            around: Surroundings::new(
+            env: Environment::new(
                 draw,
                 &script.topology,
                 script.weather.clone(),
@@ -183,7 +183,7 @@ impl World {
             nodes: script.topology.ids().map(Node::new).collect(),
             store: store::Traffic::default(),
             stirred: 0,
-            atlas,
+            fault_log,
             clients: Vec::new(),
             applications: None,
             users: Vec::new(),
@@ -208,7 +208,7 @@ impl World {
             sites: BTreeMap::new(),
             visits: visits::Visits::default(),
             failure: None,
-            said: Vec::new(),
+            notifications: Vec::new(),
             script,
         };
         world.begin();
@@ -228,7 +228,7 @@ impl World {
         for place in 0..script.clients.len() {
             self.join(&script, place);
         }
-        let agenda = &mut self.around.agenda;
+        let agenda = &mut self.env.agenda;
         for (place, fault) in script.faults.iter().enumerate() {
             agenda.at(fault.at, ScheduledEvent::Fault(place));
         }
@@ -252,7 +252,7 @@ impl World {
         {
             add(&mut self.sites, process.take_sites());
         }
-        let fired = self.around.nodes.iter().flat_map(|node| node.dice.fired());
+        let fired = self.env.nodes.iter().flat_map(|node| node.dice.fired());
         Report {
             failure: self.failure,
             hash: self.hash.print(),
@@ -296,23 +296,26 @@ impl World {
 
     /// A read-only view of one node.
     pub fn view(&self, id: NodeId) -> NodeView<'_> {
-        self.nodes[index(id)].view(&self.around, self.now)
+        self.nodes[index(id)].view(&self.env, self.now)
     }
 
     /// How the last process of a node ended, if one has.
     pub fn last_death(&self, id: NodeId) -> Option<Death> {
-        self.atlas.of(id).last_death().cloned()
+        self.fault_log.of(id).last_death().cloned()
     }
 
     fn guarded(&mut self, act: impl FnOnce(&mut World)) {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| act(self))) {
-            let what = format!("a panic: {}", crate::oracle::panics::message(&*payload));
+            let what = format!(
+                "a panic: {}",
+                crate::oracle::node::panics::message(&*payload)
+            );
             self.fail(Violation::new("panic", what));
         }
     }
 
     fn happen_next(&mut self) {
-        let Some((at, what)) = self.around.agenda.take() else {
+        let Some((at, what)) = self.env.agenda.take() else {
             return self.fail(liveness::stuck(self.phase));
         };
         self.now = self.now.max(at);
@@ -325,7 +328,7 @@ impl World {
         self.happen(what);
         self.deliver();
         if checks_phase {
-            self.go_on();
+            self.advance_phase();
         }
         while self.stirred != 0 {
             let next = self.stirred.trailing_zeros();
@@ -337,8 +340,8 @@ impl World {
     fn happen(&mut self, what: ScheduledEvent) {
         match what {
             ScheduledEvent::Net(event) => {
-                let (net, mut air) = self.around.air(self.now);
-                net.happen(event, &mut air, &mut self.said);
+                let (net, mut air) = self.env.air(self.now);
+                net.happen(event, &mut air, &mut self.notifications);
             }
             ScheduledEvent::Host(life, event) => {
                 if let Some((process, mut outside)) = self.outside_life(life) {
@@ -355,7 +358,7 @@ impl World {
             ScheduledEvent::Client(id) => self.on_client_time(id),
             ScheduledEvent::Fault(place) => self.on_fault_due(place),
             ScheduledEvent::Triggered(place, occasion) => self.inject(place, Some(occasion)),
-            ScheduledEvent::Over(over) => self.on_over(over),
+            ScheduledEvent::FaultEnd(over) => self.on_fault_end(over),
             ScheduledEvent::Start(id) => self.start(id),
             ScheduledEvent::Tick => self.on_tick(),
             ScheduledEvent::Horizon => self.heal(),
@@ -365,57 +368,59 @@ impl World {
     /// Delivers the network's events until none is left.
     fn deliver(&mut self) {
         let mut rounds = 0;
-        while !self.said.is_empty() {
+        while !self.notifications.is_empty() {
             rounds += 1;
             assert!(rounds < 10_000, "the network never becomes idle");
-            for tell in std::mem::take(&mut self.said) {
-                match tell {
-                    Notification::Node(id, tell) => {
+            for notification in std::mem::take(&mut self.notifications) {
+                match notification {
+                    Notification::Node(id, notification) => {
                         if let Some((process, mut outside)) =
                             self.outside_life(self.nodes[index(id)].life)
                         {
-                            process.net(tell, &mut outside);
+                            process.net(notification, &mut outside);
                         }
                     }
-                    Notification::Client(voters::OPERATOR, tell) => self.on_operator_net(&tell),
-                    Notification::Client(hogs::HOG, tell) => self.on_hog_net(&tell),
-                    Notification::Client(id, tell) => self.on_client_net(id, tell),
+                    Notification::Client(voters::OPERATOR, notification) => {
+                        self.on_operator_net(&notification)
+                    }
+                    Notification::Client(hogs::HOG, notification) => self.on_hog_net(&notification),
+                    Notification::Client(id, notification) => self.on_client_net(id, notification),
                 }
             }
         }
-        self.note_failures();
+        self.record_failures();
         self.observe_rpcs();
     }
 
-    /// Moves injected disk faults to the atlas, before an oracle sees their effects.
-    fn note_failures(&mut self) {
-        for (node, hardware) in self.nodes.iter().zip(&mut self.around.nodes) {
+    /// Moves injected disk faults to the fault log, before an oracle sees their effects.
+    fn record_failures(&mut self) {
+        for (node, hardware) in self.nodes.iter().zip(&mut self.env.nodes) {
             for what in hardware.failed.drain(..) {
-                self.lines.say(self.now, Lane::Fault, || {
+                self.lines.trace(self.now, Lane::Fault, || {
                     format!("node {}: {what}", node.id)
                 });
-                self.atlas
-                    .note_for(node.id, self.now, Entry::Failed { what });
+                self.fault_log
+                    .record_for(node.id, self.now, Entry::Failed { what });
             }
             for until in hardware.stalls.drain(..) {
-                self.lines.say(self.now, Lane::Fault, || {
+                self.lines.trace(self.now, Lane::Fault, || {
                     format!("node {}: a disk operation stalls until {until}", node.id)
                 });
                 let what = Slow::Disk;
-                self.atlas
-                    .note_for(node.id, self.now, Entry::Late { what, until });
+                self.fault_log
+                    .record_for(node.id, self.now, Entry::Late { what, until });
             }
         }
     }
 
     /// Shows the oracles an event that concerns this node.
-    fn tell(&mut self, lane: Lane, node: NodeId, seen: &Seen<'_>) {
+    fn notify(&mut self, lane: Lane, node: NodeId, seen: &Seen<'_>) {
         match seen {
             Seen::Tick | Seen::Warned(_) => {}
-            Seen::Cluster(event) => self.lines.say(self.now, lane, || {
+            Seen::Cluster(event) => self.lines.trace(self.now, lane, || {
                 format!("node {node} {}", self.observer.describe(event))
             }),
-            seen => self.say(lane, || crate::world::messages::say(seen)),
+            seen => self.trace(lane, || crate::world::messages::trace(seen)),
         }
         self.show_applications(node, seen);
         if let Some(export) = &mut self.export {
@@ -435,13 +440,13 @@ impl World {
         let Some(oracles) = &mut self.oracles else {
             return;
         };
-        let views = views(&self.nodes, &self.around, self.now);
+        let views = views(&self.nodes, &self.env, self.now);
         let view = views[index(node)];
         let stage = Stage {
             at: self.now,
             script: &self.script,
             clock: &self.clock,
-            atlas: &self.atlas,
+            fault_log: &self.fault_log,
             broker: view.broker,
             media: view.media,
             life: view.life,
@@ -458,7 +463,7 @@ impl World {
     }
 
     fn fail(&mut self, violation: Violation) {
-        self.say(Lane::Oracle, || {
+        self.trace(Lane::Oracle, || {
             format!("{}: {}", violation.oracle, violation.what)
         });
         let failure = Failure {
@@ -470,17 +475,17 @@ impl World {
     }
 
     /// Records a line, if tracing is on.
-    fn say(&mut self, lane: Lane, what: impl FnOnce() -> String) {
-        self.lines.say(self.now, lane, what);
+    fn trace(&mut self, lane: Lane, what: impl FnOnce() -> String) {
+        self.lines.trace(self.now, lane, what);
     }
 
-    /// Records a fault of one node in the atlas.
-    fn note(&mut self, id: NodeId, entry: Entry) {
-        self.atlas.note_for(id, self.now, entry);
+    /// Records a fault of one node in the fault log.
+    fn record_fault(&mut self, id: NodeId, entry: Entry) {
+        self.fault_log.record_for(id, self.now, entry);
     }
 
     fn schedule(&mut self, at: Nanos, event: ScheduledEvent) {
-        self.around.agenda.at(at, event);
+        self.env.agenda.at(at, event);
     }
 
     /// Counts a rare situation.
@@ -503,7 +508,7 @@ impl World {
     }
 
     fn air(&mut self) -> (&mut Net, NetContext<'_>) {
-        self.around.air(self.now)
+        self.env.air(self.now)
     }
 
     /// The process `life` and its surroundings, if it is still running.
@@ -512,13 +517,13 @@ impl World {
         let node = &mut self.nodes[at];
         let process = node.process.as_mut().filter(|_| node.life == life)?;
         self.stirred |= 1 << at;
-        Some((process, self.around.outside(self.now, life)))
+        Some((process, self.env.outside(self.now, life)))
     }
 }
 
 /// The views of all nodes, padded with the last one.
-fn views<'a>(nodes: &'a [Node], around: &'a Surroundings, now: Nanos) -> [NodeView<'a>; MAX_NODES] {
-    std::array::from_fn(|at| nodes[at.min(nodes.len() - 1)].view(around, now))
+fn views<'a>(nodes: &'a [Node], env: &'a Environment, now: Nanos) -> [NodeView<'a>; MAX_NODES] {
+    std::array::from_fn(|at| nodes[at.min(nodes.len() - 1)].view(env, now))
 }
 
 fn add(to: &mut BTreeMap<&'static str, u64>, from: BTreeMap<&'static str, u64>) {

@@ -15,11 +15,11 @@ use ottla_machine::{Machine, Time};
 
 use super::{Phase, World};
 use crate::client::{Client, Hurt};
-use crate::environment::agenda::{Over, ScheduledEvent};
+use crate::environment::agenda::{FaultEnd, ScheduledEvent};
 use crate::environment::net::NODE;
 use crate::history::{Death, Partition, Seen};
 use crate::oracle::Rest;
-use crate::oracle::liveness;
+use crate::oracle::node::liveness;
 use crate::readers::group_log;
 use crate::readers::observer::{Assignment, describe_assignment};
 use crate::world::trace::Lane;
@@ -27,12 +27,12 @@ use crate::world::trace::Lane;
 impl World {
     /// Ends all faults.
     pub(super) fn heal(&mut self) {
-        self.say(Lane::Fault, || "no more faults".to_owned());
+        self.trace(Lane::Fault, || "no more faults".to_owned());
         self.clock.thaw(self.now);
         self.clock.synchronize();
         for id in self.script.topology.ids() {
             self.node(id).disarm();
-            let hardware = self.around.node(id);
+            let hardware = self.env.node(id);
             hardware.dice.stop();
             (hardware.full, hardware.stalled) = (false, 0);
         }
@@ -54,20 +54,20 @@ impl World {
             self.release_candidates();
         }
         if self.phase < Phase::Stopping {
-            self.tell(Lane::Oracle, NODE, &Seen::Tick);
+            self.notify(Lane::Oracle, NODE, &Seen::Tick);
         }
     }
 
     /// Ends a run whose cluster may never recover, once it has had time to destroy data.
     fn end_if_overdue(&mut self) {
-        if self.now > self.script.horizon + self.atlas.recovery {
+        if self.now > self.script.horizon + self.fault_log.recovery {
             self.sweep();
             self.phase = Phase::Over;
         }
     }
 
     /// Enters the next phase if the current one is complete.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn advance_phase(&mut self) {
         let is_idle = || {
             self.clients.iter().all(Client::is_idle)
                 && self.users.iter().all(|it| it.wake_at().is_none())
@@ -123,18 +123,20 @@ impl World {
 
     fn start_resting(&mut self) {
         self.sweep();
-        self.tell(Lane::Oracle, NODE, &Seen::Over);
+        self.notify(Lane::Oracle, NODE, &Seen::Over);
         self.phase = Phase::Resting;
         for id in self.script.topology.ids() {
             if let Some(process) = &mut self.node(id).process {
-                process.ask(ottla_broker::BrokerCommand::RefreshEndOffsets);
+                process.command(ottla_broker::BrokerCommand::RefreshEndOffsets);
             }
         }
         // Work that a stalled disk has held up, such as creating a topic, may run only now.
-        let quiet = self.now.max(self.atlas.quiet_since() - self.atlas.recovery);
+        let quiet = self
+            .now
+            .max(self.fault_log.quiet_since() - self.fault_log.recovery);
         self.rest = (quiet, quiet + liveness::rest(&self.script));
         self.patience = self.rest.1 + liveness::RESTING;
-        self.over_at(self.rest.1, Over::Rest);
+        self.schedule_end(self.rest.1, FaultEnd::Rest);
     }
 
     fn start_stopping(&mut self) {
@@ -142,13 +144,13 @@ impl World {
             let rest = Rest {
                 lasted: self.now - self.rest.0,
                 wall: self.clock.confirmed(id, self.now, self.script.is_cluster()),
-                is_receiving: self.around.net.is_draining(id),
+                is_receiving: self.env.net.is_draining(id),
             };
             self.judge(id, |oracles, stage| oracles.rested(stage, rest));
         }
         self.phase = Phase::Stopping;
         let paths = self
-            .around
+            .env
             .nodes
             .iter()
             .flat_map(|node| node.media.paths().into_keys());
@@ -156,7 +158,7 @@ impl World {
         let patience = liveness::stopping(segments as u64, &self.script.weather.sync);
         self.patience = self.now + patience;
         for id in self.script.topology.ids() {
-            self.ask_to_stop(id, patience);
+            self.request_stop(id, patience);
         }
         if self.brokers().count() < self.nodes.len() {
             self.fail(liveness::not_clean(&Death::Kill));
@@ -195,7 +197,7 @@ impl World {
         // The operator has given up the holes. A transaction whose marker was in one stays open.
         let is_hurt = |it: &ReplicaView<'_>| {
             !self.script.is_cluster()
-                && self.atlas.damaged_from(Partition::of(it)).is_some()
+                && self.fault_log.damaged_from(Partition::of(it)).is_some()
                 && (it.damaged || it.last_stable_offset < it.high_watermark)
         };
         let logs = Vec::from_iter(self.brokers().flat_map(|it| it.logs()).filter(is_hurt));

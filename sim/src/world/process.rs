@@ -119,7 +119,7 @@ pub(crate) struct Process {
     fx: Effects<Broker>,
     host: ProcessHost,
     tls: Tls,
-    asks: VecDeque<BrokerCommand>,
+    commands: VecDeque<BrokerCommand>,
     jobs: BTreeMap<u64, (Op, <Broker as Machine>::Job)>,
     /// The results of jobs and of requests to the object store.
     products: VecDeque<(Op, Output<Broker>)>,
@@ -151,7 +151,7 @@ impl Process {
             fx,
             host: ProcessHost::new(arm, switch),
             tls: Tls::default(),
-            asks: VecDeque::new(),
+            commands: VecDeque::new(),
             jobs: BTreeMap::new(),
             products: VecDeque::new(),
             next_job: 0,
@@ -173,15 +173,15 @@ impl Process {
         self.turn_at = None;
     }
 
-    pub(crate) fn ask(&mut self, ask: BrokerCommand) {
-        if let BrokerCommand::Start(start) = &ask {
+    pub(crate) fn command(&mut self, command: BrokerCommand) {
+        if let BrokerCommand::Start(start) = &command {
             self.tls.config = start.security.clone();
         }
-        self.asks.push_back(ask);
+        self.commands.push_back(command);
     }
 
-    pub(crate) fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
-        self.host.get_mut().net(tell, outside);
+    pub(crate) fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>) {
+        self.host.get_mut().net(notification, outside);
     }
 
     pub(crate) fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
@@ -205,7 +205,7 @@ impl Process {
     pub(crate) fn wants_turn(&self, now: Nanos) -> Option<Nanos> {
         let ready = self.host.get().is_ready()
             || self.tls.is_ready()
-            || !self.asks.is_empty()
+            || !self.commands.is_empty()
             || !self.products.is_empty();
         if ready {
             return Some(now);
@@ -282,7 +282,7 @@ impl Process {
         if let Some((op, product)) = self.products.pop_front() {
             return Some(Event::Done(op, Ok(product)));
         }
-        self.asks.pop_front().map(Event::Command)
+        self.commands.pop_front().map(Event::Command)
     }
 
     /// Calls the broker, and returns false if it panics.
@@ -290,7 +290,7 @@ impl Process {
         match catch_unwind(AssertUnwindSafe(|| act(self))) {
             Ok(()) => true,
             Err(payload) => {
-                turned.panicked = Some(crate::oracle::panics::message(&*payload));
+                turned.panicked = Some(crate::oracle::node::panics::message(&*payload));
                 false
             }
         }
@@ -324,7 +324,7 @@ impl Process {
             watch.effect(&effect);
             self.tls.on_effect(&effect);
             match effect {
-                Effect::Reply(tell) => turned.tells.push(tell),
+                Effect::Reply(notification) => turned.tells.push(notification),
                 Effect::Note(note) => turned.notes.push(note),
                 Effect::Store(op, what) => turned.requests.push((op, what)),
                 Effect::Work(op, job) => {

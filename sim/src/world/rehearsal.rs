@@ -39,14 +39,14 @@ impl World {
         let Some(oracles) = &mut self.oracles else {
             return Ok(());
         };
-        let views = super::views(&copy.nodes, &copy.around, copy.now);
+        let views = super::views(&copy.nodes, &copy.env, copy.now);
         let views = &views[..copy.nodes.len()];
         views.iter().try_for_each(|view| {
             let stage = Stage {
                 at: self.now,
                 script: &self.script,
                 clock: &self.clock,
-                atlas: &self.atlas,
+                fault_log: &self.fault_log,
                 broker: view.broker,
                 media: view.media,
                 life: view.life,
@@ -54,7 +54,7 @@ impl World {
                 nodes: views,
                 observer: &self.observer,
             };
-            let original = self.nodes[index(view.id)].view(&self.around, self.now);
+            let original = self.nodes[index(view.id)].view(&self.env, self.now);
             let (left, lasted) = (original.media, copy.now);
             oracles.rehearsed(&stage, &Rehearsal { left, lasted })
         })
@@ -63,7 +63,7 @@ impl World {
     /// A run that has not started, with copies of the disks.
     pub(super) fn copy(&self, topology: Topology) -> World {
         let mut script = Script {
-            seed: self.around.draw.at(Domain::Fork, self.counts.lives, 1),
+            seed: self.env.draw.at(Domain::Fork, self.counts.lives, 1),
             planted: self.script.planted.clone(),
             topology,
             arm: Arm::Contract,
@@ -91,7 +91,7 @@ impl World {
         copy.users.clear();
         copy.observer.store = self.observer.store.clone();
         copy.observer.guarantee = crate::readers::observer::Guarantee::None;
-        for (own, original) in copy.around.nodes.iter_mut().zip(&self.around.nodes) {
+        for (own, original) in copy.env.nodes.iter_mut().zip(&self.env.nodes) {
             own.media = original.media.clone();
         }
         copy
@@ -102,14 +102,14 @@ impl World {
         let is_ready = |world: &World| world.nodes.iter().all(|node| node.ready);
         self.run_until(|world| is_ready(world) || has_died(world) || world.now > PATIENCE);
         let (since, started) = (self.now, is_ready(&self));
-        self.over_at(since + REST, crate::environment::agenda::Over::Rest);
+        self.schedule_end(since + REST, crate::environment::agenda::FaultEnd::Rest);
         self.run_until(|world| {
             !started
                 || has_died(world)
                 || world.now >= since + REST
                     && (world.now > since + OPENING || world.has_opened_all())
         });
-        match (&self.failure, self.atlas.last_death()) {
+        match (&self.failure, self.fault_log.last_death()) {
             (Some(failure), _) => Err(failure.violation.what.clone()),
             (None, Some(death)) => Err(format!("a node ended: {death:?}")),
             (None, None) if !started => Err(self.pending()),

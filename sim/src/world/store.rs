@@ -45,7 +45,7 @@ impl World {
         let store = self.script.store.as_ref().expect("the run has a store");
         let latency = store
             .latency
-            .draw(self.around.draw, Domain::Store, 0, self.store.sent);
+            .draw(self.env.draw, Domain::Store, 0, self.store.sent);
         self.schedule(
             self.now + delay + latency,
             ScheduledEvent::Store(self.store.sent),
@@ -53,9 +53,9 @@ impl World {
     }
 
     /// Sends a request, and decides its fate.
-    pub(super) fn ask_store(&mut self, life: u32, op: Op, what: StoreOp) {
+    pub(super) fn call_store(&mut self, life: u32, op: Op, what: StoreOp) {
         let store = self.script.store.as_ref().expect("the run has a store");
-        let (draw, n, now) = (self.around.draw, self.store.sent, self.now);
+        let (draw, n, now) = (self.env.draw, self.store.sent, self.now);
         let is_faulty = now < self.script.horizon;
         let happens =
             |kind, odds| is_faulty && odds > 0 && draw.one_in(Domain::Store, kind, n, odds);
@@ -123,7 +123,7 @@ impl World {
                 what,
                 is_late,
             }) => {
-                self.say(Lane::Disk(node_of(life)), || {
+                self.trace(Lane::Disk(node_of(life)), || {
                     format!("the store performs: {what:?}")
                 });
                 let result = self.perform_in_store(what, is_late);

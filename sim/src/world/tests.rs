@@ -74,7 +74,7 @@ fn stop_with_power_cut_leaves_nothing_unsynced() {
             create: true,
             truncate: false,
         };
-        let media = &mut world.around.node(NODE).media;
+        let media = &mut world.env.node(NODE).media;
         let file = media.open("unsynced", how).expect("there is space").node;
         media.write(file, 0, &[1; 100]).expect("there is space");
         let patience = SECOND;
@@ -88,7 +88,7 @@ fn stop_with_power_cut_leaves_nothing_unsynced() {
         assert_eq!(at_risk, !power);
         // The oracles must not excuse any loss after a clean shutdown.
         let clean = Death::Stopped { clean: true };
-        assert_eq!(world.atlas.of(NODE).last_death(), Some(&clean));
+        assert_eq!(world.fault_log.of(NODE).last_death(), Some(&clean));
         assert_passes(world);
     }
 }
@@ -97,9 +97,12 @@ fn stop_with_power_cut_leaves_nothing_unsynced() {
 fn power_cut_affects_a_node_that_is_down() {
     let mut world = calm(Arm::Contract);
     world.crash(NODE, Crash::Kill, None);
-    assert_eq!(world.atlas.of(NODE).last_death(), Some(&Death::Kill));
+    assert_eq!(world.fault_log.of(NODE).last_death(), Some(&Death::Kill));
     world.crash(NODE, Crash::PowerCut, None);
-    assert_eq!(world.atlas.of(NODE).last_death(), Some(&Death::PowerCut));
+    assert_eq!(
+        world.fault_log.of(NODE).last_death(),
+        Some(&Death::PowerCut)
+    );
     assert_passes(world);
 }
 
@@ -127,19 +130,19 @@ fn corrupt_log_affects_only_its_partition() {
 fn log_that_opens_with_unreadable_files_recovers_its_records() {
     let mut world = calm(Arm::Contract);
     // After a clean shutdown, the logs open a second after the node is ready.
-    world.ask_to_stop(NODE, SECOND);
+    world.request_stop(NODE, SECOND);
     world.reach(|world| !world.view(NODE).ready);
     world.reach(|world| world.view(NODE).ready);
     let mut chances = Chances::default();
     chances.rates.insert(Chance::ReadFails, 1);
-    let dice = Dice::new(world.around.draw, 0, chances);
-    world.around.node(NODE).dice = dice;
+    let dice = Dice::new(world.env.draw, 0, chances);
+    world.env.node(NODE).dice = dice;
     world.reach(|world| {
         let logs = world.brokers().flat_map(|it| it.logs());
         let mut replicas = logs.filter_map(|it| it.replica());
         replicas.any(|it| it.log().holes().next().is_some())
     });
-    world.around.node(NODE).dice.stop();
+    world.env.node(NODE).dice.stop();
     assert_passes(world);
 }
 
@@ -148,7 +151,9 @@ fn broker_panic_is_a_violation() {
     for arm in [Arm::Contract, Arm::DriverCore] {
         let mut world = calm(arm);
         let again = node_config::start(&world.script, NODE, [0; 32]);
-        world.process().ask(BrokerCommand::Start(Box::new(again)));
+        world
+            .process()
+            .command(BrokerCommand::Start(Box::new(again)));
         assert_fails(world, "panic", "a broker starts once");
     }
 }
@@ -184,7 +189,7 @@ fn hanging_node_is_a_violation_in_every_phase() {
         assert_fails(
             world,
             "liveness",
-            &crate::oracle::liveness::late(phase, "").what,
+            &crate::oracle::node::liveness::late(phase, "").what,
         );
     }
 }
@@ -192,8 +197,8 @@ fn hanging_node_is_a_violation_in_every_phase() {
 #[test]
 fn empty_agenda_is_a_violation() {
     let mut world = calm(Arm::Contract);
-    world.around.agenda = Agenda::new(world.around.draw);
-    let stuck = crate::oracle::liveness::stuck(Phase::Faulty);
+    world.env.agenda = Agenda::new(world.env.draw);
+    let stuck = crate::oracle::node::liveness::stuck(Phase::Faulty);
     assert_fails(world, "liveness", &stuck.what);
 }
 

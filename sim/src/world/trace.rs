@@ -78,7 +78,7 @@ impl Lines {
     }
 
     /// Records a line, if tracing is on.
-    pub fn say(&mut self, at: Nanos, lane: Lane, what: impl FnOnce() -> String) {
+    pub fn trace(&mut self, at: Nanos, lane: Lane, what: impl FnOnce() -> String) {
         if !self.wanted {
             return;
         }
@@ -117,7 +117,7 @@ impl Lines {
             let offsets = offsets.map(|offset| offset.0);
             if self.cursors.insert((node, name.clone()), offsets) != Some(offsets) {
                 let [start, high, flushed, written, assigned] = offsets;
-                self.say(at, Lane::Node(node), || {
+                self.trace(at, Lane::Node(node), || {
                     format!("= {name}: log start {start}, high watermark {high}, flushed {flushed}, written {written}, assigned {assigned}")
                 });
             }

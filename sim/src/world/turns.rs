@@ -10,10 +10,11 @@ use crate::draw::Domain;
 use crate::environment::agenda::ScheduledEvent;
 use crate::environment::net::IsrBasis;
 use crate::environment::node_config;
-use crate::history::injected_faults::Entry;
+use crate::history::fault_log::Entry;
 use crate::history::{Death, Seen};
 use crate::ids::Partition;
-use crate::oracle::{DiskRetries, Verdict, Violation, sent_bytes, step_budget};
+use crate::oracle::storage::sent_bytes;
+use crate::oracle::{DiskRetries, Verdict, Violation, step_budget};
 use crate::readers::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
 use crate::readers::on_disk;
 use crate::script::topology::{index, node_of};
@@ -116,7 +117,7 @@ impl Watch for Watcher<'_> {
             Event::Done(..) => Lane::Disk(self.node),
             _ => Lane::Node(self.node),
         };
-        self.lines.say(self.at, lane, || format!("< {event:?}"));
+        self.lines.trace(self.at, lane, || format!("< {event:?}"));
     }
 
     fn stepped(&mut self, spent: Spent) -> bool {
@@ -176,7 +177,7 @@ impl Watch for Watcher<'_> {
             Effect::Disk(..) => Lane::Disk(self.node),
             _ => Lane::Node(self.node),
         };
-        self.lines.say(self.at, lane, || format!("> {effect:?}"));
+        self.lines.trace(self.at, lane, || format!("> {effect:?}"));
     }
 }
 
@@ -195,11 +196,11 @@ impl World {
         };
         let n = process.turns + (u64::from(node.life) << 40);
         let weather = &self.script.weather;
-        let late = weather.wake.draw(self.around.draw, Domain::TurnDelay, 0, n);
+        let late = weather.wake.draw(self.env.draw, Domain::TurnDelay, 0, n);
         let at = (wanted + late).max(node.paused);
         if process.turn_at.is_none_or(|known| at < known) {
             process.turn_at = Some(at);
-            self.around.agenda.at(at, ScheduledEvent::Turn(node.life));
+            self.env.agenda.at(at, ScheduledEvent::Turn(node.life));
         }
     }
 
@@ -222,7 +223,7 @@ impl World {
             hash: &mut self.hash,
             lines: &mut self.lines,
             retries: &mut node.retries,
-            is_full: self.around.nodes[index(id)].full,
+            is_full: self.env.nodes[index(id)].full,
             replicas: Vec::new(),
             history: Vec::new(),
             followers: Vec::new(),
@@ -230,13 +231,13 @@ impl World {
             verdict: Ok(()),
         };
         let clocks = self.clock.now(id, now, process.origin);
-        let turned = process.turn(clocks, &mut self.around.outside(now, life), &mut watcher);
+        let turned = process.turn(clocks, &mut self.env.outside(now, life), &mut watcher);
         let sweeps = process.turns.is_multiple_of(SWEEP);
         let verdict = watcher.verdict.and_then(|()| watcher.retries.check());
         let (replicas, followers) = (watcher.replicas, watcher.followers);
         let history = of_current_epochs(watcher.history, &replicas);
         let proposals: Vec<_> = proposals(&process.broker, clocks.mono).collect();
-        self.note_failures();
+        self.record_failures();
         if self.node(id).replayed.is_some() {
             self.update_replayed(id);
         }
@@ -244,7 +245,7 @@ impl World {
             let what = format!("node {id} panicked: {what}");
             return self.fail(Violation::new("panic", what));
         }
-        let media = &self.around.nodes[index(id)].media;
+        let media = &self.env.nodes[index(id)].media;
         if let Err(violation) = verdict.and_then(|()| sent_bytes::check(media)) {
             return self.fail(violation);
         }
@@ -252,7 +253,7 @@ impl World {
             self.on_note(id, note);
         }
         for event in proposals {
-            self.tell(Lane::Cluster, id, &Seen::Cluster(&event));
+            self.notify(Lane::Cluster, id, &Seen::Cluster(&event));
         }
         self.observe(id, &history, &followers);
         self.judge(id, |oracles, stage| oracles.settled(stage, &replicas));
@@ -263,13 +264,13 @@ impl World {
     }
 
     fn on_note(&mut self, id: NodeId, note: &Note) {
-        self.lines.say(self.now, Lane::Node(id), || {
+        self.lines.trace(self.now, Lane::Node(id), || {
             format!("logs {:?}: {}", note.level, note.text)
         });
         self.watch_for_offline_dir(id, note);
         self.watch_for_moved_coordinator(id, note);
         if note.level == Level::Warn {
-            self.tell(Lane::Node(id), id, &Seen::Warned(&note.text));
+            self.notify(Lane::Node(id), id, &Seen::Warned(&note.text));
         }
         if note.level < Level::Warn {
             return;
@@ -284,7 +285,7 @@ impl World {
         if self.observer.guarantee != Guarantee::Full {
             return;
         }
-        let view = self.nodes[index(id)].view(&self.around, self.now);
+        let view = self.nodes[index(id)].view(&self.env, self.now);
         let (observer, mut events) = (&mut self.observer, Vec::new());
         if let Err(what) = observer.observe(self.now, &view, replicas, &mut events) {
             let what = format!("the committed metadata cannot be replayed: {what}");
@@ -310,7 +311,7 @@ impl World {
             self.check_silent_leaders();
         }
         for event in &events {
-            self.tell(Lane::Cluster, id, &Seen::Cluster(event));
+            self.notify(Lane::Cluster, id, &Seen::Cluster(event));
             self.trigger_by(id, event);
         }
     }
@@ -334,17 +335,17 @@ impl World {
             && truth
                 .is_some_and(|it| node_config::allows_unclean(script, image, &it.topic, controller))
         {
-            self.note_unclean(*partition);
+            self.record_unclean(*partition);
             self.reached("an unclean election");
         }
     }
 
     /// Records that a partition may lose committed records, by the operator's choice.
-    pub(super) fn note_unclean(&mut self, partition: Partition) {
+    pub(super) fn record_unclean(&mut self, partition: Partition) {
         let truth = self.observer.partitions.entry(partition);
         truth.and_modify(|it| it.unclean = true);
-        self.atlas
-            .note(self.now, Entry::ElectedUncleanly(partition));
+        self.fault_log
+            .record(self.now, Entry::ElectedUncleanly(partition));
     }
 
     /// Records that a new replica continues from records that the current leader did not send: it
@@ -369,8 +370,7 @@ impl World {
         if outside.any(|id| {
             let is_new = after.adding.contains(id) || self.observer.losses[index(*id)].is_some();
             (!before.replicas.contains(id) || is_new && before.leader != after.leader)
-                && !on_disk::segments(&self.around.nodes[index(*id)].media, &truth.log.dir)
-                    .is_empty()
+                && !on_disk::segments(&self.env.nodes[index(*id)].media, &truth.log.dir).is_empty()
         }) {
             truth.missed_below = truth.expirable_below;
         }
@@ -404,7 +404,7 @@ impl World {
         for number in turned.jobs {
             let n = number + (u64::from(life) << 32);
             let weather = &self.script.weather;
-            let lasts = weather.job.draw(self.around.draw, Domain::Job, 0, n);
+            let lasts = weather.job.draw(self.env.draw, Domain::Job, 0, n);
             self.schedule(self.now + lasts, ScheduledEvent::Job(life, number));
         }
         if let Some(process) = &mut self.nodes[index(id)].process {
@@ -412,14 +412,14 @@ impl World {
             self.on_sites(id, sites);
         }
         for (op, what) in turned.requests {
-            self.ask_store(life, op, what);
+            self.call_store(life, op, what);
         }
         for reply in turned.tells {
             match reply {
                 BrokerReply::LogLevels(_) => {}
                 BrokerReply::Ready => {
                     self.node(id).ready = true;
-                    self.tell(Lane::Node(id), id, &Seen::Ready { life });
+                    self.notify(Lane::Node(id), id, &Seen::Ready { life });
                 }
                 BrokerReply::Stopped(StopReason::Requested { clean }) => {
                     return self.die(id, Death::Stopped { clean });

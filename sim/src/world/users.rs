@@ -65,7 +65,7 @@ impl World {
         if let Some(ClientSocketEvent::Received(_, bytes)) = event {
             self.hash.bytes(bytes);
         }
-        let (net, air) = self.around.air(self.now);
+        let (net, air) = self.env.air(self.now);
         let mut context = UserContext {
             net,
             air,
@@ -79,12 +79,12 @@ impl World {
         user.awake.take_if(|at| *at <= self.now);
         user.run(event, &mut context);
         for (request, outcome) in context.events {
-            self.counts.asked += u64::from(outcome.is_none());
-            self.counts.answered += u64::from(outcome.is_some());
+            self.counts.sent += u64::from(outcome.is_none());
+            self.counts.responded += u64::from(outcome.is_some());
             if let Some(outcome) = &outcome {
                 self.tally.count_user(&request, outcome);
             }
-            self.tell(
+            self.notify(
                 Lane::Client(client),
                 request.node,
                 &Seen::User(&request, outcome.as_ref()),

@@ -16,7 +16,7 @@ use super::{Phase, World};
 use crate::client::security::login::PipelinedLogin;
 use crate::draw::{Domain, Draw};
 use crate::environment::net::{ClientSocketEvent, LISTENERS};
-use crate::history::injected_faults::Slow;
+use crate::history::fault_log::Slow;
 use crate::readers::on_disk;
 use crate::script::SECOND;
 use crate::script::accounts;
@@ -116,7 +116,7 @@ impl World {
         {
             return;
         }
-        let (net, mut air) = self.around.air(self.now);
+        let (net, mut air) = self.env.air(self.now);
         match event {
             ClientSocketEvent::Connected(link) => {
                 net.client_send(*link, self.voter_changes[link].0.clone(), &mut air);

@@ -2,8 +2,8 @@
 
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
+use ottla_sim::script::text;
 use ottla_sim::script::{Aim, Fault, MS, Operation, Script, TimedFault, TimedOp};
-use ottla_sim::text;
 use ottla_sim::world::World;
 
 pub const NODES: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];

@@ -2,7 +2,7 @@
 
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
-use ottla_sim::observer::Assignment;
+use ottla_sim::readers::observer::Assignment;
 use ottla_sim::script::{Aim, DirFault, Direction, Fault, Operation, SECOND, Script};
 use ottla_sim::world::World;
 

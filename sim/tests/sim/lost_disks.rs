@@ -3,8 +3,8 @@
 
 use ottla_machine::NodeId;
 use ottla_sim::history::Death;
-use ottla_sim::observer::{Guarantee, LogCursor, Requirement, snapshot_end};
-use ottla_sim::on_disk::{METADATA_DIR, segments};
+use ottla_sim::readers::observer::{Guarantee, LogCursor, Requirement, snapshot_end};
+use ottla_sim::readers::on_disk::{METADATA_DIR, segments};
 use ottla_sim::script::{Aim, Fault, MS, Operation, SECOND, Script};
 use ottla_sim::world::World;
 

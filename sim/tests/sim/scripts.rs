@@ -5,10 +5,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_sim::script::text;
 use ottla_sim::script::{Script, Trigger};
+use ottla_sim::sites;
 use ottla_sim::swarm::{self, Profile};
 use ottla_sim::world::World;
-use ottla_sim::{sites, text};
 
 /// The sites that a script's faults wait for.
 fn awaited_sites(script: &Script) -> impl Iterator<Item = &'static str> {

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_sim::history::tally::Tally;
 use ottla_sim::script::{Arm, Script};
 use ottla_sim::swarm::{self, Profile};
-use ottla_sim::tally::Tally;
 use ottla_sim::world::World;
 
 #[test]
@@ -41,22 +41,22 @@ fn seeds_vary_in_host_size_and_faults() {
 #[test]
 fn most_requests_succeed_without_faults() {
     let scripts = (1..).map(|seed| swarm::script(seed, Profile::Calm));
-    let (mut sent, mut answered, mut tally) = (0, 0, Tally::default());
+    let (mut sent, mut responded, mut tally) = (0, 0, Tally::default());
     for script in scripts.filter(|script| !script.is_cluster()).take(150) {
         let seed = script.seed;
         let report = World::new(Arc::new(script), false).run();
         assert_eq!(report.failure, None, "seed {seed}");
-        sent += report.counts.asked;
-        answered += report.counts.answered;
+        sent += report.counts.sent;
+        responded += report.counts.responded;
         tally.add(&report.tally);
     }
-    assert!(answered * 10 > sent * 8, "{answered} of {sent} responses");
+    assert!(responded * 10 > sent * 8, "{responded} of {sent} responses");
     // Some requests name a topic that does not exist, or find nothing to read.
     assert_eq!(tally.0.len(), 31, "{tally:?}");
-    for (kind, (answered, succeeded)) in &tally.0 {
+    for (kind, (responded, succeeded)) in &tally.0 {
         assert!(
-            *succeeded >= 5 && succeeded * 4 >= *answered,
-            "{kind} succeeded {succeeded} times out of {answered}"
+            *succeeded >= 5 && succeeded * 4 >= *responded,
+            "{kind} succeeded {succeeded} times out of {responded}"
         );
     }
 }
@@ -138,8 +138,8 @@ fn planted_bug_is_found_and_shrunk() {
 fn search_makes_the_same_variants_with_any_number_of_threads() {
     use std::ops::ControlFlow;
 
+    use ottla_sim::script::text;
     use ottla_sim::search::{self, Search};
-    use ottla_sim::text;
 
     let runs = |jobs| {
         let search = Search {

@@ -17,9 +17,9 @@ use crate::history::groups::{Commit, GroupRequest, GroupResponse, MemberDescript
 pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
-    ask: &GroupRequest,
+    body: &GroupRequest,
 ) -> Decoded<GroupResponse> {
-    Ok(match ask {
+    Ok(match body {
         GroupRequest::FindCoordinator { group } => find_coordinator(reader, version, group)?,
         GroupRequest::Join { .. } => join(reader, version)?,
         GroupRequest::Sync { .. } => {
@@ -115,16 +115,16 @@ fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Decoded<GroupRe
     }
 }
 
-fn commit(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<GroupResponse> {
+fn commit(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<GroupResponse> {
     let response = OffsetCommitResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = asked.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
+            let named = sent.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
             parts.push((named.clone(), entry.error_code));
         }
     }
-    asked.all()?;
+    sent.all()?;
     Ok(GroupResponse::Commit { parts })
 }
 
@@ -135,7 +135,7 @@ fn fetch(
     reader: &mut Reader<'_>,
     version: i16,
     group: &str,
-    asked: Option<&[Named]>,
+    sent: Option<&[Named]>,
 ) -> Decoded<GroupResponse> {
     let response = OffsetFetchResponse::decode(reader, version)?;
     let mut error = response.error_code;
@@ -175,7 +175,7 @@ fn fetch(
         }
     }
     let mut parts = Vec::with_capacity(entries.len());
-    let mut expected = asked.map(|asked| Parts::new(asked.iter()));
+    let mut expected = sent.map(|sent| Parts::new(sent.iter()));
     for (topic, id, index, offset, metadata, rejected) in entries {
         let named = match &mut expected {
             Some(expected) => expected.take(topic, id, index)?.clone(),
@@ -195,13 +195,9 @@ fn fetch(
     Ok(GroupResponse::Fetch { error, parts })
 }
 
-fn delete_offsets(
-    reader: &mut Reader<'_>,
-    version: i16,
-    asked: &[Named],
-) -> Decoded<GroupResponse> {
+fn delete_offsets(reader: &mut Reader<'_>, version: i16, sent: &[Named]) -> Decoded<GroupResponse> {
     let response = OffsetDeleteResponse::decode(reader, version)?;
-    let mut expected = Parts::new(asked.iter());
+    let mut expected = Parts::new(sent.iter());
     let mut parts = Vec::new();
     for topic in &response.topics {
         for entry in &topic.partitions {

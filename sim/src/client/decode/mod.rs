@@ -20,13 +20,13 @@ use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader};
 
 use super::encode::Frame;
 use crate::history::batch;
-use crate::history::{Ask, EpochEnd, Fetched, Listed, Named, Produced, Reply, TopicMetadata};
+use crate::history::{EpochEnd, Fetched, Listed, Named, Produced, Reply, Request, TopicMetadata};
 use crate::script::{MS, Nanos, Operation};
 
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// Decodes the response to `ask`.
-pub(crate) fn response(request: Frame, ask: &Ask, frame: &Bytes) -> Result<Reply, String> {
+/// Decodes the response to `body`.
+pub(crate) fn response(request: Frame, body: &Request, frame: &Bytes) -> Result<Reply, String> {
     let (key, version, correlation) = (request.key, request.version, request.correlation);
     let reader = &mut Reader::new(frame);
     let header = ResponseHeader::decode(reader, key.response_header_version(version));
@@ -37,37 +37,37 @@ pub(crate) fn response(request: Frame, ask: &Ask, frame: &Bytes) -> Result<Reply
             header.correlation_id
         ));
     }
-    let reply = match ask {
-        Ask::ApiVersions => api_versions(reader, version),
-        Ask::Metadata { .. } => metadata(reader, version),
-        Ask::InitProducerId => init_producer_id(reader, version),
-        Ask::Produce { parts, .. } => produce(reader, version, Parts::of(parts)),
-        Ask::Fetch {
+    let reply = match body {
+        Request::ApiVersions => api_versions(reader, version),
+        Request::Metadata { .. } => metadata(reader, version),
+        Request::InitProducerId => init_producer_id(reader, version),
+        Request::Produce { parts, .. } => produce(reader, version, Parts::of(parts)),
+        Request::Fetch {
             wanted, session, ..
         } => {
             let parts = Parts::new(wanted.iter().map(|(named, ..)| named));
             let is_full = session.1 <= 0;
             fetch(reader, version, parts, is_full)
         }
-        Ask::ListOffsets { parts, .. } => list_offsets(reader, version, Parts::of(parts)),
-        Ask::EpochEnd { parts, .. } => epoch_end(reader, version, Parts::of(parts)),
-        Ask::DeleteRecords { parts } => delete_records(reader, version, Parts::of(parts)),
-        Ask::CreateTopic { name, .. } => create_topic(reader, version, name),
-        Ask::DeleteTopic { name, id, by_id } => {
+        Request::ListOffsets { parts, .. } => list_offsets(reader, version, Parts::of(parts)),
+        Request::EpochEnd { parts, .. } => epoch_end(reader, version, Parts::of(parts)),
+        Request::DeleteRecords { parts } => delete_records(reader, version, Parts::of(parts)),
+        Request::CreateTopic { name, .. } => create_topic(reader, version, name),
+        Request::DeleteTopic { name, id, by_id } => {
             delete_topic(reader, version, (!by_id).then_some(name), id)
         }
-        Ask::Admin(operation) => admin(reader, version, operation),
-        Ask::DescribeConfigs {
+        Request::Admin(operation) => admin(reader, version, operation),
+        Request::DescribeConfigs {
             name,
             documentation,
         } => describe_configs(reader, version, name, *documentation),
-        Ask::Group(ask) => groups::response(reader, version, ask).map(Reply::Group),
-        Ask::Modern(ask) => {
-            consumer_and_streams::response(reader, version, ask).map(|it| Reply::Modern(it.into()))
+        Request::Group(body) => groups::response(reader, version, body).map(Reply::Group),
+        Request::Modern(body) => {
+            consumer_and_streams::response(reader, version, body).map(|it| Reply::Modern(it.into()))
         }
-        Ask::Share(_, ask) => share::response(reader, version, ask).map(Reply::Share),
-        Ask::Transaction(ask) => {
-            transactions::response(reader, version, ask).map(Reply::Transaction)
+        Request::Share(_, body) => share::response(reader, version, body).map(Reply::Share),
+        Request::Transaction(body) => {
+            transactions::response(reader, version, body).map(Reply::Transaction)
         }
     };
     let reply = reply.map_err(|error| error.of(key))?;
@@ -118,14 +118,14 @@ fn invalid<T>(error: String) -> Decoded<T> {
 
 /// The requested partitions, and whether the response has listed each.
 struct Parts<'a> {
-    asked: Vec<(&'a Named, bool)>,
+    sent: Vec<(&'a Named, bool)>,
     next: usize,
 }
 
 impl<'a> Parts<'a> {
-    fn new(asked: impl Iterator<Item = &'a Named>) -> Parts<'a> {
+    fn new(sent: impl Iterator<Item = &'a Named>) -> Parts<'a> {
         Parts {
-            asked: asked.map(|named| (named, false)).collect(),
+            sent: sent.map(|named| (named, false)).collect(),
             next: 0,
         }
     }
@@ -144,14 +144,14 @@ impl<'a> Parts<'a> {
             };
             topic && named.index == index
         };
-        let count = self.asked.len();
+        let count = self.sent.len();
         // Responses usually keep the order of the request.
         let found = (self.next..count).chain(0..self.next.min(count));
-        let found = found.into_iter().find(|at| is(self.asked[*at].0));
+        let found = found.into_iter().find(|at| is(self.sent[*at].0));
         let Some(at) = found else {
             return invalid(format!("{name} {id:02x?}-{index} was not requested"));
         };
-        let (named, entry) = &mut self.asked[at];
+        let (named, entry) = &mut self.sent[at];
         if std::mem::replace(entry, true) {
             return invalid(format!("{}-{index} is listed twice", named.topic));
         }
@@ -161,7 +161,7 @@ impl<'a> Parts<'a> {
 
     /// Checks that the response has listed every partition.
     fn all(&self) -> Decoded<()> {
-        match self.asked.iter().find(|(_, entry)| !entry) {
+        match self.sent.iter().find(|(_, entry)| !entry) {
             Some((named, _)) => invalid(format!("{named} is missing")),
             None => Ok(()),
         }
@@ -219,12 +219,12 @@ fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Decoded<Reply> {
     })
 }
 
-fn produce(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
+fn produce(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
     let response = ProduceResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(asked.asked.len());
+    let mut parts = Vec::with_capacity(sent.sent.len());
     for topic in &response.responses {
         for entry in &topic.partition_responses {
-            let named = asked.take(&topic.name, topic.topic_id.0, entry.index)?;
+            let named = sent.take(&topic.name, topic.topic_id.0, entry.index)?;
             let produced = Produced {
                 error: entry.error_code,
                 base_offset: entry.base_offset,
@@ -238,16 +238,16 @@ fn produce(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decod
             parts.push((named.clone(), produced));
         }
     }
-    asked.all()?;
+    sent.all()?;
     Ok(Reply::Produce { parts })
 }
 
-fn fetch(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>, all: bool) -> Decoded<Reply> {
+fn fetch(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>, all: bool) -> Decoded<Reply> {
     let response = FetchResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.responses {
         for entry in &topic.partitions {
-            let named = asked.take(&topic.topic, topic.topic_id.0, entry.partition_index)?;
+            let named = sent.take(&topic.topic, topic.topic_id.0, entry.partition_index)?;
             let bytes = match entry.records {
                 Some(Records::Bytes(bytes)) => bytes,
                 _ => &[],
@@ -281,7 +281,7 @@ fn fetch(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>, all: bool)
     // A throttled fetch returns no partitions.
     let is_withheld = response.throttle_time_ms > 0 && parts.is_empty();
     if all && !is_withheld && response.error_code == 0 {
-        asked.all()?;
+        sent.all()?;
     }
     Ok(Reply::Fetch {
         error: response.error_code,
@@ -290,12 +290,12 @@ fn fetch(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>, all: bool)
     })
 }
 
-fn list_offsets(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
+fn list_offsets(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
     let response = ListOffsetsResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(asked.asked.len());
+    let mut parts = Vec::with_capacity(sent.sent.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = asked.take(&topic.name, [0; 16], entry.partition_index)?;
+            let named = sent.take(&topic.name, [0; 16], entry.partition_index)?;
             let listed = Listed {
                 error: entry.error_code,
                 timestamp: entry.timestamp,
@@ -305,29 +305,29 @@ fn list_offsets(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> 
             parts.push((named.clone(), listed));
         }
     }
-    asked.all()?;
+    sent.all()?;
     Ok(Reply::ListOffsets { parts })
 }
 
-fn delete_records(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
+fn delete_records(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
     let response = DeleteRecordsResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(asked.asked.len());
+    let mut parts = Vec::with_capacity(sent.sent.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = asked.take(&topic.name, [0; 16], entry.partition_index)?;
+            let named = sent.take(&topic.name, [0; 16], entry.partition_index)?;
             parts.push((named.clone(), entry.low_watermark, entry.error_code));
         }
     }
-    asked.all()?;
+    sent.all()?;
     Ok(Reply::DeleteRecords { parts })
 }
 
-fn epoch_end(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Decoded<Reply> {
+fn epoch_end(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
     let response = OffsetForLeaderEpochResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(asked.asked.len());
+    let mut parts = Vec::with_capacity(sent.sent.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = asked.take(&topic.topic, [0; 16], entry.partition)?;
+            let named = sent.take(&topic.topic, [0; 16], entry.partition)?;
             let end = EpochEnd {
                 error: entry.error_code,
                 leader_epoch: entry.leader_epoch,
@@ -336,7 +336,7 @@ fn epoch_end(reader: &mut Reader<'_>, version: i16, mut asked: Parts<'_>) -> Dec
             parts.push((named.clone(), end));
         }
     }
-    asked.all()?;
+    sent.all()?;
     Ok(Reply::EpochEnd { parts })
 }
 

@@ -19,9 +19,9 @@ use crate::readers::share_log::MAX_IN_FLIGHT;
 pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
-    ask: &ShareRequest,
+    body: &ShareRequest,
 ) -> Decoded<ShareResponse> {
-    let errors: Vec<i16> = match ask {
+    let errors: Vec<i16> = match body {
         ShareRequest::Heartbeat { .. } => return heartbeat(reader, version),
         ShareRequest::Session(request) => return session(reader, version, request),
         ShareRequest::DescribeOffsets(parts) => return offsets(reader, version, parts),
@@ -138,11 +138,11 @@ fn offsets(reader: &mut Reader<'_>, version: i16, named: &[Named]) -> Decoded<Sh
     let [group] = &response.groups[..] else {
         return invalid(format!("{} groups, expected 1", response.groups.len()));
     };
-    let (mut asked, mut parts) = (Parts::new(named.iter()), Vec::new());
+    let (mut sent, mut parts) = (Parts::new(named.iter()), Vec::new());
     for topic in &group.topics {
         for entry in &topic.partitions {
             if !named.is_empty() {
-                asked.take(&topic.topic_name, [0; 16], entry.partition_index)?;
+                sent.take(&topic.topic_name, [0; 16], entry.partition_index)?;
             }
             parts.push(DescribedOffset {
                 partition: partition(topic.topic_id, entry.partition_index),
@@ -154,7 +154,7 @@ fn offsets(reader: &mut Reader<'_>, version: i16, named: &[Named]) -> Decoded<Sh
     }
     let error = group.error_code;
     if error == 0 {
-        asked.all()?;
+        sent.all()?;
     }
     Ok(ShareResponse::Offsets { error, parts })
 }

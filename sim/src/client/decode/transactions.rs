@@ -15,9 +15,9 @@ const NEXT_SINCE: i16 = 5;
 pub(super) fn response(
     reader: &mut Reader<'_>,
     version: i16,
-    ask: &TransactionRequest,
+    body: &TransactionRequest,
 ) -> Decoded<TransactionResponse> {
-    Ok(match ask {
+    Ok(match body {
         TransactionRequest::Init { .. } => {
             let response = InitProducerIdResponse::decode(reader, version)?;
             TransactionResponse::Init {
@@ -27,15 +27,15 @@ pub(super) fn response(
         }
         TransactionRequest::AddPartitions { parts, .. } => {
             let response = AddPartitionsToTxnResponse::decode(reader, version)?;
-            let mut asked = Parts::new(parts.iter());
+            let mut sent = Parts::new(parts.iter());
             let mut parts = Vec::new();
             for topic in &response.results_by_topic_v3_and_below {
                 for entry in &topic.results_by_partition {
-                    let named = asked.take(&topic.name, [0; 16], entry.partition_index)?;
+                    let named = sent.take(&topic.name, [0; 16], entry.partition_index)?;
                     parts.push((named.clone(), entry.partition_error_code));
                 }
             }
-            asked.all()?;
+            sent.all()?;
             TransactionResponse::AddPartitions { parts }
         }
         TransactionRequest::AddOffsets { .. } => TransactionResponse::AddOffsets {
@@ -43,15 +43,15 @@ pub(super) fn response(
         },
         TransactionRequest::Commit { parts, .. } => {
             let response = TxnOffsetCommitResponse::decode(reader, version)?;
-            let mut asked = Parts::of(parts);
+            let mut sent = Parts::of(parts);
             let mut parts = Vec::new();
             for topic in &response.topics {
                 for entry in &topic.partitions {
-                    let named = asked.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
+                    let named = sent.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
                     parts.push((named.clone(), entry.error_code));
                 }
             }
-            asked.all()?;
+            sent.all()?;
             TransactionResponse::Commit { parts }
         }
         TransactionRequest::End { .. } => {

@@ -423,8 +423,8 @@ impl State {
             (Packet::Bytes(bytes), end) => {
                 self.down.inside -= bytes.len();
                 if end == ClientEnd::Open {
-                    let tell = ClientSocketEvent::Received(link, bytes);
-                    out.push(self.for_client(tell));
+                    let notification = ClientSocketEvent::Received(link, bytes);
+                    out.push(self.for_client(notification));
                 }
                 if self.wants_room && self.node_end == NodeEnd::Open {
                     self.wants_room = false;

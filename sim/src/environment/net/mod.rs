@@ -220,7 +220,7 @@ impl Net {
                 (cut, accepts)
             }
         };
-        let told = out.len();
+        let reported = out.len();
         match event {
             NetEvent::Arrive(..) if !state.is_due(side, air.now) => return,
             NetEvent::Arrive(..) if cut > air.now => state.held_up(side, cut, air, out),
@@ -231,7 +231,7 @@ impl Net {
             }
             NetEvent::End(_, _, why) => state.end(side, why, air, out),
         }
-        self.hand_to_dialers(out, told);
+        self.hand_to_dialers(out, reported);
         self.sweep(link);
     }
 
@@ -341,7 +341,7 @@ impl Net {
         air: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
-        let told = out.len();
+        let reported = out.len();
         for (link, state) in &mut self.links {
             let of_client = peers::dialer(state.client).is_none();
             let concerned = match whose {
@@ -354,7 +354,7 @@ impl Net {
                 state.breaks(how, air, out);
             }
         }
-        self.hand_to_dialers(out, told);
+        self.hand_to_dialers(out, reported);
         self.links.retain(|_, state| !state.is_over());
     }
 

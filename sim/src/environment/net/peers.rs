@@ -227,9 +227,9 @@ impl Net {
     /// Converts the events of `out[from..]` that address a node as a client into socket events.
     pub(super) fn hand_to_dialers(&mut self, out: &mut Vec<Notification>, from: usize) {
         let mut position = 0;
-        out.retain_mut(|tell| {
+        out.retain_mut(|notification| {
             position += 1;
-            let Notification::Client(client, event) = tell else {
+            let Notification::Client(client, event) = notification else {
                 return true;
             };
             let Some(node) = dialer(*client).filter(|_| position > from) else {
@@ -237,7 +237,7 @@ impl Net {
             };
             let event = self.socket_event(event);
             event
-                .map(|event| *tell = Notification::Node(node, event))
+                .map(|event| *notification = Notification::Node(node, event))
                 .is_some()
         });
     }

@@ -358,8 +358,8 @@ impl Connections {
     }
 
     /// Handles a notification from the network.
-    pub(super) fn on_tell(&mut self, tell: SocketEvent, cx: &mut Context<'_, '_>) {
-        let link = match tell {
+    pub(super) fn on_tell(&mut self, notification: SocketEvent, cx: &mut Context<'_, '_>) {
+        let link = match notification {
             SocketEvent::Incoming {
                 link,
                 listener,
@@ -383,7 +383,7 @@ impl Connections {
         let Some(conn) = self.links.get(&link).copied() else {
             return;
         };
-        match tell {
+        match notification {
             SocketEvent::Gone(_, why) => self.end(conn, why, cx),
             SocketEvent::Connected(_, address) => {
                 if let Some(state) = self.states.get_mut(&conn) {

@@ -80,9 +80,9 @@ impl Host for Contract {
         }
     }
 
-    fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
+    fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>) {
         let (connections, cx) = &mut self.split(outside);
-        connections.on_tell(tell, cx);
+        connections.on_tell(notification, cx);
     }
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
@@ -109,7 +109,7 @@ impl Host for Contract {
                 self.connections.tells_closed(conn, &mut self.disk, outside);
                 Event::Closed(conn, why)
             }
-            Coming::Done(op, answer) => Event::Done(op, answer.map(Output::Disk)),
+            Coming::Done(op, response) => Event::Done(op, response.map(Output::Disk)),
         })
     }
 

@@ -166,8 +166,8 @@ impl Host for DriverHost {
         }
     }
 
-    fn net(&mut self, tell: SocketEvent, outside: &mut Outside<'_>) {
-        self.sockets.on_tell(tell, outside);
+    fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>) {
+        self.sockets.on_tell(notification, outside);
     }
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {

@@ -240,9 +240,9 @@ impl Sockets {
     }
 
     /// Handles a notification from the network.
-    pub(super) fn on_tell(&mut self, tell: SocketEvent, outside: &Outside<'_>) {
+    pub(super) fn on_tell(&mut self, notification: SocketEvent, outside: &Outside<'_>) {
         let mut connected = None;
-        let (link, why) = match tell {
+        let (link, why) = match notification {
             SocketEvent::Connected(link, address) => {
                 connected = Some(address);
                 (link, None)

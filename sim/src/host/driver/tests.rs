@@ -68,12 +68,12 @@ fn each_fault_hits_only_its_calls() {
             let failed = results.iter().filter(|(_, result)| *result == Err(fault));
             let failed: Vec<_> = failed.map(|(what, _)| *what).collect();
             assert_eq!(failed, meets, "{chance:?}");
-            assert!(rig.around.nodes[0].failed.len() >= meets.len());
+            assert!(rig.env.nodes[0].failed.len() >= meets.len());
             let names_it = |what: &String| what.starts_with(chance.name());
             assert!(
-                rig.around.nodes[0].failed.iter().all(names_it),
+                rig.env.nodes[0].failed.iter().all(names_it),
                 "{:?}",
-                rig.around.nodes[0].failed
+                rig.env.nodes[0].failed
             );
             let other = results.iter().filter(|(_, result)| result.is_err());
             // A directory that cannot be opened for a sync is reported as `Broken`.
@@ -86,7 +86,7 @@ fn each_fault_hits_only_its_calls() {
 #[test]
 fn full_disk_accepts_writes_to_allocated_space() {
     let mut rig = with_file(1, Chance::SegmentBreaks);
-    rig.around.nodes[0].full = true;
+    rig.env.nodes[0].full = true;
     assert_eq!(rig.run(write(1, 2048, &[2; 2048])), DONE);
     assert_eq!(rig.run(write(1, 0, &[3; 100])), DONE);
     rig.each(vec![DiskOp::Truncate {
@@ -96,10 +96,10 @@ fn full_disk_accepts_writes_to_allocated_space() {
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), Err(Fault::Full));
     let space = rig.run(DiskOp::Space(ROOT));
     assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
-    rig.around.nodes[0].full = false;
+    rig.env.nodes[0].full = false;
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), DONE);
     assert!(
-        rig.around.nodes[0].failed.is_empty(),
+        rig.env.nodes[0].failed.is_empty(),
         "a full disk is in the atlas already"
     );
 }
@@ -124,7 +124,7 @@ fn lanes_complete_in_any_order() {
     for seed in 0..100 {
         let mut rig = with_file(seed, Chance::Stall);
         rig.run(open(2, ROOT, "b", Mode::Create)).expect("opened");
-        rig.around.nodes[0].dice.stop();
+        rig.env.nodes[0].dice.stop();
         rig.issue(write(2, 0, b"x"));
         let syncs = [rig.issue(sync(1)), rig.issue(sync(2))];
         let reading = rig.issue(read(1, 0, 1));
@@ -142,13 +142,13 @@ fn a_stall_holds_the_lanes_until_it_is_over() {
     for early in [false, true] {
         let mut rig = with_file(1, Chance::SegmentBreaks);
         let begins = rig.now;
-        rig.around.nodes[0].stalled = begins + 20 * SECOND;
+        rig.env.nodes[0].stalled = begins + 20 * SECOND;
         let syncs = rig.issue(sync(1));
         let mut events = Vec::new();
         while events.is_empty() {
             assert!(rig.is_ready() || rig.happen());
             if early && rig.now > begins + 5 * SECOND {
-                rig.around.nodes[0].stalled = 0;
+                rig.env.nodes[0].stalled = 0;
             }
             events = rig.dones();
         }

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use ottla_machine::NodeId;
 
 use super::sources;
-use crate::history::injected_faults::Entry;
+use crate::history::fault_log::Entry;
 use crate::history::share::{self, CLOSE, Delivery, ShareRequest, ShareResponse};
-use crate::history::{Ask, Reply, Seen, SentRequest};
+use crate::history::{Reply, Request, Seen, SentRequest};
 use crate::oracle::Scene;
 use crate::readers::share_log::Key;
 use crate::script::{Nanos, SECOND};
@@ -37,7 +37,7 @@ pub(super) struct Attempts {
     pub failed: Vec<(Nanos, Attempt)>,
     delivered: BTreeMap<Attempt, Vec<Fetch>>,
     /// The fetches without a response, by number, with their group and when their client gave up.
-    unanswered: BTreeMap<u64, (Fetch, Arc<str>, Nanos)>,
+    pending: BTreeMap<u64, (Fetch, Arc<str>, Nanos)>,
     /// Each client's connection to each node.
     links: BTreeMap<(u32, NodeId), u64>,
     /// The connections on which a consumer has closed its share session.
@@ -49,18 +49,18 @@ pub(super) struct Attempts {
 impl Attempts {
     pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
-            Seen::SentRequest(asked) => self.on_request(asked),
-            Seen::Lost(asked) => {
-                self.unanswered
-                    .entry(asked.number)
+            Seen::SentRequest(sent) => self.on_request(sent),
+            Seen::Lost(sent) => {
+                self.pending
+                    .entry(sent.number)
                     .and_modify(|it| it.2 = scene.at);
             }
             Seen::HungUp { client, .. } => {
                 let link = self.links.remove(&(*client, scene.node));
                 self.hung_up_at.extend(link.map(|it| (it, scene.at)));
             }
-            Seen::Answered(asked, Reply::Share(ShareResponse::Session { parts, .. })) => {
-                let Some((fetch, group, _)) = self.unanswered.remove(&asked.number) else {
+            Seen::Responded(sent, Reply::Share(ShareResponse::Session { parts, .. })) => {
+                let Some((fetch, group, _)) = self.pending.remove(&sent.number) else {
                     return;
                 };
                 for part in parts {
@@ -74,15 +74,15 @@ impl Attempts {
         }
     }
 
-    fn on_request(&mut self, asked: &SentRequest) {
-        let (link, sent_at) = (asked.link, asked.at);
-        self.links.insert((asked.client, asked.node), link);
-        if let Ask::Share(group, ShareRequest::Session(request)) = &asked.ask {
+    fn on_request(&mut self, sent: &SentRequest) {
+        let (link, sent_at) = (sent.link, sent.at);
+        self.links.insert((sent.client, sent.node), link);
+        if let Request::Share(group, ShareRequest::Session(request)) = &sent.body {
             if request.epoch == CLOSE {
                 self.left.insert(link);
             } else if request.fetch.is_some() {
                 let fetch = (Fetch { link, sent_at }, Arc::clone(group), Nanos::MAX);
-                self.unanswered.insert(asked.number, fetch);
+                self.pending.insert(sent.number, fetch);
             }
         }
     }
@@ -99,7 +99,7 @@ impl Attempts {
             let delivered = self.delivered.get(attempt).into_iter().flatten();
             let delivered = delivered.filter(|it| it.sent_at <= *at);
             let since = delivered.clone().map(|it| it.sent_at).max().unwrap_or(0);
-            let lost = self.unanswered.values().filter(|(fetch, group, lost_at)| {
+            let lost = self.pending.values().filter(|(fetch, group, lost_at)| {
                 *group == attempt.0.0 && fetch.sent_at <= *at && since <= served_by(scene, *lost_at)
             });
             !delivered.chain(lost.map(|it| &it.0)).any(may_fail)
@@ -109,7 +109,7 @@ impl Attempts {
 
 /// The latest time at which a broker may serve a fetch that its client has given up.
 fn served_by(scene: &Scene<'_>, lost_at: Nanos) -> Nanos {
-    let entries = scene.atlas.entries();
+    let entries = scene.fault_log.entries();
     entries.fold(
         lost_at.saturating_add(SECOND),
         |by, (at, entry)| match entry {

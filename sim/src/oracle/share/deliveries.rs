@@ -55,7 +55,7 @@ pub(super) fn check_records(
 pub(super) fn check_counts(
     scene: &Scene<'_>,
     (group, partition, source): (&str, &SharePartition, &Source),
-    (asked, session_opened_at): (&SentRequest, Nanos),
+    (sent, session_opened_at): (&SentRequest, Nanos),
     delivery: &Delivery,
 ) -> Result<(), String> {
     let limit = sources::delivery_limits(scene, group).1;
@@ -70,19 +70,19 @@ pub(super) fn check_counts(
     }
     let is_leader = scene
         .observer
-        .has_led_since(asked.node, delivery.partition, asked.at);
+        .has_led_since(sent.node, delivery.partition, sent.at);
     let is_unfenced = partition.leader_epoch < source.elected_in;
     if is_leader && is_unfenced && !delivery.acquired.is_empty() {
         return Err("the leader delivers before it has stored its epoch".to_owned());
     }
     let is_new_session = partition.reset_at.is_some_and(|at| at < session_opened_at);
-    let known = partition.state_known_since(asked.at);
+    let known = partition.state_known_since(sent.at);
     let known = known.or(partition.state.as_ref().filter(|_| is_new_session));
     let Some(state) = known.filter(|_| is_leader) else {
         return Ok(());
     };
     let start = partition
-        .history_since(asked.at)
+        .history_since(sent.at)
         .next()
         .map_or(-1, |it| it.0);
     for (offset, count) in delivery.offsets() {
@@ -90,7 +90,7 @@ pub(super) fn check_counts(
         let is_older = partition
             .marked_at
             .get(&offset)
-            .is_some_and(|at| *at < asked.at);
+            .is_some_and(|at| *at < sent.at);
         if offset < start
             || state.start < 0
             || is_older && (mark.1 != AVAILABLE || count <= mark.0)
@@ -102,7 +102,7 @@ pub(super) fn check_counts(
             ));
         }
         if mark == (count - 1, AVAILABLE) && 1 < count {
-            check_backoff(scene, (group, partition), asked, offset, mark.0)?;
+            check_backoff(scene, (group, partition), sent, offset, mark.0)?;
         }
     }
     Ok(())
@@ -112,13 +112,13 @@ pub(super) fn check_counts(
 fn check_backoff(
     scene: &Scene<'_>,
     (group, partition): (&str, &SharePartition),
-    asked: &SentRequest,
+    sent: &SentRequest,
     offset: i64,
     failures: i16,
 ) -> Result<(), String> {
     let (Some(failed_at), Some(since)) = (
         partition.marked_at.get(&offset),
-        partition.backoff_since.get(&asked.node),
+        partition.backoff_since.get(&sent.node),
     ) else {
         return Ok(());
     };
@@ -137,10 +137,10 @@ fn check_backoff(
 /// Checks that confirmed acknowledgements are committed.
 pub(super) fn check_confirmed(
     partition: &SharePartition,
-    asked: &SentRequest,
+    sent: &SentRequest,
     acks: &[(i64, Acknowledge)],
 ) -> Result<(), String> {
-    let Some(state) = partition.state_known_since(asked.at) else {
+    let Some(state) = partition.state_known_since(sent.at) else {
         return Ok(());
     };
     let is_lost = |(offset, kind): &&(i64, Acknowledge)| match kind {

@@ -86,7 +86,7 @@ impl Groups {
         }
     }
 
-    pub fn on_describe(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
+    pub fn on_describe(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
         let newest = scene.observer.image().offset;
         let mut brokers = scene
             .script
@@ -96,7 +96,7 @@ impl Groups {
         if brokers.all(|it| it.image().offset == newest) {
             let all = scene.observer.partitions.iter();
             let ends = all.map(|(partition, truth)| (*partition, truth.log.end()));
-            self.ends.insert(asked.number, ends.collect());
+            self.ends.insert(sent.number, ends.collect());
         }
     }
 
@@ -104,23 +104,23 @@ impl Groups {
         &mut self,
         scene: &Scene<'_>,
         partitions: &BTreeMap<Key, SharePartition>,
-        (asked, group): (&SentRequest, &Arc<str>),
+        (sent, group): (&SentRequest, &Arc<str>),
         parts: &[DescribedOffset],
     ) -> Result<(), String> {
-        let (ends, unknown) = (self.ends.remove(&asked.number), SharePartition::default());
+        let (ends, unknown) = (self.ends.remove(&sent.number), SharePartition::default());
         for described in parts.iter().filter(|it| it.error == 0) {
             let Some(truth) = sources::truth(scene, described.partition) else {
                 continue;
             };
             let key = (Arc::clone(group), described.partition);
-            let since = ends.as_ref().map_or(0, |_| asked.at);
+            let since = ends.as_ref().map_or(0, |_| sent.at);
             let history = || {
                 partitions
                     .get(&key)
                     .unwrap_or(&unknown)
                     .history_since(since)
             };
-            let is_current = truth.current_since.is_some_and(|at| at <= asked.at);
+            let is_current = truth.current_since.is_some_and(|at| at <= sent.at);
             let least = ends
                 .as_ref()
                 .and_then(|it| it.get(&key.1).filter(|_| is_current));
@@ -150,14 +150,14 @@ impl Groups {
     /// Checks a successful request that alters or deletes these share partitions.
     pub fn check_change<'a>(
         &self,
-        (asked, group, request): (&SentRequest, &Arc<str>, &ShareRequest),
+        (sent, group, request): (&SentRequest, &Arc<str>, &ShareRequest),
         mut changed: impl Iterator<Item = (&'a SharePartition, i64)>,
     ) -> Result<(), String> {
         let mut members = self.members.iter();
-        if let Some(member) = members.find(|(key, at)| key.0 == *group && **at < asked.at) {
+        if let Some(member) = members.find(|(key, at)| key.0 == *group && **at < sent.at) {
             return Err(format!("{request:?} succeeds despite member {member:?}"));
         }
-        match changed.all(|(it, start)| it.history_since(asked.at).any(|it| it.0 == start)) {
+        match changed.all(|(it, start)| it.history_since(sent.at).any(|it| it.0 == start)) {
             true => Ok(()),
             false => Err(format!("{request:?} succeeds, but has no effect")),
         }

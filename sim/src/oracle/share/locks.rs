@@ -60,8 +60,8 @@ pub(super) struct Locks {
 }
 
 impl Locks {
-    pub fn on_request(&mut self, group: &Arc<str>, asked: &SentRequest, request: &SessionRequest) {
-        let owner = (Arc::clone(&request.member), asked.node);
+    pub fn on_request(&mut self, group: &Arc<str>, sent: &SentRequest, request: &SessionRequest) {
+        let owner = (Arc::clone(&request.member), sent.node);
         for (partition, acks) in &request.parts {
             let locks = self
                 .locks
@@ -76,7 +76,7 @@ impl Locks {
         let session = self.sessions.entry(owner).or_default();
         if request.epoch == OPEN {
             *session = Session::default();
-            session.opened_at = asked.at;
+            session.opened_at = sent.at;
         }
         session.is_closing = request.epoch == CLOSE;
     }
@@ -86,14 +86,14 @@ impl Locks {
     pub fn on_served(
         &mut self,
         now: Nanos,
-        asked: &SentRequest,
+        sent: &SentRequest,
         request: &SessionRequest,
     ) -> Result<Nanos, String> {
-        let owner = (Arc::clone(&request.member), asked.node);
+        let owner = (Arc::clone(&request.member), sent.node);
         let session = self.sessions.entry(owner).or_default();
         session.closed_at = session.is_closing.then_some(now);
         match &session.stolen {
-            Some((at, what)) if *at < asked.at => Err(what.clone()),
+            Some((at, what)) if *at < sent.at => Err(what.clone()),
             _ => Ok(session.opened_at),
         }
     }
@@ -103,20 +103,20 @@ impl Locks {
         &mut self,
         scene: &Scene<'_>,
         (key, partition): (&Key, &SharePartition),
-        (asked, request): (&SentRequest, &SessionRequest),
+        (sent, request): (&SentRequest, &SessionRequest),
         acks: &[(i64, Acknowledge)],
         delivery: &Delivery,
     ) -> Result<(), String> {
         let locks = self.locks.entry(key.clone()).or_default();
         let sessions = &mut self.sessions;
-        let owner = (Arc::clone(&request.member), asked.node);
-        let until = asked.at + share::lock_duration(scene.script);
-        let may_reload = partition.reset_at.is_some() || scene.atlas.entries().next().is_some();
+        let owner = (Arc::clone(&request.member), sent.node);
+        let until = sent.at + share::lock_duration(scene.script);
+        let may_reload = partition.reset_at.is_some() || scene.fault_log.entries().next().is_some();
         let is_current = |lock: &Lock, sessions: &BTreeMap<Owner, Session>| {
             let since = lock.fetched.0;
-            lock.owner.1 == asked.node
+            lock.owner.1 == sent.node
                 && sessions[&lock.owner].opened_at <= since
-                && scene.observer.has_led_since(asked.node, key.1, since)
+                && scene.observer.has_led_since(sent.node, key.1, since)
                 && partition.state_known_since(since).is_some()
                 && !(may_reload && since <= partition.read_at)
         };
@@ -134,10 +134,10 @@ impl Locks {
                 return Err(what);
             }
             self.dropped
-                .insert((key.clone(), asked.node), (asked.at, what));
+                .insert((key.clone(), sent.node), (sent.at, what));
         } else if !delivery.acquired.is_empty()
-            && let Some((at, what)) = self.dropped.get(&(key.clone(), asked.node))
-            && *at < asked.at
+            && let Some((at, what)) = self.dropped.get(&(key.clone(), sent.node))
+            && *at < sent.at
             && partition.read_at < *at
         {
             return Err(what.clone());
@@ -154,7 +154,7 @@ impl Locks {
             let is_closed = |lock: &Lock| {
                 sessions[&lock.owner]
                     .closed_at
-                    .is_some_and(|at| at < asked.at)
+                    .is_some_and(|at| at < sent.at)
             };
             let closed = locks.extract_if(.., |_, lock| is_closed(lock));
             let closed = closed.filter(|it| is_current(&it.1, sessions));
@@ -164,12 +164,12 @@ impl Locks {
             let lock = Lock {
                 owner: owner.clone(),
                 delivery_count,
-                fetched: (asked.at, scene.at),
+                fetched: (sent.at, scene.at),
                 until,
                 is_acknowledged: false,
             };
             let old = locks.insert(offset, lock);
-            let old = old.filter(|it| !it.is_acknowledged && it.fetched.1 <= asked.at);
+            let old = old.filter(|it| !it.is_acknowledged && it.fetched.1 <= sent.at);
             if let Some(old) = old.filter(|it| is_held(it, sessions))
                 && let Some(session) = sessions.get_mut(&old.owner).filter(|it| !it.is_closing)
             {

@@ -22,7 +22,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Oracle, Rest, Scene, Verdict, Violation, fired};
 use crate::history::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
-use crate::history::{Ask, Partition, Reply, Seen, SentRequest};
+use crate::history::{Partition, Reply, Request, Seen, SentRequest};
 use crate::readers::group_log;
 use crate::readers::observer::{ClusterEvent, ReplicaState, StoredBatch};
 use crate::readers::share_log::{self, Key};
@@ -121,14 +121,14 @@ impl Oracle for ShareGroups {
                 self.replay.loading.retain(|it| it.1 != *partition);
                 self.replay.loading.insert((scene.node, *partition));
             }
-            Seen::SentRequest(asked) => self.on_request(scene, asked),
-            Seen::Answered(asked, Reply::Share(response)) if response.error() == 0 => {
-                return self.on_response(scene, asked, response);
+            Seen::SentRequest(sent) => self.on_request(scene, sent),
+            Seen::Responded(sent, Reply::Share(response)) if response.error() == 0 => {
+                return self.on_response(scene, sent, response);
             }
-            Seen::Answered(asked, Reply::Share(it))
+            Seen::Responded(sent, Reply::Share(it))
                 if it.error() == ErrorCode::NonEmptyGroup.code() =>
             {
-                self.changes.remove(&asked.number);
+                self.changes.remove(&sent.number);
             }
             _ => {}
         }
@@ -315,8 +315,8 @@ impl ShareGroups {
         judged(oracle, || self.describe(&key), result)
     }
 
-    fn on_request(&mut self, scene: &Scene<'_>, asked: &SentRequest) {
-        let Ask::Share(group, request) = &asked.ask else {
+    fn on_request(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
+        let Request::Share(group, request) = &sent.body else {
             return;
         };
         match request {
@@ -329,26 +329,23 @@ impl ShareGroups {
                     self.may_start_late.insert(Arc::clone(group));
                 }
                 if image.is_some_and(|it| sources::reads_committed(it, group)) {
-                    self.reads_committed.insert(asked.number);
+                    self.reads_committed.insert(sent.number);
                 }
                 for (partition, acks) in &request.parts {
                     let partition = self.partitions.entry((Arc::clone(group), *partition));
                     let partition = partition.or_default();
                     partition.sent.extend(acks);
                     if image.is_some_and(|it| 0 < sources::backoff_ms(it, group, 1)) {
-                        partition
-                            .backoff_since
-                            .entry(asked.node)
-                            .or_insert(scene.at);
+                        partition.backoff_since.entry(sent.node).or_insert(scene.at);
                     }
                 }
-                self.locks.on_request(group, asked, request);
+                self.locks.on_request(group, sent, request);
             }
-            ShareRequest::DescribeOffsets(_) => self.groups.on_describe(scene, asked),
+            ShareRequest::DescribeOffsets(_) => self.groups.on_describe(scene, sent),
             _ => {
                 _ = self
                     .changes
-                    .insert(asked.number, (Arc::clone(group), request.clone()))
+                    .insert(sent.number, (Arc::clone(group), request.clone()))
             }
         }
     }
@@ -356,16 +353,16 @@ impl ShareGroups {
     fn on_response(
         &mut self,
         scene: &Scene<'_>,
-        asked: &SentRequest,
+        sent: &SentRequest,
         response: &ShareResponse,
     ) -> Verdict {
-        let Ask::Share(group, request) = &asked.ask else {
+        let Request::Share(group, request) = &sent.body else {
             return Ok(());
         };
         let is_observed = |topic| sources::is_observed(scene, topic);
         let result = match (request, response) {
             (ShareRequest::Session(request), ShareResponse::Session { parts, .. }) => {
-                return self.on_session_response(scene, (asked, group, request), parts);
+                return self.on_session_response(scene, (sent, group, request), parts);
             }
             _ if !is_observed(share_log::TOPIC) || !is_observed(group_log::TOPIC) => Ok(()),
             (
@@ -375,25 +372,29 @@ impl ShareGroups {
                 },
             ) => {
                 let assignment = assignment.as_deref();
-                let sent = (*epoch, topics.is_some());
-                self.groups
-                    .check_heartbeat(&self.partitions, (group, member), sent, assignment)
+                let heartbeat = (*epoch, topics.is_some());
+                self.groups.check_heartbeat(
+                    &self.partitions,
+                    (group, member),
+                    heartbeat,
+                    assignment,
+                )
             }
             (_, ShareResponse::Offsets { parts, .. }) => {
                 self.groups
-                    .check_offsets(scene, &self.partitions, (asked, group), parts)
+                    .check_offsets(scene, &self.partitions, (sent, group), parts)
             }
             _ => {
                 // A name that was deleted may refer to another topic.
-                let is_sure = |key: &Key| {
+                let is_unambiguous = |key: &Key| {
                     self.sources
                         .get(&key.1)
-                        .is_some_and(|it| !scene.ledger.unsure.contains(&it.topic))
+                        .is_some_and(|it| !scene.ledger.ambiguous.contains(&it.topic))
                 };
-                let sure = self.partitions.iter().filter(|it| is_sure(it.0));
-                let changed =
-                    sure.filter_map(|(key, it)| Some((it, self.effect((group, request), key)?)));
-                self.groups.check_change((asked, group, request), changed)
+                let unambiguous = self.partitions.iter().filter(|it| is_unambiguous(it.0));
+                let changed = unambiguous
+                    .filter_map(|(key, it)| Some((it, self.effect((group, request), key)?)));
+                self.groups.check_change((sent, group, request), changed)
             }
         };
         judged(GROUPS, || group.to_string(), result)
@@ -402,12 +403,12 @@ impl ShareGroups {
     fn on_session_response(
         &mut self,
         scene: &Scene<'_>,
-        (asked, group, request): (&SentRequest, &Arc<str>, &SessionRequest),
+        (sent, group, request): (&SentRequest, &Arc<str>, &SessionRequest),
         parts: &[Delivery],
     ) -> Verdict {
-        let opened_at = self.locks.on_served(scene.at, asked, request);
+        let opened_at = self.locks.on_served(scene.at, sent, request);
         let opened_at = opened_at.map_err(|what| Violation::new(LOCKS, what))?;
-        let reads_committed = self.reads_committed.remove(&asked.number);
+        let reads_committed = self.reads_committed.remove(&sent.number);
         let records = parts
             .iter()
             .map(|it| it.offsets().filter(|at| it.record(at.0).is_some()).count());
@@ -433,7 +434,7 @@ impl ShareGroups {
             let partition = &*self.partitions.entry(key.clone()).or_default();
             let locks =
                 self.locks
-                    .on_delivery(scene, (&key, partition), (asked, request), acks, delivery);
+                    .on_delivery(scene, (&key, partition), (sent, request), acks, delivery);
             if sources::truth(scene, key.1).is_some()
                 && sources::is_observed(scene, share_log::TOPIC)
             {
@@ -443,11 +444,11 @@ impl ShareGroups {
                     &[]
                 };
                 let result =
-                    deliveries::check_confirmed(partition, asked, confirmed).and_then(|()| {
+                    deliveries::check_confirmed(partition, sent, confirmed).and_then(|()| {
                         deliveries::check_counts(
                             scene,
                             (group, partition, &self.sources[&key.1]),
-                            (asked, opened_at),
+                            (sent, opened_at),
                             delivery,
                         )
                     });

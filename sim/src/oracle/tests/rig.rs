@@ -1,5 +1,5 @@
 //! A test rig that feeds a scripted history to one oracle on a single node. It updates the ledger
-//! as a run does, and a test fills in the disk and the atlas. A valid history [`passes`], and the
+//! as a run does, and a test fills in the disk and the fault log. A valid history [`passes`], and the
 //! same history with one change [`fires`].
 //!
 //! Each request and response takes a millisecond. Requests after [`Rig::start_final_read`] belong to
@@ -13,12 +13,12 @@ use ottla_machine::NodeId;
 
 use crate::environment::clock::Clock;
 use crate::environment::storage::Storage;
-use crate::history::injected_faults::{Atlas, Entry};
+use crate::history::fault_log::{Entry, FaultLog};
 use crate::history::ledger::Ledger;
 use crate::history::transactions::TransactionRequest;
 use crate::history::{
-    Ask, Batch, Death, EpochEnd, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced,
-    Producer, RecordId, Reply, Seen, SentRequest, TopicMetadata,
+    Batch, Death, EpochEnd, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced,
+    Producer, RecordId, Reply, Request, Seen, SentRequest, TopicMetadata,
 };
 use crate::oracle::{Oracle, Rehearsal, Scene, Stage, Verdict};
 use crate::readers::observer::{NodeView, Observer};
@@ -50,14 +50,14 @@ pub(crate) struct Rig<O> {
     pub oracle: O,
     pub script: Arc<Script>,
     pub clock: Clock,
-    pub atlas: Atlas,
+    pub fault_log: FaultLog,
     pub media: Storage,
     pub ledger: Ledger,
     pub life: u32,
     pub at: Nanos,
     /// The API version of the next request.
     pub version: i16,
-    asked: u64,
+    sent: u64,
 }
 
 impl<O: Oracle + Default> Rig<O> {
@@ -67,13 +67,13 @@ impl<O: Oracle + Default> Rig<O> {
             oracle: O::default(),
             script: Arc::new(script(Vec::new())),
             clock: Clock::new(&script(Vec::new()).weather),
-            atlas: Atlas::new(true),
+            fault_log: FaultLog::new(true),
             media: Storage::new(1 << 32),
             ledger: Ledger::default(),
             life: 1,
             at: 0,
             version: 12,
-            asked: 0,
+            sent: 0,
         }
     }
 
@@ -81,7 +81,7 @@ impl<O: Oracle + Default> Rig<O> {
     pub fn with(name: &str, value: &str) -> Rig<O> {
         let mut rig = Rig::new();
         rig.set(name, value);
-        rig.atlas.flush_on_ack = rig.script.flushes_on_ack();
+        rig.fault_log.flush_on_ack = rig.script.flushes_on_ack();
         rig
     }
 
@@ -116,37 +116,38 @@ impl<O: Oracle + Default> Rig<O> {
     /// Checks an event, then records it in the ledger.
     pub fn see(&mut self, seen: &Seen<'_>) -> Verdict {
         self.judge(None, |oracle, scene| oracle.see(scene, seen))?;
-        self.ledger.take(self.at, seen, &self.atlas, &self.media);
+        self.ledger
+            .take(self.at, seen, &self.fault_log, &self.media);
         Ok(())
     }
 
     /// Sends a request, which the oracle must accept.
-    pub fn ask(&mut self, ask: Ask) -> SentRequest {
+    pub fn send(&mut self, body: Request) -> SentRequest {
         self.at += MS;
-        self.asked += 1;
-        let asked = SentRequest {
-            number: self.asked,
+        self.sent += 1;
+        let sent = SentRequest {
+            number: self.sent,
             client: 1,
             node: NodeId(1),
             link: 1,
             at: self.at,
             version: self.version,
-            ask,
+            body,
         };
-        passes(self.see(&Seen::SentRequest(&asked)));
-        asked
+        passes(self.see(&Seen::SentRequest(&sent)));
+        sent
     }
 
     /// Delivers the response to a request.
-    pub fn answer(&mut self, asked: &SentRequest, reply: &Reply) -> Verdict {
+    pub fn respond(&mut self, sent: &SentRequest, reply: &Reply) -> Verdict {
         self.at += MS;
-        self.see(&Seen::Answered(asked, reply))
+        self.see(&Seen::Responded(sent, reply))
     }
 
     /// Sends a request and delivers its response.
-    pub fn exchange(&mut self, ask: Ask, reply: &Reply) -> Verdict {
-        let asked = self.ask(ask);
-        self.answer(&asked, reply)
+    pub fn exchange(&mut self, body: Request, reply: &Reply) -> Verdict {
+        let sent = self.send(body);
+        self.respond(&sent, reply)
     }
 
     /// Adds the topic to the ledger with a Metadata response.
@@ -157,20 +158,20 @@ impl<O: Oracle + Default> Rig<O> {
     /// Creates the topic with these settings.
     pub fn create(&mut self, of: &Named, settings: &[(&str, &str)]) {
         let id = Some(of.id);
-        let mut ask = create_topic(of);
-        if let Ask::CreateTopic { settings: own, .. } = &mut ask {
+        let mut body = create_topic(of);
+        if let Request::CreateTopic { settings: own, .. } = &mut body {
             own.extend(settings.iter().map(|it| (it.0.into(), it.1.into())));
         }
-        passes(self.exchange(ask, &Reply::CreateTopic { error: 0, id }));
+        passes(self.exchange(body, &Reply::CreateTopic { error: 0, id }));
     }
 
     /// Requests the metadata of all topics, and receives these.
     pub fn metadata(&mut self, topics: Vec<TopicMetadata>) -> Verdict {
-        let ask = Ask::Metadata {
+        let body = Request::Metadata {
             topics: None,
             creates: false,
         };
-        self.exchange(ask, &Reply::Metadata { topics })
+        self.exchange(body, &Reply::Metadata { topics })
     }
 
     /// Produces a batch with acks=all, which is acknowledged at `base`.
@@ -202,11 +203,11 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// Sends ListOffsets for this timestamp, and receives `listed`.
     pub fn list(&mut self, of: &Named, timestamp: i64, listed: Listed) -> Verdict {
-        let ask = list_offsets(of, timestamp, false);
+        let body = list_offsets(of, timestamp, false);
         let reply = Reply::ListOffsets {
             parts: vec![(of.clone(), listed)],
         };
-        self.exchange(ask, &reply)
+        self.exchange(body, &reply)
     }
 
     /// Records that partition 0 is corrupt from this offset on.
@@ -232,7 +233,7 @@ impl<O: Oracle + Default> Rig<O> {
             partition: Some(partition(of)),
             offset,
         };
-        self.atlas.note(self.at, entry);
+        self.fault_log.record(self.at, entry);
     }
 
     /// Ends the process.
@@ -243,7 +244,7 @@ impl<O: Oracle + Default> Rig<O> {
             life,
             how: how.clone(),
         };
-        self.atlas.note(self.at, entry);
+        self.fault_log.record(self.at, entry);
         passes(self.see(&Seen::Died { life, how: &how }));
     }
 
@@ -308,7 +309,7 @@ impl<O: Oracle + Default> Rig<O> {
             at: self.at,
             script: &self.script,
             clock: &self.clock,
-            atlas: &self.atlas,
+            fault_log: &self.fault_log,
             broker,
             media: &self.media,
             life: self.life,
@@ -461,8 +462,8 @@ pub(crate) fn offset(offset: i64, timestamp: i64) -> Listed {
 }
 
 /// A Produce request with one batch.
-pub(crate) fn produce(to: &Named, batch: &Arc<Batch>, acks: i16) -> Ask {
-    Ask::Produce {
+pub(crate) fn produce(to: &Named, batch: &Arc<Batch>, acks: i16) -> Request {
+    Request::Produce {
         acks,
         parts: vec![(to.clone(), Arc::clone(batch))],
         again: None,
@@ -470,8 +471,8 @@ pub(crate) fn produce(to: &Named, batch: &Arc<Batch>, acks: i16) -> Ask {
 }
 
 /// A Fetch request for one partition.
-pub(crate) fn fetch(of: &Named, offset: i64) -> Ask {
-    Ask::Fetch {
+pub(crate) fn fetch(of: &Named, offset: i64) -> Request {
+    Request::Fetch {
         max_wait_ms: 500,
         min_bytes: 1,
         max_bytes: 1 << 20,
@@ -492,8 +493,8 @@ pub(crate) fn fetch_reply(of: &Named, fetched: Fetched) -> Reply {
 }
 
 /// An OffsetForLeaderEpoch request for this epoch.
-pub(crate) fn epoch_end(of: &Named, epoch: i32, current: i32) -> Ask {
-    Ask::EpochEnd {
+pub(crate) fn epoch_end(of: &Named, epoch: i32, current: i32) -> Request {
+    Request::EpochEnd {
         parts: vec![(of.clone(), epoch)],
         epochs: vec![current],
     }
@@ -511,8 +512,8 @@ pub(crate) fn epoch_reply(of: &Named, error: i16, leader_epoch: i32, end_offset:
 }
 
 /// A ListOffsets request, with `read_committed` if `committed`.
-pub(crate) fn list_offsets(of: &Named, timestamp: i64, committed: bool) -> Ask {
-    Ask::ListOffsets {
+pub(crate) fn list_offsets(of: &Named, timestamp: i64, committed: bool) -> Request {
+    Request::ListOffsets {
         committed,
         parts: vec![(of.clone(), timestamp)],
         epochs: vec![-1],
@@ -520,8 +521,8 @@ pub(crate) fn list_offsets(of: &Named, timestamp: i64, committed: bool) -> Ask {
 }
 
 /// An InitProducerId request for the id `x`, with a transaction timeout of one second.
-pub(crate) fn init_transactions() -> Ask {
-    Ask::Transaction(TransactionRequest::Init {
+pub(crate) fn init_transactions() -> Request {
+    Request::Transaction(TransactionRequest::Init {
         id: "x".into(),
         known: None,
         timeout_ms: 1_000,
@@ -529,8 +530,8 @@ pub(crate) fn init_transactions() -> Ask {
 }
 
 /// A CreateTopics request with one partition.
-pub(crate) fn create_topic(of: &Named) -> Ask {
-    Ask::CreateTopic {
+pub(crate) fn create_topic(of: &Named) -> Request {
+    Request::CreateTopic {
         name: Arc::clone(&of.topic),
         partitions: 1,
         settings: Vec::new(),

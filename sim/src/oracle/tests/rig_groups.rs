@@ -8,7 +8,7 @@ use super::rig::topic;
 use crate::history::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, MemberDescription, Who,
 };
-use crate::history::{Ask, Named, Reply};
+use crate::history::{Named, Reply, Request};
 use crate::script::{Assignor, Operation};
 
 /// The assignment of each member.
@@ -57,12 +57,12 @@ pub(crate) fn plan(mark: &str, given: &[(&str, i32)]) -> Plan {
     given.collect()
 }
 
-pub(crate) fn join(who: &Who) -> Ask {
+pub(crate) fn join(who: &Who) -> Request {
     let who = Who {
         generation: -1,
         ..who.clone()
     };
-    Ask::Group(GroupRequest::Join {
+    Request::Group(GroupRequest::Join {
         who,
         session_ms: 1_000,
         rebalance_ms: 2_000,
@@ -102,8 +102,8 @@ pub(crate) fn required(member: &str) -> Reply {
     })
 }
 
-pub(crate) fn sync(who: &Who, plan: &[(Arc<str>, Bytes)]) -> Ask {
-    Ask::Group(GroupRequest::Sync {
+pub(crate) fn sync(who: &Who, plan: &[(Arc<str>, Bytes)]) -> Request {
+    Request::Group(GroupRequest::Sync {
         who: who.clone(),
         assignments: plan.to_vec(),
     })
@@ -118,16 +118,16 @@ pub(crate) fn synced(plan: &Plan, member: &str) -> Reply {
     })
 }
 
-pub(crate) fn heartbeat(who: &Who) -> Ask {
-    Ask::Group(GroupRequest::Heartbeat { who: who.clone() })
+pub(crate) fn heartbeat(who: &Who) -> Request {
+    Request::Group(GroupRequest::Heartbeat { who: who.clone() })
 }
 
 pub(crate) fn heard(error: i16) -> Reply {
     Reply::Group(GroupResponse::Heartbeat { error })
 }
 
-pub(crate) fn leave(who: &Who) -> Ask {
-    Ask::Group(GroupRequest::Leave { who: who.clone() })
+pub(crate) fn leave(who: &Who) -> Request {
+    Request::Group(GroupRequest::Leave { who: who.clone() })
 }
 
 pub(crate) fn left() -> Reply {
@@ -145,8 +145,8 @@ fn written(offset: i64, metadata: &str) -> Commit {
 }
 
 /// A commit to [`part`].
-pub(crate) fn commit(who: &Who, offset: i64, metadata: &str) -> Ask {
-    Ask::Group(GroupRequest::Commit {
+pub(crate) fn commit(who: &Who, offset: i64, metadata: &str) -> Request {
+    Request::Group(GroupRequest::Commit {
         who: who.clone(),
         parts: vec![(part(), written(offset, metadata))],
     })
@@ -159,8 +159,8 @@ pub(crate) fn committed(error: i16) -> Reply {
 }
 
 /// An OffsetFetch request for [`part`], optionally from a member.
-pub(crate) fn look(who: Option<&Who>) -> Ask {
-    Ask::Group(GroupRequest::Fetch {
+pub(crate) fn look(who: Option<&Who>) -> Request {
+    Request::Group(GroupRequest::Fetch {
         group: Arc::from("g1"),
         parts: Some(vec![part()]),
         who: who.cloned(),

@@ -26,7 +26,7 @@ use super::log::{Log, Written};
 use super::{NAME, read};
 use crate::history::groups::{Commit, GroupRequest, GroupResponse};
 use crate::history::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
-use crate::history::{Ask, Fetched, Named, Partition, Reply, Seen, SentRequest};
+use crate::history::{Fetched, Named, Partition, Reply, Request, Seen, SentRequest};
 use crate::script::{MS, Nanos};
 
 /// A group, a topic and a partition.
@@ -38,10 +38,10 @@ struct ClientTransaction {
     /// The EndTxn requests to commit it that got no fatal error.
     commits: BTreeSet<u64>,
     /// Whether it was committed, and when the client received that response.
-    told: Option<(bool, Nanos)>,
-    /// The offsets that it commits. `asked` is the time of the first such request.
+    reported: Option<(bool, Nanos)>,
+    /// The offsets that it commits. `sent` is the time of the first such request.
     offsets: BTreeMap<Key, i64>,
-    asked: Nanos,
+    sent: Nanos,
     /// Whether OffsetFetch has returned one of them.
     counts: bool,
     /// When its offsets were acknowledged, and until when it certainly does not time out.
@@ -51,7 +51,7 @@ struct ClientTransaction {
 
 impl ClientTransaction {
     fn may_commit(&self) -> bool {
-        match self.told {
+        match self.reported {
             Some((held, _)) => held,
             None => !self.commits.is_empty(),
         }
@@ -81,23 +81,23 @@ pub(super) struct Decided {
 impl Decided {
     pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::SentRequest(asked) => self.asked(asked),
-            Seen::Answered(asked, reply) => match (&asked.ask, reply) {
-                (Ask::Transaction(ask), Reply::Transaction(reply)) => {
-                    return self.answered(scene, asked, ask, reply);
+            Seen::SentRequest(sent) => self.on_request(sent),
+            Seen::Responded(sent, reply) => match (&sent.body, reply) {
+                (Request::Transaction(body), Reply::Transaction(reply)) => {
+                    return self.on_response(scene, sent, body, reply);
                 }
-                (Ask::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
+                (Request::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
                     for (named, fetched) in parts.iter().filter(|(_, of)| of.error == 0) {
-                        self.fetched(scene, asked.node, named, fetched, *committed)?;
+                        self.fetched(scene, sent.node, named, fetched, *committed)?;
                     }
                 }
                 (
-                    Ask::Group(GroupRequest::Fetch { group, stable, .. }),
+                    Request::Group(GroupRequest::Fetch { group, stable, .. }),
                     Reply::Group(GroupResponse::Fetch { error: 0, parts }),
                 ) if scene.ledger.is_transacted(group) => {
                     for (named, commit, _) in parts.iter().filter(|(.., error)| *error == 0) {
                         let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
-                        self.offset(scene, asked, &key, commit, *stable)?;
+                        self.offset(scene, sent, &key, commit, *stable)?;
                     }
                 }
                 _ => {}
@@ -114,33 +114,33 @@ impl Decided {
         Ok(())
     }
 
-    fn asked(&mut self, asked: &SentRequest) {
-        if let Some(name) = begins(&asked.ask) {
-            self.begun.entry(name).or_insert(asked.at);
+    fn on_request(&mut self, sent: &SentRequest) {
+        if let Some(name) = begins(&sent.body) {
+            self.begun.entry(name).or_insert(sent.at);
         }
-        match &asked.ask {
-            Ask::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) => {
+        match &sent.body {
+            Request::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) => {
                 let lasts = Nanos::try_from(*timeout_ms).unwrap_or(0) * MS;
                 self.timeouts.insert(Arc::clone(id), lasts);
                 let inits = self.inits.entry(Arc::clone(id)).or_default();
-                inits.insert(asked.number, (asked.node, Nanos::MAX));
+                inits.insert(sent.number, (sent.node, Nanos::MAX));
                 // This aborts any open transaction of the id.
                 let of_id = self.made.values_mut().filter(|made| made.id == *id);
                 of_id.for_each(|made| made.open = None);
             }
-            Ask::Transaction(TransactionRequest::End { of, commit }) => {
+            Request::Transaction(TransactionRequest::End { of, commit }) => {
                 let made = self.made.entry(of.name).or_default();
                 made.open = None;
                 if *commit {
-                    made.commits.insert(asked.number);
+                    made.commits.insert(sent.number);
                 }
             }
-            Ask::Transaction(TransactionRequest::Commit {
+            Request::Transaction(TransactionRequest::Commit {
                 of, group, parts, ..
             }) => {
                 let made = self.made.entry(of.name).or_default();
                 if made.offsets.is_empty() {
-                    made.asked = asked.at;
+                    made.sent = sent.at;
                 }
                 for (named, commit) in parts {
                     let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
@@ -151,22 +151,22 @@ impl Decided {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         scene: &Scene<'_>,
-        asked: &SentRequest,
-        ask: &TransactionRequest,
+        sent: &SentRequest,
+        body: &TransactionRequest,
         reply: &TransactionResponse,
     ) -> Verdict {
-        if let TransactionRequest::Init { id, .. } = ask {
+        if let TransactionRequest::Init { id, .. } = body {
             let inits = self.inits.entry(Arc::clone(id)).or_default();
-            inits.insert(asked.number, (asked.node, scene.at));
+            inits.insert(sent.number, (sent.node, scene.at));
         }
-        match (ask, reply) {
+        match (body, reply) {
             (
                 TransactionRequest::Init { id, .. },
                 TransactionResponse::Init { error: 0, producer },
-            ) => self.given(scene, asked, id, *producer),
+            ) => self.given(scene, sent, id, *producer),
             (TransactionRequest::Commit { of, .. }, TransactionResponse::Commit { parts }) => {
                 let begun = self.begun.get(&of.name).copied().unwrap_or(0);
                 let lasts = self.timeouts.get(&of.id).copied().unwrap_or(0);
@@ -184,12 +184,12 @@ impl Decided {
                 let made = self.made.entry(of.name).or_default();
                 let again = ottla_protocol::ErrorCode::from_code(*error);
                 if *error == 0 {
-                    made.told = Some((*commit, scene.at));
+                    made.reported = Some((*commit, scene.at));
                 } else if !again.is_some_and(ottla_protocol::ErrorCode::is_retriable) {
-                    made.commits.remove(&asked.number);
+                    made.commits.remove(&sent.number);
                 }
                 match next {
-                    Some(next) => self.given(scene, asked, &of.id, *next),
+                    Some(next) => self.given(scene, sent, &of.id, *next),
                     None => Ok(()),
                 }
             }
@@ -201,15 +201,18 @@ impl Decided {
     fn given(
         &mut self,
         scene: &Scene<'_>,
-        asked: &SentRequest,
+        sent: &SentRequest,
         id: &Arc<str>,
         to: Epoch,
     ) -> Verdict {
-        let (number, (producer, epoch)) = (asked.number, to);
+        let (number, (producer, epoch)) = (sent.number, to);
         if let Some(before) = self.given.insert(to, number) {
             return fired!("#{before} and #{number} were both given {producer}/{epoch}");
         }
-        let last = self.last.get(id).filter(|(told, _)| *told < asked.at);
+        let last = self
+            .last
+            .get(id)
+            .filter(|(reported, _)| *reported < sent.at);
         if let Some((_, last)) = last.filter(|(_, last)| last.0 == producer && last.1 > epoch) {
             return fired!(
                 "{id} was at epoch {} of {producer}, and is at {epoch}",
@@ -228,7 +231,7 @@ impl Decided {
         fetched: &Fetched,
         committed: bool,
     ) -> Verdict {
-        let Some(partition) = scene.ledger.sure(named) else {
+        let Some(partition) = scene.ledger.unambiguous(named) else {
             return Ok(());
         };
         if !scene.ledger.is_written_in_transactions(named) {
@@ -236,20 +239,21 @@ impl Decided {
         }
         // After a restart, a log does not wait for the markers above its high watermark. Their
         // outcome is final, and Kafka too forgets those that a producer snapshot covers.
-        let is_exact = !scene.script.is_cluster() || scene.atlas.of(node).last_death().is_none();
+        let is_exact =
+            !scene.script.is_cluster() || scene.fault_log.of(node).last_death().is_none();
         // A lagging replica may delete the start of a transaction locally once the leader has
         // uploaded it. The leader uploads only decided transactions, with their aborts.
         let replica = scene.replica(node, partition);
         let local_start = replica.map_or(0, |it| it.local_start.0);
-        let told = (
+        let reported = (
             partition,
             fetched.high_watermark,
             fetched.last_stable,
             if is_exact { local_start } else { i64::MAX },
         );
         // After a power loss, a transaction may start below a high watermark of a relaxed topic.
-        if !scene.ledger.may_lose(scene.atlas, &named.topic) {
-            self.stable.insert(told);
+        if !scene.ledger.may_lose(scene.fault_log, &named.topic) {
+            self.stable.insert(reported);
         }
         for (batch, hidden) in read(fetched, &fetched.batches).filter(|_| committed) {
             let at = (partition, batch.base_offset);
@@ -267,19 +271,19 @@ impl Decided {
     fn offset(
         &mut self,
         scene: &Scene<'_>,
-        asked: &SentRequest,
+        sent: &SentRequest,
         key: &Key,
         commit: &Commit,
         stable: bool,
     ) -> Verdict {
         let (group, topic, index) = key;
         let wrong = |what: String| {
-            let number = asked.number;
+            let number = sent.number;
             fired!("#{number}: the offset of {group} for {topic}-{index} is {what}")
         };
         let is_open = |made: &&ClientTransaction| {
             let since = made.open.filter(|(_, until)| scene.at < *until);
-            since.is_some_and(|(since, _)| since < asked.at) && made.offsets.contains_key(key)
+            since.is_some_and(|(since, _)| since < sent.at) && made.offsets.contains_key(key)
         };
         if stable && !excuses::clock_jumps(scene) && self.made.values().any(|made| is_open(&made)) {
             return wrong(format!(
@@ -305,16 +309,21 @@ impl Decided {
         let is_later = |other: &Name, of: &ClientTransaction| match (name, shown) {
             (Some(name), Some(shown)) => {
                 let in_a_row = name.0 == other.0 && name.1 < other.1;
-                in_a_row || shown.told.is_some_and(|(_, told)| told < of.asked)
+                in_a_row
+                    || shown
+                        .reported
+                        .is_some_and(|(_, reported)| reported < of.sent)
             }
-            _ => !excuses::may_have_expired(scene, of.asked, scene.at, scene.at),
+            _ => !excuses::may_have_expired(scene, of.sent, scene.at, scene.at),
         };
         let newer = self.made.iter().find(|(other, of)| {
-            let held = of.told.is_some_and(|(held, told)| held && told < asked.at);
+            let held = of
+                .reported
+                .is_some_and(|(held, reported)| held && reported < sent.at);
             stable && held && of.offsets.contains_key(key) && is_later(other, of)
         });
         match newer {
-            Some((newer, _)) if !scene.ledger.unsure.contains(topic) => wrong(format!(
+            Some((newer, _)) if !scene.ledger.ambiguous.contains(topic) => wrong(format!(
                 "{commit:?}, but the later transaction {newer:?} was committed"
             )),
             _ => Ok(()),
@@ -331,7 +340,7 @@ impl Decided {
             });
             let excused = scene.ledger.may_be_deleted(&partition.topic)
                 || scene.may_lack_marker(*partition, 0)
-                || scene.atlas.damaged_from(*partition).is_some();
+                || scene.fault_log.damaged_from(*partition).is_some();
             if !is_written || excused {
                 continue;
             }
@@ -395,20 +404,20 @@ impl Decided {
         start: i64,
     ) -> Verdict {
         let all = (partition, 0, i64::MIN, i64::MIN)..=(partition, log.next, i64::MAX, i64::MAX);
-        for (_, high, told, exact_from) in self.stable.range(all).filter(|_| log.is_whole) {
+        for (_, high, reported, exact_from) in self.stable.range(all).filter(|_| log.is_whole) {
             let open = |(first, end): &&(i64, Option<i64>)| {
                 first < high && end.is_none_or(|end| end >= *high)
             };
             let first = log.spans.iter().filter(open).map(|(first, _)| *first).min();
             let expected = first.unwrap_or(*high);
             let is_held_back =
-                (scene.truth(partition)).is_some_and(|it| it.held_back_at.contains(told));
-            if *told < expected && !is_held_back
-                || *told > expected && start.max(*exact_from) <= expected
+                (scene.truth(partition)).is_some_and(|it| it.held_back_at.contains(reported));
+            if *reported < expected && !is_held_back
+                || *reported > expected && start.max(*exact_from) <= expected
             {
                 let name = scene.name(partition);
                 return fired!(
-                    "{name}: with high watermark {high} the last stable offset is {expected}, but a fetch returned {told}"
+                    "{name}: with high watermark {high} the last stable offset is {expected}, but a fetch returned {reported}"
                 );
             }
         }
@@ -417,15 +426,15 @@ impl Decided {
 }
 
 /// The transaction that this request may start.
-fn begins(ask: &Ask) -> Option<Name> {
-    match ask {
-        Ask::Produce { parts, .. } => {
+fn begins(body: &Request) -> Option<Name> {
+    match body {
+        Request::Produce { parts, .. } => {
             let mut batches = parts.iter().map(|(_, batch)| batch);
             let batch = batches.find(|batch| batch.transactional)?;
             let (first, _) = batch.records.first()?;
             Some((first.client, first.op))
         }
-        Ask::Transaction(
+        Request::Transaction(
             TransactionRequest::AddPartitions { of, .. }
             | TransactionRequest::AddOffsets { of, .. }
             | TransactionRequest::Commit { of, .. },
@@ -452,7 +461,7 @@ fn check_outcome(name: Name, made: &ClientTransaction, ends: &[(Option<bool>, St
         (_, Some(held), _) if !made.may_commit() => {
             format!("was committed in {held}, but its client did not commit it")
         }
-        (.., Some(aborted)) if made.told.is_some_and(|(held, _)| held) => {
+        (.., Some(aborted)) if made.reported.is_some_and(|(held, _)| held) => {
             format!("was aborted in {aborted}, but its commit was acknowledged")
         }
         (.., Some(aborted)) if made.counts => {

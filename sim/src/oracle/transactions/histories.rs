@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Transactions;
 use crate::history::groups::{Commit, GroupRequest, GroupResponse};
 use crate::history::transactions::{Epoch, Of, TransactionRequest, TransactionResponse};
-use crate::history::{Ask, Named, Producer, Reply};
+use crate::history::{Named, Producer, Reply, Request};
 use crate::oracle::Verdict;
 use crate::oracle::rig::{self, Rig, batch, fetch, fetched, fires, passes, shown, topic};
 
@@ -39,14 +39,14 @@ impl History {
     }
 
     fn end(&mut self, commit: bool, error: i16, next: Epoch) -> Verdict {
-        let ask = TransactionRequest::End {
+        let body = TransactionRequest::End {
             of: History::of(),
             commit,
         };
         let next = (error == 0).then_some(next);
         let reply = TransactionResponse::End { error, next };
         self.rig
-            .exchange(Ask::Transaction(ask), &Reply::Transaction(reply))
+            .exchange(Request::Transaction(body), &Reply::Transaction(reply))
     }
 
     /// Sends InitProducerId for the transactional id.
@@ -76,12 +76,12 @@ impl History {
             given.aborted = vec![(PRODUCER.0, 0)];
         }
         self.rig.start_final_read();
-        let mut ask = fetch(&self.to, 0);
-        if let Ask::Fetch { committed, .. } = &mut ask {
+        let mut body = fetch(&self.to, 0);
+        if let Request::Fetch { committed, .. } = &mut body {
             *committed = marker.is_some();
         }
         let reply = rig::fetch_reply(&self.to, given);
-        self.rig.exchange(ask, &reply)?;
+        self.rig.exchange(body, &reply)?;
         self.rig.over()
     }
 
@@ -98,7 +98,7 @@ impl History {
             metadata: "x1.1".into(),
         };
         let parts = vec![(self.to.clone(), commit.clone())];
-        let ask = TransactionRequest::Commit {
+        let body = TransactionRequest::Commit {
             who: None,
             of,
             group: "g".into(),
@@ -106,12 +106,12 @@ impl History {
         };
         let parts = vec![(self.to.clone(), 0)];
         let reply = Reply::Transaction(TransactionResponse::Commit { parts });
-        passes(self.rig.exchange(Ask::Transaction(ask), &reply));
+        passes(self.rig.exchange(Request::Transaction(body), &reply));
         commit
     }
 
     fn fetch_offset(&mut self, commit: Commit) -> Verdict {
-        let ask = GroupRequest::Fetch {
+        let body = GroupRequest::Fetch {
             group: "g".into(),
             parts: Some(vec![self.to.clone()]),
             who: None,
@@ -119,7 +119,8 @@ impl History {
         };
         let parts = vec![(self.to.clone(), commit, 0)];
         let reply = GroupResponse::Fetch { error: 0, parts };
-        self.rig.exchange(Ask::Group(ask), &Reply::Group(reply))
+        self.rig
+            .exchange(Request::Group(body), &Reply::Group(reply))
     }
 }
 
@@ -163,7 +164,7 @@ fn pending_offset_is_unstable_unless_another_producer_may_have_aborted_it() {
         let mut history = History::new(true, 0);
         passes(history.init((7, 5)));
         if is_contested {
-            history.rig.ask(rig::init_transactions());
+            history.rig.send(rig::init_transactions());
         }
         history.send_offset(Of {
             name: (1, 2),

@@ -7,9 +7,13 @@
 //! - A marker is fetched only at an offset where one was written.
 
 mod decided;
+pub(super) mod describe_producers;
 #[cfg(test)]
 mod histories;
+pub(super) mod index;
 mod log;
+pub(super) mod markers;
+pub(super) mod replay;
 
 use std::collections::BTreeSet;
 
@@ -20,7 +24,7 @@ use ottla_broker::ReplicaView;
 use super::{Oracle, Scene, Verdict, fired, require};
 use crate::history::kafka_transactions::Transactions as Known;
 use crate::history::ledger::same;
-use crate::history::{Ask, Fetched, FetchedBatch, Named, Partition, Reply, Seen, SentRequest};
+use crate::history::{Fetched, FetchedBatch, Named, Partition, Reply, Request, Seen, SentRequest};
 
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
@@ -33,27 +37,27 @@ const LATEST: i64 = -1;
 impl Oracle for Transactions {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.decided.see(scene, seen)?;
-        let Seen::Answered(asked, reply) = seen else {
+        let Seen::Responded(sent, reply) = seen else {
             return Ok(());
         };
         // A response from an earlier process may predate Kafka's writes.
-        if scene.ledger.died_since(asked.at) {
+        if scene.ledger.died_since(sent.at) {
             return Ok(());
         }
-        match (&asked.ask, reply) {
-            (Ask::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
+        match (&sent.body, reply) {
+            (Request::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
                 for (named, fetched) in parts.iter().filter(|(_, fetched)| fetched.error == 0) {
                     if let Some((partition, known)) = known(scene, named) {
                         check_last_stable(scene, partition, known, fetched)?;
-                        let batches = scene.sound(asked, named, fetched);
+                        let batches = scene.intact(sent, named, fetched);
                         shown(scene, partition, known, fetched, batches, *committed)?;
                     }
                 }
                 Ok(())
             }
-            (Ask::ListOffsets { .. }, Reply::ListOffsets { parts }) => {
+            (Request::ListOffsets { .. }, Reply::ListOffsets { parts }) => {
                 let mut latest = parts.iter().filter(|(named, listed)| {
-                    listed.error == 0 && queries_last_stable(asked, named)
+                    listed.error == 0 && queries_last_stable(sent, named)
                 });
                 latest.try_for_each(|(named, listed)| check_listed(scene, named, listed.offset))
             }
@@ -64,15 +68,15 @@ impl Oracle for Transactions {
 
 /// The transactions of a partition, unless it is ambiguous or corrupt.
 fn known<'s>(scene: &'s Scene<'_>, named: &Named) -> Option<(Partition, &'s Known)> {
-    let partition = scene.ledger.sure(named)?;
+    let partition = scene.ledger.unambiguous(named)?;
     let known = scene.ledger.transactions.get(&partition)?;
     scene.damaged(named).is_none().then_some((partition, known))
 }
 
 /// Whether the request queries the last stable offset.
-fn queries_last_stable(asked: &SentRequest, named: &Named) -> bool {
-    match &asked.ask {
-        Ask::ListOffsets {
+fn queries_last_stable(sent: &SentRequest, named: &Named) -> bool {
+    match &sent.body {
+        Request::ListOffsets {
             committed: true,
             parts,
             ..
@@ -94,9 +98,9 @@ fn first_open(known: &Known, start: i64) -> Option<i64> {
 fn log_start(scene: &Scene<'_>, partition: Partition) -> i64 {
     let is_it = |held: &ReplicaView<'_>| Partition::of(held) == partition;
     let held = scene.broker.and_then(|broker| broker.logs().find(is_it));
-    let told = scene.ledger.books.get(&partition);
-    let told = told.map_or(0, |book| book.log_start);
-    held.map_or(0, |held| held.log_start.0).max(told)
+    let reported = scene.ledger.books.get(&partition);
+    let reported = reported.map_or(0, |book| book.log_start);
+    held.map_or(0, |held| held.log_start.0).max(reported)
 }
 
 /// Checks the last stable offset of a fetch.
@@ -107,32 +111,32 @@ fn check_last_stable(
     fetched: &Fetched,
 ) -> Verdict {
     // Old versions omit the log start offset, which may have moved since.
-    let untold = fetched.log_start < 0;
-    let start = if untold {
+    let omitted = fetched.log_start < 0;
+    let start = if omitted {
         log_start(scene, partition)
     } else {
         fetched.log_start
     };
-    let (told, high) = (fetched.last_stable, fetched.high_watermark);
+    let (reported, high) = (fetched.last_stable, fetched.high_watermark);
     // The broker may have forgotten a transaction whose first records were deleted.
     let forgotten = known.open().any(|open| open.batches[0].0 < start);
     let expected = first_open(known, start).map_or(high, |first| first.min(high));
-    let least = if untold { 0 } else { start.min(expected) };
+    let least = if omitted { 0 } else { start.min(expected) };
     require!(
-        told == expected || (forgotten || untold) && (least..=expected).contains(&told),
-        "{}: the last stable offset is {expected}, but a fetch returned {told}, with high watermark {high}",
+        reported == expected || (forgotten || omitted) && (least..=expected).contains(&reported),
+        "{}: the last stable offset is {expected}, but a fetch returned {reported}, with high watermark {high}",
         scene.name(partition)
     )
 }
 
-fn check_listed(scene: &Scene<'_>, named: &Named, told: i64) -> Verdict {
+fn check_listed(scene: &Scene<'_>, named: &Named, reported: i64) -> Verdict {
     let Some((partition, known)) = known(scene, named) else {
         return Ok(());
     };
     let first = first_open(known, log_start(scene, partition));
-    match first.filter(|first| told > *first) {
+    match first.filter(|first| reported > *first) {
         Some(first) => fired!(
-            "{}: a transaction is open at {first}, but ListOffsets returned {told}",
+            "{}: a transaction is open at {first}, but ListOffsets returned {reported}",
             scene.name(partition)
         ),
         None => Ok(()),
@@ -225,11 +229,11 @@ mod tests {
         let mut given = fetched(5, vec![first, marker]);
         given.last_stable = 3;
         change(&mut given);
-        let mut ask = fetch(&t, 0);
-        if let Ask::Fetch { committed, .. } = &mut ask {
+        let mut body = fetch(&t, 0);
+        if let Request::Fetch { committed, .. } = &mut body {
             *committed = true;
         }
-        rig.exchange(ask, &rig::fetch_reply(&t, given))
+        rig.exchange(body, &rig::fetch_reply(&t, given))
     }
 
     fn visited(rig: &mut Rig<Transactions>, t: &Named, committed: bool) {
@@ -245,7 +249,7 @@ mod tests {
             appended(2, OF, What::End { committed }),
             appended(3, OF + 1, What::Batch(batch(2, 2))),
         ];
-        passes(rig.see(&Seen::Visited { left: &left }));
+        passes(rig.see(&Seen::KafkaWrote { left: &left }));
     }
 
     fn list_aborted(given: &mut Fetched) {
@@ -290,13 +294,13 @@ mod tests {
 
     #[test]
     fn listed_offset_stops_at_an_open_transaction() {
-        let listed = |told| {
+        let listed = |reported| {
             let t = topic("t", 1);
             let mut rig = Rig::<Transactions>::new();
             visited(&mut rig, &t, true);
-            let asked = rig.ask(rig::list_offsets(&t, LATEST, true));
-            let parts = vec![(t, offset(told, -1))];
-            rig.answer(&asked, &Reply::ListOffsets { parts })
+            let sent = rig.send(rig::list_offsets(&t, LATEST, true));
+            let parts = vec![(t, offset(reported, -1))];
+            rig.respond(&sent, &Reply::ListOffsets { parts })
         };
         passes(listed(3));
         fires(listed(5), "is open at 3, but ListOffsets returned 5");

@@ -14,7 +14,7 @@ use crate::environment::agenda::ScheduledEvent;
 use crate::environment::clock::Clock;
 use crate::environment::net::{ClientSocketEvent, Link, Notification, RpcEvent};
 use crate::environment::node_config;
-use crate::host::{Outside, Surroundings};
+use crate::host::{Environment, Outside};
 use crate::script::topology::{self, index, node_of};
 use crate::script::{Nanos, SECOND, Script};
 use crate::world::process::{Process, Watch};
@@ -68,7 +68,7 @@ pub(super) struct Cluster {
     pub now: Nanos,
     pub work: Work,
     clock: Clock,
-    around: Surroundings,
+    env: Environment,
     /// Each node's last incarnation, and its process while that runs.
     nodes: Vec<(u32, Option<Process>)>,
     /// The operator's requests, until their connections are established.
@@ -78,15 +78,15 @@ pub(super) struct Cluster {
 impl Cluster {
     pub fn new(script: Script) -> Cluster {
         let (draw, weather) = (Draw::new(script.seed), script.weather.clone());
-        let mut around = Surroundings::new(draw, &script.topology, weather, &script.chances);
-        for node in &mut around.nodes {
+        let mut env = Environment::new(draw, &script.topology, weather, &script.chances);
+        for node in &mut env.nodes {
             node.media.raw = Media::volatile(script.weather.capacity);
         }
         Cluster {
             now: 0,
             work: Work::default(),
             clock: Clock::new(&script.weather),
-            around,
+            env,
             nodes: script
                 .topology
                 .ids()
@@ -107,29 +107,29 @@ impl Cluster {
         let seed = std::array::from_fn(|at| life.to_le_bytes()[at % 4]);
         let start = node_config::start(&self.script, id, seed);
         let process = slot.insert(Process::new(self.script.arm, SECOND, &self.script));
-        process.ask(BrokerCommand::Start(Box::new(start)));
-        self.around.net.listening(id, true);
+        process.command(BrokerCommand::Start(Box::new(start)));
+        self.env.net.listening(id, true);
         self.plan_turn(id);
     }
 
     pub fn stop(&mut self, id: NodeId, timeout: Nanos) {
         if let Some(process) = &mut self.nodes[index(id)].1 {
             let by = Time(process.origin + self.now + timeout);
-            process.ask(BrokerCommand::Stop { by });
+            process.command(BrokerCommand::Stop { by });
         }
         self.plan_turn(id);
     }
 
     pub fn kill(&mut self, id: NodeId) {
         self.nodes[index(id)].1 = None;
-        self.around.node(id).media.kill();
-        let (net, mut air) = self.around.air(self.now);
+        self.env.node(id).media.kill();
+        let (net, mut air) = self.env.air(self.now);
         net.process_died(id, &mut air);
     }
 
     /// Sends a request on a connection of its own, and ignores the response.
     pub fn send(&mut self, to: NodeId, frame: Bytes) {
-        let (net, mut air) = self.around.air(self.now);
+        let (net, mut air) = self.env.air(self.now);
         self.unsent
             .insert(net.connect(OPERATOR, to, 0, &mut air), frame);
     }
@@ -137,13 +137,13 @@ impl Cluster {
     /// Executes the events of this much virtual time.
     pub fn run_for(&mut self, time: Nanos) -> Result<(), String> {
         let until = self.now + time;
-        while self.around.agenda.next_at().is_some_and(|at| at <= until)
-            && let Some((at, event)) = self.around.agenda.take()
+        while self.env.agenda.next_at().is_some_and(|at| at <= until)
+            && let Some((at, event)) = self.env.agenda.take()
         {
             self.now = self.now.max(at);
             match event {
                 ScheduledEvent::Net(event) => {
-                    let (net, mut air) = self.around.air(self.now);
+                    let (net, mut air) = self.env.air(self.now);
                     let mut notifications = Vec::new();
                     net.happen(event, &mut air, &mut notifications);
                     notifications.into_iter().for_each(|it| self.notify(it));
@@ -155,7 +155,7 @@ impl Cluster {
                 ScheduledEvent::Turn(life) => self.turn(life)?,
                 other => unreachable!("{other:?} is never scheduled"),
             }
-            for rpc in self.around.net.take_rpcs() {
+            for rpc in self.env.net.take_rpcs() {
                 if let RpcEvent::Request(key) = rpc.event {
                     *self.work.requests.entry(key.to_string()).or_default() += 1;
                 }
@@ -166,7 +166,7 @@ impl Cluster {
     }
 
     fn notify(&mut self, notification: Notification) {
-        let (net, mut air) = self.around.air(self.now);
+        let (net, mut air) = self.env.air(self.now);
         match notification {
             Notification::Node(id, event) => self.call(self.nodes[index(id)].0, |it, outside| {
                 it.net(event, outside)
@@ -187,7 +187,7 @@ impl Cluster {
         if let (current, Some(process)) = &mut self.nodes[index(node_of(life))]
             && *current == life
         {
-            call(process, &mut self.around.outside(self.now, life));
+            call(process, &mut self.env.outside(self.now, life));
             self.plan_turn(node_of(life));
         }
     }
@@ -199,7 +199,7 @@ impl Cluster {
             let at = wanted + self.script.weather.wake.least;
             if process.turn_at.is_none_or(|known| at < known) {
                 process.turn_at = Some(at);
-                self.around.agenda.at(at, ScheduledEvent::Turn(*life));
+                self.env.agenda.at(at, ScheduledEvent::Turn(*life));
             }
         }
     }
@@ -218,7 +218,7 @@ impl Cluster {
             self.clock.now(NodeId(1), now, process.origin),
             ThreadTime::now(),
         );
-        let outcome = process.turn(clocks, &mut self.around.outside(now, life), &mut self.work);
+        let outcome = process.turn(clocks, &mut self.env.outside(now, life), &mut self.work);
         let took = began.elapsed();
         *self.work.cpu.entry(id).or_default() += took;
         self.work.longest_turn = self.work.longest_turn.max(took);
@@ -227,7 +227,7 @@ impl Cluster {
         }
         for job in outcome.jobs {
             let at = now + self.script.weather.job.least;
-            self.around.agenda.at(at, ScheduledEvent::Job(life, job));
+            self.env.agenda.at(at, ScheduledEvent::Job(life, job));
         }
         for reply in outcome.tells {
             match reply {

@@ -90,7 +90,8 @@ impl Wire {
         let mut out = Vec::new();
         let brought = act(&mut self.net, &mut air, &mut out);
         let now = self.now;
-        self.events.extend(out.into_iter().map(|tell| (now, tell)));
+        self.events
+            .extend(out.into_iter().map(|notification| (now, notification)));
         brought
     }
 
@@ -154,20 +155,26 @@ impl Wire {
 
     fn client_saw(&self, client: u32, what: &ClientSocketEvent) -> bool {
         let what = Notification::Client(client, what.clone());
-        self.events.iter().any(|(_, tell)| *tell == what)
+        self.events
+            .iter()
+            .any(|(_, notification)| *notification == what)
     }
 
     fn gone(&self, link: Link) -> Option<CloseReason> {
-        self.events.iter().find_map(|(_, tell)| match tell {
-            Notification::Node(NODE, SocketEvent::Gone(gone, why)) if *gone == link => Some(*why),
-            _ => None,
-        })
+        self.events
+            .iter()
+            .find_map(|(_, notification)| match notification {
+                Notification::Node(NODE, SocketEvent::Gone(gone, why)) if *gone == link => {
+                    Some(*why)
+                }
+                _ => None,
+            })
     }
 
     fn client_got(&self, link: Link) -> Vec<u8> {
         let mut all = Vec::new();
-        for (_, tell) in &self.events {
-            if let Notification::Client(_, ClientSocketEvent::Received(from, bytes)) = tell
+        for (_, notification) in &self.events {
+            if let Notification::Client(_, ClientSocketEvent::Received(from, bytes)) = notification
                 && *from == link
             {
                 all.extend_from_slice(bytes);
@@ -227,9 +234,9 @@ fn large_sends_are_segmented() {
     );
     wire.run(SECOND);
     let tells = wire.events.iter();
-    let pieces = tells.filter(|(_, tell)| {
+    let pieces = tells.filter(|(_, notification)| {
         matches!(
-            tell,
+            notification,
             Notification::Client(_, ClientSocketEvent::Received(..))
         )
     });
@@ -247,7 +254,11 @@ fn connection_without_listener_is_refused() {
     let link = wire.connect(1);
     wire.run(SECOND);
     let gone = Notification::Client(1, ClientSocketEvent::Gone(link));
-    let events: Vec<_> = wire.events.iter().map(|(_, tell)| tell).collect();
+    let events: Vec<_> = wire
+        .events
+        .iter()
+        .map(|(_, notification)| notification)
+        .collect();
     assert_eq!(events, [&gone]);
     assert!(wire.net.links.is_empty());
 }
@@ -268,7 +279,11 @@ fn crash_or_partition_affects_only_its_node() {
     }
     wire.run(SECOND);
     let readable = |node, link| Notification::Node(node, SocketEvent::Readable(link));
-    let saw = |wire: &Wire, what: Notification| wire.events.iter().any(|(_, tell)| *tell == what);
+    let saw = |wire: &Wire, what: Notification| {
+        wire.events
+            .iter()
+            .any(|(_, notification)| *notification == what)
+    };
     assert!(saw(&wire, readable(NODE, here)));
     assert!(!saw(&wire, readable(other, there)));
     wire.run(9 * SECOND);
@@ -497,7 +512,10 @@ fn orderly_close_delivers_everything() {
     wire.with(|net, air, _| net.node_close(link, air));
     wire.run(SECOND);
     assert_eq!(wire.client_got(link), text(link, 0, 3_000));
-    let last = wire.events.last().map(|(_, tell)| tell.clone());
+    let last = wire
+        .events
+        .last()
+        .map(|(_, notification)| notification.clone());
     assert_eq!(
         last,
         Some(Notification::Client(1, ClientSocketEvent::Gone(link)))
@@ -575,8 +593,8 @@ impl Fuzzer {
     fn check_events(&mut self) {
         let events: Vec<_> = self.wire.events[self.checked..].to_vec();
         self.checked = self.wire.events.len();
-        for (_, tell) in events {
-            match tell {
+        for (_, notification) in events {
+            match notification {
                 Notification::Node(
                     _,
                     SocketEvent::Incoming { link, .. } | SocketEvent::Connected(link, _),
@@ -799,18 +817,22 @@ fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientSocketEvent)> {
         wire.node_sends(link, &[7; 3_000]);
         wire.run(SECOND);
         // Link ids are left out, because they are counted over the run.
-        all.extend(wire.events.drain(..).filter_map(|(at, tell)| match tell {
-            Notification::Client(2, ClientSocketEvent::Connected(_)) => {
-                Some((at, ClientSocketEvent::Connected(Link(0))))
-            }
-            Notification::Client(2, ClientSocketEvent::Gone(_)) => {
-                Some((at, ClientSocketEvent::Gone(Link(0))))
-            }
-            Notification::Client(2, ClientSocketEvent::Received(_, bytes)) => {
-                Some((at, ClientSocketEvent::Received(Link(0), bytes)))
-            }
-            _ => None,
-        }));
+        all.extend(
+            wire.events
+                .drain(..)
+                .filter_map(|(at, notification)| match notification {
+                    Notification::Client(2, ClientSocketEvent::Connected(_)) => {
+                        Some((at, ClientSocketEvent::Connected(Link(0))))
+                    }
+                    Notification::Client(2, ClientSocketEvent::Gone(_)) => {
+                        Some((at, ClientSocketEvent::Gone(Link(0))))
+                    }
+                    Notification::Client(2, ClientSocketEvent::Received(_, bytes)) => {
+                        Some((at, ClientSocketEvent::Received(Link(0), bytes)))
+                    }
+                    _ => None,
+                }),
+        );
     }
     all
 }
@@ -822,7 +844,7 @@ fn fault_of_one_client_does_not_affect_another() {
     assert!(
         events
             .iter()
-            .any(|(_, tell)| matches!(tell, ClientSocketEvent::Gone(_)))
+            .any(|(_, notification)| matches!(notification, ClientSocketEvent::Gone(_)))
     );
     assert!(events.len() > 100);
 }

@@ -22,10 +22,13 @@ impl Rig {
 
     /// The number of bytes that the client received.
     fn arrived(&self) -> usize {
-        let pieces = self.client_events.iter().map(|tell| match tell {
-            ClientSocketEvent::Received(_, bytes) => bytes.len(),
-            _ => 0,
-        });
+        let pieces = self
+            .client_events
+            .iter()
+            .map(|notification| match notification {
+                ClientSocketEvent::Received(_, bytes) => bytes.len(),
+                _ => 0,
+            });
         pieces.sum()
     }
 
@@ -96,7 +99,7 @@ fn sent_is_reported_before_or_after_arrival() {
 #[test]
 fn sent_range_does_not_keep_its_file_open() {
     for (seed, mut rig) in Rig::both(SEEDS) {
-        let (free, _) = rig.around.nodes[0].media.space();
+        let (free, _) = rig.env.nodes[0].media.space();
         rig.create_file(&[7; 50_000]);
         let (_, conn) = rig.connect();
         rig.send(conn, vec![range(1, 0, 50_000)]);
@@ -108,7 +111,7 @@ fn sent_range_does_not_keep_its_file_open() {
         }
         rig.turns();
         assert_eq!(rig.run(DiskOp::SyncDir(ROOT)), DONE);
-        assert_eq!(rig.around.nodes[0].media.space().0, free, "the file leaked");
+        assert_eq!(rig.env.nodes[0].media.space().0, free, "the file leaked");
     }
 }
 
@@ -124,10 +127,13 @@ fn close_now_may_leave_a_range_partly_sent() {
         // From here on, the range may be overwritten.
         rig.issue(write(1, 0, &[8; 50_000]));
         rig.turns();
-        let received = rig.client_events.iter().filter_map(|tell| match tell {
-            ClientSocketEvent::Received(_, bytes) => Some(bytes),
-            _ => None,
-        });
+        let received = rig
+            .client_events
+            .iter()
+            .filter_map(|notification| match notification {
+                ClientSocketEvent::Received(_, bytes) => Some(bytes),
+                _ => None,
+            });
         assert!(received.flatten().all(|byte| *byte == 7));
         partly += usize::from((1..50_000).contains(&rig.arrived()));
     }
@@ -147,9 +153,9 @@ fn overwriting(what: DiskOp, sent: bool) -> bool {
     assert_eq!(rig.run(write(1, 41_000, &[1; 1000])), DONE);
     assert_eq!(rig.run(sync(1)), DONE);
     assert_eq!(bytes(&rig.run(read(1, 1000, 1))), [7]);
-    assert_eq!(rig.around.nodes[0].media.changed_sent_bytes(), None);
+    assert_eq!(rig.env.nodes[0].media.changed_sent_bytes(), None);
     assert_eq!(rig.run(what), DONE);
-    rig.around.nodes[0].media.changed_sent_bytes().is_some()
+    rig.env.nodes[0].media.changed_sent_bytes().is_some()
 }
 
 #[test]
@@ -176,6 +182,6 @@ fn failed_read_of_a_range_closes_the_connection() {
             panic!("{events:?}");
         };
         assert_eq!(*why, CloseReason::Disk(File(1), Fault::Broken));
-        assert_eq!(rig.around.nodes[0].failed.len(), 1);
+        assert_eq!(rig.env.nodes[0].failed.len(), 1);
     }
 }

@@ -122,14 +122,14 @@ fn operations_complete_only_after_a_stall() {
     for seed in SEEDS {
         let mut rig = Rig::new(seed);
         rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
-        rig.around.nodes[0].stalled = rig.now + SECOND;
+        rig.env.nodes[0].stalled = rig.now + SECOND;
         rig.issue(write(1, 0, b"x"));
         rig.issue(sync(1));
         rig.issue(make_dir(ROOT, "d", 3));
         let mut completed = 0;
         loop {
             let dones = rig.dones();
-            assert!(dones.is_empty() || rig.now >= rig.around.nodes[0].stalled);
+            assert!(dones.is_empty() || rig.now >= rig.env.nodes[0].stalled);
             completed += dones.len();
             if !rig.happen() {
                 break;
@@ -209,7 +209,7 @@ fn a_removal_may_be_half_done() {
             rig.happen();
         }
         rig.dies();
-        let names = rig.around.nodes[0].media.raw.list("t", None, 9);
+        let names = rig.env.nodes[0].media.raw.list("t", None, 9);
         left.insert(names.map_or(0, |names| names.len() + 1));
     }
     assert_eq!(left, BTreeSet::from([0, 1, 2, 3, 4]));

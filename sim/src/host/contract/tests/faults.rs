@@ -15,7 +15,7 @@ fn with_file(seed: u64, chance: Chance) -> Rig {
 }
 
 fn heal(rig: &mut Rig) {
-    rig.around.nodes[0].dice.stop();
+    rig.env.nodes[0].dice.stop();
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn failed_write_stores_any_of_its_sectors() {
             let mut rig = with_file(seed, chance);
             // Only a write beyond the allocation can find the disk full.
             assert_eq!(rig.run(write(1, 512, &[2; 4096])), Err(fault));
-            assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
+            assert_eq!(rig.env.nodes[0].failed, [format!("{} a", chance.name())]);
             heal(&mut rig);
             let result = rig.run(read(1, 0, 9000));
             let there = bytes(&result);
@@ -68,7 +68,7 @@ fn failed_sync_loses_data_immediately_or_at_power_loss() {
             let mut rig = rig.with_failing_file(chance);
             assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
             assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
-            assert_eq!(rig.around.nodes[0].failed, [format!("{} a", chance.name())]);
+            assert_eq!(rig.env.nodes[0].failed, [format!("{} a", chance.name())]);
             heal(&mut rig);
             let result = rig.run(read(1, 0, 1));
             assert_eq!(bytes(&result), [shown], "{chance:?}");
@@ -95,7 +95,7 @@ fn a_failed_sync_of_a_directory_makes_no_name_durable() {
 fn reads_fail() {
     let mut rig = with_file(1, Chance::ReadFails);
     assert_eq!(rig.run(read(1, 0, 9)), Err(Fault::Broken));
-    assert_eq!(rig.around.nodes[0].failed, ["read-fails a"]);
+    assert_eq!(rig.env.nodes[0].failed, ["read-fails a"]);
     heal(&mut rig);
     assert_eq!(bytes(&rig.run(read(1, 0, 2))), [1, 1]);
 }
@@ -112,16 +112,16 @@ fn full_disk_fails_only_operations_that_need_space() {
         let mut rig = with_file(seed, Chance::Full);
         let results = one_of_each(&mut rig);
         assert_eq!(failing(&results, Fault::Full), full, "by chance");
-        assert_eq!(rig.around.nodes[0].failed.len(), full.len());
+        assert_eq!(rig.env.nodes[0].failed.len(), full.len());
 
         let mut rig = with_file(seed, Chance::SegmentBreaks);
-        rig.around.nodes[0].full = true;
+        rig.env.nodes[0].full = true;
         let results = one_of_each(&mut rig);
         assert_eq!(failing(&results, Fault::Full), full, "for a while");
         let space = &results[13].1;
         assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
         assert!(
-            rig.around.nodes[0].failed.is_empty(),
+            rig.env.nodes[0].failed.is_empty(),
             "a full disk is in the atlas already"
         );
         assert_eq!(
@@ -148,7 +148,7 @@ fn busy_has_no_effect_except_partial_writes() {
         let after = rig.bytes("a").expect("the file exists");
         assert_eq!(after[1..2048], before[1..]);
         assert_eq!(rig.bytes("new"), None);
-        assert!(rig.around.nodes[0].media.status("d").is_err());
+        assert!(rig.env.nodes[0].media.status("d").is_err());
     }
 }
 
@@ -164,7 +164,7 @@ fn failed_directory_operation_may_take_effect() {
         ];
         assert_eq!(failed, names);
         for name in ["new", "d", "b"] {
-            left.insert((name, rig.around.nodes[0].media.status(name).is_ok()));
+            left.insert((name, rig.env.nodes[0].media.status(name).is_ok()));
         }
         heal(&mut rig);
         // A handle stays free if its operation fails.
@@ -195,7 +195,7 @@ fn removing_one_fault_leaves_the_others() {
     let mut rig = Rig::failing(5, 10, &[Chance::WriteFails]);
     let failed = fired(&mut rig);
     assert!(failed.contains(&true) && failed.contains(&false));
-    let places = rig.around.nodes[0].dice.fired().clone();
+    let places = rig.env.nodes[0].dice.fired().clone();
     // Replay the listed faults, except for one.
     let mut listed = places.clone();
     let taken = listed.pop_first().expect("some");

@@ -1,0 +1,10 @@
+//! The oracles of classic, consumer and streams groups, and of their committed offsets.
+
+pub(super) mod commits;
+pub(super) mod consumer_and_streams;
+pub(super) mod forgotten;
+pub(super) mod generations;
+pub(super) mod membership;
+pub(super) mod ownership;
+pub(super) mod rebalances;
+pub(super) mod replay;

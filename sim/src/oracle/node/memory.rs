@@ -1,0 +1,154 @@
+//! A node's memory pools stay within the limits of `docs/memory.md`, and do not leak.
+//!
+//! - A pool exceeds its limit only by the work that has started: twice the largest request, and in
+//!   the response pool one response per connection.
+//! - The pools of requests and responses have the configured limits.
+//! - They are empty on an idle node, unless one of its clients never cooperates, or a slow network
+//!   is still delivering a request. The response to a handshake or to Metadata may take 100 ms.
+
+use std::collections::BTreeMap;
+
+use ottla_machine::{Inspect, Machine};
+use ottla_protocol::ApiKey;
+
+use crate::environment::net::RpcEvent;
+use crate::history::{Request, Seen};
+use crate::oracle::requests::hang_ups::payload_bytes;
+use crate::oracle::{Oracle, Rest, Scene, Verdict, excuses, require};
+use crate::readers::observer::ReplicaState;
+use crate::script::{Aim, Fault, Hog, Nanos, SECOND};
+
+const NAME: &str = "memory";
+
+/// The number of turns between checks, if the pools are small. Otherwise the sweeps suffice.
+const CHECK_EVERY: u64 = 100;
+/// The headers of a request, and the state of its partitions.
+const REQUEST_STATE: u64 = 32 << 10;
+/// A response, without file ranges: the cached batches of a fetch, and its partitions.
+const RESPONSE: u64 = 320 << 10;
+/// The pools that a setting limits, with that setting.
+const CONFIGURED: [(&str, &str); 2] = [
+    ("produce_requests", "queued.max.request.bytes"),
+    ("responses", "queued.max.response.bytes"),
+];
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    largest_request: u64,
+    chatter_at: Nanos,
+    turns: u64,
+}
+
+impl Oracle for Memory {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if let Seen::SentRequest(sent) = seen {
+            self.largest_request = self.largest_request.max(payload_bytes(sent));
+        }
+        // Even an idle cluster reconnects, and a client may wait for a partition that never exists.
+        let is_chatter = match seen {
+            Seen::SentRequest(sent) => matches!(sent.body, Request::Metadata { .. }),
+            Seen::Rpc(rpc) => matches!(
+                rpc.event,
+                RpcEvent::Request(ApiKey::ApiVersions | ApiKey::SaslHandshake)
+            ),
+            _ => false,
+        };
+        if is_chatter {
+            self.chatter_at = scene.at;
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        self.turns += 1;
+        match self.turns.is_multiple_of(CHECK_EVERY) && excuses::has_small_memory_pool(scene) {
+            true => self.sweep(scene),
+            false => Ok(()),
+        }
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        let pools = Pools::of(scene);
+        let stalled = hogs(scene).map(|hog| match hog {
+            Hog::Stalls { bytes, .. } => u64::from(bytes),
+            Hog::NeverReads(_) => 0,
+        });
+        let request = stalled.fold(self.largest_request, u64::max) + REQUEST_STATE;
+        for (pool, limit) in &pools.limits {
+            let setting = CONFIGURED.iter().find(|(it, _)| it == pool);
+            let configured = setting.and_then(|(_, name)| scene.script.setting(name));
+            require!(
+                configured.is_none_or(|it| it == *limit),
+                "{pool} is limited to {limit} bytes, not {configured:?}"
+            )?;
+            let excess = match &**pool {
+                "responses" => pools.connections * RESPONSE + 2 * request,
+                _ => 2 * request,
+            };
+            let used = pools.used[pool];
+            require!(
+                used <= limit + excess,
+                "{pool} has {used} bytes, over its limit of {limit} by more than {excess}"
+            )?;
+        }
+        Ok(())
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
+        let used = Pools::of(scene).used.into_iter();
+        let mut used = used.filter(|(pool, _)| {
+            ["produce_requests", "client_requests", "responses"].contains(&&**pool)
+        });
+        let is_responding = scene.at < self.chatter_at + SECOND / 10;
+        let leak =
+            used.find(|(pool, bytes)| *bytes > 0 && !(is_responding && &**pool == "responses"));
+        require!(
+            leak.is_none() || rest.is_receiving || hogs(scene).next().is_some(),
+            "an idle node holds {leak:?}"
+        )
+    }
+}
+
+fn hogs(scene: &Scene<'_>) -> impl Iterator<Item = Hog> {
+    let aim = Aim::Node(scene.node.0);
+    let faults = scene.script.faults.iter();
+    faults
+        .filter(move |fault| fault.aim == aim)
+        .filter_map(|fault| match fault.what {
+            Fault::Hog(hog) => Some(hog),
+            _ => None,
+        })
+}
+
+/// The gauges of a node's pools, in bytes.
+#[derive(Debug, Default)]
+struct Pools {
+    used: BTreeMap<String, u64>,
+    limits: BTreeMap<String, u64>,
+    connections: u64,
+}
+
+impl Pools {
+    fn of(scene: &Scene<'_>) -> Pools {
+        let mut pools = Pools::default();
+        if let Some(broker) = scene.broker {
+            broker.inspect(&mut pools);
+        }
+        pools
+    }
+}
+
+impl Inspect for Pools {
+    fn counter(&mut self, _: &'static str, _: &[(&'static str, &str)], _: u64) {}
+
+    fn gauge(&mut self, name: &'static str, labels: &[(&'static str, &str)], value: i64) {
+        let gauges = match name {
+            "ottla_memory_pool_used_bytes" => &mut self.used,
+            "ottla_memory_pool_limit_bytes" => &mut self.limits,
+            "ottla_connections" => return self.connections = value as u64,
+            _ => return,
+        };
+        gauges.insert(labels[0].1.to_owned(), value as u64);
+    }
+}

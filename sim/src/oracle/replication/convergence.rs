@@ -1,0 +1,141 @@
+//! A replica of a compacted log joins the ISR without any record that was replaced or deleted.
+//! While a replica is out of the ISR, the leader keeps the tombstones that it commits.
+//!
+//! The rules end once a replica is rolled back, because that may undo a tombstone too. They exempt
+//! tombstones that may have expired before a new replica started to copy the log, if that replica
+//! had an older directory or the leader changed meanwhile. They also exempt those of a replica that
+//! leads after it did not learn of a smaller ISR within `delete.retention.ms` (`docs/cluster.md`).
+
+use std::collections::BTreeMap;
+
+use ottla_machine::NodeId;
+use ottla_record::Batch;
+
+use crate::environment::storage::Storage;
+use crate::history::{Partition, Seen};
+use crate::oracle::storage::tiered;
+use crate::oracle::{Oracle, Scene, Verdict, fired};
+use crate::readers::observer::{ClusterEvent, LogCursor, PartitionTruth, StoredBatch};
+use crate::readers::on_disk::{self, DECOMPRESSED_LIMIT};
+use crate::script::SECOND;
+
+const NAME: &str = "convergence";
+
+/// The offset of each key's newest record and whether that has a value, by the key's hash.
+type Newest = BTreeMap<u64, (i64, bool)>;
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Convergence {
+    /// The committed records outside transactions.
+    committed: BTreeMap<Partition, Newest>,
+}
+
+impl Oracle for Convergence {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        match seen {
+            _ if scene.ledger.rolled_back => {}
+            Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
+                let topic = &scene.observer.partitions[partition].topic;
+                if scene.script.is_cluster() && scene.ledger.compacted.contains(topic) {
+                    let plain = batches.iter().filter(|it| !it.header.is_transactional());
+                    let newest = self.committed.entry(*partition).or_default();
+                    plain.for_each(|batch| add(newest, scene.media, batch));
+                }
+            }
+            Seen::Cluster(ClusterEvent::PartitionChanged {
+                partition,
+                before: Some(before),
+                after,
+            }) => {
+                let mut admitted = after.isr.iter().filter(|id| !before.isr.contains(id));
+                return admitted.try_for_each(|id| self.check(scene, *id, *partition));
+            }
+            Seen::Tick if scene.at.is_multiple_of(SECOND) => {
+                let all = scene.observer.assignments();
+                let mut degraded = all.filter(|(.., it)| it.isr.len() < it.replicas.len());
+                return degraded
+                    .try_for_each(|(of, _, it)| self.check_tombstones(scene, it.leader, of));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Convergence {
+    /// A partition's committed records and those on a node's disk, if the rules apply.
+    fn compare<'a>(
+        &self,
+        scene: &'a Scene<'_>,
+        node: NodeId,
+        partition: Partition,
+    ) -> Option<(&'a PartitionTruth, &Newest, Newest)> {
+        let truth = scene.observer.partitions.get(&partition)?;
+        let committed = self.committed.get(&partition).filter(|_| !truth.unclean)?;
+        let (media, mut own) = (scene.view(node).media, Newest::new());
+        for batch in LogCursor::default().read(media, &truth.log.dir, truth.log.end()) {
+            add(&mut own, media, &batch);
+        }
+        Some((truth, committed, own))
+    }
+
+    fn check(&self, scene: &Scene<'_>, node: NodeId, partition: Partition) -> Verdict {
+        let Some((truth, committed, own)) = self.compare(scene, node, partition) else {
+            return Ok(());
+        };
+        for (key, (offset, has_value)) in own {
+            if let Some((newer, _)) = committed.get(&key)
+                && has_value
+                && *newer >= truth.missed_below
+                && !scene.may_have_expired_early(partition, *newer)
+                && (truth.highest_start..*newer).contains(&offset)
+            {
+                let what = format!("has record {offset}, but not {newer}, which replaced it");
+                return fired!("{}: node {node} {what}", truth.log.dir);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_tombstones(&self, scene: &Scene<'_>, leader: NodeId, partition: Partition) -> Verdict {
+        let leads = scene.observer.has_led_since(leader, partition, scene.at);
+        let logs = leads.then(|| self.compare(scene, leader, partition));
+        let Some((truth, committed, own)) = logs.flatten() else {
+            return Ok(());
+        };
+        // During a swap, the records may be in a file that is not a segment yet.
+        let files = on_disk::names(scene.view(leader).media, &truth.log.dir);
+        if files.iter().any(|name| name.ends_with(".swap")) {
+            return Ok(());
+        }
+        // A tiered topic may have the name of an earlier, compacted one.
+        if tiered::is_tiered(scene, partition) {
+            return Ok(());
+        }
+        for (key, &(offset, has_value)) in committed {
+            if !has_value
+                && offset >= truth.expirable_below.max(truth.highest_start)
+                && !scene.may_have_expired_early(partition, offset)
+                && own.get(key).is_none_or(|(kept, _)| *kept < offset)
+            {
+                let what = format!("removed tombstone {offset} while a replica was away");
+                return fired!("{}: node {leader} {what}", truth.log.dir);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn add(newest: &mut Newest, media: &Storage, stored: &StoredBatch) {
+    let bytes = stored.bytes(media);
+    let records = Batch::parse(&bytes)
+        .ok()
+        .and_then(|it| it.records(DECOMPRESSED_LIMIT).ok());
+    for record in records.iter().flat_map(|it| it.iter().flatten()) {
+        if let Some(key) = record.key.filter(|_| !stored.header.is_control()) {
+            let entry = (stored.header.offset_of(&record), record.value.is_some());
+            newest.insert(on_disk::hash(key), entry);
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! A consumer fetches only batches that were sent, intact and below the high watermark, or below
+//! the last stable offset with `read_committed`. The leader's high watermark never decreases.
+
+use crate::history::{
+    Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Reply, Request, Seen, Wrong,
+};
+use crate::oracle::{Oracle, Scene, Verdict, fired, require};
+use crate::script::Nanos;
+
+#[derive(Clone, Debug, Default)]
+pub struct Visibility;
+
+const NAME: &str = "visibility";
+
+impl Oracle for Visibility {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        let Seen::Responded(sent, Reply::Fetch { parts, .. }) = seen else {
+            return Ok(());
+        };
+        let Request::Fetch { committed, .. } = &sent.body else {
+            return Ok(());
+        };
+        for (named, fetched) in parts {
+            let partition = scene.ledger.unambiguous(named);
+            let batches = scene.intact(sent, named, fetched);
+            let damaged = scene.damaged(named).is_some();
+            check_intact(
+                named,
+                batches,
+                fetched.garbled.as_ref().filter(|_| !damaged),
+            )?;
+            check_bounds(named, fetched, *committed, batches)?;
+            for batch in batches {
+                check_contents(scene, named, batch)?;
+            }
+            if let Some(partition) = partition
+                .filter(|_| fetched.error == 0 && !damaged && scene.is_from_leader(sent, named))
+            {
+                check_monotonic(scene, sent.at, partition, fetched)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_intact(named: &Named, batches: &[FetchedBatch], garbled: Option<&String>) -> Verdict {
+    let torn = batches.iter().find(|batch| !batch.crc_is_valid);
+    let what = match (garbled, torn) {
+        (Some(what), _) => what.clone(),
+        (None, Some(batch)) => format!(
+            "the checksum of the batch at {} is wrong",
+            batch.base_offset
+        ),
+        (None, None) => return Ok(()),
+    };
+    fired!("{named}: {what}")
+}
+
+fn check_bounds(
+    named: &Named,
+    fetched: &Fetched,
+    committed: bool,
+    batches: &[FetchedBatch],
+) -> Verdict {
+    if fetched.error != 0 {
+        return Ok(());
+    }
+    let limit = if committed {
+        fetched.last_stable
+    } else {
+        fetched.high_watermark
+    };
+    let last = batches.last().map_or(-1, |batch| batch.last_offset);
+    let order = fetched.last_stable <= fetched.high_watermark
+        && (fetched.log_start < 0 || fetched.log_start <= fetched.high_watermark);
+    require!(
+        order && last < limit.max(0),
+        "{named}: fetched up to {last} with high watermark {}, last stable offset {}, log start {}",
+        fetched.high_watermark,
+        fetched.last_stable,
+        fetched.log_start
+    )
+}
+
+fn check_monotonic(
+    scene: &Scene<'_>,
+    sent: Nanos,
+    partition: Partition,
+    fetched: &Fetched,
+) -> Verdict {
+    let Some(book) = scene.ledger.books.get(&partition) else {
+        return Ok(());
+    };
+    let (start, high) = book.offsets_seen_before(sent);
+    let struck = book.struck.is_some_and(|struck| struck >= sent);
+    // As in Kafka, retention moves each replica's log start offset, and a new leader may lag.
+    let has_start = fetched.log_start >= 0 && !scene.script.is_cluster();
+    let back = fetched.high_watermark < high || has_start && fetched.log_start < start;
+    if back && !struck {
+        return fired!(
+            "{}: clients saw log start {start} and high watermark {high}, and now {} and {}",
+            scene.name(partition),
+            fetched.log_start,
+            fetched.high_watermark
+        );
+    }
+    Ok(())
+}
+
+/// Checks that the records were sent to this partition, with these bytes, timestamps and order.
+fn check_contents(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> Verdict {
+    let wrong = |what: String| fired!("{named} at {}: {what}", batch.base_offset);
+    let compacted = scene.compacted(named);
+    if compacted && batch.records.is_empty() || batch.is_control() {
+        return Ok(());
+    }
+    let Some((_, _, Some(first), _)) = batch.records.first() else {
+        return wrong("no client sent this batch".to_owned());
+    };
+    let Some(sent) = scene.ledger.sender(*first) else {
+        return wrong(format!("{first:?} was never sent"));
+    };
+    if *sent.topic != *named.topic || sent.index != named.index {
+        return wrong(format!(
+            "{first:?} was sent to {}-{}",
+            sent.topic, sent.index
+        ));
+    }
+    if named.by_id && !sent.by_name && !sent.ids.contains(&named.id) {
+        return wrong(format!("{first:?} was sent to another topic of that name"));
+    }
+    // A recreated topic has no producer state and accepts any sequence. So may a log that lost
+    // data.
+    let recreated = sent.by_name && scene.ledger.ambiguous.contains(&sent.topic);
+    let book = scene.ledger.book(named);
+    let struck = book.is_some_and(|(_, book)| book.struck.is_some());
+    let forbidden = |how: &Wrong| *how == Wrong::Corrupt || !(recreated || struck);
+    if let Some(how) = sent.batch.wrong.filter(forbidden) {
+        return wrong(format!("{first:?} is from an invalid batch ({how:?})"));
+    }
+    if compacted {
+        return match changed_record(batch, &sent.batch) {
+            Some(odd) => wrong(format!("{odd:?} differs from the record that was sent")),
+            None => Ok(()),
+        };
+    }
+    let ids = batch.records.iter().map(|(_, _, id, _)| *id);
+    let hashes = batch.records.iter().map(|(_, _, _, hash)| *hash);
+    let made = sent.batch.records.iter().map(|(id, _)| Some(*id));
+    if !ids.eq(made) || !hashes.eq(sent.batch.contents.iter().copied()) {
+        return wrong(format!(
+            "the batch of {first:?} is not the one that was sent"
+        ));
+    }
+    let appended = batch.records.iter().map(|(_, time, ..)| *time);
+    let stamped = sent.batch.records.iter().map(|(_, time)| *time);
+    let by_broker = has_one_timestamp(batch);
+    if !appended.eq(stamped) && !by_broker {
+        return wrong(format!(
+            "the timestamps of {first:?} differ from those sent"
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the broker may have set the timestamps.
+fn has_one_timestamp(batch: &FetchedBatch) -> bool {
+    batch.records.iter().all(|it| it.1 == batch.records[0].1)
+}
+
+/// A record of a compacted batch whose offset or content differs from what was sent.
+fn changed_record(batch: &FetchedBatch, sent: &Batch) -> Option<FetchedRecord> {
+    let by_broker = has_one_timestamp(batch);
+    let fits = |(offset, time, id, hash): &FetchedRecord| {
+        let place = usize::try_from(offset - batch.base_offset).unwrap_or(usize::MAX);
+        let made = sent.records.get(place).zip(sent.contents.get(place));
+        made.is_some_and(|((made, stamped), content)| {
+            *id == Some(*made) && hash == content && (time == stamped || by_broker)
+        })
+    };
+    batch.records.iter().find(|record| !fits(record)).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Visibility;
+    use crate::history::{Fetched, FetchedBatch};
+    use crate::oracle::rig::{self, Rig, batch, fetched, fires, passes, shown, topic};
+
+    /// Produces two records at offset 0, and fetches them with `change` applied.
+    fn given(change: impl FnOnce(&mut Fetched)) -> super::Verdict {
+        let (t, one) = (topic("t", 1), batch(1, 2));
+        let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
+        let mut given = fetched(2, vec![shown(&one, 0)]);
+        change(&mut given);
+        rig.fetch(&t, 0, given)
+    }
+
+    fn changed_batch(change: impl FnOnce(&mut FetchedBatch)) -> super::Verdict {
+        given(|given| change(&mut given.batches[0]))
+    }
+
+    #[test]
+    fn batch_is_fetched_as_it_was_sent() {
+        passes(given(|_| {}));
+        fires(
+            changed_batch(|batch| batch.crc_is_valid = false),
+            "the checksum",
+        );
+        let garbled = |given: &mut Fetched| given.garbled = Some("half a length".to_owned());
+        fires(given(garbled), "half a length");
+        fires(
+            changed_batch(|batch| batch.records[1].3 += 1),
+            "is not the one that was sent",
+        );
+        fires(
+            changed_batch(|batch| batch.records[1].1 += 1),
+            "the timestamps of",
+        );
+        fires(
+            changed_batch(|batch| batch.records[0].2 = None),
+            "no client sent",
+        );
+    }
+
+    #[test]
+    fn batch_is_fetched_only_from_its_partition() {
+        let (t, u, one) = (topic("t", 1), topic("u", 2), batch(1, 2));
+        let reading = |of| {
+            let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
+            rig.fetch(of, 0, fetched(2, vec![shown(&one, 0)]))
+        };
+        passes(reading(&t));
+        fires(reading(&u), "was sent to t-0");
+        let unsent = Rig::<Visibility>::new().fetch(&t, 0, fetched(2, vec![shown(&one, 0)]));
+        fires(unsent, "was never sent");
+    }
+
+    /// No checksum covers a batch's base offset.
+    #[test]
+    fn offset_of_a_corrupt_batch_is_ignored() {
+        let (t, one) = (topic("t", 1), batch(1, 2));
+        let far = |damaged: bool| {
+            let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
+            if damaged {
+                rig.damage(&t, 0);
+            }
+            rig.fetch(&t, 0, fetched(2, vec![shown(&one, 1 << 40)]))
+        };
+        fires(far(false), "fetched up to");
+        passes(far(true));
+    }
+
+    #[test]
+    fn fetch_stays_below_the_high_watermark() {
+        fires(given(|given| given.high_watermark = 1), "fetched up to 1");
+        fires(given(|given| given.last_stable = 3), "last stable offset 3");
+        fires(given(|given| given.log_start = 3), "log start 3");
+    }
+
+    #[test]
+    fn high_watermark_never_decreases() {
+        let t = topic("t", 1);
+        let then = |second| {
+            let mut rig = Rig::<Visibility>::new();
+            passes(rig.fetch(&t, 0, fetched(5, Vec::new())));
+            rig.fetch(&t, 0, fetched(second, Vec::new()))
+        };
+        passes(then(5));
+        fires(then(4), "high watermark 5, and now 0 and 4");
+        // A response is compared with the state when its request was sent.
+        let mut rig = Rig::<Visibility>::new();
+        let early = rig.send(rig::fetch(&t, 0));
+        passes(rig.fetch(&t, 0, fetched(5, Vec::new())));
+        let reply = rig::fetch_reply(&t, fetched(4, Vec::new()));
+        passes(rig.respond(&early, &reply));
+    }
+}

@@ -1,0 +1,108 @@
+//! An operator who accepts the loss of a replica's holes loses nothing else. Once the holes are gone,
+//! the replica's files have each batch that was intact outside them, and the log's end has not moved
+//! back. Retention and compaction may have removed batches meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use ottla_broker::ReplicaView;
+use ottla_machine::NodeId;
+use ottla_record::Batches;
+
+use crate::history::{Partition, Seen};
+use crate::oracle::{Oracle, Rest, Scene, Verdict, fired, require};
+use crate::readers::on_disk;
+
+const NAME: &str = "accepted-loss";
+
+/// The base offset, the next offset and the CRC of a batch.
+type Stamp = (i64, i64, u32);
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct AcceptedLoss {
+    /// The high watermark and the batches that each replica must keep.
+    kept: BTreeMap<(NodeId, Partition), (i64, BTreeSet<Stamp>)>,
+}
+
+impl Oracle for AcceptedLoss {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if let Seen::LossAccepted(partition) = seen
+            && let Some(replica) = replica_of(scene, *partition)
+        {
+            let key = (scene.node, *partition);
+            let found = || (replica.high_watermark.0, intact_batches(scene, &replica));
+            let (end, kept) = self.kept.entry(key).or_insert_with(found);
+            let holes = holes(&replica);
+            let is_lost = |it: &Stamp| {
+                holes
+                    .iter()
+                    .any(|hole| hole.start < it.1 && it.0 < hole.end)
+            };
+            kept.retain(|it| it.1 <= *end && !is_lost(it));
+        }
+        Ok(())
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        let of_node = self.kept.iter().filter(|((it, _), _)| *it == scene.node);
+        for ((_, partition), (end, kept)) in of_node {
+            let Some(replica) = replica_of(scene, *partition) else {
+                continue;
+            };
+            let (name, new_end) = (scene.name(*partition), replica.assigned.0);
+            require!(
+                *end <= new_end,
+                "{name}: the log ended at {end} before a loss was accepted, and at {new_end} after it"
+            )?;
+            if scene.ledger.is_compacted(*partition) || replica.topic.starts_with("__") {
+                continue;
+            }
+            let found = intact_batches(scene, &replica);
+            let mut missing = kept.difference(&found);
+            if let Some((base, ..)) = missing.find(|it| replica.local_start.0 <= it.0) {
+                return fired!(
+                    "{name}: accepting a loss removed the intact batch at offset {base}"
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+fn replica_of<'a>(scene: &Scene<'a>, partition: Partition) -> Option<ReplicaView<'a>> {
+    let mut logs = scene.broker?.logs();
+    logs.find(|it| Partition::of(it) == partition && it.is_open() && !it.leaving)
+}
+
+fn holes(replica: &ReplicaView<'_>) -> Vec<Range<i64>> {
+    let holes = replica.replica().into_iter();
+    let holes = holes.flat_map(|it| it.log().holes());
+    holes.map(|it| it.start.0..it.end.0).collect()
+}
+
+/// The batches with a right CRC at any position, whose offsets fit their segment and their order.
+fn intact_batches(scene: &Scene<'_>, replica: &ReplicaView<'_>) -> BTreeSet<Stamp> {
+    let dir = format!("{}-{}", replica.topic, replica.id.index);
+    let segments = on_disk::segments(scene.media, &dir);
+    let ends = segments.keys().copied().skip(1).chain([replica.assigned.0]);
+    let mut found = BTreeSet::new();
+    for ((base, name), end) in segments.iter().zip(ends) {
+        let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
+        let (mut at, mut next) = (0, *base);
+        while at < bytes.len() {
+            let batch = Batches::new(&bytes[at..]).next().and_then(Result::ok);
+            let fits = |it: &ottla_record::Batch<'_>| {
+                (next..end).contains(&it.header().base_offset) && it.crc_is_right()
+            };
+            let Some(batch) = batch.filter(fits) else {
+                at += 1;
+                continue;
+            };
+            let header = batch.header();
+            (at, next) = (at + header.size(), header.next_offset());
+            found.insert((header.base_offset, next, header.crc));
+        }
+    }
+    found
+}

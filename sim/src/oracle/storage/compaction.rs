@@ -1,0 +1,186 @@
+//! Checks a compacted log after a restart. Each key has its newest acknowledged record or a later
+//! one, a tombstone stays for `delete.retention.ms`, and no record outlives a newer one of its key.
+
+use std::collections::BTreeMap;
+
+use crate::history::batch::show;
+use crate::history::{Partition, RecordId, Reply, Request, Seen, TopicId};
+use crate::oracle::excuses::setting;
+use crate::oracle::{Oracle, Rehearsal, Scene, Verdict, fired};
+use crate::readers::on_disk;
+use crate::script::{Fault, MS};
+
+#[derive(Clone, Debug, Default)]
+pub struct Compaction {
+    /// The `delete.retention.ms` of each topic whose id a CreateTopics response has reported.
+    tombstones: BTreeMap<TopicId, u64>,
+}
+
+const NAME: &str = "compaction";
+const DAY_MS: u64 = 86_400_000;
+
+/// The offset and id of each key's newest record.
+type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
+
+impl Oracle for Compaction {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        if let Seen::Responded(sent, Reply::CreateTopic { error: 0, id }) = seen
+            && let (Request::CreateTopic { settings, .. }, Some(id)) = (&sent.body, id)
+        {
+            let own = settings
+                .iter()
+                .find(|(name, _)| name == "delete.retention.ms");
+            let stays = own.and_then(|(_, value)| value.parse().ok());
+            let otherwise = || setting(scene, "log.cleaner.delete.retention.ms", DAY_MS);
+            self.tombstones.insert(*id, stays.unwrap_or_else(otherwise));
+        }
+        Ok(())
+    }
+
+    fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
+        for (partition, log) in scene.logs(scene.media) {
+            let hurt = scene.fault_log.damaged_from(partition).is_some();
+            let gone = scene.ledger.may_be_deleted(&partition.topic);
+            // A node that was down during a reassignment keeps a stale directory.
+            let assignment = scene.assignment(partition);
+            let is_stale = assignment.is_some_and(|it| !it.replicas.contains(&scene.node));
+            if hurt || gone || is_stale || !scene.ledger.is_compacted(partition) {
+                continue;
+            }
+            // There is nothing to check if the directory was rejected before the log was complete.
+            let left = on_disk::names(rehearsal.left, &log.dir);
+            if left.is_empty() {
+                continue;
+            }
+            let newest = newest_on_disk(scene, &log.dir);
+            self.check(scene, partition, log.first, &newest)?;
+        }
+        Ok(())
+    }
+}
+
+/// The newest record of every key on the disk.
+fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
+    let mut newest = Newest::new();
+    for name in on_disk::segments(scene.media, dir).values() {
+        let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
+        for batch in show(&bytes).batches {
+            for (offset, _, record, _) in batch.records {
+                let record = record.filter(|record| !scene.ledger.is_void(*record));
+                let key = record.and_then(|record| scene.ledger.key_of(record));
+                if let Some(hash) = key.and_then(|(key, _)| key.hash) {
+                    newest.insert(hash, (offset, record));
+                }
+            }
+        }
+    }
+    newest
+}
+
+impl Compaction {
+    fn check(
+        &self,
+        scene: &Scene<'_>,
+        partition: Partition,
+        first: i64,
+        there: &Newest,
+    ) -> Verdict {
+        let Some(book) = scene.ledger.books.get(&partition) else {
+            return Ok(());
+        };
+        // The `retention` oracle checks deletions at the start of the log.
+        let start = book.log_start.max(scene.given_up(partition)).max(first);
+        for (base, acked) in book
+            .acked
+            .range(start..)
+            .filter(|(_, acked)| acked.acks == -1)
+        {
+            for (offset, (id, _)) in (*base..).zip(&acked.batch.records) {
+                let Some((key, sent)) = scene.ledger.key_of(*id) else {
+                    continue;
+                };
+                let Some(hash) = key.hash.filter(|_| !scene.ledger.is_void(*id)) else {
+                    continue;
+                };
+                let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
+                let found = there.get(&hash).map(|(at, _)| *at);
+                let what = match found {
+                    Some(found) if found < offset && !scene.may_have_missed(partition, offset) => {
+                        "an older record of its key remains"
+                    }
+                    // If there is a later record, compaction may have removed that too.
+                    None if newest == Some(offset) && !key.tombstone => {
+                        "no record of its key remains"
+                    }
+                    None if newest == Some(offset)
+                        && self.must_keep_tombstone(scene, partition, acked.at) =>
+                    {
+                        "it is a tombstone that has not expired"
+                    }
+                    _ => continue,
+                };
+                return fired!(
+                    "{}: the record at {offset} is missing, but {what}",
+                    scene.name(partition)
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a tombstone that was acknowledged at `acked` must still exist.
+    fn must_keep_tombstone(&self, scene: &Scene<'_>, partition: Partition, acked: u64) -> bool {
+        let jumps =
+            |fault: &crate::script::TimedFault| matches!(fault.what, Fault::WallJump { .. });
+        let stays = self.tombstones.get(&partition.topic).copied().unwrap_or(0);
+        // The node's clock drifts by less than a thousandth.
+        let past = (scene.at - acked) / MS;
+        past + past / 500 < stays && !scene.script.faults.iter().any(jumps)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Compaction, Newest, Verdict};
+    use crate::oracle::rig::{self, Rig, batch, fires, keyed, passes, topic};
+    use crate::script::SECOND;
+
+    /// Writes keys 1 and 2 twice, deletes key 9, and checks a disk that has `there` after `later`.
+    fn found(there: &[(u64, i64)], later: u64) -> Verdict {
+        let t = topic("t", 1);
+        let mut rig = Rig::<Compaction>::new();
+        rig.compact(&t);
+        rig.create(&t, &[("delete.retention.ms", "5000")]);
+        let keys = [Some(1), Some(2)];
+        passes(rig.produce(&t, &keyed(&batch(1, 2), &keys), 0));
+        passes(rig.produce(&t, &keyed(&batch(2, 2), &keys), 2));
+        passes(rig.produce(&t, &keyed(&batch(3, 1), &[None]), 4));
+        rig.at += later;
+        let there: Newest = there.iter().map(|(key, at)| (*key, (*at, None))).collect();
+        let partition = rig::partition(&t);
+        rig.judge(None, |oracle, scene| {
+            oracle.check(scene, partition, 0, &there)
+        })
+    }
+
+    #[test]
+    fn newest_record_of_each_key_remains() {
+        passes(found(&[(1, 2), (2, 3), (9, 4)], 0));
+        fires(
+            found(&[(1, 0), (2, 3), (9, 4)], 0),
+            "an older record of its key remains",
+        );
+        fires(found(&[(2, 3), (9, 4)], 0), "no record of its key remains");
+    }
+
+    #[test]
+    fn tombstone_remains_until_it_expires() {
+        fires(
+            found(&[(1, 2), (2, 3)], SECOND),
+            "it is a tombstone that has not expired",
+        );
+        passes(found(&[(1, 2), (2, 3)], 6 * SECOND));
+        // Later records count too.
+        passes(found(&[(1, 7), (2, 8), (9, 9)], 0));
+    }
+}
