@@ -56,7 +56,7 @@ PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("options of --partitions", "--counts and --seconds also apply to --syncs.")
+    group = parser.add_argument_group("options of --partitions")
     group.add_argument("--nodes", type=int, nargs="+", choices=(1, 3), default=[1, 3], help="cluster sizes (default: both)")
     group.add_argument("--counts", type=int, nargs="+", default=[6, 100, 1000], metavar="N", help="partition counts (default: 6 100 1000)")
     group.add_argument("--cells", nargs="+", choices=CELLS, help=(
@@ -67,7 +67,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--generator", type=Path, metavar="BINARY", help="the binary that runs `ottla bench` (default: --binary)")
     group.add_argument("--client-setting", type=setting, action="append", default=[], metavar="KEY=VALUE",
                        help="a client setting for `ottla bench`; may be repeated")
-    group.add_argument("--seconds", type=float, help="measured time of each run (default 3; 2 with --syncs)")
+    group.add_argument("--seconds", type=float, default=3, help="measured time of each run (default 3)")
     group.add_argument("--lead-in", type=float, metavar="SECONDS", help="unmeasured load before each run (default 1; 2 above 100 partitions)")
     group.add_argument("--rate", type=int, default=RATE, help=f"records per second of the fixed rate (default {RATE})")
     group.add_argument("--warm-up", type=float, default=60, metavar="SECONDS", help="load that warms up each Kafka cluster (default 60)")
@@ -341,11 +341,6 @@ PROGRESS = {
     "after_kill_seconds": "after kill {:.2f} s", "after_kill_broker_cpu": "its CPU time: brokers {:.1f} s", "after_kill_generator_cpu": "generator {:.1f} s",
     "sync_p50_ms": "p50 {:.2f} ms", "sync_p99_ms": "p99 {:.2f} ms",
 }
-
-
-def measure_syncs(directory: Path, options: argparse.Namespace) -> None:
-    """Runs `bench/syncs.c`, which needs no broker."""
-    subprocess.run([compiled("syncs", directory), directory, str(options.seconds), *map(str, options.counts)], check=True)
 
 
 def measure(directory: Path, options: argparse.Namespace) -> None:
