@@ -190,7 +190,7 @@ const jobs = {
     return [0, 0, 0];
   },
 
-  // A member of a group until SIGTERM; it commits each batch. The lines are those of member.py.
+  // A member of a group until SIGTERM; it commits each batch. The lines are those of group_clients.py.
   async member({ topic, group, session }) {
     const patient = client({ retries: Number.MAX_SAFE_INTEGER, initialRetryTime: 20, maxRetryTime: 200 });
     const consumer = patient.consumer({

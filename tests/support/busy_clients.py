@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from brokers import wait_until
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
+from stored_records import read_to_end
 
 SECONDS = 120
 PARTITIONS = range(3)
@@ -22,22 +23,9 @@ def _record(message: Any) -> Record:
 
 def read_committed(settings: Settings, topic: str) -> list[Record]:
     """The visible records of a topic, by partition and offset."""
-    consumer = Consumer({**settings, "group.id": f"{topic}-check", "enable.auto.commit": False, "enable.partition.eof": True,
-                         "isolation.level": "read_committed", "auto.offset.reset": "earliest"})
-    records, unfinished = list[Record](), set(PARTITIONS)
-
-    def is_at_end() -> bool:
-        for message in consumer.consume(1000, 0.1):
-            if not (error := message.error()):
-                records.append(_record(message))
-            elif error.code() == KafkaError._PARTITION_EOF:
-                unfinished.discard(message.partition())
-        return not unfinished
-
-    with contextlib.closing(consumer):
-        consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in PARTITIONS])
-        wait_until(is_at_end, f"the end of {topic}", SECONDS)
-    return sorted(records)
+    messages, unfinished = read_to_end(settings, topic, dict.fromkeys(PARTITIONS, OFFSET_BEGINNING), SECONDS)
+    assert not unfinished, f"partitions {unfinished} of {topic} do not end"
+    return sorted(_record(it) for some in messages.values() for it in some)
 
 
 class Client(Protocol):

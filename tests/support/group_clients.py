@@ -1,25 +1,68 @@
 """Members of consumer groups, each an unmodified client in a process of its own that can be killed.
 
-In: a broker's address, a topic, a group. Out: what the member owns, what it was given and what it was told to be committed, from
-the lines that it prints (member.py and node/drive.js say what those are; kcat and VerifiableConsumer have words of their own).
+The Python clients run this file as a program. They and node/drive.js print a line of JSON for each event: {"assigned": [partition, ..]},
+{"revoked": [partition, ..]}, {"record": [partition, offset, value]} before its commit, {"committed": [[partition, next offset], ..]},
+{"refused": why} for a failed commit and {"failed": why} for a failed poll. kcat and Kafka's tools have their own formats.
 
 G1: `owns` is what the member believes; after SIGKILL nobody asks it.
 G2: `committed` has acknowledged commits only, (partition, next offset) in order. kcat says nothing of its commits.
 """
 
+import asyncio
 import json
 import re
 import signal
 import subprocess
 import sys
+import time
+from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
-import brokers
+import aiokafka
+import confluent_kafka
 import jvm
-from clients import NODE_TESTS
+import kafka
 
 # A member that is killed is missed after this long. One that lives beats ten times as often.
 SESSION_MS = 3000
+# In a member's process: the signals that have asked it to leave.
+signals: list[int] = []
+
+
+def say(**event: Any) -> None:
+    print(json.dumps(event), flush=True)
+
+
+def say_records(records: Iterable[tuple[int, int, bytes]]) -> dict[int, int]:
+    """Prints each partition, offset and value, and returns the offsets to commit."""
+    ends = {}
+    for partition, offset, value in records:
+        say(record=[partition, offset, value.decode()])
+        ends[partition] = offset + 1
+    return ends
+
+
+def say_messages(messages: Iterable[Any]) -> dict[int, int]:
+    return say_records((it.partition(), it.offset(), it.value()) for it in messages if not it.error())
+
+
+def listener(base: type = object) -> Any:
+    """Prints the rebalances. kafka-python and aiokafka each require their own base class."""
+    class Listener(base):
+        def on_partitions_assigned(self, assigned: Iterable[Any]) -> None:
+            say(assigned=sorted(it.partition for it in assigned))
+
+        def on_partitions_revoked(self, revoked: Iterable[Any]) -> None:
+            say(revoked=sorted(it.partition for it in revoked))
+
+    return Listener()
+
+
+def python_settings(address: str, options: dict[str, Any]) -> dict[str, Any]:
+    """The settings that kafka-python and aiokafka share."""
+    return {"bootstrap_servers": address, "group_id": options["group"], "auto_offset_reset": "earliest", "enable_auto_commit": False,
+            "session_timeout_ms": options["session_ms"], "heartbeat_interval_ms": options["beat_ms"], "fetch_max_wait_ms": 50, "retry_backoff_ms": 20}
 
 
 class Member:
@@ -42,7 +85,7 @@ class Member:
 
     def command(self):
         options = {"topic": self.topic, "group": self.group, "session_ms": self.session_ms, "beat_ms": self.beat_ms, **self.more}
-        return [sys.executable, brokers.ROOT / "tests" / "support" / "member.py", self.name, self.address, json.dumps(options)]
+        return [sys.executable, __file__, self.name, self.address, json.dumps(options)]
 
     def events(self):
         """Whole lines only: the last may be being written."""
@@ -86,24 +129,102 @@ class Member:
 
 
 class Confluent(Member):
+    """It logs what it does in its group to standard error."""
+
     name = "confluent-kafka"
+
+    @staticmethod
+    def consume(address: str, options: dict[str, Any]) -> None:
+        settings = {
+            "bootstrap.servers": address, "group.id": options["group"], "auto.offset.reset": "earliest", "enable.auto.commit": False,
+            "fetch.wait.max.ms": 50, "topic.metadata.refresh.interval.ms": options.get("refresh_ms", 1000),
+            "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.ms": 20, "debug": "cgrp", "log_level": 7}
+        if options.get("group_protocol") == "consumer":
+            # The broker sets the timeouts in this protocol.
+            settings["group.protocol"] = "consumer"
+        else:
+            settings |= {"session.timeout.ms": options["session_ms"], "heartbeat.interval.ms": options["beat_ms"]}
+        if options.get("instance"):
+            settings["group.instance.id"] = options["instance"]
+        if options.get("strategy"):
+            settings["partition.assignment.strategy"] = options["strategy"]
+        consumer = confluent_kafka.Consumer(settings)
+        rebalances = listener()
+        # Without `on_lost`, lost partitions go to `on_revoke` too.
+        consumer.subscribe([options["topic"]], on_assign=lambda _, it: rebalances.on_partitions_assigned(it),
+                           on_revoke=lambda _, it: rebalances.on_partitions_revoked(it))
+        while not signals:
+            if ends := say_messages(consumer.consume(200, 0.1)):
+                try:
+                    done = consumer.commit(offsets=[confluent_kafka.TopicPartition(options["topic"], *it) for it in ends.items()], asynchronous=False)
+                    say(committed=[[it.partition, it.offset] for it in done if not it.error])
+                except confluent_kafka.KafkaException as error:
+                    say(refused=str(error))
+        consumer.close()
 
 
 class ConfluentShare(Member):
     name = "confluent-kafka-share"
 
+    @staticmethod
+    def consume(address: str, options: dict[str, Any]) -> None:
+        consumer = confluent_kafka.ShareConsumer({
+            "bootstrap.servers": address, "group.id": options["group"], "fetch.wait.max.ms": 100,
+            "topic.metadata.refresh.interval.ms": 1000, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200})
+        consumer.subscribe([options["topic"]])
+        while not signals:
+            if say_messages(consumer.poll(0.1)):
+                consumer.commit_sync()
+        consumer.close()
+
 
 class KafkaPython(Member):
     name = "kafka-python"
+
+    @staticmethod
+    def consume(address: str, options: dict[str, Any]) -> None:
+        consumer = kafka.KafkaConsumer(**python_settings(address, options), reconnect_backoff_ms=20, reconnect_backoff_max_ms=200)
+        consumer.subscribe([options["topic"]], listener=listener(kafka.ConsumerRebalanceListener))
+        while not signals:
+            try:
+                # Version 3.0.12 ignores an assignment that arrives as a poll times out, so the polls are long.
+                polled = consumer.poll(3000)
+            except kafka.errors.KafkaError as error:
+                # Unlike the other clients, it reports a broker that is down.
+                say(failed=repr(error))
+                time.sleep(0.05)
+                continue
+            if ends := say_records((it.partition, it.offset, it.value) for records in polled.values() for it in records):
+                try:
+                    consumer.commit({kafka.TopicPartition(options["topic"], index): kafka.OffsetAndMetadata(end, "", -1) for index, end in ends.items()})
+                    say(committed=list(ends.items()))
+                except kafka.errors.KafkaError as error:
+                    say(refused=repr(error))
+        consumer.close()
 
 
 class AioKafka(Member):
     name = "aiokafka"
 
+    @staticmethod
+    async def consume(address: str, options: dict[str, Any]) -> None:
+        consumer = aiokafka.AIOKafkaConsumer(**python_settings(address, options), metadata_max_age_ms=1000)
+        consumer.subscribe([options["topic"]], listener=listener(aiokafka.ConsumerRebalanceListener))
+        await consumer.start()
+        while not signals:
+            polled = await consumer.getmany(timeout_ms=100)
+            if ends := say_records((it.partition, it.offset, it.value) for records in polled.values() for it in records):
+                try:
+                    await consumer.commit({aiokafka.TopicPartition(options["topic"], index): end for index, end in ends.items()})
+                    say(committed=list(ends.items()))
+                except aiokafka.errors.KafkaError as error:
+                    say(refused=repr(error))
+        await consumer.stop()
+
 
 class KafkaJs(Member):
     name = "kafkajs"
-    cwd = NODE_TESTS
+    cwd = jvm.ROOT / "tests" / "node"
 
     def command(self):
         options = {"topic": self.topic, "group": self.group, "session": self.session_ms, **self.more}
@@ -190,3 +311,10 @@ class VerifiableShare(Verifiable):
         config.write_text("fetch.max.wait.ms=100\nreconnect.backoff.max.ms=200\nmetadata.max.age.ms=1000\n")
         return jvm.java("org.apache.kafka.tools.VerifiableShareConsumer", "--bootstrap-server", self.address, "--topic", self.topic,
                         "--group-id", self.group, "--acknowledgement-mode", "sync", "--verbose", "--command-config", config)
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
+    [kind] = (it for it in Member.__subclasses__() if it.name == sys.argv[1])
+    if coroutine := kind.consume(sys.argv[2], json.loads(sys.argv[3])):
+        asyncio.run(coroutine)

@@ -1,6 +1,6 @@
 """What the tests of consumer groups ask and await of a broker.
 
-In: a raw connection, a group, its members (members.py). Out: an assertion that names what was waited for in vain.
+In: a raw connection, a group, its members (group_clients.py). Out: an assertion that names what was waited for in vain.
 """
 
 from brokers import wait_until

@@ -1,9 +1,10 @@
-"""Members of consumer, share and streams groups that send their heartbeats over a raw connection."""
+"""Members of consumer, share, streams and classic groups that send raw requests when the caller says so."""
 
+import select
 from typing import Any
 
 from brokers import wait_until
-from wire import Connection
+from wire import Connection, request_frame
 
 KINDS = ("Consumer", "Share", "Streams")
 VERSIONS = {"Consumer": 1, "Share": 1, "Streams": 0}
@@ -12,6 +13,10 @@ PATIENT = {
     "group.streams.initial.rebalance.delay.ms": "0",
     **{f"group.{kind.lower()}.{name}": value for kind in KINDS for name, value in (
         ("session.timeout.ms", "3600000"), ("max.session.timeout.ms", "3600000"), ("assignment.interval.ms", "0"))}}
+# The request versions and the timeouts of a classic member.
+JOIN, SYNC, BEAT = 5, 3, 3
+SESSION_MS, REBALANCE_MS = 45_000, 60_000
+REBALANCE_IN_PROGRESS, MEMBER_ID_REQUIRED = 27, 79
 
 
 def subscription(kind: str, topics: list[str]) -> dict[str, Any]:
@@ -56,3 +61,86 @@ class RawMember:
             [group] = raw.ask(f"{self.kind}GroupDescribe", VERSIONS[self.kind], group_ids=[self.group]).groups
             return group.error_code == 0 and group
         return wait_until(loaded, f"the description of {self.group}", 60, pause=0.05)
+
+
+def find_coordinator(raw, group):
+    """Waits until the group has a coordinator."""
+    def found():
+        return not raw.ask("FindCoordinator", 4, key_type=0, coordinator_keys=[group]).coordinators[0].error_code
+
+    def loaded():
+        return not raw.ask("DescribeGroups", 4, groups=[group], include_authorized_operations=False).groups[0].error_code
+
+    wait_until(found, f"a coordinator of {group}")
+    wait_until(loaded, f"the groups of {group}'s coordinator")
+
+
+class ClassicMember:
+    """One member on a connection of its own. Every request is sent by hand; `heard` takes the next answer in."""
+
+    def __init__(self, address, group, session_ms=SESSION_MS):
+        self.raw = Connection(address)
+        self.group, self.session_ms = group, session_ms
+        self.id, self.generation, self.stable = "", -1, False
+
+    def join(self):
+        self.stable = False
+        self.raw.send("JoinGroup", JOIN, group_id=self.group, session_timeout_ms=self.session_ms,
+                      rebalance_timeout_ms=REBALANCE_MS, member_id=self.id, group_instance_id=None,
+                      protocol_type="consumer", protocols=[{"name": "range", "metadata": b"\0\0\0\0\0\0\xff\xff\xff\xff"}])
+
+    def sync(self, ids=()):
+        self.raw.send("SyncGroup", SYNC, group_id=self.group, generation_id=self.generation, member_id=self.id,
+                      group_instance_id=None, assignments=[{"member_id": m, "assignment": m.encode()} for m in ids])
+
+    def heard(self):
+        """Takes an answer of join or sync in and goes on as a consumer does."""
+        asked, answer = self.raw.waiting[0][0], self.raw.receive()
+        if asked == "JoinGroup":
+            if answer.error_code == MEMBER_ID_REQUIRED:
+                self.id = answer.member_id
+                return
+            assert answer.error_code == 0, answer
+            self.generation = answer.generation_id
+            self.sync([m.member_id for m in answer.members])
+        elif answer.error_code == REBALANCE_IN_PROGRESS:
+            self.join()
+        else:
+            assert answer.error_code == 0, answer
+            self.stable = True
+
+    def beat_frame(self):
+        """A heartbeat, to be sent again and again."""
+        return request_frame("Heartbeat", BEAT, group_id=self.group, generation_id=self.generation,
+                             member_id=self.id, group_instance_id=None)
+
+    def close(self):
+        self.raw.close()
+
+
+def settle(members):
+    """Goes on until all are stable in one generation."""
+    poll = select.epoll()
+    by_number = {member.raw.socket.fileno(): member for member in members}
+    for number in by_number:
+        poll.register(number, select.EPOLLIN)
+    while not all(member.stable for member in members) or len({member.generation for member in members}) > 1:
+        for member in members:
+            if member.stable and member.generation < max(other.generation for other in members):
+                member.join()
+        for number, _ in poll.poll(15):
+            by_number[number].heard()
+    poll.close()
+
+
+def form(address, group, size, session_ms=SESSION_MS):
+    """A stable group of so many members."""
+    members = [ClassicMember(address, group, session_ms) for _ in range(size)]
+    for member in members:
+        member.join()
+    for member in members:
+        member.heard()
+    for member in members:
+        member.join()
+    settle(members)
+    return members

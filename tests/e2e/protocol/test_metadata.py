@@ -12,7 +12,7 @@ import pytest
 import brokers
 import wire
 from differences import answers
-from members import find_coordinator
+from raw_members import find_coordinator
 from wire import Connection
 
 SETTINGS = {"socket.request.max.bytes": "20000000"}

@@ -21,7 +21,7 @@ import brokers
 from brokers import Ottla, clean_environment, wait_until
 from clients import kcat, kcat_records
 from commands import Cli
-from members import find_coordinator
+from raw_members import find_coordinator
 from wire import Connection, Refused, batch
 
 pytestmark = pytest.mark.ottla_only
