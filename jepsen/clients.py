@@ -1,11 +1,12 @@
-"""Clients in threads of this process (librdkafka): writers, readers that commit, and the reading of everything at the end.
+"""Clients in threads of this process (librdkafka): writers, readers that commit, group members, and the reading of everything at the end.
 
 In: how to reach the cluster. Out: every operation in the history.
 """
 
+import random
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
@@ -15,10 +16,12 @@ from .history import OK, UNKNOWN, Commit, Committed, Read, Recorder, Surprise, W
 # The topics of a run
 LETTERS, BANK = "letters", "bank"
 PARTITIONS = 4
+GROUP = "members"
 # More than this waits for no answer: who cannot write does not fill the memory.
 MOST_UNANSWERED = 500
 # Once all faults are healed
 PATIENCE_SECONDS = 60
+WRITER_SETTINGS = {"linger.ms": 2, "message.timeout.ms": 600_000}
 
 
 class Shared(NamedTuple):
@@ -75,29 +78,34 @@ class Client(threading.Thread):
 class Writer(Client):
     """An idempotent producer with `acks=all`, or a plain one with less, which sends numbered records to one partition after the other."""
 
-    def __init__(self, name: str, run: Shared) -> None:
+    # Follows each value in its record, but not in the history.
+    padding = ""
+
+    def __init__(self, name: str, run: Shared, topic: str = LETTERS, settings: Mapping[str, Any] = WRITER_SETTINGS) -> None:
         super().__init__(name, run)
+        self.topic = topic
         self.why = ""
-        self.producer = Producer({**self.options, "acks": self.acks, "enable.idempotence": self.acks == "all", "linger.ms": 2, "message.timeout.ms": 600_000,
-                                  "error_cb": self.troubled})
+        self.producer = Producer({**self.options, "acks": self.acks, "enable.idempotence": self.acks == "all", **settings, "error_cb": self.troubled})
         self.sent = 0
         # By number, what has not been answered: partition, and when it was sent
         self.open: dict[int, tuple[int, float]] = {}
 
     def turn(self) -> None:
         if len(self.open) < MOST_UNANSWERED:
-            number, self.sent = self.sent, self.sent + 1
-            partition = number % PARTITIONS
-            self.open[number] = partition, self.clock()
-            try:
-                self.producer.produce(LETTERS, self.value(number), partition=partition,
-                                      on_delivery=lambda error, message: self.told(number, error, message))
-            except KafkaException as error:
-                # A fatal error: it takes no more records.
-                del self.open[number]
-                self.surprise(f"fatal producer error: {self.why or error}")
-                self.stopping.set()
+            self.send(self.sent % PARTITIONS)
         self.producer.poll(1 / self.rate)
+
+    def send(self, partition: int) -> None:
+        number, self.sent = self.sent, self.sent + 1
+        self.open[number] = partition, self.clock()
+        try:
+            self.producer.produce(self.topic, self.value(number) + self.padding, partition=partition,
+                                  on_delivery=lambda error, message: self.told(number, error, message))
+        except KafkaException as error:
+            # A fatal error: it takes no more records.
+            del self.open[number]
+            self.surprise(f"fatal producer error: {self.why or error}")
+            self.stopping.set()
 
     def troubled(self, error: KafkaError) -> None:
         if error.fatal():
@@ -113,10 +121,13 @@ class Writer(Client):
         self.note(number, partition, began, UNKNOWN if error else OK, -1 if error or offset is None else offset)
 
     def note(self, number: int, partition: int, began: float, outcome: str, offset: int) -> None:
-        self.recorder.note(Write(self.name, number, f"{LETTERS}-{partition}", self.value(number), began, self.clock(), outcome, offset))
+        self.recorder.note(Write(self.name, number, f"{self.topic}-{partition}", self.value(number), began, self.clock(), outcome, offset))
 
     def close(self) -> None:
-        self.producer.flush(PATIENCE_SECONDS)
+        self.flush(PATIENCE_SECONDS)
+
+    def flush(self, seconds: float) -> None:
+        self.producer.flush(seconds)
         for number, (partition, began) in list(self.open.items()):
             self.note(number, partition, began, UNKNOWN, -1)
 
@@ -146,6 +157,52 @@ class Reader(Client):
 
     def close(self) -> None:
         self.consumer.close()
+
+
+class Member(Client):
+    """Shares the partitions with the other members of its group, commits what it has read, and leaves and rejoins."""
+
+    group = GROUP
+
+    def __init__(self, name: str, run: Shared) -> None:
+        super().__init__(name, run)
+        self.draw = random.Random(name)
+        self.consumer: Consumer | None = None
+        self.next: dict[str, int] = {}
+        self.leaves = self.due = 0.0
+
+    def turn(self) -> None:
+        if self.consumer is None:
+            # All clients of a group have this way to share partitions.
+            self.consumer = Consumer({**reading(self.options, GROUP), "session.timeout.ms": 6000, "partition.assignment.strategy": "range"})
+            self.consumer.subscribe([LETTERS], on_assign=self.assigned, on_revoke=self.revoked, on_lost=self.revoked)
+            self.leaves = time.monotonic() + self.draw.uniform(5, 20)
+        records = received(self.consumer)
+        if records:
+            self.recorder.note(Read(self.name, self.clock(), records, GROUP))
+            self.next.update({partition: offset + 1 for partition, offset, _ in records})
+        if self.next and time.monotonic() > self.due:
+            self.recorder.note(commit(self.consumer, GROUP, self.next, self.clock))
+            self.due = time.monotonic() + 0.3
+        if time.monotonic() > self.leaves:
+            self.close()
+
+    def assigned(self, consumer: Consumer, places: list[TopicPartition]) -> None:
+        if places and (told := committed(consumer, GROUP, places, self.clock)):
+            self.recorder.note(told)
+
+    def revoked(self, _consumer: Consumer, places: list[TopicPartition]) -> None:
+        for place in places:
+            self.next.pop(f"{place.topic}-{place.partition}", None)
+
+    def close(self) -> None:
+        if self.consumer:
+            try:
+                self.consumer.close()
+            except KafkaException as error:
+                self.surprise(f"cannot leave the group: {error}")
+            self.consumer = None
+            self.next.clear()
 
 
 def reading(options: dict[str, Any], group: str) -> dict[str, Any]:

@@ -9,9 +9,8 @@ from collections import deque
 
 import ottla
 
-from .clients import BANK, LETTERS, MOST_UNANSWERED, PARTITIONS, PATIENCE_SECONDS, Client, Shared
+from .clients import BANK, GROUP, LETTERS, MOST_UNANSWERED, PARTITIONS, PATIENCE_SECONDS, Client, Shared
 from .history import ABORTED, COMMITTED, OK, UNKNOWN, Commit, Read, Transaction, Write
-from .members import GROUP
 
 
 class Sender(Client):

@@ -12,9 +12,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from .clients import LETTERS, PATIENCE_SECONDS, Client, Shared
+from .clients import GROUP, LETTERS, PATIENCE_SECONDS, Client, Shared
 from .history import OK, UNKNOWN, Commit, Read, Write
-from .members import GROUP
 
 ROOT = Path(__file__).resolve().parent.parent
 JARS = ROOT / ".cache" / "kafka-4.3.1"

@@ -14,13 +14,12 @@ from launcher import GROUP as GROUP_KEY
 from launcher import TRANSACTION as TRANSACTION_KEY
 
 from .bank import Teller
-from .clients import BANK, LETTERS, PARTITIONS, PATIENCE_SECONDS, Client, Reader, Shared, Writer, read_all
+from .clients import BANK, GROUP, LETTERS, PARTITIONS, PATIENCE_SECONDS, Client, Member, Reader, Shared, Writer, read_all
 from .committers import WIDE, WIDE_PARTITIONS, Committer, TransactionalCommitter
 from .corruption import SCRUB_INTERVAL_SECONDS, Corruptions
 from .faults import COORDINATORS, PROCESSES, Planned
 from .history import Fault, Recorder, Surprise
 from .injection import perform
-from .members import GROUP, Member
 from .nodes import Nodes, waited
 from .programs import JavaMember, JavaWriter, KafkaJsWriter
 from .surroundings import Surroundings

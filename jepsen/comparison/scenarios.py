@@ -11,12 +11,13 @@ from confluent_kafka import Producer
 
 from ..corruption import parse
 from ..faults import Planned, links
+from ..history import OK
 from ..injection import kill
 from ..nodes import Failed
 from . import firewall
 from .outcome import Limits, Outcome, duration
 from .testbed import TOPIC, Testbed
-from .traffic import read
+from .traffic import Traffic
 
 DAY_SECONDS = 86_400
 LARGE_VALUE_BYTES = 10_000
@@ -55,13 +56,14 @@ def flipped_bit_after_abort(bed: Testbed) -> Outcome:
     time.sleep(CHECKS_SECONDS)
     bed.by_id[1].kill()
     _flip_bit(bed.segments(1)[0], 205_000)
-    intact = _stored(bed, traffic.values[0])
+    intact = _stored(bed, traffic)
     bed.by_id[1].start()
     bed.by_id[1].broker.await_ready(0.2)
-    found, _ = read(bed.cluster.servers, TOPIC, {0: 0}, seconds=10)
+    records, _ = traffic.read({0: 0}, seconds=10)
+    traffic.recorder.close()
     # A record that is still in the files can be recovered, even if the partition is offline.
-    kept = _stored(bed, intact)
-    return Outcome(len(intact), lost=len(intact) - len(kept), unreadable=sum(value not in found for value in kept), exits=bed.count_exits())
+    kept = _stored(bed, traffic) & intact
+    return Outcome(len(intact), lost=len(intact - kept), unreadable=len(kept - {value for _, _, value in records}), exits=bed.count_exits())
 
 
 def lost_segment(bed: Testbed) -> Outcome:
@@ -99,11 +101,12 @@ def old_timestamps(bed: Testbed) -> Outcome:
     traffic = bed.create([1])
     with bed.by_id[1].broker.connect() as connection:
         connection.await_topic(TOPIC)
-        records = [wire.Record(b"%d" % serial, timestamp=wire.now_ms() - 2 * DAY_SECONDS * 1000) for serial in range(100)]
+        records = [wire.Record(traffic.value(serial).encode(), timestamp=wire.now_ms() - 2 * DAY_SECONDS * 1000) for serial in range(100)]
         batch = wire.batch(records, producer=(*connection.producer_id(), 0))
         if code := connection.produce(TOPIC, batch).error_code:
             raise Failed(f"the first attempt failed with error code {code}")
-        traffic.values[0] += [record.value or b"" for record in records]
+        for serial in range(len(records)):
+            traffic.note(serial, 0, traffic.clock(), OK, -1)
         time.sleep(CHECKS_SECONDS)
         connection.produce(TOPIC, batch)
     return bed.verify(traffic)
@@ -115,9 +118,7 @@ def full_disk(bed: Testbed) -> Outcome:
     traffic = bed.create([1, 2, 3], value_bytes=LARGE_VALUE_BYTES)
     pauses, _ = bed.observe(traffic, disk.fill, replaced=1)
     disk.free()
-    outcome = bed.verify(traffic)
-    outcome.pause = max(pauses)
-    return outcome
+    return bed.verify(traffic, max(pauses))
 
 
 def unreadable_sector(count: int, bed: Testbed) -> Outcome:
@@ -134,7 +135,7 @@ def unreadable_sector(count: int, bed: Testbed) -> Outcome:
     bed.elect_preferred(1)
     # A consumer resumes at that batch, and a supervisor restarts the node if it exits.
     for _ in range(3):
-        read(bed.cluster.servers, TOPIC, {0: offset}, seconds=5)
+        traffic.read({0: offset}, seconds=5)
         if not bed.by_id[1].running():
             bed.count_exits()
             bed.restart(1)
@@ -151,9 +152,7 @@ def isolated_leader(bed: Testbed) -> Outcome:
         pauses, failover = bed.observe(traffic, lambda: bed.network.set(links(Planned(0, 0, "split", (leader,)), 3)), replaced=leader)
     bed.network.set(set())
     bed.await_replicas()
-    outcome = bed.verify(traffic)
-    outcome.pause = max(pauses)
-    outcome.failover = failover
+    outcome = bed.verify(traffic, max(pauses), failover)
     outcome.notes.append(f"`acks=1` loses {unsafe.verify().lost:,} records")
     return outcome
 
@@ -163,10 +162,7 @@ def unreachable_leader(bed: Testbed) -> Outcome:
     traffic = bed.create([1])
     pauses, failover = bed.observe(traffic, lambda: firewall.block_port(bed.network, 1, bed.by_id[1].broker.port), replaced=1)
     firewall.clear(bed.network, 1)
-    outcome = bed.verify(traffic)
-    outcome.pause = max(pauses)
-    outcome.failover = failover
-    return outcome
+    return bed.verify(traffic, max(pauses), failover)
 
 
 def forgotten_connections(bed: Testbed) -> Outcome:
@@ -174,9 +170,7 @@ def forgotten_connections(bed: Testbed) -> Outcome:
     traffic = bed.create([1, 2, 3])
     victim = _other_than(bed.active_controller())
     pauses, _ = bed.observe(traffic, lambda: firewall.forget_connections(bed.network, victim))
-    outcome = bed.verify(traffic)
-    outcome.pause = max(pauses)
-    return outcome
+    return bed.verify(traffic, max(pauses))
 
 
 def lost_machine(is_controller: bool, bed: Testbed) -> Outcome:
@@ -193,10 +187,8 @@ def lost_machine(is_controller: bool, bed: Testbed) -> Outcome:
 
     (led, *followed), failover = bed.observe(traffic, unplug, replaced=victim)
     # A new client could otherwise spend its time on the lost machine's address.
-    traffic.servers = bed.cluster.servers_of(*(number for number in bed.by_id if number != victim))
-    outcome = bed.verify(traffic)
-    outcome.pause = max(followed)
-    outcome.failover = failover
+    traffic.options = bed.cluster.servers_of(*(number for number in bed.by_id if number != victim))
+    outcome = bed.verify(traffic, max(followed), failover)
     # No broker can interrupt a client's wait for a silent one, so this has no limit.
     outcome.notes.append(f"where it led, librdkafka waits for {duration(led)}")
     return outcome
@@ -212,10 +204,10 @@ def _flip_bit(path: Path, position: int) -> None:
     path.write_bytes(contents)
 
 
-def _stored(bed: Testbed, values: list[bytes]) -> list[bytes]:
-    """The values that are intact in node 1's segments."""
+def _stored(bed: Testbed, traffic: Traffic) -> set[str]:
+    """The acknowledged values that are intact in node 1's segments."""
     contents = b"".join(segment.read_bytes() for segment in bed.segments(1))
-    return [value for value in values if value in contents]
+    return {it.value for it in traffic.acknowledged() if (it.value + traffic.padding).encode() in contents}
 
 
 class Scenario(NamedTuple):

@@ -8,6 +8,7 @@ import json
 import math
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -81,7 +82,7 @@ class Testbed:
         admin.create_topics([NewTopic(topic, len(leaders), replica_assignment=assignment, config=configs or {})])[topic].result(60)
         if not waited(lambda: all(self.leaders(number, topic) == leaders for number in self.by_id), RECOVERY_SECONDS):
             raise Failed(f"the topic {topic} did not get its leaders within {RECOVERY_SECONDS} seconds")
-        return Traffic(self.cluster.servers, topic, len(leaders), value_bytes, producer or {})
+        return Traffic(self.directory, self.cluster.servers, topic, len(leaders), value_bytes, producer or {})
 
     def segments(self, number: int, partition: int = 0) -> list[Path]:
         return sorted(self.by_id[number].broker.data.glob(f"{TOPIC}-{partition}/*.log"))
@@ -138,21 +139,19 @@ class Testbed:
         with traffic.streaming():
             if not waited(lambda: traffic.is_steady(2), RECOVERY_SECONDS):
                 raise Failed(f"the healthy cluster did not acknowledge writes steadily within {RECOVERY_SECONDS} seconds")
-            start = time.monotonic()
+            start = traffic.clock()
             fault()
             failover = 0.0
             if replaced:
                 is_replaced = waited(lambda: self._is_replaced(replaced), WINDOW_SECONDS, pause=0.1)
-                failover = time.monotonic() - start if is_replaced else math.inf
+                failover = traffic.clock() - start if is_replaced else math.inf
             earliest = time.monotonic() + STEADY_SECONDS
-            waited(lambda: time.monotonic() > earliest and traffic.is_steady(STEADY_SECONDS), start + WINDOW_SECONDS - time.monotonic())
-            return [traffic.pause(partition, start) for partition in range(len(traffic.times))], failover
+            waited(lambda: time.monotonic() > earliest and traffic.is_steady(STEADY_SECONDS), start + WINDOW_SECONDS - traffic.clock())
+            return [traffic.pause(partition, start) for partition in traffic.partitions], failover
 
     def _is_replaced(self, leader: int) -> bool:
         views = (self.leaders(number) for number in self.by_id if number != leader)
         return any(view and not {leader, -1} & set(view) for view in views)
 
-    def verify(self, traffic: Traffic) -> Outcome:
-        outcome = traffic.verify()
-        outcome.exits = self.count_exits()
-        return outcome
+    def verify(self, traffic: Traffic, pause: float | None = None, failover: float | None = None) -> Outcome:
+        return replace(traffic.verify(), exits=self.count_exits(), pause=pause, failover=failover)
