@@ -65,3 +65,6 @@ pub use security::security_config::{
 };
 pub use state::loggers::{LogLevels, ROOT_LOGGER};
 pub use state::store_checks::StoreCheck;
+
+/// The broker's effects, for the subsystems that may not import `node`.
+type BrokerEffects = ottla_machine::Effects<Broker>;

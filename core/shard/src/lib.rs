@@ -6,17 +6,17 @@
 //! | Subsystem | Purpose | May import |
 //! |---|---|---|
 //! | `limits`, `messages` | Bounds and backoffs, and the messages between a shard and its owner. | nothing |
-//! | `state` | Metadata, tickets, operations in flight, timers and throttles. | `limits` |
-//! | `log_dirs` | Log directories: checkpoints, inventories, journals and disk space. | `limits`, `state` |
-//! | `partition` | One replica: its role, appends, syncs, reads, holes and coordinator. | `limits`, `state`, `log_dirs` |
-//! | `reads` | Reads that wait for the disk or a job, and the budget for recent batches. | `limits`, `state`, `partition` |
-//! | `coordinator_host` | Loads the coordinators, and delivers their requests. | `limits`, `state`, `partition` |
-//! | `replication` | Replica fetchers, ISR changes and truncations. | `limits`, `state`, `log_dirs`, `partition` |
-//! | `lifecycle` | Opens replicas, and closes them at shutdown. | `limits`, `state`, `log_dirs`, `partition` |
-//! | `maintenance` | Retention, compaction, checkpointing and moves between directories. | `limits`, `state`, `log_dirs`, `partition` |
-//! | `integrity` | Scrubs replicas, fills their holes, and compares their logs before they lead. | `limits`, `state`, `log_dirs`, `partition`, `lifecycle` |
-//! | `monitoring` | Metrics, memory use and read-only views. | `limits`, `state`, `log_dirs`, `partition` |
-//! | `tiered` | Uploads segments to the object store, and deletes them. | `limits`, `state`, `log_dirs`, `partition`, `monitoring` |
+//! | `state` | Metadata, tickets, operations in flight, timers and throttles. | `limits`, `messages` |
+//! | `log_dirs` | Log directories: checkpoints, inventories, journals and disk space. | `limits`, `messages`, `state` |
+//! | `partition` | One replica: its role, appends, syncs, reads, holes and coordinator. | `limits`, `messages`, `state`, `log_dirs` |
+//! | `reads` | Reads that wait for the disk or a job, and the budget for recent batches. | `limits`, `messages`, `state`, `partition` |
+//! | `coordinator_host` | Loads the coordinators, and delivers their requests. | `limits`, `messages`, `state`, `partition` |
+//! | `replication` | Replica fetchers, ISR changes and truncations. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
+//! | `lifecycle` | Opens replicas, and closes them at shutdown. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
+//! | `maintenance` | Retention, compaction, checkpointing and moves between directories. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
+//! | `integrity` | Scrubs replicas, fills their holes, and compares their logs before they lead. | `limits`, `messages`, `state`, `log_dirs`, `partition`, `lifecycle` |
+//! | `monitoring` | Metrics, memory use and read-only views. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
+//! | `tiered` | Uploads segments to the object store, and deletes them. | `limits`, `messages`, `state`, `log_dirs`, `partition`, `monitoring` |
 //! | `routing` | With this file, passes each event to the subsystems that it concerns, in order. | all above |
 //!
 //! `state`, `log_dirs` and `partition` hold the shared state. The other subsystems own their state,
@@ -107,7 +107,6 @@ use replication::isr::IsrTracker;
 use replication::truncations::Truncations;
 use state::metadata_cache::MetadataCache;
 use state::operations::{OpKind, Operations};
-pub use state::rejected_batches::SequencedBatch;
 use state::tickets::Tickets;
 use state::timers::ShardTimers;
 use tiered::Tiering;

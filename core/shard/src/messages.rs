@@ -22,6 +22,7 @@ pub use ottla_log::{
 use ottla_machine::{Dir, File, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
+use ottla_record::{Header, crc32c, sequence_after};
 pub use ottla_replica::{Follower, IsrOutcome};
 
 /// A partition, by the identity that survives recreation under the same name.
@@ -44,7 +45,7 @@ pub enum ShardCommand {
     Append(Ticket, Append),
     /// Rejects a batch whose partition is not in the metadata, or without a ticket, reports one
     /// that an injected fault has rejected. The producer's next batch must not pass it.
-    Reject(Option<Ticket>, crate::SequencedBatch, ErrorCode),
+    Reject(Option<Ticket>, SequencedBatch, ErrorCode),
     /// Reads from an offset.
     Read(Ticket, Read),
     /// A query about a partition.
@@ -167,6 +168,54 @@ pub struct Append {
 }
 
 pub use group::Transactional;
+
+/// A topic as a request identifies it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TopicKey {
+    Id(Uuid),
+    /// The checksum of its name, because a request can have a name of any length.
+    Name(u32),
+}
+
+/// The place of a batch among its producer's batches for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BatchPosition {
+    pub producer: (ProducerId, i16),
+    pub sequence: i32,
+    pub index: i32,
+    pub topic: TopicKey,
+}
+
+/// Identifies the batch of an idempotent or transactional producer.
+#[derive(Clone, Copy, Debug)]
+pub struct SequencedBatch {
+    pub(crate) position: BatchPosition,
+    pub(crate) next_sequence: i32,
+    pub(crate) is_transactional: bool,
+}
+
+impl SequencedBatch {
+    /// Returns `None` if the batch has no producer, or no valid header.
+    pub fn of(records: &[u8], partition: PartitionId) -> Option<SequencedBatch> {
+        let header = Header::parse(records).ok()?;
+        header.has_producer_id().then(|| SequencedBatch {
+            position: BatchPosition {
+                producer: (ProducerId(header.producer_id), header.producer_epoch),
+                sequence: header.base_sequence,
+                index: partition.index,
+                topic: TopicKey::Id(partition.topic_id),
+            },
+            next_sequence: sequence_after(header.last_sequence(), 1),
+            is_transactional: header.is_transactional(),
+        })
+    }
+
+    /// The same batch in the topic with this name, whose id is not known.
+    pub fn in_topic(mut self, name: &str) -> SequencedBatch {
+        self.position.topic = TopicKey::Name(crc32c(name.as_bytes()));
+        self
+    }
+}
 
 /// Identifies a [`PartitionCall`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

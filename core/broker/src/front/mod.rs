@@ -18,15 +18,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::Response;
 use ottla_machine::{
-    CloseReason, Conn, Effects, Emit, Fault, Inspect, Level, Note, Now, Peer, Rng, Spend, Switch,
-    Ticket, Time, TlsFailure, sometimes,
+    CloseReason, Conn, Emit, Fault, Inspect, Level, Note, Now, Peer, Rng, Spend, Switch, Ticket,
+    Time, TlsFailure, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_quorum::PeerResponse;
 use ottla_shard::{AppendTimes, Isolation, PartitionId, ShardCommand, ShardReply};
 
-use crate::Broker;
+use crate::BrokerEffects;
 use crate::api::{self, ApiOutcome};
 use crate::config::BrokerConfig;
 use crate::fetch_session::FetchStatus;
@@ -111,7 +111,7 @@ impl Front {
     }
 
     /// Starts serving other nodes, which the quorum needs before clients can be served.
-    pub fn serve_nodes(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn serve_nodes(&mut self, now: Now, fx: &mut BrokerEffects) {
         self.serves_nodes = true;
         let of_nodes = |listener| self.context.config.is_controller_listener(listener);
         self.authenticator.on_serving(&self.context, now, of_nodes);
@@ -119,7 +119,7 @@ impl Front {
     }
 
     /// Starts serving clients, including those that connected during startup.
-    pub fn serve(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn serve(&mut self, now: Now, fx: &mut BrokerEffects) {
         self.serving = true;
         self.authenticator.on_serving(&self.context, now, |_| true);
         self.context.connections.read_all(now, fx);
@@ -150,7 +150,7 @@ impl Front {
     }
 
     /// Injects a fault that closes the connections with this client id.
-    pub fn disconnect(&mut self, client_id: &str, fx: &mut Effects<Broker>) {
+    pub fn disconnect(&mut self, client_id: &str, fx: &mut BrokerEffects) {
         self.faults.get_or_insert_default();
         self.context.connections.disconnect(client_id, fx);
     }
@@ -171,7 +171,7 @@ impl Front {
     }
 
     /// Handles an accepted connection.
-    pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut Effects<Broker>) {
+    pub fn on_opened(&mut self, now: Now, conn: Conn, peer: Peer, fx: &mut BrokerEffects) {
         let listener = peer.listener;
         // An unknown listener would count as PLAINTEXT.
         let security = &self.context.config.security;
@@ -403,7 +403,7 @@ impl Front {
     }
 
     /// Starts ready requests and advances fetches. Called until no message is left to deliver.
-    pub fn work(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn work(&mut self, now: Now, fx: &mut BrokerEffects) {
         self.authenticator.resume(&mut self.context, now);
         while (self.serving || self.serves_nodes) && self.left.requests > 0 {
             let Some(conn) = self.context.connections.next_runnable() else {
@@ -427,7 +427,7 @@ impl Front {
         self.write_log(now, fx);
     }
 
-    fn write_log(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn write_log(&mut self, now: Now, fx: &mut BrokerEffects) {
         for Note { level, text } in self.context.notes.drain(..) {
             fx.note(level, text);
         }
@@ -444,7 +444,7 @@ impl Front {
 
     /// Starts a limited number of one connection's requests, so that other connections get their
     /// turn.
-    fn run(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
+    fn run(&mut self, now: Now, conn: Conn, fx: &mut BrokerEffects) {
         for _ in 0..self
             .left
             .requests
@@ -509,7 +509,7 @@ impl Front {
         true
     }
 
-    fn start(&mut self, now: Now, conn: Conn, slot: u64, frame: Bytes, fx: &mut Effects<Broker>) {
+    fn start(&mut self, now: Now, conn: Conn, slot: u64, frame: Bytes, fx: &mut BrokerEffects) {
         let context = &mut self.context;
         let call = if self.authenticator.screens(conn) {
             self.authenticator
@@ -539,7 +539,7 @@ impl Front {
     }
 
     /// Retries the requests that were waiting for a leader election.
-    fn retry_after_election(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn retry_after_election(&mut self, now: Now, fx: &mut BrokerEffects) {
         for call in self.context.departures.due(now.mono, fx) {
             self.perform(now, call, fx);
         }
@@ -567,7 +567,7 @@ impl Front {
     }
 
     /// Passes a request to its API.
-    pub fn perform(&mut self, now: Now, call: ApiCall, fx: &mut Effects<Broker>) {
+    pub fn perform(&mut self, now: Now, call: ApiCall, fx: &mut BrokerEffects) {
         let (reply_to, name) = (call.reply_to, call.key);
         let (ReplyTarget::Slot(conn, slot) | ReplyTarget::Dropped(conn, slot)) = reply_to else {
             unreachable!("a client's request has a connection");
@@ -632,7 +632,7 @@ impl Front {
 
     /// The next shard command. A request for many partitions is sent in slices, one per step or
     /// settle.
-    pub fn next_shard_command(&mut self, fx: &mut Effects<Broker>) -> Option<ShardCommand> {
+    pub fn next_shard_command(&mut self, fx: &mut BrokerEffects) -> Option<ShardCommand> {
         let done = self.left.commands == 0 || self.left.batches == 0;
         sometimes!(fx, "shard commands waited for the next step", if done && self.has_shard_commands());
         if done {
@@ -693,7 +693,7 @@ impl Front {
     }
 
     /// Ends the turn by sending the completed responses.
-    pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn settle(&mut self, now: Now, fx: &mut BrokerEffects) {
         self.authenticator.settle(&mut self.context, now, fx);
         self.context.connections.settle(now, fx);
         if !self.context.connections.are_responses_full() {

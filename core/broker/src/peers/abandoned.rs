@@ -2,16 +2,16 @@
 //! successor. A lost machine closes no connection, and they would wait for up to 30 seconds.
 
 use ottla_channel::Failure;
-use ottla_machine::{Effects, Endpoint, Now};
+use ottla_machine::{Endpoint, Now};
 
 use super::Peers;
 use super::lane::Lane;
-use crate::Broker;
+use crate::BrokerEffects;
 
 impl Peers {
     /// Fails the requests to the partitions of a broker that has been fenced. Replica fetches need
     /// no help, because each leader has its own fetchers.
-    pub fn abandon_broker(&mut self, now: Now, at: &Endpoint, fx: &mut Effects<Broker>) {
+    pub fn abandon_broker(&mut self, now: Now, at: &Endpoint, fx: &mut BrokerEffects) {
         let lanes = [
             Lane::Markers,
             Lane::Verifications,
@@ -23,11 +23,11 @@ impl Peers {
     }
 
     /// Fails the requests that clients wait for at a former controller.
-    pub fn abandon_controller(&mut self, now: Now, at: &Endpoint, fx: &mut Effects<Broker>) {
+    pub fn abandon_controller(&mut self, now: Now, at: &Endpoint, fx: &mut BrokerEffects) {
         self.abandon(now, at, &[Lane::Controller, Lane::Forwarded], fx);
     }
 
-    fn abandon(&mut self, now: Now, at: &Endpoint, lanes: &[Lane], fx: &mut Effects<Broker>) {
+    fn abandon(&mut self, now: Now, at: &Endpoint, lanes: &[Lane], fx: &mut BrokerEffects) {
         for lane in lanes {
             if let Some(channel) = self.channels.get_mut(&(at.clone(), *lane))
                 && !channel.is_empty()

@@ -42,8 +42,8 @@ use ottla_channel::{
 };
 use ottla_controller::{Request, Response};
 use ottla_machine::{
-    CloseReason, Conn, Effects, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Switch, Ticket,
-    Time, age, plant,
+    CloseReason, Conn, Emit, Endpoint, Level, NodeId, Now, Offset, Rng, Switch, Ticket, Time, age,
+    plant,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, EncodeError, Writer};
@@ -63,7 +63,7 @@ use self::replicas::FetchSettings;
 use self::security::PeerSecurity;
 use self::silence::SilenceLimit;
 use self::standing::StandingQuery;
-use crate::Broker;
+use crate::BrokerEffects;
 use crate::health::failure_detector::{PROBE_CLIENT, Probe, ProbeResult};
 use crate::health::lease::Standing;
 use crate::health::wall_clock::{ClockQuery, ClockReading};
@@ -421,7 +421,7 @@ impl Peers {
     }
 
     /// Handles received bytes.
-    pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes, fx: &mut Effects<Broker>) {
+    pub fn on_received(&mut self, now: Now, conn: Conn, bytes: Bytes, fx: &mut BrokerEffects) {
         self.has_input = true;
         let Some(key) = self.by_conn.get(&conn) else {
             return;
@@ -581,7 +581,7 @@ impl Peers {
     }
 
     /// Ends a turn: connects, sends, and expires overdue requests.
-    pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn settle(&mut self, now: Now, fx: &mut BrokerEffects) {
         if !self.has_input && self.deadline().is_none_or(|due| due > now.mono) {
             return;
         }
@@ -618,7 +618,7 @@ impl Peers {
         Some(limit.deadline(due))
     }
 
-    fn replace_silent_connections(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn replace_silent_connections(&mut self, now: Now, fx: &mut BrokerEffects) {
         let silent = self.channels.iter().filter(|(key, channel)| {
             let deadline = self.silence_deadline(key, channel);
             deadline.is_some_and(|at| at <= now.mono)

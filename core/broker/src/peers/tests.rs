@@ -1,13 +1,14 @@
 //! Requests to a simulated peer that offers the API versions of a given Kafka release.
 
 use ottla_controller::Heartbeat;
-use ottla_machine::{Effect, LeaderEpoch, Offset, Part, Switch, WallMs};
+use ottla_machine::{Effect, Effects, LeaderEpoch, Offset, Part, Switch, WallMs};
 use ottla_protocol::messages::ApiVersionsResponse;
 use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::{Reader, RequestHeader, Uuid};
 use ottla_quorum::{ReplicaKey, ResponseBody};
 
 use super::*;
+use crate::Broker;
 use crate::request::pending_request::{self, ReplyTarget};
 
 /// The highest version of each API in Kafka 3.9, 4.0 and 4.1, from their message definitions.

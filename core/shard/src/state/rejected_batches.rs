@@ -13,59 +13,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::ProducerId;
-use ottla_protocol::{ErrorCode, Uuid};
-use ottla_record::{Header, crc32c, sequence_after};
+use ottla_protocol::ErrorCode;
 
-use crate::{PartitionId, limits};
-
-/// A topic as a request identifies it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum TopicKey {
-    Id(Uuid),
-    /// The checksum of its name, because a request can have a name of any length.
-    Name(u32),
-}
-
-/// The place of a batch among its producer's batches for one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Position {
-    producer: (ProducerId, i16),
-    sequence: i32,
-    index: i32,
-    topic: TopicKey,
-}
-
-/// Identifies the batch of an idempotent or transactional producer.
-#[derive(Clone, Copy, Debug)]
-pub struct SequencedBatch {
-    position: Position,
-    next_sequence: i32,
-    is_transactional: bool,
-}
+use crate::{BatchPosition, PartitionId, SequencedBatch, limits};
 
 impl SequencedBatch {
-    /// Returns `None` if the batch has no producer, or no valid header.
-    pub fn of(records: &[u8], partition: PartitionId) -> Option<SequencedBatch> {
-        let header = Header::parse(records).ok()?;
-        header.has_producer_id().then(|| SequencedBatch {
-            position: Position {
-                producer: (ProducerId(header.producer_id), header.producer_epoch),
-                sequence: header.base_sequence,
-                index: partition.index,
-                topic: TopicKey::Id(partition.topic_id),
-            },
-            next_sequence: sequence_after(header.last_sequence(), 1),
-            is_transactional: header.is_transactional(),
-        })
-    }
-
-    /// The same batch in the topic with this name, whose id is not known.
-    pub fn in_topic(mut self, name: &str) -> SequencedBatch {
-        self.position.topic = TopicKey::Name(crc32c(name.as_bytes()));
-        self
-    }
-
     /// The error for the next batch, if the producer will send this one again after `error`.
     fn error_of_successor(&self, error: ErrorCode) -> Option<ErrorCode> {
         use ErrorCode as E;
@@ -84,8 +36,8 @@ impl SequencedBatch {
 /// The errors for the successors of the latest rejected batches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RejectedBatches {
-    newer: BTreeMap<Position, ErrorCode>,
-    older: BTreeMap<Position, ErrorCode>,
+    newer: BTreeMap<BatchPosition, ErrorCode>,
+    older: BTreeMap<BatchPosition, ErrorCode>,
 }
 
 impl RejectedBatches {
@@ -102,7 +54,7 @@ impl RejectedBatches {
         if let Some(error) = batch.error_of_successor(error) {
             let (position, sequence) = (batch.position, batch.next_sequence);
             self.insert(
-                Position {
+                BatchPosition {
                     sequence,
                     ..position
                 },
@@ -125,14 +77,14 @@ impl RejectedBatches {
         self.newer.get(&at).or(self.older.get(&at)).copied()
     }
 
-    fn insert(&mut self, position: Position, error: ErrorCode) {
+    fn insert(&mut self, position: BatchPosition, error: ErrorCode) {
         if limits::REJECTED_BATCHES <= self.newer.len() {
             self.older = std::mem::take(&mut self.newer);
         }
         self.newer.insert(position, error);
     }
 
-    fn remove(&mut self, position: Position) -> Option<ErrorCode> {
+    fn remove(&mut self, position: BatchPosition) -> Option<ErrorCode> {
         let older = self.older.remove(&position);
         self.newer.remove(&position).or(older)
     }

@@ -7,8 +7,8 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::Released;
 
 use super::progress::Progress;
-use super::rejected_batches::{RejectedBatches, SequencedBatch};
-use crate::{Answer, Appended, Refused, ShardEffects, ShardReply};
+use super::rejected_batches::RejectedBatches;
+use crate::{Answer, Appended, Refused, SequencedBatch, ShardEffects, ShardReply};
 
 /// A parked query's right to respond. A fetch session reuses its ticket, so the number
 /// distinguishes its queries.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tidy::Source;
 
-use crate::modules::{Modules, crates};
+use crate::modules::{Modules, RootNames, crates};
 use crate::report;
 
 /// For each module, the siblings that it or its submodules use.
@@ -45,7 +45,7 @@ fn cycles(modules: &Modules) -> Vec<String> {
 fn modules_have_no_cycles() {
     let mut violations = Vec::new();
     for (src, files) in crates() {
-        let cycles = cycles(&Modules::of(&src, &files));
+        let cycles = cycles(&Modules::of(&src, &files, RootNames::OfRoot));
         violations.extend(cycles.iter().map(|cycle| format!("{src}: {cycle}")));
     }
     report("modules must not import each other in a cycle", violations);
@@ -67,7 +67,7 @@ fn cycles_are_found_at_every_level() {
             path: path.to_owned(),
             text: text.to_owned(),
         });
-        cycles(&Modules::of("src/", &files))
+        cycles(&Modules::of("src/", &files, RootNames::OfRoot))
     };
     for code in [
         "use super::x::X;",

@@ -1,9 +1,9 @@
 //! Finds the imports between the modules of a crate.
 //!
-//! A name that a module only re-exports resolves to the module that defines it. The names at the
-//! crate root are the exception: they belong to the root, so every module may use them.
+//! A name that a module only re-exports resolves to the module that defines it. [`RootNames`]
+//! decides whether that also applies to the crate root.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tidy::{Source, sources};
 use proc_macro2::{Delimiter, Group, TokenTree};
@@ -23,12 +23,19 @@ pub fn crates() -> impl Iterator<Item = (String, Vec<Source>)> {
 /// A path from the crate root, or a path as it is written.
 pub type ModulePath = Vec<String>;
 
+/// The keywords that precede the name of an item.
+const ITEMS: [&str; 7] = ["const", "enum", "fn", "static", "struct", "trait", "type"];
+
 /// The paths that a file mentions.
 #[derive(Default)]
 struct Paths {
     all: Vec<ModulePath>,
     /// The targets of its top-level `use` declarations, by the name that they introduce.
     imports: BTreeMap<String, ModulePath>,
+    /// The modules of its top-level `use path::*` declarations.
+    globs: Vec<ModulePath>,
+    /// The names of its top-level items.
+    items: BTreeSet<String>,
 }
 
 impl Paths {
@@ -40,7 +47,16 @@ impl Paths {
             let declaration = tokens[at + 1..].split(|it| is(it, ";")).next();
             paths.scan(declaration.unwrap_or_default(), &[], true);
         }
+        for pair in tokens.windows(2) {
+            if ITEMS.iter().any(|keyword| is(&pair[0], keyword)) {
+                paths.items.insert(pair[1].to_string());
+            }
+        }
         paths
+    }
+
+    fn has_name(&self, name: &str) -> bool {
+        self.items.contains(name) || self.imports.contains_key(name)
     }
 
     /// Records every path in `tokens`, and expands groups such as `a::{b, c::d}`.
@@ -64,6 +80,7 @@ impl Paths {
                         _ => {}
                     }
                 }
+                TokenTree::Punct(_) if is_import && is(first, "*") => self.globs.push(path.clone()),
                 TokenTree::Group(group) if is_visibility(group) => {}
                 TokenTree::Group(group) => {
                     let is_list = group.delimiter() == Delimiter::Brace;
@@ -91,17 +108,28 @@ pub fn is(token: &TokenTree, text: &str) -> bool {
     !matches!(token, TokenTree::Group(_)) && token.to_string() == text
 }
 
+/// The owner of a name that the crate root imports or re-exports.
+#[derive(Clone, Copy, PartialEq)]
+pub enum RootNames {
+    OfRoot,
+    OfDefiningModule,
+}
+
 /// The modules of a crate that have their own file.
-pub struct Modules(BTreeMap<ModulePath, Paths>);
+pub struct Modules {
+    files: BTreeMap<ModulePath, Paths>,
+    root_names: RootNames,
+}
 
 impl Modules {
-    pub fn of(src: &str, files: &[Source]) -> Modules {
+    pub fn of(src: &str, files: &[Source], root_names: RootNames) -> Modules {
         let module = |file: &Source| {
             let parts = file.path[src.len()..].trim_end_matches(".rs").split('/');
             let parts = parts.filter(|part| !["mod", "lib"].contains(part));
             (parts.map(str::to_owned).collect(), Paths::of(file))
         };
-        Modules(files.iter().map(module).collect())
+        let files = files.iter().map(module).collect();
+        Modules { files, root_names }
     }
 
     /// The module that defines what `path` names in the module `from`.
@@ -113,11 +141,11 @@ impl Modules {
                 "crate" => module.clear(),
                 "super" => drop(module.pop()),
                 "self" => {}
-                _ if self.0.contains_key(&child) => module = child,
-                _ if module.is_empty() => break,
+                _ if self.files.contains_key(&child) => module = child,
+                _ if module.is_empty() && self.root_names == RootNames::OfRoot => break,
                 // The limit ends imports that name themselves, such as `use bytes::bytes`.
-                _ => match self.0.get(&module).and_then(|it| it.imports.get(segment)) {
-                    Some(target) if depth < 8 => return self.resolve(&module, target, depth + 1),
+                _ => match self.import(&module, segment) {
+                    Some(target) if depth < 8 => return self.resolve(&module, &target, depth + 1),
                     _ => break,
                 },
             }
@@ -125,9 +153,26 @@ impl Modules {
         module
     }
 
+    /// The path through which `module` imports `name`. Only the crate root's globs count.
+    fn import(&self, module: &[String], name: &str) -> Option<ModulePath> {
+        let file = self.files.get(module)?;
+        if !module.is_empty() || file.has_name(name) {
+            return file.imports.get(name).cloned();
+        }
+        let mut globs = file.globs.iter();
+        globs.find_map(|glob| {
+            // The root's `crate::a`, `self::a` and `a` are the same module.
+            let is_prefix = |segment: &&String| ["crate", "self"].contains(&segment.as_str());
+            let mut path: ModulePath = glob.iter().skip_while(is_prefix).cloned().collect();
+            let is_found = self.files.get(&path)?.has_name(name);
+            path.push(name.to_owned());
+            is_found.then_some(path)
+        })
+    }
+
     /// Every path that the crate mentions, after the module that mentions it.
     pub fn paths(&self) -> impl Iterator<Item = (&ModulePath, &ModulePath)> {
-        let modules = self.0.iter();
+        let modules = self.files.iter();
         modules.flat_map(|(from, paths)| paths.all.iter().map(move |path| (from, path)))
     }
 }

@@ -2,14 +2,14 @@
 //!
 //! The map is a table in the crate's header, with its rows ordered from the bottom layer up. A row
 //! has one or more modules, which may import each other. Its last column is `nothing`, `all above`,
-//! or modules of earlier rows. Tests may import anything, and any module may use the names at the
-//! crate root.
+//! or modules of earlier rows. Tests may import anything, and any module may use the items that the
+//! crate root defines. A name that the root only imports or re-exports belongs to its own module.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tidy::Source;
 
-use crate::modules::{Modules, crates, is};
+use crate::modules::{Modules, RootNames, crates, is};
 use crate::report;
 use crate::tokens::tokenize;
 
@@ -93,7 +93,8 @@ fn check(src: &str, files: &[Source]) -> Option<Vec<String>> {
     let missing = missing.map(|name| format!("`{name}` is missing from the map"));
     let unknown = map.keys().filter(|name| !declared.contains(**name));
     let unknown = unknown.map(|name| format!("`{name}` is in the map, but is not a module"));
-    let wrong = wrong_imports(&map, &Modules::of(src, files));
+    let modules = Modules::of(src, files, RootNames::OfDefiningModule);
+    let wrong = wrong_imports(&map, &modules);
     Some(missing.chain(unknown).chain(wrong).collect())
 }
 
@@ -120,14 +121,18 @@ const ROWS: &str = "\
 
 /// Checks a crate with the modules `a` to `d`, of which `module` has a file with `code`.
 fn check_example(rows: &str, module: &str, code: &str) -> Vec<String> {
-    let modules = "mod a; pub mod b; mod c; mod d; #[cfg(test)] mod tests; pub use d::D;";
-    let lib = format!("{HEADER}\n//! |---|---|---|\n{rows}\n{modules}");
+    let modules = "mod a; pub mod b; mod c; mod d; #[cfg(test)] mod tests;";
+    let names = "pub use d::{D, inner as renamed}; use self::c::*; pub use other::O; struct Root;";
+    let lib = format!("{HEADER}\n//! |---|---|---|\n{rows}\n{modules}\n{names}");
     let inner = format!("{module}/inner");
     let files = [
         ("lib", lib.as_str()),
         ("a/mod", ""),
         ("b/mod", ""),
-        ("c/mod", "pub use crate::a::A;"),
+        (
+            "c/mod",
+            "pub use crate::a::A; use crate::Root; pub struct C;",
+        ),
         ("d/mod", ""),
         (inner.as_str(), code),
     ];
@@ -144,6 +149,9 @@ fn import_against_the_map_is_rejected() {
         ("a", "use crate::c::C;", "c"),
         ("a", "use crate::{b, d::{self, D}};", "d"),
         ("a", "use super::super::d::*;", "d"),
+        ("a", "use crate::D;", "d"),
+        ("a", "use crate::renamed::E;", "d"),
+        ("a", "fn f(_: crate::C) {}", "c"),
         ("b", "use crate::c::A;", "c"),
         ("c", "fn f() { crate::b::g(); }", "b"),
     ] {
@@ -152,10 +160,11 @@ fn import_against_the_map_is_rejected() {
     }
     for (from, code) in [
         ("a", "use crate::b::B;"),
-        ("a", "use crate::D;"),
+        ("a", "use crate::{O, Root};"),
         ("a", "#[cfg(test)] mod tests { use crate::d::D; }"),
         ("c", "use crate::a::A;"),
         ("d", "use crate::{a::A, b::B, c::C};"),
+        ("d", "use crate::{C, D};"),
     ] {
         assert!(check_example(ROWS, from, code).is_empty(), "{code}");
     }

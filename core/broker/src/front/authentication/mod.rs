@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{Conn, Effects, Inspect, Now, Rng, Time, Timers, quoted, sometimes};
+use ottla_machine::{Conn, Inspect, Now, Rng, Time, Timers, quoted, sometimes};
 use ottla_protocol::ApiKey;
 use ottla_sasl::{Jwks, Mechanism};
 
@@ -40,7 +40,7 @@ use crate::request::caller::{Caller, Principal, Proof};
 use crate::request::pending_request::{ApiCall, ReplyTarget};
 use crate::security::security_config::ListenerSecurity;
 use crate::state::request_context::RequestContext;
-use crate::{Broker, limits};
+use crate::{BrokerEffects, limits};
 use credentials::Verifier;
 use exchange::Exchange;
 use report::{Outcome, Rejection, Report};
@@ -213,7 +213,7 @@ impl Authenticator {
         now: Now,
         (conn, slot): Slot,
         frame: &Bytes,
-        fx: &mut Effects<Broker>,
+        fx: &mut BrokerEffects,
     ) -> Option<ApiCall> {
         let at = (conn, slot);
         let stage = &self.logins.get(&conn)?.stage;
@@ -255,7 +255,7 @@ impl Authenticator {
         now: Now,
         at: Slot,
         call: ApiCall,
-        fx: &mut Effects<Broker>,
+        fx: &mut BrokerEffects,
     ) -> Option<ApiCall> {
         let login = self.logins.get_mut(&at.0)?;
         let is_renewable = login.session.is_some_and(|it| it.renewable <= now.mono);
@@ -361,7 +361,7 @@ impl Authenticator {
     }
 
     /// Closes the connections whose login has timed out or whose failure delay has passed.
-    pub fn settle(&mut self, context: &mut RequestContext, now: Now, fx: &mut Effects<Broker>) {
+    pub fn settle(&mut self, context: &mut RequestContext, now: Now, fx: &mut BrokerEffects) {
         self.verifier.end_turn();
         while let Some(conn) = self.timers.due(now.mono) {
             let Some(login) = self.logins.get_mut(&conn) else {

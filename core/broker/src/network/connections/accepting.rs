@@ -5,7 +5,7 @@
 //! read, and the limit applies unless that request is a node's. A candidate may log in only with a
 //! node's client id. A client can forge that, so a failed login bars its address for a while.
 
-use ottla_machine::{CloseMode, Conn, Effects, Emit, Level, Now, Peer, Time, sometimes};
+use ottla_machine::{CloseMode, Conn, Emit, Level, Now, Peer, Time, sometimes};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
@@ -13,7 +13,7 @@ use super::Connections;
 use crate::health::lease::ClientGate;
 use crate::network::connection::Connection;
 use crate::network::quota::Verdict;
-use crate::{Broker, limits};
+use crate::{BrokerEffects, limits};
 
 /// A connection over a limit that may be a node's.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ impl Connections {
         conn: Conn,
         peer: Peer,
         image: &Image,
-        fx: &mut Effects<Broker>,
+        fx: &mut BrokerEffects,
     ) {
         let listener = peer.listener;
         let of_node = usize::from(listener) >= self.clients;
@@ -86,7 +86,7 @@ impl Connections {
     }
 
     /// Applies the limit that a candidate exceeds, unless it has turned out to be a node's.
-    pub fn decide_candidate(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
+    pub fn decide_candidate(&mut self, now: Now, conn: Conn, fx: &mut BrokerEffects) {
         if let Some(candidate) = self.candidates.remove(&conn)
             && let Some(client) = self.get(conn).filter(|it| !it.is_node)
         {
@@ -124,7 +124,7 @@ impl Connections {
         opened_at: Time,
         (conn, peer): (Conn, &str),
         verdict: Verdict,
-        fx: &mut Effects<Broker>,
+        fx: &mut BrokerEffects,
     ) {
         self.limits.count(&verdict);
         match verdict {
@@ -155,7 +155,7 @@ impl Connections {
         }
     }
 
-    fn reject(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
+    fn reject(&mut self, conn: Conn, fx: &mut BrokerEffects) {
         match self.all.contains_key(&conn) {
             true => self.close_now(conn, fx),
             false => fx.close(conn, CloseMode::Now),
@@ -163,7 +163,7 @@ impl Connections {
     }
 
     /// Changes how clients are treated. Closing the gate closes their connections.
-    pub fn set_gate(&mut self, gate: ClientGate, fx: &mut Effects<Broker>) {
+    pub fn set_gate(&mut self, gate: ClientGate, fx: &mut BrokerEffects) {
         self.gate = gate;
         if gate == ClientGate::Closed {
             let clients = self.all.iter().filter(|(_, it)| !it.of_node && !it.is_node);
@@ -177,7 +177,7 @@ impl Connections {
     }
 
     /// Closes the least recently used client connection, to keep the total at `max.connections`.
-    fn displace_client(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn displace_client(&mut self, now: Now, fx: &mut BrokerEffects) {
         let open = self.all.iter().filter(|(_, it)| !it.ended);
         let clients = open.filter(|(_, it)| !self.limits.is_protected(it.listener));
         let Some((&conn, oldest)) = clients.min_by_key(|(_, it)| it.active) else {
@@ -196,7 +196,7 @@ impl Connections {
 
     /// Ends overdue candidacies, and closes the rejected connections whose delay has passed, or all
     /// of them during shutdown.
-    pub(super) fn close_rejected(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub(super) fn close_rejected(&mut self, now: Now, fx: &mut BrokerEffects) {
         while let Some((&conn, oldest)) = self.candidates.first_key_value()
             && (oldest.until <= now.mono || self.limits.max_candidates() < self.candidates.len())
         {

@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_machine::{
-    CloseMode, CollectBTree, Conn, Effects, Emit, Inspect, Level, NodeId, Now, Switch, Time,
-    Timers, plant, sometimes,
+    CloseMode, CollectBTree, Conn, Emit, Inspect, Level, NodeId, Now, Switch, Time, Timers, plant,
+    sometimes,
 };
 use ottla_shard::report_pool;
 
@@ -31,7 +31,7 @@ use super::admission::{Admission, LoginBudget};
 use super::connection::{Connection, OutputState, Reply};
 use super::latencies::{Latencies, SlowRequest};
 use super::quota::ConnectionLimits;
-use crate::Broker;
+use crate::BrokerEffects;
 use crate::config::BrokerConfig;
 use crate::health::lease::ClientGate;
 use crate::limits;
@@ -206,14 +206,14 @@ impl Connections {
     }
 
     /// Closes a connection immediately, unless it is sending its last responses.
-    pub fn abort(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
+    pub fn abort(&mut self, conn: Conn, fx: &mut BrokerEffects) {
         if self.get(conn).is_some_and(|it| !it.ended) {
             self.close_now(conn, fx);
         }
     }
 
     /// Closes a connection and discards its unsent responses.
-    fn close_now(&mut self, conn: Conn, fx: &mut Effects<Broker>) {
+    fn close_now(&mut self, conn: Conn, fx: &mut BrokerEffects) {
         let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted) else {
             return;
         };
@@ -225,7 +225,7 @@ impl Connections {
     }
 
     /// Closes a connection to free its memory, and logs the reason.
-    fn evict(&mut self, now: Now, conn: Conn, why: &'static str, fx: &mut Effects<Broker>) {
+    fn evict(&mut self, now: Now, conn: Conn, why: &'static str, fx: &mut BrokerEffects) {
         let peer = self.get(conn).map_or("", |it| &it.peer);
         let text = format!("closed the connection from {peer}: {why}");
         if let Some(text) = self.repeated.line(now.mono, why, text) {
@@ -236,7 +236,7 @@ impl Connections {
     }
 
     /// Closes all connections with this client id immediately.
-    pub fn disconnect(&mut self, client_id: &str, fx: &mut Effects<Broker>) {
+    pub fn disconnect(&mut self, client_id: &str, fx: &mut BrokerEffects) {
         let of_client = self
             .all
             .iter()
@@ -375,7 +375,7 @@ impl Connections {
         conn: Conn,
         slot: Option<u64>,
         why: &str,
-        fx: &mut Effects<Broker>,
+        fx: &mut BrokerEffects,
     ) {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
@@ -407,7 +407,7 @@ impl Connections {
     }
 
     /// Requests input on every connection.
-    pub fn read_all(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn read_all(&mut self, now: Now, fx: &mut BrokerEffects) {
         let all: Vec<Conn> = self.all.keys().copied().collect();
         for conn in all {
             self.read(now, conn, fx);
@@ -415,7 +415,7 @@ impl Connections {
     }
 
     /// Requests more input if the connection needs it.
-    pub fn read(&mut self, now: Now, conn: Conn, fx: &mut Effects<Broker>) {
+    pub fn read(&mut self, now: Now, conn: Conn, fx: &mut BrokerEffects) {
         if self.stopping {
             return;
         }
@@ -453,7 +453,7 @@ impl Connections {
     }
 
     /// Ends the turn: sends output, resumes reading, and closes idle or stalled connections.
-    pub fn settle(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn settle(&mut self, now: Now, fx: &mut BrokerEffects) {
         while let Some(conn) = self.dirty.pop_front() {
             let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted) else {
                 continue;
@@ -486,7 +486,7 @@ impl Connections {
         self.stall_check.is_some_and(|at| at <= now.mono)
     }
 
-    fn close_idle(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    fn close_idle(&mut self, now: Now, fx: &mut BrokerEffects) {
         while let Some(conn) = self.idle.due(now.mono) {
             let Some(connection) = self.all.get_mut(&conn) else {
                 continue;
@@ -608,7 +608,7 @@ impl Connections {
     }
 
     /// Requests input on the connections of the controller listener.
-    pub fn read_nodes(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub fn read_nodes(&mut self, now: Now, fx: &mut BrokerEffects) {
         let nodes = self.all.iter().filter(|(_, it)| it.of_node);
         let nodes: Vec<Conn> = nodes.map(|(conn, _)| *conn).collect();
         for conn in nodes {

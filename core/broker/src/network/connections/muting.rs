@@ -8,14 +8,14 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{Conn, Effects, Inspect, Now, Time, Timers, sometimes};
+use ottla_machine::{Conn, Inspect, Now, Time, Timers, sometimes};
 use ottla_metadata::quota::{QuotaKey, Quotas};
 use ottla_shard::report_pool;
 
 use super::Connections;
 use crate::config::BrokerConfig;
 use crate::network::quota::Throttle;
-use crate::{Broker, limits};
+use crate::{BrokerEffects, limits};
 
 const LABELS: [(QuotaKey, &str); 4] = [
     (QuotaKey::ProducerByteRate, "producer_byte_rate"),
@@ -141,7 +141,7 @@ impl Connections {
     }
 
     /// Resumes the connections whose delay has passed, and enforces the budget of the others.
-    pub(super) fn settle_mutes(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub(super) fn settle_mutes(&mut self, now: Now, fx: &mut BrokerEffects) {
         while let Some(conn) = self.mutes.ends.due(now.mono) {
             sometimes!(fx, "a throttled connection was resumed");
             self.unmute(now.mono, conn);

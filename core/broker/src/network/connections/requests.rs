@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_machine::{Conn, Effects, Inspect, Now, sometimes};
+use ottla_machine::{Conn, Inspect, Now, sometimes};
 use ottla_protocol::ApiKey;
 use ottla_shard::report_pool;
 
@@ -28,7 +28,7 @@ use crate::network::request_class::RequestClass;
 use crate::network::request_pool::{Account, Lease, RequestPool};
 use crate::request::pending_request::ReplyTarget;
 use crate::security::authorization::Authorizer;
-use crate::{Broker, limits};
+use crate::{BrokerEffects, limits};
 
 /// The memory of all requests.
 #[derive(Clone, Debug)]
@@ -305,7 +305,7 @@ impl Connections {
     }
 
     /// Resumes the connections whose frames fit now, and enforces the limit of the nodes' pool.
-    pub(super) fn settle_requests(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub(super) fn settle_requests(&mut self, now: Now, fx: &mut BrokerEffects) {
         for class in [RequestClass::Produce, RequestClass::Client] {
             for (conn, lease) in self.requests.pool(class).resume() {
                 sometimes!(fx, "a connection waited for buffer space");
@@ -327,7 +327,7 @@ impl Connections {
     }
 
     /// Closes the connections that do not finish their frames while others wait for that memory.
-    pub(super) fn close_stalled_senders(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub(super) fn close_stalled_senders(&mut self, now: Now, fx: &mut BrokerEffects) {
         let is_stalled = |connection: &Connection| match connection.memory {
             // It waits for the responses of other connections.
             _ if connection.has_complete_frame() && connection.unsent.bytes() == 0 => false,

@@ -12,10 +12,10 @@
 
 use std::cmp::Reverse;
 
-use ottla_machine::{Conn, Effects, Now};
+use ottla_machine::{Conn, Now};
 
 use super::Connections;
-use crate::Broker;
+use crate::BrokerEffects;
 use crate::network::connection::Connection;
 
 #[derive(Clone, Debug)]
@@ -100,7 +100,7 @@ impl Connections {
 
     /// Closes clients that do not read their responses, the largest first, until the pool is at
     /// most half full.
-    pub(super) fn close_stalled_readers(&mut self, now: Now, fx: &mut Effects<Broker>) {
+    pub(super) fn close_stalled_readers(&mut self, now: Now, fx: &mut BrokerEffects) {
         if !self.responses.is_under_pressure() {
             return;
         }
