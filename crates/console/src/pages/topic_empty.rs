@@ -6,6 +6,7 @@
 use maud::{Markup, html};
 use ottla_client::admin::{DeleteRecords, DescribeTopic, PartitionOffset, TopicDescription};
 use ottla_client::{ErrorCode, TopicPartition};
+use ottla_operations::mirror::SCHEMAS_TOPIC;
 use ottla_operations::records::Position;
 use ottla_operations::reset::{Reader, locate};
 use ottla_operations::topics::{compaction_notice, is_only_compacted};
@@ -122,6 +123,13 @@ async fn plan(visit: &Visit, topic: &TopicDescription) -> Result<Plan, Problem> 
 }
 
 fn refusal(name: &str) -> Problem {
+    if name == SCHEMAS_TOPIC {
+        // The controller would reject the cleanup.policy that the usual notice advises.
+        return Problem::invalid(format!(
+            "Topic {name} cannot be emptied: the Schema Registry keeps its state there. To remove \
+             schemas, delete their subjects."
+        ));
+    }
     Problem::invalid(format!("The {}.", compaction_notice(name)))
 }
 
@@ -131,11 +139,23 @@ fn compacted(visit: &Visit, name: &str) -> Markup {
         ("setting", "cleanup.policy"),
         ("value", "compact,delete"),
     ];
+    let offers_change = visit.can_change() && name != SCHEMAS_TOPIC;
     notice(
         Tone::Warn,
         html! {
             p { (refusal(name).message) }
-            @if visit.can_change() { p { a href=(link("/topic/configure", &fields)) { "Change cleanup.policy" } } }
+            @if offers_change { p { a href=(link("/topic/configure", &fields)) { "Change cleanup.policy" } } }
         },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn change_of_policy_is_not_advised_for_the_schemas_topic() {
+        assert!(refusal("prices").message.contains("compact,delete"));
+        assert!(!refusal(SCHEMAS_TOPIC).message.contains("cleanup.policy"));
+    }
 }
