@@ -48,8 +48,12 @@ pub fn list_unused(dir: &Path) -> Result<Vec<String>, String> {
 
 /// Reads `meta.properties`, or returns an error message.
 pub fn read_identity(dir: &Path) -> Result<MetaProperties, String> {
-    let bytes = fs::read(dir.join(META)).map_err(|error| error.to_string());
-    bytes.and_then(|bytes| MetaProperties::parse(&bytes))
+    let bytes = fs::read(dir.join(META)).map_err(|error| error.to_string())?;
+    if bytes.trim_ascii().is_empty() {
+        // The parser would take it for version 0.
+        return Err("the file is empty".to_owned());
+    }
+    MetaProperties::parse(&bytes)
 }
 
 /// Reads the records of `bootstrap.checkpoint`, or returns `None` if the file cannot be read.

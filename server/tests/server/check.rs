@@ -380,6 +380,12 @@ const HARMS: &[(&str, Harm, &str, &str)] = &[
     ("meta.properties", Harm::Remove, "dd", "restore the file"),
     (
         "meta.properties",
+        Harm::Put(b""),
+        "dd",
+        "the file is empty; run `ottla log repair`",
+    ),
+    (
+        "meta.properties",
         Harm::Put(SOMEBODY_ELSE),
         "dd",
         "could never become leader",
