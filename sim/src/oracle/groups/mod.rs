@@ -8,3 +8,13 @@ pub(super) mod membership;
 pub(super) mod ownership;
 pub(super) mod rebalances;
 pub(super) mod replay;
+
+use super::{Oracles, Scope};
+
+pub(super) fn register(oracles: &mut Oracles) {
+    oracles.add::<replay::GroupsReplay>(Scope::Clients);
+    oracles.add::<ownership::Ownership>(Scope::ClassicGroups);
+    oracles.add::<generations::Generations>(Scope::ClassicGroups);
+    oracles.add::<membership::Membership>(Scope::ClassicGroups);
+    oracles.add::<rebalances::Rebalances>(Scope::ClassicGroups);
+}

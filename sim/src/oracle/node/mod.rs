@@ -5,3 +5,11 @@ pub(super) mod invariants;
 pub mod liveness;
 pub(super) mod memory;
 pub mod panics;
+
+use super::{Oracles, Scope};
+
+pub(super) fn register(oracles: &mut Oracles) {
+    oracles.add::<bounds::ResourceBounds>(Scope::Always);
+    oracles.add::<invariants::Invariants>(Scope::Always);
+    oracles.add::<memory::Memory>(Scope::Always);
+}

@@ -18,3 +18,24 @@ pub(super) mod promises;
 pub(super) mod quorum;
 pub(super) mod responses;
 pub(super) mod topics;
+
+use super::{Oracles, Scope};
+
+pub(super) fn register(oracles: &mut Oracles) {
+    oracles.add::<preservation::Preservation>(Scope::Always);
+    oracles.add::<quorum::Quorum>(Scope::Nodes);
+    oracles.add::<controller::Controller>(Scope::Nodes);
+    oracles.add::<failover::Failover>(Scope::Nodes);
+    oracles.add::<eligible_replicas::Replication>(Scope::Nodes);
+    oracles.add::<credits::Credits>(Scope::Nodes);
+    oracles.add::<responses::Responses>(Scope::Nodes);
+    oracles.add::<isr_changes::IsrChanges>(Scope::Nodes);
+    oracles.add::<promises::Promises>(Scope::Nodes);
+    oracles.add::<convergence::Convergence>(Scope::Nodes);
+    oracles.add::<progress::Progress>(Scope::Nodes);
+    oracles.add::<isolation::Isolation>(Scope::Nodes);
+    oracles.add::<monitoring::Monitoring>(Scope::Nodes);
+    oracles.add::<topics::Topics>(Scope::Clients);
+    oracles.add::<metadata_replay::MetadataReplay>(Scope::Clients);
+    oracles.add::<cursors::Cursors>(Scope::Clients);
+}

@@ -13,3 +13,20 @@ pub(super) mod polls;
 pub(super) mod receipts;
 pub(super) mod replies;
 pub(super) mod visibility;
+
+use super::{Oracles, Scope};
+
+pub(super) fn register(oracles: &mut Oracles) {
+    oracles.add::<replies::Replies>(Scope::Always);
+    oracles.add::<visibility::Visibility>(Scope::Clients);
+    oracles.add::<idempotence::Idempotence>(Scope::Clients);
+    oracles.add::<offsets::Offsets>(Scope::Clients);
+    oracles.add::<epochs::Epochs>(Scope::Clients);
+    oracles.add::<acks_zero::AcksZero>(Scope::Clients);
+    oracles.add::<fencing::Fencing>(Scope::Clients);
+    oracles.add::<fetch_sessions::FetchSessions>(Scope::Clients);
+    oracles.add::<hang_ups::HangUps>(Scope::Clients);
+    oracles.add::<high_watermarks::HighWatermarks>(Scope::Clients);
+    oracles.add::<polls::Polls>(Scope::Clients);
+    oracles.add::<receipts::Receipts>(Scope::Clients);
+}

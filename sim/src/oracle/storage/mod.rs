@@ -18,3 +18,22 @@ pub(super) mod retention;
 pub mod sent_bytes;
 pub(super) mod surviving_records;
 pub(super) mod tiered;
+
+use super::{Oracles, Scope};
+
+pub(super) fn register(oracles: &mut Oracles) {
+    oracles.add::<accepted_loss::AcceptedLoss>(Scope::Always);
+    oracles.add::<flushes::Flushes>(Scope::Nodes);
+    oracles.add::<tiered::Tiered>(Scope::Nodes);
+    oracles.add::<log_dirs::LogDirs>(Scope::Nodes);
+    oracles.add::<log_files::LogFiles>(Scope::Nodes);
+    oracles.add::<surviving_records::SurvivingRecords>(Scope::Nodes);
+    oracles.add::<log_truth::LogTruth>(Scope::Clients);
+    oracles.add::<acked_durability::AckedDurability>(Scope::Clients);
+    oracles.add::<recovery::Recovery>(Scope::Clients);
+    oracles.add::<refusal::Refusal>(Scope::Clients);
+    oracles.add::<retention::Retention>(Scope::Clients);
+    oracles.add::<compaction::Compaction>(Scope::Clients);
+    oracles.add::<deletions::Deletions>(Scope::Clients);
+    oracles.add::<periodic_work::PeriodicWork>(Scope::Clients);
+}

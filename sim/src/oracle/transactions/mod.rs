@@ -21,10 +21,18 @@ use decided::Decided;
 
 use ottla_broker::ReplicaView;
 
-use super::{Oracle, Scene, Verdict, fired, require};
+use super::{Oracle, Oracles, Scene, Scope, Verdict, fired, require};
 use crate::history::kafka_transactions::Transactions as Known;
 use crate::history::ledger::same;
 use crate::history::{Fetched, FetchedBatch, Named, Partition, Reply, Request, Seen, SentRequest};
+
+pub(super) fn register(oracles: &mut Oracles) {
+    oracles.add::<markers::Markers>(Scope::Nodes);
+    oracles.add::<index::TransactionIndex>(Scope::Nodes);
+    oracles.add::<replay::TransactionsReplay>(Scope::Nodes);
+    oracles.add::<describe_producers::DescribeProducers>(Scope::Nodes);
+    oracles.add::<Transactions>(Scope::Clients);
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
