@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use ottla_client::admin::AlterQuotas;
 use ottla_metadata::Image;
-use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::{
-    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterUserScramCredentialsRequest,
-    AlterUserScramCredentialsResponse, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest,
-    DeleteAclsResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, CreateAclsRequest,
+    CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, Reader};
 use ottla_sasl::ScramMechanism;
 
+use crate::admin;
 use crate::baseline::AccessEntry;
 use crate::broker::Broker;
 use crate::error::{Error, malformed};
@@ -99,18 +99,13 @@ impl Broker {
                 permission_type: acl.permission.code(),
             }),
             (AccessEntry::Quota(entity, key, value), _) => {
-                let entity = entity.iter().map(|(kind, name)| EntityData {
-                    entity_type: kind.into(),
-                    entity_name: name.as_deref().map(Into::into),
-                });
-                self.alter_quota(EntryData {
-                    entity: entity.collect(),
-                    ops: vec![OpData {
-                        key: key.into(),
-                        value: f64::from_bits(*value),
-                        remove: !add,
-                    }],
-                })
+                let alter = AlterQuotas {
+                    entity: entity.clone(),
+                    quotas: [(key.clone(), add.then_some(f64::from_bits(*value)))].into(),
+                    validate_only: false,
+                };
+                let what = "AlterClientQuotas failed";
+                retry_on_leader_change(self, || admin::run(self, Target::Any, 1, what, &alter))
             }
             (AccessEntry::Credential(..), true) => Ok(()),
             (AccessEntry::Credential(user, mechanism), false) => {
@@ -139,18 +134,6 @@ impl Broker {
         let request = DeleteAclsRequest { filters };
         self.alter(DeleteAclsRequest::KEY, 2, &|w| request.encode(w, 2), |r| {
             let results = DeleteAclsResponse::decode(r, 2)?.filter_results;
-            Ok(results.iter().map(|it| it.error_code).collect())
-        })
-    }
-
-    fn alter_quota(&self, entry: EntryData<'_>) -> Result<(), Error> {
-        let request = AlterClientQuotasRequest {
-            entries: vec![entry],
-            validate_only: false,
-        };
-        let key = AlterClientQuotasRequest::KEY;
-        self.alter(key, 1, &|w| request.encode(w, 1), |r| {
-            let results = AlterClientQuotasResponse::decode(r, 1)?.entries;
             Ok(results.iter().map(|it| it.error_code).collect())
         })
     }

@@ -1,19 +1,21 @@
-//! The admin requests that a reset needs. Their versions exist since Kafka 3.0.
+//! Runs the client's admin operations for the test helpers, and sends the requests of a reset.
+//! Their versions exist since Kafka 3.0.
+//!
+//! An operation only builds its request and reads the response. The client's own routing and
+//! retries do not suit an embedded broker: the advertised addresses may be unreachable from this
+//! process, and a call to a stopped broker must fail immediately.
 
 use std::time::Duration;
 
+use ottla_client::admin::{
+    Body, CreatePartitions, DeleteRecords, ListTransactions, Operation, PartitionOffset, Route,
+};
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
-    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest,
-    ListTransactionsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    InitProducerIdRequest, InitProducerIdResponse,
 };
 use ottla_protocol::{ErrorCode, Reader};
 
@@ -26,7 +28,46 @@ const TIMEOUT_MS: i32 = 30_000;
 /// The interval between two attempts.
 const BACKOFF: Duration = Duration::from_millis(2);
 
-/// Deletes topics. A topic that does not exist counts as deleted.
+/// Sends an operation's request once, and reads the response. `what` starts the message of an error
+/// in the response.
+pub(crate) fn run<O: Operation>(
+    transport: &dyn Transport,
+    to: Target<'_>,
+    version: i16,
+    what: &str,
+    operation: &O,
+) -> Result<O::Output, Error> {
+    let request = match operation.route() {
+        Route::Leaders(partitions) => operation.request(&partitions, TIMEOUT_MS),
+        _ => operation.request(&[], TIMEOUT_MS),
+    };
+    let body = Body {
+        node: -1, // Unknown: the transport chooses it.
+        key: request.key(),
+        version,
+        bytes: transport.send(to, request.key(), version, &|w| request.encode(w, version))?,
+    };
+    let mut output = O::Output::default();
+    let read = operation.read(&body, &mut output);
+    read.map_err(|error| error.within(what))?;
+    Ok(output)
+}
+
+/// Repeats `attempt` while its coordinator is loading or moving.
+pub(crate) fn retry_while_loading<T>(
+    transport: &dyn Transport,
+    attempt: impl Fn() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let (_, result) = when_loaded(transport, || {
+        let result = attempt();
+        let failed_with = |code: &&ErrorCode| result.as_ref().is_err_and(|it| it.is(**code));
+        let code = ErrorCode::ALL.iter().find(failed_with);
+        Ok((code.map_or(0, |code| code.code()), result))
+    })?;
+    result
+}
+
+/// Deletes topics in one request. A topic that does not exist counts as deleted.
 pub(crate) fn delete_topics(transport: &dyn Transport, names: &[&str]) -> Result<(), Error> {
     const VERSION: i16 = 6;
     let topics = names.iter().map(|name| DeleteTopicState {
@@ -61,23 +102,13 @@ pub(crate) fn create_partitions(
     count: i32,
 ) -> Result<(), Error> {
     const VERSION: i16 = 3;
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: topic.into(),
-            count,
-            assignments: None,
-        }],
-        timeout_ms: TIMEOUT_MS,
-        validate_only: false,
+    let create = CreatePartitions {
+        topic: topic.to_owned(),
+        partitions: count,
     };
     let what = format!("cannot add partitions to topic {topic}");
     retry_on_leader_change(transport, || {
-        let body = transport.send(Target::Any, CreatePartitionsRequest::KEY, VERSION, &|w| {
-            request.encode(w, VERSION)
-        })?;
-        let response = CreatePartitionsResponse::decode(&mut Reader::new(&body), VERSION);
-        let mut results = response.map_err(malformed)?.results.into_iter();
-        results.try_for_each(|it| check(&what, it.error_code, it.error_message.as_deref()))
+        run(transport, Target::Any, VERSION, &what, &create)
     })
 }
 
@@ -89,32 +120,15 @@ pub(crate) fn delete_records(
     before: i64,
 ) -> Result<(), Error> {
     const VERSION: i16 = 2;
-    let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: topic.into(),
-            partitions: vec![DeleteRecordsPartition {
-                partition_index: partition,
-                offset: before,
-            }],
-        }],
-        timeout_ms: TIMEOUT_MS,
+    let delete = DeleteRecords {
+        before: vec![PartitionOffset::new(topic, partition, before)],
     };
-    let name = format!("{topic}-{partition}");
-    let attempt = || {
-        let leader = Target::Leader(topic, partition);
-        let body = transport.send(leader, DeleteRecordsRequest::KEY, VERSION, &|w| {
-            request.encode(w, VERSION)
-        })?;
-        let response = DeleteRecordsResponse::decode(&mut Reader::new(&body), VERSION);
-        let topics = response.map_err(malformed)?.topics;
-        let mut results = topics.iter().flat_map(|topic| &topic.partitions);
-        let code = results.next().map_or(0, |result| result.error_code);
-        if code == ErrorCode::OffsetOutOfRange.code() {
-            return Ok(None);
-        }
-        check(&format!("cannot delete the records of {name}"), code, None).map(Some)
+    let leader = Target::Leader(topic, partition);
+    let attempt = || match run(transport, leader, VERSION, "cannot delete records", &delete) {
+        Err(error) if error.is(ErrorCode::OffsetOutOfRange) => Ok(None),
+        deleted => deleted.map(|_| Some(())),
     };
-    retry_until(&name, BACKOFF, || {
+    retry_until(&format!("{topic}-{partition}"), BACKOFF, || {
         retry_on_leader_change(transport, attempt)
     })
 }
@@ -166,28 +180,17 @@ pub(crate) struct Transaction {
 /// Lists all transactional ids.
 pub(crate) fn list_transactions(transport: &dyn Transport) -> Result<Vec<Transaction>, Error> {
     const VERSION: i16 = 0;
-    let request = ListTransactionsRequest::default();
+    let what = "cannot list transactions";
     let mut all = Vec::new();
     for node in transport.nodes()? {
-        let (code, listed) = when_loaded(transport, || {
-            let body = transport.send(
-                Target::Node(node),
-                ListTransactionsRequest::KEY,
-                VERSION,
-                &|w| request.encode(w, VERSION),
-            )?;
-            let response = ListTransactionsResponse::decode(&mut Reader::new(&body), VERSION);
-            let response = response.map_err(malformed)?;
-            let listed = response.transaction_states.iter().map(|it| Transaction {
-                id: it.transactional_id.to_string(),
-                is_open: it.transaction_state == "Ongoing"
-                    || it.transaction_state.starts_with("Prepare"),
-                coordinator: node,
-            });
-            Ok((response.error_code, listed.collect::<Vec<_>>()))
-        })?;
-        check("cannot list transactions", code, None)?;
-        all.extend(listed);
+        let to = Target::Node(node);
+        let list = || run(transport, to, VERSION, what, &ListTransactions {});
+        let listed = retry_while_loading(transport, list)?;
+        all.extend(listed.into_iter().map(|it| Transaction {
+            id: it.transactional_id,
+            is_open: it.state == "Ongoing" || it.state.starts_with("Prepare"),
+            coordinator: node,
+        }));
     }
     Ok(all)
 }

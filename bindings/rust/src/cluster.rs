@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::admin::Route;
+use ottla_client::{Start, TopicPartition};
 use ottla_metadata::config::state_topics::is_state_topic;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
@@ -19,7 +20,7 @@ use crate::group::Group;
 use crate::groups;
 use crate::message::Record;
 use crate::records::{self, Records};
-use crate::topics::{self, LATEST, Topic};
+use crate::topics::{self, Topic};
 use crate::transport::{
     Body, ByLeader, Fetches, PartitionCounts, Target, Transport, coordinator, retry_until,
 };
@@ -264,20 +265,18 @@ impl Transport for Cluster {
     }
 
     fn by_leader(&self, counts: &PartitionCounts) -> Result<ByLeader, Error> {
-        let mut by_leader: BTreeMap<i32, Vec<(String, i32)>> = BTreeMap::new();
+        let mut by_leader = ByLeader::new();
         for topic in counts.keys() {
             for (index, leader) in (0..).zip(self.leaders(topic, false)?.unwrap_or_default()) {
-                by_leader
-                    .entry(leader)
-                    .or_default()
-                    .push((topic.clone(), index));
+                let partitions = by_leader.entry(leader).or_default();
+                partitions.push(TopicPartition::new(&**topic, index));
             }
         }
-        Ok(by_leader.into_iter().collect())
+        Ok(by_leader)
     }
 
     fn ends(&self, counts: &PartitionCounts) -> Result<Vec<(String, i32, i64)>, Error> {
-        topics::offsets(self, counts, LATEST)
+        topics::offsets(self, counts, Start::Latest)
     }
 
     fn waiting_fetches(&self) -> Result<Fetches, Error> {

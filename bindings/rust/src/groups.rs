@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_client::admin::{DeleteGroup, GroupListing, ListGroups};
 use ottla_protocol::messages::describe_groups_response::DescribedGroupMember;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{
-    ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
-    ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
+    ConsumerProtocolAssignment, DescribeGroupsRequest, DescribeGroupsResponse, LeaveGroupRequest,
+    LeaveGroupResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use ottla_protocol::{ErrorCode, Reader};
 
@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::error::malformed;
 use crate::group::{Committed, DEAD, Group, Member, Protocol};
 use crate::transport::{Target, Transport, retry_until, when_loaded};
-use crate::{modern_groups, topics};
+use crate::{admin, modern_groups, topics};
 
 /// Versions that Kafka 3.0 supports, for external clusters.
 const OFFSETS_VERSION: i16 = 8;
@@ -75,28 +75,19 @@ impl Broker {
 pub(crate) fn ids(transport: &dyn Transport) -> Result<Vec<String>, Error> {
     let mut ids = Vec::new();
     for node in transport.nodes()? {
-        ids.extend(list(transport, Target::Node(node))?.into_keys());
+        let listed = list(transport, Target::Node(node))?;
+        ids.extend(listed.into_iter().map(|it| it.group));
     }
     ids.sort_unstable();
     Ok(ids)
 }
 
-/// The protocol type of each group that one node coordinates.
-fn list(transport: &dyn Transport, node: Target<'_>) -> Result<BTreeMap<String, String>, Error> {
-    let request = ListGroupsRequest::default();
-    let (key, version) = (ListGroupsRequest::KEY, LIST_VERSION);
-    let (code, listed) = when_loaded(transport, || {
-        let body = transport.send(node, key, version, &|w| request.encode(w, version))?;
-        let response = ListGroupsResponse::decode(&mut Reader::new(&body), version);
-        let response = response.map_err(malformed)?;
-        let listed = response.groups.iter();
-        let listed = listed.map(|it| (it.group_id.to_string(), it.protocol_type.to_string()));
-        Ok((response.error_code, listed.collect()))
-    })?;
-    match code {
-        0 => Ok(listed),
-        code => Err(Error::kafka("cannot list groups", code, None)),
-    }
+/// The groups that one node coordinates.
+fn list(transport: &dyn Transport, node: Target<'_>) -> Result<Vec<GroupListing>, Error> {
+    let what = "cannot list groups";
+    admin::retry_while_loading(transport, || {
+        admin::run(transport, node, LIST_VERSION, what, &ListGroups {})
+    })
 }
 
 /// All groups.
@@ -127,10 +118,9 @@ pub(crate) fn describe(transport: &dyn Transport, id: &str) -> Result<(Protocol,
         if group.exists() {
             return Ok(Some((Protocol::Classic, group)));
         }
-        let protocol = match list(transport, Target::Coordinator(id))?
-            .get(id)
-            .map(|it| &**it)
-        {
+        let listed = list(transport, Target::Coordinator(id))?;
+        let listing = listed.iter().find(|it| it.group == id);
+        let protocol = match listing.map(|it| &*it.protocol_type) {
             Some("consumer") => Protocol::Consumer,
             Some("share") => Protocol::Share,
             Some("streams") => Protocol::Streams,
@@ -212,30 +202,19 @@ pub(crate) fn expire(transport: &dyn Transport, group: &str, client_id: &str) ->
 
 /// Removes a group's members and deletes the group with its offsets.
 pub(crate) fn delete(transport: &dyn Transport, id: &str) -> Result<(), Error> {
-    let (key, version) = (DeleteGroupsRequest::KEY, DELETE_VERSION);
-    let request = DeleteGroupsRequest {
-        groups_names: vec![id.into()],
-    };
+    let what = format!("cannot delete group {id}");
+    let delete = DeleteGroup { group: id.into() };
     retry_until(&format!("group {id}"), BACKOFF, || {
         let (protocol, Group { members, .. }) = describe(transport, id)?;
         if !members.is_empty() {
             // A member may have left meanwhile. DeleteGroups reports whether any remain.
             remove(transport, id, protocol, &members)?;
         }
-        let body = transport.send(Target::Coordinator(id), key, version, &|w| {
-            request.encode(w, version)
-        })?;
-        let response = DeleteGroupsResponse::decode(&mut Reader::new(&body), version);
-        let results = response.map_err(malformed)?.results;
-        let code = results.first().map_or(0, |result| result.error_code);
-        match ErrorCode::from_code(code) {
-            Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => Ok(Some(())),
-            Some(ErrorCode::NonEmptyGroup) => Ok(None),
-            _ => Err(Error::kafka(
-                &format!("cannot delete group {id}"),
-                code,
-                None,
-            )),
+        let coordinator = Target::Coordinator(id);
+        match admin::run(transport, coordinator, DELETE_VERSION, &what, &delete) {
+            Err(error) if error.is(ErrorCode::GroupIdNotFound) => Ok(Some(())),
+            Err(error) if error.is(ErrorCode::NonEmptyGroup) => Ok(None),
+            deleted => deleted.map(Some),
         }
     })
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_broker::ReplicaView;
+use ottla_client::TopicPartition;
 use ottla_machine::NodeId;
 use ottla_metadata::{Image, Partition};
 use ottla_protocol::ApiKey;
@@ -209,7 +210,7 @@ impl Transport for Broker {
     }
 
     fn by_leader(&self, counts: &PartitionCounts) -> Result<ByLeader, Error> {
-        let mut by_leader: BTreeMap<i32, Vec<(String, i32)>> = BTreeMap::new();
+        let mut by_leader = ByLeader::new();
         for (topic, count) in counts {
             for index in 0..*count as i32 {
                 let leader = match &self.members[..] {
@@ -220,10 +221,10 @@ impl Transport for Broker {
                         .unwrap_or(self.majority()?[0].id()),
                 };
                 let partitions = by_leader.entry(leader).or_default();
-                partitions.push((topic.clone(), index));
+                partitions.push(TopicPartition::new(&**topic, index));
             }
         }
-        Ok(by_leader.into_iter().collect())
+        Ok(by_leader)
     }
 
     fn ends(&self, _: &PartitionCounts) -> Result<Vec<(String, i32, i64)>, Error> {

@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use ottla_client::Start;
+use ottla_client::admin::{ListOffsets, Operation};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, ListOffsetsRequest, ListOffsetsResponse,
-};
+use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, ListOffsetsResponse};
 use ottla_protocol::{ErrorCode, Reader};
 
 use crate::broker::Broker;
@@ -20,11 +19,6 @@ use crate::transport::{PartitionCounts, Target, Transport, retry_on_leader_chang
 /// Versions that Kafka 3.0 supports, for external clusters.
 const OFFSETS_VERSION: i16 = 6;
 const CREATE_VERSION: i16 = 7;
-
-/// The ListOffsets timestamp that selects the log start offset.
-const EARLIEST: i64 = -2;
-/// The ListOffsets timestamp that selects the end offset.
-pub(crate) const LATEST: i64 = -1;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,7 +128,7 @@ fn positions(
             .and_then(|all| all.get_mut(index as usize))
             .map(change);
     };
-    for (topic, index, start) in offsets(transport, counts, EARLIEST)? {
+    for (topic, index, start) in offsets(transport, counts, Start::Earliest)? {
         set(&topic, index, &|at| (at.start, at.end) = (start, start));
     }
     // ListOffsets omits records that are not yet synced, so the end offsets come from the
@@ -149,42 +143,28 @@ fn positions(
 pub(crate) fn offsets(
     transport: &dyn Transport,
     counts: &PartitionCounts,
-    which: i64,
+    at: Start,
 ) -> Result<Vec<(String, i32, i64)>, Error> {
-    retry_on_leader_change(transport, || list_offsets(transport, counts, which))
+    retry_on_leader_change(transport, || list_offsets(transport, counts, at))
 }
 
 fn list_offsets(
     transport: &dyn Transport,
     counts: &PartitionCounts,
-    which: i64,
+    at: Start,
 ) -> Result<Vec<(String, i32, i64)>, Error> {
+    let lookup = ListOffsets {
+        topic: String::new(), // Only the client's routing uses it.
+        at,
+        read_committed: false,
+    };
     let mut found = Vec::new();
     for (node, partitions) in transport.by_leader(counts)? {
-        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (topic, partition_index) in &partitions {
-            let partition = ListOffsetsPartition {
-                partition_index: *partition_index,
-                timestamp: which,
-                ..ListOffsetsPartition::default()
-            };
-            topics.entry(topic).or_default().push(partition);
-        }
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| ListOffsetsTopic {
-                name: name.into(),
-                partitions,
-            });
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: topics.collect(),
-            ..ListOffsetsRequest::default()
-        };
-        let key = ListOffsetsRequest::KEY;
-        let body = transport.send(Target::Node(node), key, OFFSETS_VERSION, &|w| {
+        let request = lookup.request(&partitions, 0);
+        let body = transport.send(Target::Node(node), request.key(), OFFSETS_VERSION, &|w| {
             request.encode(w, OFFSETS_VERSION)
         })?;
+        // The operation's own `read` would not name the partition that has failed.
         let response = ListOffsetsResponse::decode(&mut Reader::new(&body), OFFSETS_VERSION);
         for topic in response.map_err(malformed)?.topics {
             for partition in topic.partitions {
@@ -200,7 +180,7 @@ fn list_offsets(
     Ok(found)
 }
 
-/// Creates a topic.
+/// Creates a topic. The client's operation would hide a repeated config, which the broker rejects.
 pub(crate) fn create(
     transport: &dyn Transport,
     name: &str,

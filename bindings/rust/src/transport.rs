@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ottla_client::TopicPartition;
 use ottla_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::{ApiKey, EncodeError, ErrorCode, Reader, Writer};
 
@@ -40,8 +41,8 @@ pub(crate) type Body<'a> = &'a dyn Fn(&mut Writer) -> Result<(), EncodeError>;
 /// Partition counts by topic.
 pub(crate) type PartitionCounts = BTreeMap<String, usize>;
 
-/// Each leader with its topics and partitions.
-pub(crate) type ByLeader = Vec<(i32, Vec<(String, i32)>)>;
+/// The partitions of each leader.
+pub(crate) type ByLeader = BTreeMap<i32, Vec<TopicPartition>>;
 
 /// Client id, topic and partition of the fetches that wait for records.
 pub(crate) type Fetches = BTreeSet<(String, String, i32)>;

@@ -107,3 +107,17 @@ fn reset_keeps_declared_topics_and_connections() {
         assert_ne!(client.heartbeat("readers", &member), 0);
     }
 }
+
+#[test]
+fn external_cluster_reports_lag_and_deletes_new_groups() -> Result<(), ottla::Error> {
+    let broker = Broker::builder().topic("orders", 1).start()?;
+    let cluster = ottla::Cluster::connect(broker.bootstrap())?;
+    cluster.produce("orders", "a letter")?;
+    let mut client = Client::connect(&broker);
+    let member = client.join("readers", "orders");
+    client.commit("readers", &member, "orders", 0);
+    assert_eq!(cluster.groups()?[0].offsets, committed(0, 1));
+    cluster.reset()?;
+    assert_eq!(cluster.groups()?, []);
+    Ok(())
+}

@@ -131,3 +131,26 @@ fn helpers_work_with_kafkas_own_security_settings() -> Outcome {
     let only_tls = Broker::builder().tls().start()?;
     create(&admin(only_tls.client_settings(None)?.pairs())?, "orders")
 }
+
+#[test]
+fn reset_restores_quotas() -> Outcome {
+    let broker = Broker::new()?;
+    let admin = admin(broker.client_settings(None)?.pairs())?;
+    let limit = |client: &str, rate| {
+        let alter = AlterQuotas {
+            entity: [("client-id".to_owned(), Some(client.to_owned()))].into(),
+            quotas: [("producer_byte_rate".to_owned(), Some(rate))].into(),
+            validate_only: false,
+        };
+        admin.run(alter).wait()
+    };
+    limit("setup", 1000.0)?;
+    broker.begin_test(&[])?;
+    let before = admin.run(ListQuotas {}).wait()?;
+    assert_eq!(before.len(), 1);
+    limit("setup", 2000.0)?;
+    limit("test", 3000.0)?;
+    broker.reset()?;
+    assert_eq!(admin.run(ListQuotas {}).wait()?, before);
+    Ok(())
+}
