@@ -68,11 +68,9 @@ pub enum Command {
     },
     /// Replay the saved script of each planted bug; exit with 1 if a bug no longer fires its oracle
     Planted(PlantedArgs),
-    /// Search for the planted bugs; exit with 1 if any search misses its bug, or a run fails without one
-    Mutants(MutantsArgs),
     /// Search without mutants, and store which scripts reach each mutant; needs sim/mutated
     Reach(ReachArgs),
-    /// Run mutants with the scripts that reach them, and count the survivors; needs sim/mutated
+    /// Run mutants with the scripts that reach them, and print the result of each; needs sim/mutated
     Score(ScoreArgs),
     /// Run one script for `score`, and print the oracle that fails it
     #[command(hide = true)]
@@ -171,34 +169,6 @@ pub struct PlantedArgs {
 }
 
 #[derive(Args)]
-pub struct MutantsArgs {
-    /// The first starting seed; random by default
-    #[arg(long)]
-    pub from_seed: Option<u64>,
-    /// The number of searches per bug, each from its own starting seed
-    #[arg(long, default_value_t = 10)]
-    pub starts: usize,
-    /// Search only for this bug; may be repeated
-    #[arg(long, value_name = "ID", value_parser = planted)]
-    pub only: Vec<String>,
-    /// Give up a search after this many seeds
-    #[arg(long, default_value_t = 3_000)]
-    pub within: u64,
-    /// Give up a search after this many CPU-seconds
-    #[arg(long, default_value_t = 120)]
-    pub seconds: u64,
-    /// The kind of scripts to generate; by default, the one in sim/planted/bugs.ron
-    #[arg(long, value_parser = profile())]
-    pub profile: Option<Profile>,
-    /// The number of threads
-    #[arg(long, default_value_t = 2)]
-    pub jobs: usize,
-    /// Print a line of JSON per search instead of a table
-    #[arg(long)]
-    pub json: bool,
-}
-
-#[derive(Args)]
 pub struct CoverageArgs {
     /// The first and last seed
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..2000")]
@@ -238,9 +208,6 @@ pub struct ReachArgs {
 pub struct ScoreArgs {
     /// The directory that `reach` has written
     pub directory: PathBuf,
-    /// Try only this many mutants, in the order of their hashes
-    #[arg(long)]
-    pub sample: Option<usize>,
     /// Try only the mutants whose area, ID or path starts with this; may be repeated
     #[arg(long, value_name = "START")]
     pub only: Vec<String>,

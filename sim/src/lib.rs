@@ -17,7 +17,7 @@
 //! | `client` | Model clients, which execute a script's operations. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers`, `history` |
 //! | `host` | Performs a broker's effects on the simulated network and disks. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers` |
 //! | `world` | One run: executes the events in virtual time, injects the faults and calls the oracles. | all above |
-//! | `commands` | Searches for failures and planted bugs, scores mutants, shrinks scripts and describes failures. | all above |
+//! | `commands` | Searches for failures and planted bugs, lists surviving mutants, shrinks scripts and describes failures. | all above |
 
 pub mod application;
 pub mod client;
@@ -36,6 +36,5 @@ pub mod swarm;
 pub mod world;
 
 pub use commands::{
-    demonstration, determinism, failing, mutants, mutation, resident_mib, search, shrink, sites,
-    summary,
+    demonstration, determinism, failing, mutation, resident_mib, search, shrink, sites, summary,
 };

@@ -5,17 +5,14 @@ mod campaign;
 mod planted_scripts;
 mod scoring;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::Parser;
-use ottla_sim::draw::mix;
-use ottla_sim::mutants::{self, Search};
 use ottla_sim::mutation::{list, trial};
 use ottla_sim::oracle::node::panics;
 use ottla_sim::script::Script;
@@ -24,7 +21,7 @@ use ottla_sim::swarm::Profile;
 use ottla_sim::world::{World, scale};
 use ottla_sim::{determinism, failing, resident_mib, search, shrink};
 
-use arguments::{Arguments, Command, MutantsArgs};
+use arguments::{Arguments, Command};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -72,7 +69,6 @@ fn execute(command: Command) -> Outcome {
             Ok(true)
         }
         Command::Planted(args) => planted_scripts::check(&args),
-        Command::Mutants(args) => search_planted(args),
         Command::Coverage(args) => campaign::coverage(args),
         Command::Reach(args) => scoring::reach(&args),
         Command::Score(args) => scoring::score(&args),
@@ -110,15 +106,6 @@ fn replay(file: &Path, trace: bool) -> Outcome {
     run(&file.display().to_string(), Arc::new(load(file)?), trace)
 }
 
-/// Starting seeds far from each other.
-fn starting(from: Option<u64>, many: usize) -> Vec<u64> {
-    let first = from.unwrap_or_else(|| {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        mix(now.map_or(0, |now| now.as_nanos() as u64)) >> 16
-    });
-    (0..many as u64).map(|n| first + n * 1_000_000).collect()
-}
-
 fn load(file: &Path) -> Result<Script, String> {
     let failed = |why: String| format!("cannot load {}: {why}", file.display());
     let text = fs::read_to_string(file).map_err(|why| failed(why.to_string()))?;
@@ -136,79 +123,6 @@ fn print_shrunk(script: &Script, name: &str, seconds: u64) -> Outcome {
         None => eprintln!("{name} does not fail"),
     }
     Ok(text.is_some())
-}
-
-fn search_planted(args: MutantsArgs) -> Outcome {
-    let json = args.json;
-    let search = Search {
-        starts: starting(args.from_seed, args.starts),
-        only: args.only,
-        within: args.within,
-        jobs: args.jobs,
-        budget: Duration::from_secs(args.seconds),
-        profile: args.profile,
-    };
-    println!("starting seeds: {:?}", search.starts);
-    let found = mutants::search(&search, |one| {
-        let (seed, oracle) = one.by.unzip();
-        if json {
-            println!(
-                "{}",
-                serde_json::json!({
-                    "id": one.id, "start": one.start, "seed": seed, "oracle": oracle,
-                    "cpu_seconds": one.cost.as_secs_f64(),
-                })
-            );
-        } else {
-            let cost = one.cost.as_secs_f64();
-            match one.by {
-                Some((seed, oracle)) => eprintln!("{}: {oracle} at {seed}, {cost:.1} s", one.id),
-                None => eprintln!("{}: not found, {cost:.0} s", one.id),
-            }
-        }
-    });
-    let bugs: BTreeSet<&str> = found.iter().map(|one| one.id).collect();
-    let missed = |id: &str| found.iter().any(|one| one.id == id && one.by.is_none());
-    if !json {
-        for id in &bugs {
-            let of: Vec<_> = found.iter().filter(|one| one.id == *id).cloned().collect();
-            let times = of.iter().filter(|one| one.by.is_some()).count();
-            let oracles: BTreeSet<_> = of.iter().filter_map(|one| one.by.map(|by| by.1)).collect();
-            let (median, _) = mutants::costs(&of);
-            println!(
-                "{id:<44} {times:>2} of {:>2}  {:>8.2} s  {}",
-                of.len(),
-                median.as_secs_f64(),
-                oracles.into_iter().collect::<Vec<_>>().join(", ")
-            );
-        }
-    }
-    let has_real_failures = save_real_failures(&found)?;
-    let (median, tail) = mutants::costs(&found);
-    let all = bugs.iter().filter(|id| !missed(id)).count();
-    println!(
-        "found {all} of {}, CPU-seconds median {:.2}, p95 {:.2}",
-        bugs.len(),
-        median.as_secs_f64(),
-        tail.as_secs_f64()
-    );
-    Ok(all == bugs.len() && !bugs.is_empty() && !has_real_failures)
-}
-
-/// Saves the scripts that fail without their planted bug, and returns whether there are any.
-fn save_real_failures(found: &[mutants::Found]) -> Outcome {
-    let scripts = found.iter().flat_map(|one| &one.real);
-    let print = |it: &Arc<Script>| (it.seed, text::print(it, &format!("seed {}", it.seed)));
-    let distinct: BTreeSet<(u64, String)> = scripts.map(print).collect();
-    for (number, (seed, text)) in distinct.iter().enumerate() {
-        let file = std::env::temp_dir().join(format!("ottla-sim-{seed}-{number}.ron"));
-        campaign::write(&file, text)?;
-        println!(
-            "a run fails without any planted bug: ottla-sim replay {}",
-            file.display()
-        );
-    }
-    Ok(!distinct.is_empty())
 }
 
 fn history(seed: u64, planted: Option<&str>) -> Outcome {

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use ottla_sim::mutation::list::{self, Mutant};
-use ottla_sim::mutation::ranking::Ranking;
 use ottla_sim::mutation::reach::Reach;
-use ottla_sim::mutation::score::{self, Score};
+use ottla_sim::mutation::score;
 use ottla_sim::summary::Summary;
 
 use crate::arguments::{ReachArgs, ScoreArgs};
@@ -30,22 +29,16 @@ pub fn reach(args: &ReachArgs) -> Result<bool, String> {
 }
 
 pub fn score(args: &ScoreArgs) -> Result<bool, String> {
-    let all = list::load()?;
-    let mut mutants = all.clone();
+    let mut mutants = list::load()?;
     mutants.retain(|it| is_selected(it, &args.only));
-    mutants.truncate(args.sample.unwrap_or(usize::MAX));
     if mutants.is_empty() {
-        return Err("no mutant is selected; check --only and --sample".to_owned());
+        return Err("no mutant is selected; check --only".to_owned());
     }
     let reach = Reach::load(&args.directory)?;
-    let ranking = Ranking::new(&reach, &all);
     let budget = Duration::from_secs(args.seconds);
-    let mut score = Score::default();
-    score::try_all(&mutants, &ranking, budget, args.jobs, |it, fate| {
-        score.add(it, &fate);
+    score::try_all(&mutants, &reach, budget, args.jobs, |it, fate| {
         println!("{:012x}\t{fate}\t{}\t{}", it.id, it.place, it.change);
     })?;
-    print!("{score}");
     Ok(true)
 }
 

@@ -7,7 +7,6 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use crate::commands::mutants::without_bug;
 use crate::commands::search::{self, Search, VARIANTS};
 use crate::faults::planted::Planted;
 use crate::script::Script;
@@ -75,6 +74,13 @@ pub fn find(bug: &Planted, outdated: Option<&Demonstration>, within: u64, jobs: 
         }
     });
     finding
+}
+
+fn without_bug(script: &Script) -> Arc<Script> {
+    Arc::new(Script {
+        planted: None,
+        ..script.clone()
+    })
 }
 
 fn fired(script: &Arc<Script>) -> Option<&'static str> {

@@ -3,7 +3,6 @@
 pub mod demonstration;
 pub mod determinism;
 pub mod failing;
-pub mod mutants;
 pub mod mutation;
 pub mod search;
 pub mod shrink;

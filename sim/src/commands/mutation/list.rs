@@ -20,11 +20,6 @@ pub struct Mutant {
 }
 
 impl Mutant {
-    /// The path of its file.
-    pub fn file(&self) -> &str {
-        self.place.split(':').next().unwrap_or_default()
-    }
-
     fn parse(line: &str) -> Option<Mutant> {
         let mut fields = line.split('\t');
         Some(Mutant {
@@ -53,7 +48,7 @@ pub fn validate_enabled() -> Result<(), String> {
     ))
 }
 
-/// The mutants of this build, sorted by ID. Any prefix is therefore a random sample.
+/// The mutants of this build, in the order of the source.
 pub fn load() -> Result<Vec<Mutant>, String> {
     let text = fs::read_to_string(LIST)
         .map_err(|why| format!("cannot read {LIST}: {why}; run this command with sim/mutated"))?;
@@ -61,6 +56,5 @@ pub fn load() -> Result<Vec<Mutant>, String> {
     for line in text.lines() {
         mutants.push(Mutant::parse(line).ok_or_else(|| format!("{LIST} has the line {line:?}"))?);
     }
-    mutants.sort_by_key(|it| it.id);
     Ok(mutants)
 }

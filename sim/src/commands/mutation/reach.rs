@@ -11,6 +11,8 @@ use crate::commands::search::Run;
 use crate::script::text;
 
 const INDEX: &str = "reach.json";
+/// The CPU time that a trial needs besides its run, to start a process and parse the script.
+const STARTUP: Duration = Duration::from_millis(20);
 
 /// A run that has passed without mutants.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -75,5 +77,45 @@ impl Reach {
         self.runs
             .iter()
             .filter(move |it| it.mutants.contains_key(&id))
+    }
+
+    /// The runs that reach a mutant most often per CPU-second, up to and including the one that uses
+    /// up the budget.
+    pub fn choose(&self, id: u64, budget: Duration) -> Vec<&StoredRun> {
+        let cost = |run: &StoredRun| run.cost + STARTUP;
+        // Within one run, most repetitions meet the same state.
+        let value = |run: &StoredRun| (run.mutants[&id] as f64).ln_1p() / cost(run).as_secs_f64();
+        let mut runs: Vec<&StoredRun> = self.of(id).collect();
+        runs.sort_by(|one, other| value(other).total_cmp(&value(one)));
+        let mut spent = Duration::ZERO;
+        runs.retain(|run| {
+            let has_budget = spent < budget;
+            spent += cost(run);
+            has_budget
+        });
+        runs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mutant_gets_its_most_promising_runs_until_one_exceeds_the_budget() {
+        // The CPU-seconds of each run, a mutant that it reaches, and how often.
+        let runs = [(9, 1, 1), (1, 1, 2), (20, 1, 1), (2, 1, 90), (1, 2, 500)];
+        let runs = runs.map(|(seconds, id, count)| StoredRun {
+            file: PathBuf::new(),
+            cost: Duration::from_secs(seconds),
+            mutants: [(id, count)].into(),
+        });
+        let reach = Reach {
+            directory: PathBuf::new(),
+            runs: runs.to_vec(),
+        };
+        let chosen = reach.choose(1, Duration::from_secs(4));
+        assert_eq!(chosen, [&runs[3], &runs[1], &runs[0]]);
+        assert!(reach.choose(1, Duration::ZERO).is_empty());
     }
 }

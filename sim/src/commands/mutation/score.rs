@@ -1,6 +1,5 @@
-//! Runs mutants with the scripts that reach them, and counts the survivors.
+//! Runs mutants with the scripts that reach them.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
@@ -8,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::list::Mutant;
-use super::ranking::Ranking;
+use super::reach::Reach;
 use super::trial;
 
 /// What has become of a mutant.
@@ -40,7 +39,7 @@ impl fmt::Display for Fate {
 /// Tries each mutant for `budget`, and passes it to `on_fate`.
 pub fn try_all(
     mutants: &[Mutant],
-    ranking: &Ranking<'_>,
+    reach: &Reach,
     budget: Duration,
     jobs: usize,
     mut on_fate: impl FnMut(&Mutant, Fate),
@@ -52,7 +51,7 @@ pub fn try_all(
             let send = send.clone();
             scope.spawn(move || {
                 while let Some(mutant) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let fate = try_one(mutant, ranking, budget);
+                    let fate = try_one(mutant, reach, budget);
                     if send.send((mutant, fate)).is_err() {
                         // Another trial could not run, and its error is being reported.
                         return;
@@ -68,13 +67,12 @@ pub fn try_all(
     })
 }
 
-fn try_one(mutant: &Mutant, ranking: &Ranking<'_>, budget: Duration) -> Result<Fate, String> {
-    let reach = ranking.reach;
+fn try_one(mutant: &Mutant, reach: &Reach, budget: Duration) -> Result<Fate, String> {
     let scripts = reach.of(mutant.id).count();
     if scripts == 0 {
         return Ok(Fate::Unreached);
     }
-    let runs = ranking.choose(mutant, budget);
+    let runs = reach.choose(mutant.id, budget);
     for run in &runs {
         let script = reach.directory.join(&run.file);
         if let Some(oracle) = trial::start(mutant.id, &script, run.cost)? {
@@ -83,69 +81,4 @@ fn try_one(mutant: &Mutant, ranking: &Ranking<'_>, budget: Duration) -> Result<F
     }
     let trials = runs.len();
     Ok(Fate::Passed { trials, scripts })
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Counts {
-    mutants: u32,
-    unreached: u32,
-    passed: u32,
-}
-
-/// The fates by area.
-#[derive(Clone, Debug, Default)]
-pub struct Score {
-    areas: BTreeMap<String, Counts>,
-    all: Counts,
-}
-
-impl Score {
-    /// Counts a mutant.
-    pub fn add(&mut self, mutant: &Mutant, fate: &Fate) {
-        let area = self.areas.entry(mutant.area.clone()).or_default();
-        for counts in [area, &mut self.all] {
-            counts.mutants += 1;
-            counts.unreached += u32::from(*fate == Fate::Unreached);
-            counts.passed += u32::from(matches!(fate, Fate::Passed { .. }));
-        }
-    }
-}
-
-impl fmt::Display for Score {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "area          mutants  unreached  passed  survivors")?;
-        let areas = self.areas.iter().map(|(area, counts)| (&**area, counts));
-        for (area, it) in areas.chain([("all", &self.all)]) {
-            let share = f64::from(it.unreached + it.passed) / f64::from(it.mutants.max(1));
-            write!(f, "{area:<13} {:>7} {:>10} ", it.mutants, it.unreached)?;
-            writeln!(f, "{:>7} {:>9.1}%", it.passed, 100.0 * share)?;
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unreached_mutants_survive() {
-        let mutant = Mutant {
-            id: 7,
-            area: "log".to_owned(),
-            place: String::new(),
-            change: String::new(),
-        };
-        let mut score = Score::default();
-        score.add(&mutant, &Fate::Unreached);
-        score.add(&mutant, &Fate::Killed("panic".to_owned()));
-        let text = score.to_string();
-        let last: Vec<&str> = text
-            .lines()
-            .last()
-            .expect("a total")
-            .split_whitespace()
-            .collect();
-        assert_eq!(last, ["all", "2", "1", "0", "50.0%"]);
-    }
 }
