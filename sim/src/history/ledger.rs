@@ -95,6 +95,8 @@ pub struct Topic {
     pub delete_sent: Option<Nanos>,
     /// When a client first saw it.
     pub since: Nanos,
+    /// The settings of its CreateTopics request, if the response has reported its id.
+    pub settings: Option<Vec<(String, String)>>,
 }
 
 /// A batch that a client has sent at least once.
@@ -482,12 +484,17 @@ impl Ledger {
                 }
             }
             (
-                Request::CreateTopic { name, .. },
+                Request::CreateTopic { name, settings, .. },
                 Reply::CreateTopic {
                     error: 0,
                     id: Some(id),
                 },
-            ) => self.known(at, *id, name),
+            ) => {
+                self.known(at, *id, name);
+                if let Some(topic) = self.topics.get_mut(id) {
+                    topic.settings = Some(settings.clone());
+                }
+            }
             _ => {}
         }
     }
@@ -498,6 +505,7 @@ impl Ledger {
                 name: Arc::clone(name),
                 delete_sent: None,
                 since: at,
+                settings: None,
             });
         }
     }

@@ -99,6 +99,16 @@ pub struct SentRequest {
     pub body: Request,
 }
 
+impl SentRequest {
+    /// Whether it is a Fetch or ListOffsets request with `read_committed`.
+    pub fn reads_committed(&self) -> bool {
+        match self.body {
+            Request::Fetch { committed, .. } | Request::ListOffsets { committed, .. } => committed,
+            _ => false,
+        }
+    }
+}
+
 /// The body of a request.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the fields are those of the requests")]

@@ -188,10 +188,7 @@ impl Exercised {
             return;
         };
         self.on_read(sent.node, partition, first.last_offset);
-        if let Request::Fetch {
-            committed: true, ..
-        } = sent.body
-        {
+        if sent.reads_committed() {
             self.note(partition, Feature::ReadCommitted);
         }
         if !scene.compacted(named) {

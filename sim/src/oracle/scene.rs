@@ -8,11 +8,12 @@ use ottla_coordinator::partition_of;
 use ottla_machine::NodeId;
 
 use super::requests::known_errors::FENCED_MEMBER;
+use super::results::fetch_offset;
 use crate::environment::clock::Clock;
 use crate::environment::storage::Storage;
 use crate::history::fault_log::FaultLog;
 use crate::history::groups::{GroupRequest, GroupResponse};
-use crate::history::ledger::{Ledger, same};
+use crate::history::ledger::Ledger;
 use crate::history::{
     Fetched, FetchedBatch, Named, Partition, Reply, Request, SentRequest, TopicId,
 };
@@ -156,6 +157,13 @@ impl<'a> Scene<'a> {
         partition.is_some_and(|it| self.observer.has_led_since(sent.node, it, sent.at))
     }
 
+    /// Whether the node has led a coordinator's log since then, and has committed it up to `end`.
+    /// Its state must then equal a replay of that log.
+    pub(super) fn has_committed(&self, log: Partition, end: i64, since: Nanos) -> bool {
+        self.truth(log).is_some_and(|it| it.log.end() == end)
+            && self.observer.has_led_since(self.node, log, since)
+    }
+
     /// The partition of `__consumer_offsets` that stores a group.
     pub(super) fn group_partition(&self, group: &str) -> Option<Partition> {
         let topic = self.observer.image().topic_named(group_log::TOPIC)?;
@@ -232,10 +240,7 @@ impl<'a> Scene<'a> {
     /// Whether this is a `read_committed` request that an open transaction may hold back. The
     /// `transactions` oracle checks how far those may read.
     pub fn may_stop_at_open_transaction(&self, sent: &SentRequest, named: &Named) -> bool {
-        let committed = match sent.body {
-            Request::Fetch { committed, .. } | Request::ListOffsets { committed, .. } => committed,
-            _ => false,
-        };
+        let committed = sent.reads_committed();
         let partition = self.ledger.unambiguous(named).filter(|_| committed);
         let known = partition.and_then(|of| self.ledger.transactions.get(&of));
         if committed && self.ledger.is_written_in_transactions(named) {
@@ -264,13 +269,4 @@ impl<'a> Scene<'a> {
         let topic = seen.or_else(|| self.truth(partition).map(|it| &it.topic));
         topic.map_or(0, |it| self.ledger.given_up(it, partition.index))
     }
-}
-
-/// The fetch offset of a partition in a request.
-pub(super) fn fetch_offset(sent: &SentRequest, named: &Named) -> Option<i64> {
-    let Request::Fetch { wanted, .. } = &sent.body else {
-        return None;
-    };
-    let of = wanted.iter().find(|(of, ..)| same(of, named));
-    of.map(|(_, from, _)| *from)
 }

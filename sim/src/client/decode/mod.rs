@@ -441,3 +441,20 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Decode
         error: errors.into_iter().find(|error| *error != 0).unwrap_or(0),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Parts;
+    use crate::oracle::rig::topic;
+
+    #[test]
+    fn response_must_list_exactly_the_requested_partitions() {
+        let requested = [topic("t", 1), topic("u", 2)];
+        let is_valid = |listed: &[u8]| {
+            let mut parts = Parts::new(requested.iter());
+            listed.iter().all(|id| parts.take("", [*id; 16], 0).is_ok()) && parts.all().is_ok()
+        };
+        assert!(is_valid(&[1, 2]) && is_valid(&[2, 1]));
+        assert!(!is_valid(&[1]) && !is_valid(&[1, 2, 1]) && !is_valid(&[1, 2, 3]));
+    }
+}

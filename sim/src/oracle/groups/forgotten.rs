@@ -25,6 +25,8 @@ pub(crate) struct Forgotten {
 struct Group {
     /// By topic and partition.
     commits: BTreeMap<(Arc<str>, i32), StoredOffset>,
+    /// Whether DeleteGroups was sent. It may take effect at any later time.
+    may_be_deleted: bool,
     /// The offsets whose deletion was requested. That may take effect at any later time.
     delete_requested: BTreeSet<(Arc<str>, i32)>,
     members: BTreeMap<Arc<str>, Member>,
@@ -72,8 +74,14 @@ impl Forgotten {
     /// Whether this group may have been removed since then.
     pub fn since(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
         let known = self.groups.get(group);
-        excuses::may_have_checked_expiry(scene)
-            && !known.is_some_and(|known| known.has_existed_since(scene, group, since))
+        let may_have_expired = excuses::may_have_checked_expiry(scene)
+            && !known.is_some_and(|known| known.has_existed_since(scene, group, since));
+        may_have_expired || known.is_some_and(|known| known.may_be_deleted)
+    }
+
+    /// Whether the group's generations may have restarted since then.
+    pub fn may_have_reset(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
+        self.since(scene, group, since) || excuses::group_corrupted_since(scene, group, since)
     }
 
     fn on_request(&mut self, sent: &SentRequest) {
@@ -82,6 +90,12 @@ impl Forgotten {
                 let group = self.groups.entry(Arc::clone(&who.group)).or_default();
                 let member = group.members.entry(Arc::clone(&who.member)).or_default();
                 member.leaves = true;
+            }
+            Request::Group(GroupRequest::Delete { group }) => {
+                self.groups
+                    .entry(Arc::clone(group))
+                    .or_default()
+                    .may_be_deleted = true;
             }
             Request::Group(GroupRequest::DeleteOffsets { group, parts }) => {
                 let group = self.groups.entry(Arc::clone(group)).or_default();
@@ -123,13 +137,8 @@ impl Forgotten {
             (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error: 0, .. }) => {
                 group.is_in(scene, sent, who, None);
             }
-            (
-                GroupRequest::Commit { parts, .. },
-                GroupResponse::Commit {
-                    parts: notifications,
-                },
-            ) => {
-                for (named, _) in notifications.iter().filter(|(_, error)| *error == 0) {
+            (GroupRequest::Commit { parts, .. }, GroupResponse::Commit { parts: results }) => {
+                for (named, _) in results.iter().filter(|(_, error)| *error == 0) {
                     if parts.iter().any(|(of, _)| of == named) {
                         let of = (Arc::clone(&named.topic), named.index);
                         group.committed(scene, sent, of);

@@ -22,8 +22,6 @@ pub struct Generations {
     reported: BTreeMap<Arc<str>, Vec<Reported>>,
     loaded: excuses::Loaded,
     forgotten: Forgotten,
-    /// The groups whose deletion was requested, so that their generations may restart.
-    deleted: Vec<Arc<str>>,
     /// The last generation that each member has led. `synced` has the last that it has synced.
     leaders: BTreeMap<(Arc<str>, Arc<str>), i32>,
     synced: BTreeMap<(Arc<str>, Arc<str>), (i32, Nanos)>,
@@ -38,7 +36,7 @@ pub struct Generations {
 struct Reported {
     generation: i32,
     /// When the request was sent. `at` is the time of the response.
-    sent: Nanos,
+    sent_at: Nanos,
     at: Nanos,
     durable: bool,
 }
@@ -47,7 +45,7 @@ struct Reported {
 struct StaticJoin {
     generation: i32,
     topics: Vec<Arc<str>>,
-    sent: Nanos,
+    sent_at: Nanos,
 }
 
 const NAME: &str = "generations";
@@ -57,13 +55,9 @@ impl Oracle for Generations {
         self.loaded.see(scene, seen);
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::SentRequest(SentRequest {
-                body: Request::Group(GroupRequest::Delete { group }),
-                ..
-            }) => self.deleted.push(Arc::clone(group)),
-            Seen::Responded(sent, Reply::Group(reply)) => {
+            Seen::Responded(sent, Reply::Group(reply)) if let Request::Group(body) = &sent.body => {
                 self.check_static_topics(scene, sent, reply)?;
-                return self.on_response(scene, sent, reply);
+                return self.on_response(scene, sent, body, reply);
             }
             Seen::Died { how, .. } if excuses::loses(scene, how) => {
                 for reported in self.reported.values_mut().flatten() {
@@ -81,11 +75,9 @@ impl Generations {
         &mut self,
         scene: &Scene<'_>,
         sent: &SentRequest,
+        body: &GroupRequest,
         reply: &GroupResponse,
     ) -> Verdict {
-        let Request::Group(body) = &sent.body else {
-            return Ok(());
-        };
         let (who, generation) = match (body, reply) {
             (
                 GroupRequest::Join { who, .. },
@@ -121,7 +113,7 @@ impl Generations {
         self.check_no_member_left(scene, sent, body, generation)?;
         // After a crash, an unsynced generation falls back to the previous one.
         let least = |reported: &Reported| match reported.durable
-            || !excuses::tenure_ended_since(scene, reported.sent)
+            || !excuses::tenure_ended_since(scene, reported.sent_at)
         {
             true => reported.generation,
             false if scene.fault_log.flush_on_ack => reported.generation - 1,
@@ -130,7 +122,10 @@ impl Generations {
         let reported = self.reported.get(&who.group).into_iter().flatten();
         let mut earlier = reported.filter(|reported| reported.at < sent.at);
         let newer = earlier.find(|reported| {
-            least(reported) > generation && !self.may_have_reset(scene, &who.group, reported.sent)
+            least(reported) > generation
+                && !self
+                    .forgotten
+                    .may_have_reset(scene, &who.group, reported.sent_at)
         });
         if let Some(newer) = newer {
             return fired!(
@@ -144,12 +139,13 @@ impl Generations {
         }
         let reported = self.reported.entry(Arc::clone(&who.group)).or_default();
         let known = reported.iter().any(|reported| {
-            reported.generation == generation && !excuses::tenure_ended_since(scene, reported.sent)
+            reported.generation == generation
+                && !excuses::tenure_ended_since(scene, reported.sent_at)
         });
         if !known {
             let now = Reported {
                 generation,
-                sent: sent.at,
+                sent_at: sent.at,
                 at: scene.at,
                 // The response may have been in flight during a power loss.
                 durable: matches!(reply, GroupResponse::Sync { .. })
@@ -167,13 +163,6 @@ impl Generations {
             }
         }
         Ok(())
-    }
-
-    /// Whether the group's generations may have restarted since then.
-    fn may_have_reset(&self, scene: &Scene<'_>, group: &Arc<str>, since: Nanos) -> bool {
-        self.deleted.contains(group)
-            || excuses::group_corrupted_since(scene, group, since)
-            || self.forgotten.since(scene, group, since)
     }
 
     /// Checks that a static member has one subscription per generation.
@@ -202,14 +191,16 @@ impl Generations {
         let join = StaticJoin {
             generation: *generation,
             topics: topics.clone(),
-            sent: sent.at,
+            sent_at: sent.at,
         };
         let key = (Arc::clone(&who.group), Arc::clone(instance));
         let Some(before) = self.static_joins.insert(key, join) else {
             return Ok(());
         };
-        let may_be_reused = excuses::tenure_ended_since(scene, before.sent)
-            || self.may_have_reset(scene, &who.group, before.sent);
+        let may_be_reused = excuses::tenure_ended_since(scene, before.sent_at)
+            || self
+                .forgotten
+                .may_have_reset(scene, &who.group, before.sent_at);
         if before.generation == *generation && before.topics != *topics && !may_be_reused {
             return fired!(
                 "#{}: {instance} returns to {} with other topics, but stays in generation {generation}",
@@ -248,7 +239,7 @@ impl Generations {
                 let synced = synced.is_some_and(|(of, at)| {
                     of == generation
                         && *at < sent.at
-                        && !self.may_have_reset(scene, &who.group, *at)
+                        && !self.forgotten.may_have_reset(scene, &who.group, *at)
                 });
                 if led && synced && who.member == *member && !excuses::lossy_since(scene, 0) {
                     return fired!(
@@ -274,7 +265,9 @@ impl Generations {
     fn is_certain(&self, scene: &Scene<'_>, who: &Who) -> bool {
         let reported = self.reported.get(&who.group).into_iter().flatten();
         let mut same = reported.filter(|reported| reported.generation == who.generation);
-        same.all(|reported| reported.durable || !excuses::tenure_ended_since(scene, reported.sent))
+        same.all(|reported| {
+            reported.durable || !excuses::tenure_ended_since(scene, reported.sent_at)
+        })
     }
 
     /// Checks that no member has left this generation.
@@ -290,7 +283,7 @@ impl Generations {
         };
         let left = self.left.get(&who.group);
         let left = left.filter(|(of, at)| *of == generation && *at < sent.at);
-        let left = left.filter(|(_, at)| !self.may_have_reset(scene, &who.group, *at));
+        let left = left.filter(|(_, at)| !self.forgotten.may_have_reset(scene, &who.group, *at));
         match left.filter(|(_, at)| !excuses::tenure_ended_since(scene, *at)) {
             Some((_, at)) => fired!(
                 "#{}: {} succeeds in generation {generation} of {}, {} ms after another member has left it",

@@ -24,8 +24,6 @@ pub struct Ownership {
     received: BTreeMap<GenerationKey, Received>,
     /// The static id of each member, by group and member id.
     instances: BTreeMap<(Arc<str>, Arc<str>), Arc<str>>,
-    /// The groups whose deletion was requested.
-    deleted: Vec<Arc<str>>,
     forgotten: Forgotten,
 }
 
@@ -44,8 +42,14 @@ impl Oracle for Ownership {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::SentRequest(sent) if let Request::Group(body) = &sent.body => {
-                self.on_request(body)
+            Seen::SentRequest(sent)
+                if let Request::Group(GroupRequest::Sync { who, assignments }) = &sent.body
+                    && !assignments.is_empty() =>
+            {
+                let plans = self.plans.entry((Arc::clone(&who.group), who.generation));
+                plans
+                    .or_default()
+                    .push(assignments.iter().cloned().collect());
             }
             Seen::Responded(sent, Reply::Group(reply)) if let Request::Group(body) = &sent.body => {
                 return self.on_response(scene, sent.number, body, reply);
@@ -57,18 +61,6 @@ impl Oracle for Ownership {
 }
 
 impl Ownership {
-    fn on_request(&mut self, body: &GroupRequest) {
-        match body {
-            GroupRequest::Sync { who, assignments } if !assignments.is_empty() => {
-                let plan = assignments.iter().cloned().collect();
-                let of = (Arc::clone(&who.group), who.generation);
-                self.plans.entry(of).or_default().push(plan);
-            }
-            GroupRequest::Delete { group } => self.deleted.push(Arc::clone(group)),
-            _ => {}
-        }
-    }
-
     fn on_response(
         &mut self,
         scene: &Scene<'_>,
@@ -156,9 +148,9 @@ impl Ownership {
         };
         let received = self.received.entry(of).or_insert_with(first);
         if received.mark != assignment.mark {
-            let reset = self.forgotten.since(scene, &who.group, received.at)
-                || self.deleted.contains(&who.group)
-                || excuses::group_corrupted_since(scene, &who.group, received.at)
+            let reset = self
+                .forgotten
+                .may_have_reset(scene, &who.group, received.at)
                 || !scene.fault_log.flush_on_ack;
             if !reset {
                 let what = "received a different plan than the rest of its generation".to_owned();

@@ -1,15 +1,14 @@
 //! The oracles of a node's process: its limits, its own invariants and its recovery after the faults.
 
-pub(super) mod bounds;
 pub(super) mod invariants;
 pub mod liveness;
-pub(super) mod memory;
 pub mod panics;
+pub(super) mod resource_bounds;
+pub(super) mod step_budget;
 
 use super::{Oracles, Scope};
 
 pub(super) fn register(oracles: &mut Oracles) {
-    oracles.add::<bounds::ResourceBounds>(Scope::Always);
+    oracles.add::<resource_bounds::ResourceBounds>(Scope::Always);
     oracles.add::<invariants::Invariants>(Scope::Always);
-    oracles.add::<memory::Memory>(Scope::Always);
 }

@@ -4,7 +4,6 @@
 pub(super) mod controller;
 pub(super) mod convergence;
 pub(super) mod credits;
-pub(super) mod cursors;
 pub(super) mod early_expiry;
 pub(super) mod eligible_replicas;
 pub(super) mod failover;
@@ -37,5 +36,4 @@ pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<monitoring::Monitoring>(Scope::Nodes);
     oracles.add::<topics::Topics>(Scope::Clients);
     oracles.add::<metadata_replay::MetadataReplay>(Scope::Clients);
-    oracles.add::<cursors::Cursors>(Scope::Clients);
 }

@@ -7,6 +7,8 @@
 //! - A broker warns of each setting in its file that a dynamic config overrides.
 //! - A ready broker names each under-replicated partition that it leads.
 //! - A warning about messages of an old format names the remedy.
+//! - Every open replica responds to DescribeProducers, not only the leader (KIP-664).
+//!   `kafka-transactions.sh find-hanging` stops at the first partition that a broker rejects.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +17,13 @@ use ottla_metadata::{Image, Resource};
 use ottla_protocol::Uuid;
 
 use crate::environment::node_config;
+use ottla_protocol::ErrorCode;
+
 use crate::history::{Partition, Reply, Request, Seen, TopicMetadata};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
-use crate::readers::observer::NodeView;
+use crate::readers::observer::{NodeView, ReplicaState};
 use crate::script::topology::{MAX_NODES, index};
-use crate::script::{Nanos, SECOND};
+use crate::script::{Nanos, Operation, Place, SECOND};
 
 const NAME: &str = "monitoring";
 /// The first version of Metadata with topic ids. All such versions have offline replicas.
@@ -39,6 +43,8 @@ pub struct Monitoring {
     refreshed: Nanos,
     /// The partitions of the offsets topic that each node had loaded by then.
     loaded: Vec<(NodeId, i32)>,
+    /// The DescribeProducers requests whose replica has been open since they were sent.
+    servable: BTreeMap<u64, (NodeId, Place)>,
 }
 
 impl Oracle for Monitoring {
@@ -62,6 +68,20 @@ impl Oracle for Monitoring {
                         .try_for_each(|topic| check_offline_replicas(scene, topic));
                 }
             }
+            Seen::SentRequest(sent)
+                if let Request::Admin(Operation::DescribeProducers { place, .. }) = sent.body
+                    && is_open(scene, sent.node, place) =>
+            {
+                self.servable.insert(sent.number, (sent.node, place));
+            }
+            Seen::Lost(sent) => drop(self.servable.remove(&sent.number)),
+            Seen::Responded(sent, Reply::Admin { error }) => {
+                if let Some((node, place)) = self.servable.remove(&sent.number)
+                    && *error == ErrorCode::NotLeaderOrFollower.code()
+                {
+                    return fired!("node {node} has {place:?}, but does not describe it");
+                }
+            }
             Seen::Over => {
                 self.refreshed = scene.at;
                 for node in scene.nodes {
@@ -83,6 +103,12 @@ impl Oracle for Monitoring {
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
+        self.servable
+            .retain(|_, (node, place)| is_open(scene, *node, *place));
         Ok(())
     }
 
@@ -255,4 +281,20 @@ impl Inspect for Gauges {
             value,
         );
     }
+}
+
+fn is_open(scene: &Scene<'_>, node: NodeId, place: Place) -> bool {
+    let Some(broker) = scene.view(node).broker else {
+        return false;
+    };
+    // The broker may still have the log of an earlier topic or assignment.
+    let topic = broker.image().topic_named(&Place::topic_name(place.topic));
+    let assigned = topic.map(|it| it.id).filter(|id| {
+        let partition = broker.image().partition(*id, place.partition);
+        partition.is_some_and(|it| it.replicas.contains(&node))
+    });
+    broker.logs().any(|it| {
+        (Some(it.id.topic_id), it.id.index) == (assigned, place.partition)
+            && ReplicaState::of(&it).is_some()
+    })
 }

@@ -9,8 +9,7 @@
 //! - While its leader epoch is the committed one, it also waits for the newest committed ISR, even
 //!   if it has not learned of that yet (KIP-497).
 //!
-//! A directory assignment must have held since its request. In transaction version 1, a producer
-//! keeps its epoch, so only its first transaction in each partition is checked.
+//! A directory assignment must have held since its request.
 //!
 //! The rules about leaders also cover their calls to a controller on the same node. Promises about
 //! a topic's records are exempt after its deletion or an unclean election.
@@ -22,13 +21,11 @@ use ottla_machine::NodeId;
 use ottla_metadata::{Delta, Resource};
 
 use crate::environment::net::{Promise, RpcEvent};
-use crate::history::transactions;
 use crate::history::{Partition, Reply, Request, Seen};
-use crate::oracle::{Oracle, Scene, Verdict, Violation, fired, require};
+use crate::oracle::{Oracle, Scene, Verdict, fired, require};
 use crate::readers::observer::{
     Assignment, ClusterEvent, MetadataCommit, ReplicaState, StoredBatch, describe_assignment,
 };
-use crate::readers::transaction_log::{self, ONGOING, TransactionLog};
 use crate::script::{ConfigResource, Nanos, Operation, Place};
 
 const NAME: &str = "promises";
@@ -42,7 +39,6 @@ pub struct Promises {
     states: BTreeMap<(Partition, i32), (Nanos, Assignment)>,
     /// The partitions that the current turn has changed. It may commit several states of one.
     changed: BTreeSet<Partition>,
-    transactions: TransactionLog,
     /// The topics whose committed records the observer may have missed.
     unobserved: BTreeSet<String>,
 }
@@ -52,7 +48,7 @@ impl Oracle for Promises {
         match seen {
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => self.on_metadata(commit),
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
-                return self.on_batches(scene, *partition, batches);
+                self.on_batches(scene, *partition, batches);
             }
             Seen::Cluster(ClusterEvent::PartitionChanged {
                 partition, after, ..
@@ -139,12 +135,7 @@ impl Promises {
             .extend(unclean.map(|it| it.topic.to_string()));
     }
 
-    fn on_batches(
-        &mut self,
-        scene: &Scene<'_>,
-        partition: Partition,
-        batches: &[StoredBatch],
-    ) -> Verdict {
+    fn on_batches(&mut self, scene: &Scene<'_>, partition: Partition, batches: &[StoredBatch]) {
         let topic = &scene.observer.partitions[&partition].topic;
         for marker in batches
             .iter()
@@ -155,25 +146,13 @@ impl Promises {
             let fact = Promise::Marker(producer, topic.to_string(), partition.index);
             self.committed.insert(fact);
         }
-        if **topic != *transactions::TOPIC {
-            return Ok(());
-        }
-        let transitions = transaction_log::replay(&mut self.transactions, scene.media, batches);
-        let transitions = transitions.map_err(|why| Violation::new(NAME, why))?;
-        for it in transitions.into_iter().filter_map(|(_, after)| after) {
-            let partitions = it.partitions.into_iter().filter(|_| it.status == ONGOING);
-            let facts =
-                partitions.map(|(topic, at)| Promise::InTransaction(it.producer, topic, at));
-            self.committed.extend(facts);
-        }
-        Ok(())
     }
 
     fn check(
         &mut self,
         scene: &Scene<'_>,
         promise: &Promise,
-        sent: Nanos,
+        sent_at: Nanos,
         receiver: &str,
     ) -> Verdict {
         let is_kept = match promise {
@@ -188,7 +167,10 @@ impl Promises {
             // The controller skips a replica that has been removed, and so does its broker.
             Promise::Directory(node, partition, dir) => {
                 let states: Vec<_> = self.states_from(*partition, i32::MIN).collect();
-                let first = states.iter().rposition(|(at, _)| *at < sent).unwrap_or(0);
+                let first = states
+                    .iter()
+                    .rposition(|(at, _)| *at < sent_at)
+                    .unwrap_or(0);
                 let fits = |it: &Assignment| {
                     let at = it.replicas.iter().position(|id| id == node);
                     at.is_none_or(|at| it.directories[at] == *dir)
@@ -200,6 +182,8 @@ impl Promises {
                     || self.unobserved.contains(topic)
                     || has_unread_commits(scene, topic, *index)
             }
+            // The oracle `markers` replays the coordinators' logs.
+            Promise::InTransaction(..) => true,
             _ => self.committed.contains(promise),
         };
         require!(

@@ -10,11 +10,10 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Listed, Named, Partition, Produced, Reply, Request, Seen, SentRequest};
-use crate::oracle::{Oracle, Scene, Verdict, fired};
+use crate::oracle::{LATEST, Oracle, Scene, Verdict, fired};
 use crate::readers::observer::PartitionTruth;
 
 const NAME: &str = "responses";
-const LATEST: i64 = -1;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,8 @@
 //! A node does not close a connection while a request is in flight, however long that takes. It
-//! does not respond to a request above `socket.request.max.bytes`.
+//! does close it, without any further response, for a request above `socket.request.max.bytes`
+//! and for a corrupt batch with acks=0.
 //!
-//! The exceptions are:
+//! The exceptions to the first rule are:
 //! - The node is shutting down, has crashed, or is affected by another fault in the fault log.
 //! - The broker has warned that it cannot update its metadata, after a fault of some broker.
 //! - The request may have crossed the close of an idle connection.
@@ -20,7 +21,7 @@ use ottla_machine::NodeId;
 
 use crate::history::groups::{Commit, GroupRequest};
 use crate::history::transactions::TransactionRequest;
-use crate::history::{Named, Request, Seen, SentRequest};
+use crate::history::{Named, Request, Seen, SentRequest, Wrong};
 use crate::oracle::excuses::{has_small_memory_pool, setting, turns};
 use crate::oracle::{Oracle, Scene, Verdict, require};
 use crate::script::{MS, Nanos};
@@ -31,6 +32,8 @@ pub struct HangUps {
     served: BTreeMap<u64, Nanos>,
     /// The connections that the node may close because of a request.
     ended: BTreeSet<u64>,
+    /// The first request with a corrupt batch and acks=0 on each connection.
+    last_requests: BTreeMap<u64, u64>,
     /// Until when each broker has sent its clients away.
     released_until: BTreeMap<NodeId, Nanos>,
 }
@@ -61,10 +64,21 @@ impl Oracle for HangUps {
                 {
                     self.ended.insert(sent.link);
                 }
+                if let Request::Produce { acks: 0, parts, .. } = &sent.body
+                    && parts.iter().any(|(_, it)| it.wrong == Some(Wrong::Corrupt))
+                {
+                    self.last_requests.entry(sent.link).or_insert(sent.number);
+                }
                 Ok(())
             }
             Seen::Responded(sent, _) => {
                 self.served.insert(sent.link, scene.at);
+                let last = self.last_requests.get(&sent.link);
+                require!(
+                    last.is_none_or(|last| sent.number <= *last),
+                    "request #{} follows a corrupt batch with acks=0, but got a response",
+                    sent.number
+                )?;
                 require!(
                     !matches!(sent.body, Request::Produce { .. }) || !exceeds_limit(sent, 0),
                     "request #{} exceeds socket.request.max.bytes, but got a response",
@@ -279,5 +293,22 @@ mod tests {
         };
         passes(stalled(SECOND));
         fires(stalled(800 * MS), "closed by the node 800 ms");
+    }
+
+    #[test]
+    fn no_response_follows_a_corrupt_batch_with_acks_zero() {
+        let next_response = |acks, link| {
+            let mut batch = rig::batch(1, 3);
+            Arc::make_mut(&mut batch).wrong = Some(Wrong::Corrupt);
+            let mut rig = Rig::<HangUps>::new();
+            let before = rig.send(Request::ApiVersions);
+            rig.send(rig::produce(&rig::topic("t0", 1), &batch, acks));
+            let after = rig.send(Request::ApiVersions);
+            passes(rig.respond(&before, &rig::VERSIONS));
+            rig.respond(&SentRequest { link, ..after }, &rig::VERSIONS)
+        };
+        fires(next_response(0, 1), "follows a corrupt batch");
+        passes(next_response(0, 2));
+        passes(next_response(-1, 1));
     }
 }

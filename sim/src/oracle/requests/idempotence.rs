@@ -28,9 +28,7 @@ impl Oracle for Idempotence {
                     return Ok(());
                 };
                 for (named, produced) in responses {
-                    let Some(batch) = requested(parts, named) else {
-                        return fired!("{named} is in the response but not in the request");
-                    };
+                    let batch = requested(parts, named).expect("the decoder checks the partitions");
                     if produced.error == OUT_OF_ORDER && scene.is_from_leader(sent, named) {
                         check_rejection(scene, sent, named, batch)?;
                     }

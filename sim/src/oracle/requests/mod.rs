@@ -1,7 +1,5 @@
 //! The oracles of the responses to producers and consumers, and of their connections.
 
-pub(super) mod acks_zero;
-pub(super) mod epochs;
 pub(super) mod fencing;
 pub(super) mod fetch_sessions;
 pub(super) mod hang_ups;
@@ -10,7 +8,6 @@ pub(super) mod idempotence;
 pub(super) mod known_errors;
 pub(super) mod offsets;
 pub(super) mod polls;
-pub(super) mod receipts;
 pub(super) mod replies;
 pub(super) mod visibility;
 
@@ -21,12 +18,9 @@ pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<visibility::Visibility>(Scope::Clients);
     oracles.add::<idempotence::Idempotence>(Scope::Clients);
     oracles.add::<offsets::Offsets>(Scope::Clients);
-    oracles.add::<epochs::Epochs>(Scope::Clients);
-    oracles.add::<acks_zero::AcksZero>(Scope::Clients);
     oracles.add::<fencing::Fencing>(Scope::Clients);
     oracles.add::<fetch_sessions::FetchSessions>(Scope::Clients);
     oracles.add::<hang_ups::HangUps>(Scope::Clients);
     oracles.add::<high_watermarks::HighWatermarks>(Scope::Clients);
     oracles.add::<polls::Polls>(Scope::Clients);
-    oracles.add::<receipts::Receipts>(Scope::Clients);
 }

@@ -1,11 +1,9 @@
-//! A consumer fetches only batches that were sent, intact and below the high watermark, or below
-//! the last stable offset with `read_committed`. The leader's high watermark never decreases.
+//! Checks each Fetch response by itself. Its batches were sent by a client, are intact, and lie
+//! below the high watermark, or below the last stable offset with `read_committed`. Batches and
+//! records are consecutive and start at the fetch offset, except for the gaps of compaction.
 
-use crate::history::{
-    Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Reply, Request, Seen, Wrong,
-};
-use crate::oracle::{Oracle, Scene, Verdict, fired, require};
-use crate::script::Nanos;
+use crate::history::{Batch, Fetched, FetchedBatch, FetchedRecord, Named, Seen, Wrong};
+use crate::oracle::{Oracle, Scene, Verdict, fetch_offset, fetches, fired, require};
 
 #[derive(Clone, Debug, Default)]
 pub struct Visibility;
@@ -14,46 +12,57 @@ const NAME: &str = "visibility";
 
 impl Oracle for Visibility {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        let Seen::Responded(sent, Reply::Fetch { parts, .. }) = seen else {
-            return Ok(());
-        };
-        let Request::Fetch { committed, .. } = &sent.body else {
-            return Ok(());
-        };
-        for (named, fetched) in parts {
-            let partition = scene.ledger.unambiguous(named);
+        for (sent, named, fetched) in fetches(seen) {
             let batches = scene.intact(sent, named, fetched);
-            let damaged = scene.damaged(named).is_some();
-            check_intact(
-                named,
-                batches,
-                fetched.garbled.as_ref().filter(|_| !damaged),
-            )?;
-            check_bounds(named, fetched, *committed, batches)?;
-            for batch in batches {
-                check_contents(scene, named, batch)?;
+            let is_corrupt = scene.damaged(named).is_some();
+            if let Some(what) = fetched.garbled.as_ref().filter(|_| !is_corrupt) {
+                return fired!("{named}: {what}");
             }
-            if let Some(partition) = partition
-                .filter(|_| fetched.error == 0 && !damaged && scene.is_from_leader(sent, named))
-            {
-                check_monotonic(scene, sent.at, partition, fetched)?;
+            check_bounds(named, fetched, sent.reads_committed(), batches)?;
+            let mut next = fetch_offset(sent, named).expect("the decoder checks the partitions");
+            for (position, batch) in batches.iter().enumerate() {
+                let base = batch.base_offset;
+                require!(
+                    batch.crc_is_valid,
+                    "{named}: the checksum of the batch at {base} is wrong"
+                )?;
+                check_offsets(scene, named, batch, next, position == 0)?;
+                check_contents(scene, named, batch)?;
+                next = batch.last_offset + 1;
             }
         }
         Ok(())
     }
 }
 
-fn check_intact(named: &Named, batches: &[FetchedBatch], garbled: Option<&String>) -> Verdict {
-    let torn = batches.iter().find(|batch| !batch.crc_is_valid);
-    let what = match (garbled, torn) {
-        (Some(what), _) => what.clone(),
-        (None, Some(batch)) => format!(
-            "the checksum of the batch at {} is wrong",
-            batch.base_offset
-        ),
-        (None, None) => return Ok(()),
+/// Checks that a batch continues at offset `next`. The first one may start before it.
+fn check_offsets(
+    scene: &Scene<'_>,
+    named: &Named,
+    batch: &FetchedBatch,
+    next: i64,
+    is_first: bool,
+) -> Verdict {
+    let (base, last) = (batch.base_offset, batch.last_offset);
+    let is_compacted = scene.compacted(named);
+    let overlaps = if is_first { last < next } else { base < next };
+    let leaves_gap = base > next && !is_compacted;
+    require!(
+        !overlaps && !leaves_gap,
+        "{named}: expected offset {next}, fetched {base}..={last}"
+    )?;
+    let mut offsets = batch.records.iter().map(|(offset, ..)| *offset);
+    let fits = match is_compacted {
+        true => {
+            offsets.clone().is_sorted_by(|one, next| one < next)
+                && offsets.all(|offset| (base..=last).contains(&offset))
+        }
+        false => offsets.eq(base..=last),
     };
-    fired!("{named}: {what}")
+    require!(
+        fits,
+        "{named}: the records of the batch at {base} are not consecutive"
+    )
 }
 
 fn check_bounds(
@@ -80,31 +89,6 @@ fn check_bounds(
         fetched.last_stable,
         fetched.log_start
     )
-}
-
-fn check_monotonic(
-    scene: &Scene<'_>,
-    sent: Nanos,
-    partition: Partition,
-    fetched: &Fetched,
-) -> Verdict {
-    let Some(book) = scene.ledger.books.get(&partition) else {
-        return Ok(());
-    };
-    let (start, high) = book.offsets_seen_before(sent);
-    let struck = book.struck.is_some_and(|struck| struck >= sent);
-    // As in Kafka, retention moves each replica's log start offset, and a new leader may lag.
-    let has_start = fetched.log_start >= 0 && !scene.script.is_cluster();
-    let back = fetched.high_watermark < high || has_start && fetched.log_start < start;
-    if back && !struck {
-        return fired!(
-            "{}: clients saw log start {start} and high watermark {high}, and now {} and {}",
-            scene.name(partition),
-            fetched.log_start,
-            fetched.high_watermark
-        );
-    }
-    Ok(())
 }
 
 /// Checks that the records were sent to this partition, with these bytes, timestamps and order.
@@ -185,7 +169,7 @@ fn changed_record(batch: &FetchedBatch, sent: &Batch) -> Option<FetchedRecord> {
 mod tests {
     use super::Visibility;
     use crate::history::{Fetched, FetchedBatch};
-    use crate::oracle::rig::{self, Rig, batch, fetched, fires, passes, shown, topic};
+    use crate::oracle::rig::{Rig, batch, fetched, fires, passes, shown, topic};
 
     /// Produces two records at offset 0, and fetches them with `change` applied.
     fn given(change: impl FnOnce(&mut Fetched)) -> super::Verdict {
@@ -259,20 +243,38 @@ mod tests {
     }
 
     #[test]
-    fn high_watermark_never_decreases() {
-        let t = topic("t", 1);
-        let then = |second| {
-            let mut rig = Rig::<Visibility>::new();
-            passes(rig.fetch(&t, 0, fetched(5, Vec::new())));
-            rig.fetch(&t, 0, fetched(second, Vec::new()))
+    fn fetch_starts_at_its_offset() {
+        let (t, one) = (topic("t", 1), batch(1, 2));
+        let reading = |from| {
+            let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 2)]);
+            rig.fetch(&t, from, fetched(9, vec![shown(&one, 2)]))
         };
-        passes(then(5));
-        fires(then(4), "high watermark 5, and now 0 and 4");
-        // A response is compared with the state when its request was sent.
-        let mut rig = Rig::<Visibility>::new();
-        let early = rig.send(rig::fetch(&t, 0));
-        passes(rig.fetch(&t, 0, fetched(5, Vec::new())));
-        let reply = rig::fetch_reply(&t, fetched(4, Vec::new()));
-        passes(rig.respond(&early, &reply));
+        passes(reading(3));
+        fires(reading(1), "expected offset 1, fetched 2..=3");
+        fires(reading(4), "expected offset 4, fetched 2..=3");
+    }
+
+    #[test]
+    fn batches_are_consecutive_up_to_any_corruption() {
+        let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
+        let reading = |corrupt_from: Option<i64>, base| {
+            let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0), (&two, 2)]);
+            if let Some(offset) = corrupt_from {
+                rig.damage(&t, offset);
+            }
+            rig.fetch(&t, 0, fetched(9, vec![shown(&one, 0), shown(&two, base)]))
+        };
+        passes(reading(None, 2));
+        fires(reading(None, 3), "expected offset 2, fetched 3");
+        fires(reading(Some(3), 3), "expected offset 2, fetched 3");
+        for base in [0, 3, 1 << 40] {
+            passes(reading(Some(2), base));
+        }
+    }
+
+    #[test]
+    fn records_of_a_batch_are_consecutive() {
+        let skipping = changed_batch(|batch| batch.records[1].0 = 2);
+        fires(skipping, "are not consecutive");
     }
 }

@@ -53,9 +53,7 @@ impl Replay {
     ) -> Result<(), String> {
         for (id, states, end) in scene.broker.iter().flat_map(|it| it.share_states()) {
             let log = Partition::new(id.topic_id.0, id.index);
-            let committed = scene.truth(log).map(|it| it.log.end());
-            if committed != Some(end.0) || !scene.observer.has_led_since(scene.node, log, scene.at)
-            {
+            if !scene.has_committed(log, end.0, scene.at) {
                 continue;
             }
             self.loading.remove(&(scene.node, log));

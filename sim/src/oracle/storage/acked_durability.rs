@@ -1,19 +1,19 @@
-//! Acknowledged and fetched batches stay in the log. Every fetch is checked, and so is the final
-//! read. If a fetch of a corrupt segment fails, the records from there on are not checked. Nor
-//! is a partition after an unclean election that its topic allows.
+//! Acknowledged and fetched batches stay in the log, unchanged. Every fetch is checked, and so is
+//! the final read. If a fetch of a corrupt segment fails, the records from there on are not
+//! checked. Nor is a partition after an unclean election that its topic allows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::history::ledger::{Acked, Book};
-use crate::history::{Fetched, FetchedBatch, Named, Partition, RecordId, Reply, Seen, SentRequest};
-use crate::oracle::{Oracle, Scene, Verdict, fetch_offset, fired, require};
+use crate::history::{Fetched, FetchedBatch, FetchedRecord, Named, Partition, Seen, SentRequest};
+use crate::oracle::{Oracle, Scene, Verdict, fetch_offset, fetches, fired, require};
 use crate::script::accounts::NAMESPACE;
 
 #[derive(Clone, Debug, Default)]
 pub struct AckedDurability {
     /// The offset at which the last fetch of each corrupt partition failed.
-    refused: BTreeMap<Partition, i64>,
+    failed_at: BTreeMap<Partition, i64>,
 }
 
 const NAME: &str = "acked-durability";
@@ -21,14 +21,13 @@ const STORAGE: i16 = 56;
 
 impl Oracle for AckedDurability {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+        for (sent, named, fetched) in fetches(seen) {
+            self.on_fetch(scene, sent, named, fetched);
+            let batches = scene.intact(sent, named, fetched);
+            check_acked(scene, named, batches)?;
+            check_unchanged(scene, named, batches)?;
+        }
         match seen {
-            Seen::Responded(sent, Reply::Fetch { parts, .. }) => {
-                for (named, fetched) in parts {
-                    self.on_fetch(scene, sent, named, fetched);
-                    read(scene, named, scene.intact(sent, named, fetched))?;
-                }
-                Ok(())
-            }
             Seen::Over => self.over(scene),
             _ => Ok(()),
         }
@@ -46,12 +45,12 @@ impl AckedDurability {
         let Some(partition) = scene.ledger.unambiguous(named) else {
             return;
         };
-        self.refused.remove(&partition);
+        self.failed_at.remove(&partition);
         let damaged = scene.fault_log.damaged_from(partition).is_some();
         if let Some(from) = fetch_offset(sent, named).filter(|_| damaged)
             && fetched.error == STORAGE
         {
-            self.refused.insert(partition, from);
+            self.failed_at.insert(partition, from);
         }
     }
 
@@ -66,20 +65,16 @@ impl AckedDurability {
             {
                 continue;
             }
-            let end = self.refused.get(partition).copied().unwrap_or(i64::MAX);
-            read_again(
-                scene,
-                *partition,
-                book,
-                book.log_start..end.max(book.log_start),
-            )?;
+            let end = self.failed_at.get(partition).copied().unwrap_or(i64::MAX);
+            let readable = book.log_start..end.max(book.log_start);
+            check_final_read(scene, *partition, book, readable)?;
         }
         Ok(())
     }
 }
 
 /// Checks that a fetch has every acknowledged batch in its range.
-fn read(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
+fn check_acked(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
     let Some((partition, book)) = scene.ledger.book(named) else {
         return Ok(());
     };
@@ -91,7 +86,7 @@ fn read(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
     if scene.compacted(named) {
         return book.acked.range(range).try_for_each(|(base, acked)| {
             let there = batches.iter().find(|batch| batch.base_offset == *base);
-            compacted(scene, partition, *base, acked, there, how)
+            check_compacted(scene, partition, *base, acked, there, how)
         });
     }
     let mut read = batches.iter();
@@ -105,14 +100,19 @@ fn read(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
 }
 
 /// Checks that the final read returned every known batch in this range.
-fn read_again(scene: &Scene<'_>, partition: Partition, book: &Book, range: Range<i64>) -> Verdict {
+fn check_final_read(
+    scene: &Scene<'_>,
+    partition: Partition,
+    book: &Book,
+    range: Range<i64>,
+) -> Verdict {
     let how = "the final read did not return it";
     for (base, acked) in book.acked.range(range.clone()) {
         let shown = book.shown.get(base);
         let shown = shown.filter(|shown| shown.last >= scene.script.horizon);
         let there = shown.map(|shown| &*shown.batch);
         if scene.ledger.is_compacted(partition) {
-            compacted(scene, partition, *base, acked, there, how)?;
+            check_compacted(scene, partition, *base, acked, there, how)?;
         } else if !there.is_some_and(|batch| has_records(batch, acked)) {
             return lost(scene, partition, *base, acked, how);
         }
@@ -131,7 +131,7 @@ fn read_again(scene: &Scene<'_>, partition: Partition, book: &Book, range: Range
 }
 
 /// Checks that a compacted batch has every record that cannot have been superseded.
-fn compacted(
+fn check_compacted(
     scene: &Scene<'_>,
     partition: Partition,
     base: i64,
@@ -154,9 +154,8 @@ fn compacted(
 }
 
 fn has_records(batch: &FetchedBatch, acked: &Acked) -> bool {
-    let sent: Vec<RecordId> = acked.batch.records.iter().map(|(id, _)| *id).collect();
-    let shown = batch.records.iter().map(|(_, _, id, _)| *id);
-    shown.eq(sent.into_iter().map(Some))
+    let sent = acked.batch.records.iter().map(|(id, _)| Some(*id));
+    batch.records.iter().map(|(_, _, id, _)| *id).eq(sent)
 }
 
 fn lost(scene: &Scene<'_>, partition: Partition, base: i64, acked: &Acked, how: &str) -> Verdict {
@@ -168,6 +167,47 @@ fn lost(scene: &Scene<'_>, partition: Partition, base: i64, acked: &Acked, how: 
     )
 }
 
+/// Checks that a fetch agrees with the earlier ones.
+fn check_unchanged(scene: &Scene<'_>, named: &Named, batches: &[FetchedBatch]) -> Verdict {
+    let Some((partition, book)) = scene.ledger.book(named) else {
+        return Ok(());
+    };
+    for batch in batches {
+        let before = book.shown.range(..=batch.last_offset).next_back();
+        let Some((base, shown)) = before else {
+            continue;
+        };
+        let apart = shown.batch.last_offset < batch.base_offset;
+        let same = match scene.compacted(named) {
+            true => same_records(&shown.batch, batch),
+            false => shown.batch.hash == batch.hash,
+        };
+        if apart || (*base == batch.base_offset && same) {
+            continue;
+        }
+        return fired!(
+            "{}: an earlier fetch of {base}..={} differs from this one of {}..={}",
+            scene.name(partition),
+            shown.batch.last_offset,
+            batch.base_offset,
+            batch.last_offset
+        );
+    }
+    Ok(())
+}
+
+/// Whether two versions of a batch have the same last offset and agree on their common records.
+fn same_records(one: &FetchedBatch, other: &FetchedBatch) -> bool {
+    let differs = |record: &FetchedRecord| {
+        let twin = other
+            .records
+            .iter()
+            .find(|(offset, ..)| *offset == record.0);
+        twin.is_some_and(|twin| twin != record)
+    };
+    one.last_offset == other.last_offset && !one.records.iter().any(differs)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{AckedDurability, STORAGE};
@@ -177,19 +217,36 @@ mod tests {
     #[test]
     fn corrupt_batch_header_is_ignored() {
         let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 3));
-        let reading = |damaged: bool| {
-            let mut rig = Rig::<AckedDurability>::new();
-            if damaged {
+        let reading = |is_corrupt: bool| {
+            let mut rig = Rig::<AckedDurability>::acked(&t, &[(&two, 2)]);
+            passes(rig.fetch(&t, 2, fetched(5, vec![shown(&two, 2)])));
+            if is_corrupt {
                 rig.damage(&t, 0);
             }
-            passes(rig.produce(&t, &two, 2));
             let mut far = shown(&one, 0);
             far.last_offset = 1 << 30;
             far.crc_is_valid = false;
-            rig.fetch(&t, 0, fetched(5, vec![far]))
+            let verdict = rig.fetch(&t, 0, fetched(5, vec![far]));
+            passes(rig.fetch(&t, 2, fetched(5, vec![shown(&two, 2)])));
+            verdict
         };
         fires(reading(false), "returned other data");
         passes(reading(true));
+    }
+
+    #[test]
+    fn fetched_bytes_never_change() {
+        let (t, one) = (topic("t", 1), batch(1, 2));
+        let twice = |hash| {
+            let mut rig = Rig::<AckedDurability>::new();
+            let mut batch = shown(&one, 0);
+            batch.hash = 7;
+            passes(rig.fetch(&t, 0, fetched(2, vec![batch.clone()])));
+            batch.hash = hash;
+            rig.fetch(&t, 0, fetched(2, vec![batch]))
+        };
+        passes(twice(7));
+        fires(twice(8), "differs from this one");
     }
 
     #[test]

@@ -4,17 +4,14 @@
 use std::collections::BTreeMap;
 
 use crate::history::batch::show;
-use crate::history::{Partition, RecordId, Reply, Request, Seen, TopicId};
+use crate::history::{Partition, RecordId};
 use crate::oracle::excuses::setting;
 use crate::oracle::{Oracle, Rehearsal, Scene, Verdict, fired};
 use crate::readers::on_disk;
-use crate::script::{Fault, MS};
+use crate::script::{Fault, MS, Nanos, TimedFault};
 
 #[derive(Clone, Debug, Default)]
-pub struct Compaction {
-    /// The `delete.retention.ms` of each topic whose id a CreateTopics response has reported.
-    tombstones: BTreeMap<TopicId, u64>,
-}
+pub struct Compaction;
 
 const NAME: &str = "compaction";
 const DAY_MS: u64 = 86_400_000;
@@ -23,20 +20,6 @@ const DAY_MS: u64 = 86_400_000;
 type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
 
 impl Oracle for Compaction {
-    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        if let Seen::Responded(sent, Reply::CreateTopic { error: 0, id }) = seen
-            && let (Request::CreateTopic { settings, .. }, Some(id)) = (&sent.body, id)
-        {
-            let own = settings
-                .iter()
-                .find(|(name, _)| name == "delete.retention.ms");
-            let stays = own.and_then(|(_, value)| value.parse().ok());
-            let otherwise = || setting(scene, "log.cleaner.delete.retention.ms", DAY_MS);
-            self.tombstones.insert(*id, stays.unwrap_or_else(otherwise));
-        }
-        Ok(())
-    }
-
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
         for (partition, log) in scene.logs(scene.media) {
             let hurt = scene.fault_log.damaged_from(partition).is_some();
@@ -53,7 +36,7 @@ impl Oracle for Compaction {
                 continue;
             }
             let newest = newest_on_disk(scene, &log.dir);
-            self.check(scene, partition, log.first, &newest)?;
+            check(scene, partition, log.first, &newest)?;
         }
         Ok(())
     }
@@ -77,66 +60,61 @@ fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
     newest
 }
 
-impl Compaction {
-    fn check(
-        &self,
-        scene: &Scene<'_>,
-        partition: Partition,
-        first: i64,
-        there: &Newest,
-    ) -> Verdict {
-        let Some(book) = scene.ledger.books.get(&partition) else {
-            return Ok(());
-        };
-        // The `retention` oracle checks deletions at the start of the log.
-        let start = book.log_start.max(scene.given_up(partition)).max(first);
-        for (base, acked) in book
-            .acked
-            .range(start..)
-            .filter(|(_, acked)| acked.acks == -1)
-        {
-            for (offset, (id, _)) in (*base..).zip(&acked.batch.records) {
-                let Some((key, sent)) = scene.ledger.key_of(*id) else {
-                    continue;
-                };
-                let Some(hash) = key.hash.filter(|_| !scene.ledger.is_void(*id)) else {
-                    continue;
-                };
-                let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
-                let found = there.get(&hash).map(|(at, _)| *at);
-                let what = match found {
-                    Some(found) if found < offset && !scene.may_have_missed(partition, offset) => {
-                        "an older record of its key remains"
-                    }
-                    // If there is a later record, compaction may have removed that too.
-                    None if newest == Some(offset) && !key.tombstone => {
-                        "no record of its key remains"
-                    }
-                    None if newest == Some(offset)
-                        && self.must_keep_tombstone(scene, partition, acked.at) =>
-                    {
-                        "it is a tombstone that has not expired"
-                    }
-                    _ => continue,
-                };
-                return fired!(
-                    "{}: the record at {offset} is missing, but {what}",
-                    scene.name(partition)
-                );
-            }
+fn check(scene: &Scene<'_>, partition: Partition, first: i64, there: &Newest) -> Verdict {
+    let Some(book) = scene.ledger.books.get(&partition) else {
+        return Ok(());
+    };
+    // The `retention` oracle checks deletions at the start of the log.
+    let start = book.log_start.max(scene.given_up(partition)).max(first);
+    for (base, acked) in book
+        .acked
+        .range(start..)
+        .filter(|(_, acked)| acked.acks == -1)
+    {
+        for (offset, (id, _)) in (*base..).zip(&acked.batch.records) {
+            let Some((key, sent)) = scene.ledger.key_of(*id) else {
+                continue;
+            };
+            let Some(hash) = key.hash.filter(|_| !scene.ledger.is_void(*id)) else {
+                continue;
+            };
+            let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
+            let found = there.get(&hash).map(|(at, _)| *at);
+            let what = match found {
+                Some(found) if found < offset && !scene.may_have_missed(partition, offset) => {
+                    "an older record of its key remains"
+                }
+                // If there is a later record, compaction may have removed that too.
+                None if newest == Some(offset) && !key.tombstone => "no record of its key remains",
+                None if newest == Some(offset)
+                    && must_keep_tombstone(scene, partition, acked.at) =>
+                {
+                    "it is a tombstone that has not expired"
+                }
+                _ => continue,
+            };
+            return fired!(
+                "{}: the record at {offset} is missing, but {what}",
+                scene.name(partition)
+            );
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Whether a tombstone that was acknowledged at `acked` must still exist.
-    fn must_keep_tombstone(&self, scene: &Scene<'_>, partition: Partition, acked: u64) -> bool {
-        let jumps =
-            |fault: &crate::script::TimedFault| matches!(fault.what, Fault::WallJump { .. });
-        let stays = self.tombstones.get(&partition.topic).copied().unwrap_or(0);
-        // The node's clock drifts by less than a thousandth.
-        let past = (scene.at - acked) / MS;
-        past + past / 500 < stays && !scene.script.faults.iter().any(jumps)
-    }
+/// Whether a tombstone that was acknowledged at this time must still exist.
+fn must_keep_tombstone(scene: &Scene<'_>, partition: Partition, acked_at: Nanos) -> bool {
+    let topic = scene.ledger.topics.get(&partition.topic);
+    let Some(settings) = topic.and_then(|it| it.settings.as_ref()) else {
+        return false;
+    };
+    let own = settings.iter().find(|it| it.0 == "delete.retention.ms");
+    let default = setting(scene, "log.cleaner.delete.retention.ms", DAY_MS);
+    let retention = own.and_then(|it| it.1.parse().ok()).unwrap_or(default);
+    let jumps = |fault: &TimedFault| matches!(fault.what, Fault::WallJump { .. });
+    // The node's clock drifts by less than a thousandth.
+    let age = (scene.at - acked_at) / MS;
+    age + age / 500 < retention && !scene.script.faults.iter().any(jumps)
 }
 
 #[cfg(test)]
@@ -158,9 +136,7 @@ mod tests {
         rig.at += later;
         let there: Newest = there.iter().map(|(key, at)| (*key, (*at, None))).collect();
         let partition = rig::partition(&t);
-        rig.judge(None, |oracle, scene| {
-            oracle.check(scene, partition, 0, &there)
-        })
+        rig.judge(None, |_, scene| super::check(scene, partition, 0, &there))
     }
 
     #[test]

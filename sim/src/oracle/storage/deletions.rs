@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::history::ledger::requested;
 use crate::history::{Named, Partition, Reply, Request, Seen, SentRequest};
-use crate::oracle::{Oracle, Scene, Verdict, fired, require};
+use crate::oracle::{Oracle, Scene, Verdict, fetches, fired, lookups, require};
 use crate::readers::on_disk;
 use crate::script::topology::index;
 
@@ -22,10 +22,11 @@ pub struct Deletions {
 }
 
 const NAME: &str = "deletions";
+/// Requests the last offset in the object store. As in Kafka, that may be deleted.
+const LATEST_TIERED: i64 = -5;
 
 impl Oracle for Deletions {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        let counts = |sent, named, error| error == 0 && scene.is_from_leader(sent, named);
         match seen {
             Seen::SentRequest(sent) => {
                 if let Request::Fetch { .. } | Request::ListOffsets { .. } = sent.body {
@@ -48,17 +49,16 @@ impl Oracle for Deletions {
             Seen::Responded(sent, Reply::DeleteRecords { parts: responses }) => {
                 return self.deleted(scene, sent, responses);
             }
-            Seen::Responded(sent, Reply::Fetch { parts, .. }) => {
+            Seen::Responded(sent, Reply::Fetch { .. } | Reply::ListOffsets { .. }) => {
                 let since = self.open.remove(&sent.number).unwrap_or(0);
-                for (named, fetched) in parts.iter().filter(|(of, it)| counts(sent, of, it.error)) {
-                    let last = fetched.batches.first().map(|batch| batch.last_offset);
-                    self.check(scene, named, since, fetched.log_start, last)?;
+                for (_, named, fetched) in fetches(seen) {
+                    if fetched.error == 0 && scene.is_from_leader(sent, named) {
+                        let last = fetched.batches.first().map(|batch| batch.last_offset);
+                        self.check(scene, named, since, fetched.log_start, last)?;
+                    }
                 }
-            }
-            Seen::Responded(sent, Reply::ListOffsets { parts }) => {
-                let since = self.open.remove(&sent.number).unwrap_or(0);
-                for (named, listed) in parts.iter().filter(|(of, it)| counts(sent, of, it.error)) {
-                    if !lists_last_uploaded(sent, named) {
+                for (_, named, timestamp, listed) in lookups(seen) {
+                    if timestamp != LATEST_TIERED && scene.is_from_leader(sent, named) {
                         self.check(scene, named, since, -1, Some(listed.offset))?;
                     }
                 }
@@ -84,15 +84,11 @@ impl Deletions {
             let Some(partition) = scene.ledger.unambiguous(named) else {
                 continue;
             };
-            let wanted = parts
-                .iter()
-                .find(|(of, _)| crate::history::ledger::same(of, named));
-            if wanted.is_some_and(|(_, before)| start < before) {
-                return fired!(
-                    "{}: DeleteRecords for {wanted:?} returned low watermark {start}",
-                    named.topic
-                );
-            }
+            let before = requested(parts, named).expect("the decoder checks the partitions");
+            require!(
+                start >= before,
+                "{named}: DeleteRecords for {before} returned low watermark {start}"
+            )?;
             if let Some(epoch) = self.epochs.remove(&(sent.number, partition))
                 && scene.script.is_cluster()
                 && scene.is_from_leader(sent, named)
@@ -131,13 +127,6 @@ impl Deletions {
         }
         Ok(())
     }
-}
-
-/// Whether the request is for the last offset in the object store. As in Kafka, that may be deleted.
-fn lists_last_uploaded(sent: &SentRequest, named: &Named) -> bool {
-    const LATEST_TIERED: i64 = -5;
-    matches!(&sent.body, Request::ListOffsets { parts, .. }
-        if requested(parts, named) == Some(&LATEST_TIERED))
 }
 
 /// Checks the disks of an ISR and ELR that have not changed since partition epoch `epoch`.
@@ -183,23 +172,14 @@ mod tests {
 
     #[test]
     fn deleted_records_do_not_reappear() {
-        let (t, one, two) = (topic("t", 1), batch(1, 2), batch(2, 2));
-        let reading = |responded: i64, base: i64| {
+        let reading = |start: i64, base: i64| {
             let mut rig = Rig::<Deletions>::new();
-            passes(delete(
-                &mut rig,
-                responded,
-                if responded < 0 { 7 } else { 0 },
-            ));
+            let error = if start < 0 { 7 } else { 0 };
+            passes(delete(&mut rig, start, error));
             rig.restart(Death::PowerCut);
-            let batch = if base == 0 {
-                shown(&one, 0)
-            } else {
-                shown(&two, 2)
-            };
-            let mut response = fetched(4, vec![batch]);
+            let mut response = fetched(4, vec![shown(&batch(1, 2), base)]);
             response.log_start = base;
-            rig.fetch(&t, base, response)
+            rig.fetch(&topic("t", 1), base, response)
         };
         passes(reading(2, 2));
         fires(reading(2, 0), "everything below 2 was deleted");

@@ -10,7 +10,6 @@ pub(super) mod disk_retries;
 pub(super) mod flushes;
 pub(super) mod log_dirs;
 pub(super) mod log_files;
-pub(super) mod log_truth;
 pub(super) mod periodic_work;
 pub(super) mod recovery;
 pub(super) mod refusal;
@@ -28,7 +27,6 @@ pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<log_dirs::LogDirs>(Scope::Nodes);
     oracles.add::<log_files::LogFiles>(Scope::Nodes);
     oracles.add::<surviving_records::SurvivingRecords>(Scope::Nodes);
-    oracles.add::<log_truth::LogTruth>(Scope::Clients);
     oracles.add::<acked_durability::AckedDurability>(Scope::Clients);
     oracles.add::<recovery::Recovery>(Scope::Clients);
     oracles.add::<refusal::Refusal>(Scope::Clients);

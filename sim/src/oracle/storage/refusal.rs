@@ -4,9 +4,8 @@
 //! This covers changed bytes only. A node cannot detect a truncated or deleted file.
 
 use crate::history::fault_log::Entry;
-use crate::history::ledger::requested;
-use crate::history::{Death, Named, Partition, Reply, Request, Seen, SentRequest};
-use crate::oracle::{Oracle, Scene, Verdict, fired};
+use crate::history::{Death, Named, Partition, Seen, SentRequest};
+use crate::oracle::{LATEST, Oracle, Scene, Verdict, fetches, fired, lookups};
 use crate::readers::on_disk;
 use crate::script::{DamageKind, Nanos, Target};
 
@@ -36,7 +35,6 @@ pub struct Refusal {
 }
 
 const NAME: &str = "refusal";
-const LATEST: i64 = -1;
 
 impl Oracle for Refusal {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
@@ -46,28 +44,16 @@ impl Oracle for Refusal {
                 ..
             } => self.power = true,
             Seen::Started { .. } => self.on_start(scene),
-            Seen::Responded(sent, Reply::Fetch { parts, .. }) => {
-                for (named, fetched) in parts.iter().filter(|(_, part)| part.error == 0) {
-                    self.check(scene, sent, named, fetched.high_watermark)?;
-                }
-            }
-            Seen::Responded(sent, Reply::ListOffsets { parts: responses }) => {
-                // A `read_committed` request gets the last stable offset.
-                let Request::ListOffsets {
-                    parts,
-                    committed: false,
-                    ..
-                } = &sent.body
-                else {
-                    return Ok(());
-                };
-                for (named, listed) in responses.iter().filter(|(_, part)| part.error == 0) {
-                    if requested(parts, named) == Some(&LATEST) {
-                        self.check(scene, sent, named, listed.offset)?;
-                    }
-                }
-            }
             _ => {}
+        }
+        for (sent, named, fetched) in fetches(seen).filter(|(.., it)| it.error == 0) {
+            self.check(scene, sent, named, fetched.high_watermark)?;
+        }
+        for (sent, named, timestamp, listed) in lookups(seen) {
+            // A `read_committed` request gets the last stable offset.
+            if timestamp == LATEST && !sent.reads_committed() {
+                self.check(scene, sent, named, listed.offset)?;
+            }
         }
         Ok(())
     }

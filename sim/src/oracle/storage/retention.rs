@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::history::fault_log::Entry;
-use crate::history::{Death, Partition, Reply, Request, Seen, TopicId};
+use crate::history::{Death, Partition, Seen, TopicId};
 use crate::oracle::{Oracle, Scene, Verdict, fired};
 use crate::readers::on_disk::{self, LogOnDisk};
 use crate::readers::share_log;
@@ -26,8 +26,6 @@ use ottla_machine::NodeId;
 
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
-    /// The settings of each topic whose id a CreateTopics response has reported.
-    settings: BTreeMap<TopicId, Vec<(String, String)>>,
     /// When each node's process started.
     since: BTreeMap<NodeId, Nanos>,
     /// Each log's start offset when the process started, including a checkpointed one.
@@ -55,11 +53,6 @@ struct Allowed {
 impl Oracle for Retention {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Responded(sent, Reply::CreateTopic { error: 0, id }) => {
-                if let (Request::CreateTopic { settings, .. }, Some(id)) = (&sent.body, id) {
-                    self.settings.insert(*id, settings.clone());
-                }
-            }
             Seen::Started { .. } => self.on_start(scene),
             Seen::Died { how, .. } => return self.check(scene, how),
             _ => {}
@@ -122,7 +115,7 @@ impl Retention {
             {
                 continue;
             }
-            let settings = self.settings_of(scene, &partition.topic);
+            let settings = settings_of(scene, &partition.topic);
             if let Some(settings) = settings.filter(|it| !is_tiered(it)) {
                 let mut allowed = allowed(scene.script, &settings);
                 // Compaction and the loss of unsynced data also shrink a log.
@@ -136,26 +129,27 @@ impl Retention {
         }
         Ok(())
     }
+}
 
-    /// The settings that a topic was created with, if they are certain.
-    fn settings_of(&self, scene: &Scene<'_>, id: &TopicId) -> Option<Vec<(String, String)>> {
-        if let Some(settings) = self.settings.get(id) {
-            return Some(settings.clone());
-        }
-        let name = &scene.ledger.topics.get(id)?.name;
-        let mut created = scene.script.operations().filter_map(|op| match op {
-            Operation::CreateTopic {
-                topic, settings, ..
-            } if **name == *format!("t{topic}") => Some(settings.clone()),
-            // A Metadata request may create the topic.
-            Operation::Metadata {
-                topics: Some(topics),
-            } if topics.iter().any(|topic| **name == *format!("t{topic}")) => Some(Vec::new()),
-            _ => None,
-        });
-        let first = created.next().unwrap_or_default();
-        created.all(|other| *other == first).then_some(first)
+/// The settings that a topic was created with, if they are certain.
+fn settings_of(scene: &Scene<'_>, id: &TopicId) -> Option<Vec<(String, String)>> {
+    let topic = scene.ledger.topics.get(id)?;
+    if topic.settings.is_some() {
+        return topic.settings.clone();
     }
+    let name = &topic.name;
+    let mut created = scene.script.operations().filter_map(|op| match op {
+        Operation::CreateTopic {
+            topic, settings, ..
+        } if **name == *format!("t{topic}") => Some(settings.clone()),
+        // A Metadata request may create the topic.
+        Operation::Metadata {
+            topics: Some(topics),
+        } if topics.iter().any(|topic| **name == *format!("t{topic}")) => Some(Vec::new()),
+        _ => None,
+    });
+    let first = created.next().unwrap_or_default();
+    created.all(|other| *other == first).then_some(first)
 }
 
 fn allowed(script: &Script, settings: &[(String, String)]) -> Allowed {

@@ -16,9 +16,7 @@ use std::ops::Range;
 use ottla_machine::Offset;
 
 use crate::history::batch::show;
-use crate::history::{
-    Fetched, FetchedBatch, Key, Named, Partition, Reply, Request, Seen, SentRequest,
-};
+use crate::history::{Fetched, FetchedBatch, Key, Named, Partition, Reply, Seen, SentRequest};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fetch_offset, fired, read_committed};
 use crate::readers::observer::{ClusterEvent, LogCursor, ReplicaState, StoredBatch};
 use crate::readers::on_disk;
@@ -218,10 +216,7 @@ impl SurvivingRecords {
         let Some((history, certain)) = self.history(scene, partition) else {
             return Ok(());
         };
-        if let Request::Fetch {
-            committed: true, ..
-        } = sent.body
-        {
+        if sent.reads_committed() {
             for (batch, is_hidden) in read_committed(fetched, &fetched.batches) {
                 if certain <= batch.base_offset {
                     history.check_listing(batch.base_offset, is_hidden)?;

@@ -7,7 +7,9 @@
 //! - No marker follows one of a newer coordinator, unless the partition may have forgotten that one.
 //! - The coordinator's log follows Kafka's state machine, and a producer's epoch never decreases.
 //! - No producer gets epoch 32767, which is reserved for fencing.
-//! - The coordinator sends a marker, or responds to a client, only once its decision is committed.
+//! - The coordinator sends a marker, or responds to a client or a leader, only once its decision is
+//!   committed. In transaction version 1, a producer keeps its epoch, so that is checked only for its
+//!   first transaction in each partition.
 //! - A marker never waits in a socket behind another request, where it could be executed late.
 //! - The coordinator completes a transaction only when none of its records is open, and none of its
 //!   markers is in flight.
@@ -16,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_record::end_transaction_epoch;
 
-use crate::environment::net::{Link, Marker, Rpc, RpcEvent};
+use crate::environment::net::{Link, Marker, Promise, Rpc, RpcEvent};
 use crate::history::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 use crate::history::{Partition, Reply, Request, Seen};
 use crate::oracle::{Oracle, Scene, Verdict, Violation, excuses, fired};
@@ -166,6 +168,14 @@ impl Markers {
                 if let Some(earlier) = self.in_flight.insert(rpc.link, markers.clone()) {
                     return fired!("{markers:?} wait in a socket behind {earlier:?}");
                 }
+            }
+            RpcEvent::Promised(promise @ Promise::InTransaction(producer, topic, index), _)
+                if !self.added.contains(&(*producer, (topic.clone(), *index))) =>
+            {
+                return fired!(
+                    "node {} was promised {promise:?} before its commit",
+                    rpc.from
+                );
             }
             RpcEvent::MarkersEnded => _ = self.in_flight.remove(&rpc.link),
             _ => {}

@@ -7,7 +7,6 @@
 //! - A marker is fetched only at an offset where one was written.
 
 mod decided;
-pub(super) mod describe_producers;
 #[cfg(test)]
 mod histories;
 pub(super) mod index;
@@ -19,18 +18,14 @@ use std::collections::BTreeSet;
 
 use decided::Decided;
 
-use ottla_broker::ReplicaView;
-
-use super::{Oracle, Oracles, Scene, Scope, Verdict, fired, require};
+use super::{LATEST, Oracle, Oracles, Scene, Scope, Verdict, fetches, fired, lookups, require};
 use crate::history::kafka_transactions::Transactions as Known;
-use crate::history::ledger::same;
-use crate::history::{Fetched, FetchedBatch, Named, Partition, Reply, Request, Seen, SentRequest};
+use crate::history::{Fetched, FetchedBatch, Named, Partition, Seen, SentRequest};
 
 pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<markers::Markers>(Scope::Nodes);
     oracles.add::<index::TransactionIndex>(Scope::Nodes);
     oracles.add::<replay::TransactionsReplay>(Scope::Nodes);
-    oracles.add::<describe_producers::DescribeProducers>(Scope::Nodes);
     oracles.add::<Transactions>(Scope::Clients);
 }
 
@@ -40,37 +35,26 @@ pub struct Transactions {
 }
 
 const NAME: &str = "transactions";
-const LATEST: i64 = -1;
 
 impl Oracle for Transactions {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.decided.see(scene, seen)?;
-        let Seen::Responded(sent, reply) = seen else {
-            return Ok(());
-        };
         // A response from an earlier process may predate Kafka's writes.
-        if scene.ledger.died_since(sent.at) {
+        if matches!(seen, Seen::Responded(sent, _) if scene.ledger.died_since(sent.at)) {
             return Ok(());
         }
-        match (&sent.body, reply) {
-            (Request::Fetch { committed, .. }, Reply::Fetch { parts, .. }) => {
-                for (named, fetched) in parts.iter().filter(|(_, fetched)| fetched.error == 0) {
-                    if let Some((partition, known)) = known(scene, named) {
-                        check_last_stable(scene, partition, known, fetched)?;
-                        let batches = scene.intact(sent, named, fetched);
-                        shown(scene, partition, known, fetched, batches, *committed)?;
-                    }
-                }
-                Ok(())
+        for (sent, named, fetched) in fetches(seen).filter(|(.., it)| it.error == 0) {
+            if let Some((partition, known)) = known(scene, named) {
+                check_last_stable(scene, partition, known, fetched)?;
+                check_batches(scene, sent, named, known, fetched)?;
             }
-            (Request::ListOffsets { .. }, Reply::ListOffsets { parts }) => {
-                let mut latest = parts.iter().filter(|(named, listed)| {
-                    listed.error == 0 && queries_last_stable(sent, named)
-                });
-                latest.try_for_each(|(named, listed)| check_listed(scene, named, listed.offset))
-            }
-            _ => Ok(()),
         }
+        for (sent, named, timestamp, listed) in lookups(seen) {
+            if timestamp == LATEST && sent.reads_committed() {
+                check_listed(scene, named, listed.offset)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -79,20 +63,6 @@ fn known<'s>(scene: &'s Scene<'_>, named: &Named) -> Option<(Partition, &'s Know
     let partition = scene.ledger.unambiguous(named)?;
     let known = scene.ledger.transactions.get(&partition)?;
     scene.damaged(named).is_none().then_some((partition, known))
-}
-
-/// Whether the request queries the last stable offset.
-fn queries_last_stable(sent: &SentRequest, named: &Named) -> bool {
-    match &sent.body {
-        Request::ListOffsets {
-            committed: true,
-            parts,
-            ..
-        } => parts
-            .iter()
-            .any(|(of, at)| same(of, named) && *at == LATEST),
-        _ => false,
-    }
 }
 
 /// The first offset of an open transaction in a log that starts at `start`.
@@ -104,11 +74,10 @@ fn first_open(known: &Known, start: i64) -> Option<i64> {
 
 /// The log start offset, even if no response has reported it.
 fn log_start(scene: &Scene<'_>, partition: Partition) -> i64 {
-    let is_it = |held: &ReplicaView<'_>| Partition::of(held) == partition;
-    let held = scene.broker.and_then(|broker| broker.logs().find(is_it));
+    let replica = scene.replica(scene.node, partition);
     let reported = scene.ledger.books.get(&partition);
     let reported = reported.map_or(0, |book| book.log_start);
-    held.map_or(0, |held| held.log_start.0).max(reported)
+    replica.map_or(0, |it| it.log_start.0).max(reported)
 }
 
 /// Checks the last stable offset of a fetch.
@@ -152,42 +121,33 @@ fn check_listed(scene: &Scene<'_>, named: &Named, reported: i64) -> Verdict {
 }
 
 /// Checks the markers and the transactional records of a fetch.
-fn shown(
+fn check_batches(
     scene: &Scene<'_>,
-    partition: Partition,
+    sent: &SentRequest,
+    named: &Named,
     known: &Known,
     fetched: &Fetched,
-    batches: &[FetchedBatch],
-    committed: bool,
 ) -> Verdict {
-    let place = |batch: &FetchedBatch| known.with(batch.base_offset).and_then(|of| of.end);
-    let stray = batches.iter().filter(|batch| batch.is_control());
-    let mut stray =
-        stray.filter(|batch| place(batch).is_none_or(|(at, _)| at != batch.base_offset));
-    if let Some(marker) = stray.next() {
-        return wrong_batch(scene, partition, marker, "a marker that was never written");
+    let batches = scene.intact(sent, named, fetched);
+    let end_of = |base| known.with(base).and_then(|transaction| transaction.end);
+    for marker in batches.iter().filter(|batch| batch.is_control()) {
+        let base = marker.base_offset;
+        require!(
+            end_of(base).is_some_and(|(at, _)| at == base),
+            "{named}: at {base} a consumer fetched a marker that was never written"
+        )?;
     }
-    for (batch, hidden) in read(fetched, batches).filter(|_| committed) {
-        let holds = place(batch).map(|(_, committed)| committed);
-        let what = match (holds, hidden) {
+    for (batch, is_hidden) in read(fetched, batches).filter(|_| sent.reads_committed()) {
+        let base = batch.base_offset;
+        let what = match (end_of(base).map(|(_, commits)| commits), is_hidden) {
             (Some(true), true) => "committed records that are listed as aborted",
             (Some(false), false) => "records of a transaction that was aborted",
             (None, _) => "records of a transaction that is open",
             _ => continue,
         };
-        return wrong_batch(scene, partition, batch, what);
+        return fired!("{named}: at {base} a consumer fetched {what}");
     }
     Ok(())
-}
-
-fn wrong_batch(
-    scene: &Scene<'_>,
-    partition: Partition,
-    batch: &FetchedBatch,
-    what: &str,
-) -> Verdict {
-    let (name, base) = (scene.name(partition), batch.base_offset);
-    fired!("{name}: at {base} a consumer fetched {what}")
 }
 
 /// The transactional batches, each with whether a `read_committed` consumer discards it.
@@ -218,22 +178,22 @@ mod tests {
         self, Rig, batch, fetch, fetched, fires, offset, passes, shown, topic,
     };
     use super::*;
-    use crate::history::{Appended, Producer, What};
+    use crate::history::{Appended, Producer, Reply, Request, What};
 
     const OF: i64 = 7;
 
     /// Fetches a log with two records at 0, their marker at 2, and an open transaction at 3.
-    fn given(holds: bool, change: impl FnOnce(&mut Fetched)) -> Verdict {
+    fn given(commits: bool, change: impl FnOnce(&mut Fetched)) -> Verdict {
         let t = topic("t", 1);
         let mut rig = Rig::<Transactions>::new();
-        visited(&mut rig, &t, holds);
+        visited(&mut rig, &t, commits);
         let mut first = shown(&batch(1, 2), 0);
         let mut marker = shown(&batch(9, 1), 2);
         for (shown, attributes) in [(&mut first, 1 << 4), (&mut marker, 3 << 4)] {
             shown.attributes = attributes;
             shown.producer = Some(Producer::new(OF, 0, 0));
         }
-        marker.ends = Some(holds);
+        marker.ends = Some(commits);
         let mut given = fetched(5, vec![first, marker]);
         given.last_stable = 3;
         change(&mut given);

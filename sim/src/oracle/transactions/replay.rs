@@ -53,12 +53,7 @@ impl Oracle for TransactionsReplay {
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         for (id, state, end) in scene.broker.iter().flat_map(|broker| broker.transactions()) {
             let partition = Partition::new(id.topic_id.0, id.index);
-            let committed = scene.truth(partition).map(|it| it.log.end());
-            if committed != Some(end.0)
-                || !scene
-                    .observer
-                    .has_led_since(scene.node, partition, scene.at)
-            {
+            if !scene.has_committed(partition, end.0, scene.at) {
                 continue;
             }
             self.loading.remove(&(scene.node, partition));

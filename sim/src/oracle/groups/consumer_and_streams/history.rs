@@ -94,11 +94,11 @@ impl History {
     /// The node's groups, if it has been the coordinator since then and has committed all its log.
     pub fn coordinator<'a>(&self, scene: &Scene<'a>, since: Nanos) -> Option<&'a Groups> {
         let partition = scene.group_partition(&self.name)?;
-        let committed = scene.truth(partition)?.log.end();
         let mut loaded = scene.broker?.groups();
         let (_, groups, end) = loaded.find(|(id, ..)| id.index == partition.index)?;
-        let has_led = scene.observer.has_led_since(scene.node, partition, since);
-        (has_led && end.0 == committed).then_some(groups)
+        scene
+            .has_committed(partition, end.0, since)
+            .then_some(groups)
     }
 
     /// Whether the coordinator has certainly based this response on the current committed state.

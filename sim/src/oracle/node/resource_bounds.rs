@@ -1,5 +1,6 @@
-//! A node's memory pools stay within the limits of `docs/memory.md`, and do not leak.
+//! A node stays within `max.connections` and the limits of `docs/memory.md`, and leaks nothing.
 //!
+//! - It closes the channels to other nodes that it no longer uses.
 //! - A pool exceeds its limit only by the work that has started: twice the largest request, and in
 //!   the response pool one response per connection.
 //! - The pools of requests and responses have the configured limits.
@@ -18,7 +19,7 @@ use crate::oracle::{Oracle, Rest, Scene, Verdict, excuses, require};
 use crate::readers::observer::ReplicaState;
 use crate::script::{Aim, Fault, Hog, Nanos, SECOND};
 
-const NAME: &str = "memory";
+const NAME: &str = "resource-bounds";
 
 /// The number of turns between checks, if the pools are small. Otherwise the sweeps suffice.
 const CHECK_EVERY: u64 = 100;
@@ -26,6 +27,8 @@ const CHECK_EVERY: u64 = 100;
 const REQUEST_STATE: u64 = 32 << 10;
 /// A response, without file ranges: the cached batches of a fetch, and its partitions.
 const RESPONSE: u64 = 320 << 10;
+/// An aged node drops an unused channel after a second instead of five minutes.
+const AGED_CHANNEL_MS: i64 = 1_000;
 /// The pools that a setting limits, with that setting.
 const CONFIGURED: [(&str, &str); 2] = [
     ("produce_requests", "queued.max.request.bytes"),
@@ -34,13 +37,13 @@ const CONFIGURED: [(&str, &str); 2] = [
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]
-pub struct Memory {
+pub struct ResourceBounds {
     largest_request: u64,
     chatter_at: Nanos,
     turns: u64,
 }
 
-impl Oracle for Memory {
+impl Oracle for ResourceBounds {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         if let Seen::SentRequest(sent) = seen {
             self.largest_request = self.largest_request.max(payload_bytes(sent));
@@ -63,13 +66,43 @@ impl Oracle for Memory {
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
         self.turns += 1;
         match self.turns.is_multiple_of(CHECK_EVERY) && excuses::has_small_memory_pool(scene) {
-            true => self.sweep(scene),
+            true => self.check_pools(scene, &Pools::of(scene)),
             false => Ok(()),
         }
     }
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         let pools = Pools::of(scene);
+        let (connections, limit) = (pools.connections, scene.script.setting("max.connections"));
+        require!(
+            limit.is_none_or(|it| connections <= it),
+            "the node has {connections} connections; the limit is {limit:?}"
+        )?;
+        let mut aged = scene.broker.iter().filter(|_| scene.script.aged);
+        require!(
+            !aged.any(|it| it.has_unused_channel(AGED_CHANNEL_MS)),
+            "the node retains an unused channel"
+        )?;
+        self.check_pools(scene, &pools)
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
+        let used = Pools::of(scene).used.into_iter();
+        let mut used = used.filter(|(pool, _)| {
+            ["produce_requests", "client_requests", "responses"].contains(&&**pool)
+        });
+        let is_responding = scene.at < self.chatter_at + SECOND / 10;
+        let leak =
+            used.find(|(pool, bytes)| *bytes > 0 && !(is_responding && &**pool == "responses"));
+        require!(
+            leak.is_none() || rest.is_receiving || hogs(scene).next().is_some(),
+            "an idle node holds {leak:?}"
+        )
+    }
+}
+
+impl ResourceBounds {
+    fn check_pools(&self, scene: &Scene<'_>, pools: &Pools) -> Verdict {
         let stalled = hogs(scene).map(|hog| match hog {
             Hog::Stalls { bytes, .. } => u64::from(bytes),
             Hog::NeverReads(_) => 0,
@@ -93,20 +126,6 @@ impl Oracle for Memory {
             )?;
         }
         Ok(())
-    }
-
-    fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
-        let used = Pools::of(scene).used.into_iter();
-        let mut used = used.filter(|(pool, _)| {
-            ["produce_requests", "client_requests", "responses"].contains(&&**pool)
-        });
-        let is_responding = scene.at < self.chatter_at + SECOND / 10;
-        let leak =
-            used.find(|(pool, bytes)| *bytes > 0 && !(is_responding && &**pool == "responses"));
-        require!(
-            leak.is_none() || rest.is_receiving || hogs(scene).next().is_some(),
-            "an idle node holds {leak:?}"
-        )
     }
 }
 
@@ -150,5 +169,23 @@ impl Inspect for Pools {
             _ => return,
         };
         gauges.insert(labels[0].1.to_owned(), value as u64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ResourceBounds;
+    use crate::oracle::rig::{Rig, create, fires, node, passes, script};
+
+    #[test]
+    fn gauges_of_a_real_node_are_checked() {
+        let (broker, _) = node(script(vec![create(1)]));
+        let mut rig = Rig::<ResourceBounds>::new();
+        passes(rig.sweep(Some(&broker)));
+        rig.set("max.connections", "1");
+        passes(rig.sweep(Some(&broker)));
+        // The node's only client now exceeds the limit.
+        rig.set("max.connections", "0");
+        fires(rig.sweep(Some(&broker)), "has 1 connections");
     }
 }
