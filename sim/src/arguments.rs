@@ -70,7 +70,7 @@ pub enum Command {
     Planted(PlantedArgs),
     /// Search without mutants, and store which scripts reach each mutant; needs sim/mutated
     Reach(ReachArgs),
-    /// Run mutants with the scripts that reach them, and print the result of each; needs sim/mutated
+    /// Run mutants with the scripts that reach them, and print their results; needs sim/mutated
     Score(ScoreArgs),
     /// Run one script for `score`, and print the oracle that fails it
     #[command(hide = true)]

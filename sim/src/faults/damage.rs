@@ -15,9 +15,6 @@ use crate::readers::on_disk;
 use crate::script::{Damage, DamageKind, Target};
 use ottla_media::Opening;
 
-/// The metadata log's segments are spared, because no oracle would excuse their loss.
-const METADATA: &str = "__cluster_metadata-0";
-
 /// The longest run of bytes with flipped bits.
 const ROTTEN: u64 = 8;
 
@@ -87,7 +84,8 @@ fn candidates(media: &Storage, target: Target) -> Vec<Candidate> {
     for dir in on_disk::names(media, "") {
         let index = dir.rsplit_once('-').map(|(_, index)| index.parse::<i32>());
         let is_partition = matches!(index, Some(Ok(_)));
-        if !is_partition || (dir == METADATA && target == Target::Segment) {
+        // The metadata log's segments are spared, because no oracle would excuse their loss.
+        if !is_partition || (dir == on_disk::METADATA_DIR && target == Target::Segment) {
             continue;
         }
         for (name, status) in media.list(&dir).unwrap_or_default() {
@@ -403,19 +401,19 @@ mod tests {
         for ((target, suffix), kind) in cases {
             for place in (0..60).map(|place| place * 7919) {
                 let mut media = intact.clone();
-                let sent = Damage {
+                let how = Damage {
                     target,
                     place,
                     kind,
                 };
-                let Some(entry) = damage(&mut media, &sent, Draw::new(3)) else {
+                let Some(entry) = damage(&mut media, &how, Draw::new(3)) else {
                     // All candidate sectors have the same content.
                     let same = target == Target::LeaderEpochs;
                     assert!(kind == DamageKind::Misdirected && same);
                     continue;
                 };
                 media.power_cut(|_| Fate::Old);
-                assert_eq!(entry, expected(&before, &files(&media), sent));
+                assert_eq!(entry, expected(&before, &files(&media), how));
                 if let Entry::Damaged { path, .. } = entry {
                     assert!(path.ends_with(suffix));
                     damaged.entry(target).or_default().insert(path);
@@ -440,12 +438,12 @@ mod tests {
                 media.mark_sent(status.node, 0, status.len).expect("a file");
             }
         }
-        let sent = Damage {
+        let how = Damage {
             target: Target::Segment,
             place: 100,
             kind: DamageKind::Cut,
         };
-        let entry = damage(&mut media, &sent, Draw::new(1));
+        let entry = damage(&mut media, &how, Draw::new(1));
         assert!(matches!(entry, Some(Entry::Damaged { from: 1.., .. })));
         assert_eq!(media.changed_sent_bytes(), None);
     }
@@ -453,11 +451,11 @@ mod tests {
     #[test]
     fn empty_disk_is_left_alone() {
         let mut media = Storage::new(1 << 20);
-        let sent = Damage {
+        let how = Damage {
             target: Target::Segment,
             place: 5,
             kind: DamageKind::Gone,
         };
-        assert_eq!(damage(&mut media, &sent, Draw::new(1)), None);
+        assert_eq!(damage(&mut media, &how, Draw::new(1)), None);
     }
 }

@@ -302,7 +302,6 @@ pub(crate) fn corrupted(bytes: &Bytes, stream: &mut Stream) -> Bytes {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Shown {
     pub batches: Vec<FetchedBatch>,
-    pub torn: usize,
     pub garbled: Option<String>,
 }
 
@@ -321,7 +320,6 @@ pub(crate) fn show(mut bytes: &[u8]) -> Shown {
                 }
             }
             Err(why) => {
-                shown.torn = bytes.len();
                 if why != Malformed::Short {
                     shown.garbled.get_or_insert_with(|| why.to_string());
                 }
@@ -432,10 +430,7 @@ mod tests {
             for records in [1, 2, 40] {
                 let (made, bytes) = make(Draw::new(5), &recipe(records, 5_000, codec));
                 let shown = show(&bytes);
-                assert_eq!(
-                    (shown.torn, &shown.garbled, shown.batches.len()),
-                    (0, &None, 1)
-                );
+                assert_eq!((&shown.garbled, shown.batches.len()), (&None, 1));
                 let batch = &shown.batches[0];
                 assert!(batch.crc_is_valid);
                 assert_eq!(batch.producer, made.producer);
@@ -478,9 +473,7 @@ mod tests {
             assert!(shown.garbled.is_some() || !shown.batches[0].crc_is_valid);
             assert_ne!(shown.batches[0].hash, show(&bytes).batches[0].hash);
         }
-        let torn = show(&bytes[..bytes.len() - 1]);
-        assert_eq!((torn.torn, torn.batches.len()), (bytes.len() - 1, 0));
-        assert_eq!(torn.garbled, None);
+        assert_eq!(show(&bytes[..bytes.len() - 1]), Shown::default());
         let mut other = bytes.to_vec();
         other[16] = 7;
         assert!(show(&other).garbled.is_some());

@@ -718,13 +718,13 @@ fn forget_from(book: &mut Book, at: Nanos, from: i64) {
 }
 
 /// Whether a request and a response refer to the same partition.
-pub fn same(sent: &Named, responded: &Named) -> bool {
-    let topic = if sent.by_id {
-        sent.id == responded.id
+pub fn same(requested: &Named, responded: &Named) -> bool {
+    let topic = if requested.by_id {
+        requested.id == responded.id
     } else {
-        sent.topic == responded.topic
+        requested.topic == responded.topic
     };
-    topic && sent.index == responded.index
+    topic && requested.index == responded.index
 }
 
 /// The value that a request has for a partition of its response.

@@ -257,7 +257,6 @@ pub struct TopicMetadata {
 pub struct Produced {
     pub error: i16,
     pub base_offset: i64,
-    pub log_append_time: i64,
     /// -1 if the version lacks it.
     pub log_start: i64,
 }
@@ -275,8 +274,6 @@ pub struct Fetched {
     pub batches: Vec<FetchedBatch>,
     /// The producer id and first offset of each aborted transaction, for `read_committed`.
     pub aborted: Vec<(i64, i64)>,
-    /// The number of bytes outside complete batches. Only the last batch may be partial.
-    pub torn: usize,
     /// The error, if the records could not be decoded.
     pub garbled: Option<String>,
 }
@@ -355,8 +352,6 @@ pub enum Death {
     Refused(String),
     /// Its log directory went offline.
     Offline(String),
-    /// It panicked.
-    Panicked(String),
 }
 
 /// A batch that the simulated Apache Kafka broker has appended to a log.

@@ -182,9 +182,14 @@ impl Loaded {
         self.since.get(group).copied()
     }
 
-    /// Whether the coordinator has checked a heartbeat that was sent at `sent`.
-    pub(super) fn hears(&self, scene: &Scene<'_>, group: &Arc<str>, sent: Nanos) -> bool {
-        let since = self.since(group).filter(|since| *since < sent);
+    /// Whether the coordinator has checked a heartbeat that was sent at this time.
+    pub(super) fn checks_heartbeats(
+        &self,
+        scene: &Scene<'_>,
+        group: &Arc<str>,
+        sent_at: Nanos,
+    ) -> bool {
+        let since = self.since(group).filter(|since| *since < sent_at);
         since.is_some_and(|since| !tenure_ended_since(scene, since))
     }
 }

@@ -287,7 +287,6 @@ pub fn hash(bytes: &[u8]) -> u64 {
     })
 }
 
-/// Disk content for tests.
 /// The inventory's entry for a partition directory, unless the inventory is outdated.
 pub fn inventory_entry(media: &Storage, dir: &str) -> Option<InventoryEntry> {
     let read = |name| file_in(media, media.dir_of(dir), name);
@@ -298,6 +297,7 @@ pub fn inventory_entry(media: &Storage, dir: &str) -> Option<InventoryEntry> {
     file.is_current(&recovery_points).then(|| entry.clone())
 }
 
+/// Disk content for tests.
 #[cfg(test)]
 pub(crate) mod made {
     use ottla_media::Opening;

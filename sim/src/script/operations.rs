@@ -36,6 +36,16 @@ pub struct ClientScript {
     pub ops: Vec<TimedOp>,
 }
 
+impl TimedOp {
+    /// Sorts operations by their times, and numbers them from 1.
+    pub fn numbered(mut ops: Vec<(Nanos, Operation)>) -> Vec<TimedOp> {
+        ops.sort_by_key(|(at, _)| *at);
+        let ops = (1..).zip(ops);
+        ops.map(|(number, (at, what))| TimedOp { at, number, what })
+            .collect()
+    }
+}
+
 impl ClientScript {
     /// An idempotent client that sends one request at a time, in the newest versions.
     pub fn sequential(id: u32, retries: u32, patience: Nanos, ops: Vec<TimedOp>) -> ClientScript {

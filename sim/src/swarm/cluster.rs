@@ -6,7 +6,7 @@ use super::Profile;
 use crate::draw::Stream;
 use crate::script::{
     ClientScript, MS, Nanos, NodeScript, Operation, Place, Role, SECOND, Script, TimedOp, Topology,
-    US, Versions, Weather,
+    US, Weather,
 };
 
 /// The time that a cluster has to start before its workload and most faults do.
@@ -314,25 +314,14 @@ pub(super) fn add_steady_writer(script: &mut Script, during: Range<Nanos>, inter
 pub(super) fn add_client(
     script: &mut Script,
     idempotent: bool,
-    mut ops: Vec<(Nanos, Operation)>,
+    ops: Vec<(Nanos, Operation)>,
 ) -> &mut ClientScript {
-    ops.sort_by_key(|(at, _)| *at);
-    let ops = (1..)
-        .zip(ops)
-        .map(|(number, (at, what))| TimedOp { at, number, what });
     let last_id = script.clients.iter().map(|client| client.id).max();
+    let id = last_id.unwrap_or(0) + 1;
     script.clients.push_mut(ClientScript {
-        id: last_id.unwrap_or(0) + 1,
         idempotent,
         in_flight: 3,
-        versions: Versions::Newest,
-        sessions: false,
-        committed: false,
-        retries: 10,
-        patience: 3 * SECOND,
-        listener: 0,
-        padding: 0,
-        ops: ops.collect(),
+        ..ClientScript::sequential(id, 10, 3 * SECOND, TimedOp::numbered(ops))
     })
 }
 

@@ -91,30 +91,31 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     for group in &groups {
         for nth in 0..stream.within(1, 4) as u32 {
             let mut member = client(stream, &features, next());
-            member.ops = numbered(member_ops(stream, &features, group, nth, script.horizon));
+            member.ops =
+                TimedOp::numbered(member_ops(stream, &features, group, nth, script.horizon));
             script.clients.push(member);
         }
     }
     if features.unused_ids {
         let mut other = client(stream, &features, next());
-        other.ops = numbered(unused_ids(stream, &groups, script.horizon));
+        other.ops = TimedOp::numbered(unused_ids(stream, &groups, script.horizon));
         script.clients.push(other);
     }
     if features.polls {
         let mut other = client(stream, &features, next());
         let group = stream.pick(&groups).number;
-        other.ops = numbered(polls(group, script.horizon));
+        other.ops = TimedOp::numbered(polls(group, script.horizon));
         script.clients.push(other);
     }
     if features.queries || features.standalone || features.deletes {
         let mut other = client(stream, &features, next());
         let ops = non_member_ops(stream, &features, &groups, script.horizon);
-        other.ops = numbered(ops);
+        other.ops = TimedOp::numbered(ops);
         script.clients.push(other);
     }
     if stream.one_in(3) {
         let mut operator = client(stream, &features, next());
-        operator.ops = numbered(growth(stream, script.horizon));
+        operator.ops = TimedOp::numbered(growth(stream, script.horizon));
         script.clients.push(operator);
     }
 }
@@ -129,13 +130,6 @@ fn growth(stream: &mut Stream, horizon: Nanos) -> Vec<(Nanos, Operation)> {
         (at, Operation::CreatePartitions { topic, count })
     };
     (0..requests).map(grow).collect()
-}
-
-fn numbered(mut ops: Vec<(Nanos, Operation)>) -> Vec<TimedOp> {
-    ops.sort_by_key(|(at, _)| *at);
-    let ops = (1..).zip(ops);
-    ops.map(|(number, (at, what))| TimedOp { at, number, what })
-        .collect()
 }
 
 /// Shortens the group timers. Lifts the connection limit, because members keep their connections.
@@ -205,10 +199,9 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
         id,
         idempotent: false,
         in_flight: stream.within(1, 4) as u32,
-        versions: if features.random_versions {
-            Versions::Drawn
-        } else {
-            Versions::Newest
+        versions: match features.random_versions {
+            true => Versions::Drawn,
+            false => Versions::Newest,
         },
         sessions: stream.coin(),
         committed: false,

@@ -95,12 +95,9 @@ pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
     let horizon = script.horizon;
     let last = script.clients.iter().map(|client| client.id).max();
     let mut ids = last.unwrap_or(0) + 1..;
-    let mut add = |stream: &mut Stream, mut ops: Vec<(Nanos, Operation)>| {
-        ops.sort_by_key(|(at, _)| *at);
-        let ops = (1..).zip(ops);
-        let ops = ops.map(|(number, (at, what))| TimedOp { at, number, what });
+    let mut add = |stream: &mut Stream, ops: Vec<(Nanos, Operation)>| {
         let mut client = client(stream, &features, ids.next().unwrap_or(1));
-        client.ops = ops.collect();
+        client.ops = TimedOp::numbered(ops);
         script.clients.push(client);
     };
     for id in 1..=stream.within(1, 2 + scale) as u32 {

@@ -115,16 +115,20 @@ fn leave(reader: &mut Reader<'_>, version: i16, member: &str) -> Decoded<GroupRe
     }
 }
 
-fn commit(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<GroupResponse> {
+fn commit(
+    reader: &mut Reader<'_>,
+    version: i16,
+    mut requested: Parts<'_>,
+) -> Decoded<GroupResponse> {
     let response = OffsetCommitResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = sent.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
+            let named = requested.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
             parts.push((named.clone(), entry.error_code));
         }
     }
-    sent.all()?;
+    requested.all()?;
     Ok(GroupResponse::Commit { parts })
 }
 
@@ -135,7 +139,7 @@ fn fetch(
     reader: &mut Reader<'_>,
     version: i16,
     group: &str,
-    sent: Option<&[Named]>,
+    requested: Option<&[Named]>,
 ) -> Decoded<GroupResponse> {
     let response = OffsetFetchResponse::decode(reader, version)?;
     let mut error = response.error_code;
@@ -175,7 +179,7 @@ fn fetch(
         }
     }
     let mut parts = Vec::with_capacity(entries.len());
-    let mut expected = sent.map(|sent| Parts::new(sent.iter()));
+    let mut expected = requested.map(|requested| Parts::new(requested.iter()));
     for (topic, id, index, offset, metadata, rejected) in entries {
         let named = match &mut expected {
             Some(expected) => expected.take(topic, id, index)?.clone(),
@@ -195,9 +199,13 @@ fn fetch(
     Ok(GroupResponse::Fetch { error, parts })
 }
 
-fn delete_offsets(reader: &mut Reader<'_>, version: i16, sent: &[Named]) -> Decoded<GroupResponse> {
+fn delete_offsets(
+    reader: &mut Reader<'_>,
+    version: i16,
+    requested: &[Named],
+) -> Decoded<GroupResponse> {
     let response = OffsetDeleteResponse::decode(reader, version)?;
-    let mut expected = Parts::new(sent.iter());
+    let mut expected = Parts::new(requested.iter());
     let mut parts = Vec::new();
     for topic in &response.topics {
         for entry in &topic.partitions {

@@ -118,14 +118,14 @@ fn invalid<T>(error: String) -> Decoded<T> {
 
 /// The requested partitions, and whether the response has listed each.
 struct Parts<'a> {
-    sent: Vec<(&'a Named, bool)>,
+    listed: Vec<(&'a Named, bool)>,
     next: usize,
 }
 
 impl<'a> Parts<'a> {
-    fn new(sent: impl Iterator<Item = &'a Named>) -> Parts<'a> {
+    fn new(requested: impl Iterator<Item = &'a Named>) -> Parts<'a> {
         Parts {
-            sent: sent.map(|named| (named, false)).collect(),
+            listed: requested.map(|named| (named, false)).collect(),
             next: 0,
         }
     }
@@ -144,14 +144,14 @@ impl<'a> Parts<'a> {
             };
             topic && named.index == index
         };
-        let count = self.sent.len();
+        let count = self.listed.len();
         // Responses usually keep the order of the request.
         let found = (self.next..count).chain(0..self.next.min(count));
-        let found = found.into_iter().find(|at| is(self.sent[*at].0));
+        let found = found.into_iter().find(|at| is(self.listed[*at].0));
         let Some(at) = found else {
             return invalid(format!("{name} {id:02x?}-{index} was not requested"));
         };
-        let (named, entry) = &mut self.sent[at];
+        let (named, entry) = &mut self.listed[at];
         if std::mem::replace(entry, true) {
             return invalid(format!("{}-{index} is listed twice", named.topic));
         }
@@ -161,7 +161,7 @@ impl<'a> Parts<'a> {
 
     /// Checks that the response has listed every partition.
     fn all(&self) -> Decoded<()> {
-        match self.sent.iter().find(|(_, entry)| !entry) {
+        match self.listed.iter().find(|(_, entry)| !entry) {
             Some((named, _)) => invalid(format!("{named} is missing")),
             None => Ok(()),
         }
@@ -219,35 +219,35 @@ fn init_producer_id(reader: &mut Reader<'_>, version: i16) -> Decoded<Reply> {
     })
 }
 
-fn produce(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
+fn produce(reader: &mut Reader<'_>, version: i16, mut requested: Parts<'_>) -> Decoded<Reply> {
     let response = ProduceResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(sent.sent.len());
+    let mut parts = Vec::with_capacity(requested.listed.len());
     for topic in &response.responses {
         for entry in &topic.partition_responses {
-            let named = sent.take(&topic.name, topic.topic_id.0, entry.index)?;
+            let named = requested.take(&topic.name, topic.topic_id.0, entry.index)?;
             let produced = Produced {
                 error: entry.error_code,
                 base_offset: entry.base_offset,
-                log_append_time: entry.log_append_time_ms,
-                log_start: if version >= 5 {
-                    entry.log_start_offset
-                } else {
-                    -1
-                },
+                log_start: entry.log_start_offset,
             };
             parts.push((named.clone(), produced));
         }
     }
-    sent.all()?;
+    requested.all()?;
     Ok(Reply::Produce { parts })
 }
 
-fn fetch(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>, all: bool) -> Decoded<Reply> {
+fn fetch(
+    reader: &mut Reader<'_>,
+    version: i16,
+    mut requested: Parts<'_>,
+    all: bool,
+) -> Decoded<Reply> {
     let response = FetchResponse::decode(reader, version)?;
     let mut parts = Vec::new();
     for topic in &response.responses {
         for entry in &topic.partitions {
-            let named = sent.take(&topic.topic, topic.topic_id.0, entry.partition_index)?;
+            let named = requested.take(&topic.topic, topic.topic_id.0, entry.partition_index)?;
             let bytes = match entry.records {
                 Some(Records::Bytes(bytes)) => bytes,
                 _ => &[],
@@ -258,11 +258,7 @@ fn fetch(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>, all: bool) 
                 error: entry.error_code,
                 high_watermark: entry.high_watermark,
                 last_stable: entry.last_stable_offset,
-                log_start: if version >= 5 {
-                    entry.log_start_offset
-                } else {
-                    -1
-                },
+                log_start: entry.log_start_offset,
                 diverging: (diverging.epoch >= 0 || diverging.end_offset >= 0)
                     .then_some((diverging.epoch, diverging.end_offset)),
                 batches: shown.batches,
@@ -272,7 +268,6 @@ fn fetch(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>, all: bool) 
                     .flatten()
                     .map(|it| (it.producer_id, it.first_offset))
                     .collect(),
-                torn: shown.torn,
                 garbled: shown.garbled,
             };
             parts.push((named.clone(), fetched));
@@ -281,7 +276,7 @@ fn fetch(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>, all: bool) 
     // A throttled fetch returns no partitions.
     let is_withheld = response.throttle_time_ms > 0 && parts.is_empty();
     if all && !is_withheld && response.error_code == 0 {
-        sent.all()?;
+        requested.all()?;
     }
     Ok(Reply::Fetch {
         error: response.error_code,
@@ -290,44 +285,48 @@ fn fetch(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>, all: bool) 
     })
 }
 
-fn list_offsets(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
+fn list_offsets(reader: &mut Reader<'_>, version: i16, mut requested: Parts<'_>) -> Decoded<Reply> {
     let response = ListOffsetsResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(sent.sent.len());
+    let mut parts = Vec::with_capacity(requested.listed.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = sent.take(&topic.name, [0; 16], entry.partition_index)?;
+            let named = requested.take(&topic.name, [0; 16], entry.partition_index)?;
             let listed = Listed {
                 error: entry.error_code,
                 timestamp: entry.timestamp,
                 offset: entry.offset,
-                leader_epoch: if version >= 4 { entry.leader_epoch } else { -1 },
+                leader_epoch: entry.leader_epoch,
             };
             parts.push((named.clone(), listed));
         }
     }
-    sent.all()?;
+    requested.all()?;
     Ok(Reply::ListOffsets { parts })
 }
 
-fn delete_records(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
+fn delete_records(
+    reader: &mut Reader<'_>,
+    version: i16,
+    mut requested: Parts<'_>,
+) -> Decoded<Reply> {
     let response = DeleteRecordsResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(sent.sent.len());
+    let mut parts = Vec::with_capacity(requested.listed.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = sent.take(&topic.name, [0; 16], entry.partition_index)?;
+            let named = requested.take(&topic.name, [0; 16], entry.partition_index)?;
             parts.push((named.clone(), entry.low_watermark, entry.error_code));
         }
     }
-    sent.all()?;
+    requested.all()?;
     Ok(Reply::DeleteRecords { parts })
 }
 
-fn epoch_end(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Decoded<Reply> {
+fn epoch_end(reader: &mut Reader<'_>, version: i16, mut requested: Parts<'_>) -> Decoded<Reply> {
     let response = OffsetForLeaderEpochResponse::decode(reader, version)?;
-    let mut parts = Vec::with_capacity(sent.sent.len());
+    let mut parts = Vec::with_capacity(requested.listed.len());
     for topic in &response.topics {
         for entry in &topic.partitions {
-            let named = sent.take(&topic.topic, [0; 16], entry.partition)?;
+            let named = requested.take(&topic.topic, [0; 16], entry.partition)?;
             let end = EpochEnd {
                 error: entry.error_code,
                 leader_epoch: entry.leader_epoch,
@@ -336,7 +335,7 @@ fn epoch_end(reader: &mut Reader<'_>, version: i16, mut sent: Parts<'_>) -> Deco
             parts.push((named.clone(), end));
         }
     }
-    sent.all()?;
+    requested.all()?;
     Ok(Reply::EpochEnd { parts })
 }
 

@@ -27,15 +27,15 @@ pub(super) fn response(
         }
         TransactionRequest::AddPartitions { parts, .. } => {
             let response = AddPartitionsToTxnResponse::decode(reader, version)?;
-            let mut sent = Parts::new(parts.iter());
+            let mut requested = Parts::new(parts.iter());
             let mut parts = Vec::new();
             for topic in &response.results_by_topic_v3_and_below {
                 for entry in &topic.results_by_partition {
-                    let named = sent.take(&topic.name, [0; 16], entry.partition_index)?;
+                    let named = requested.take(&topic.name, [0; 16], entry.partition_index)?;
                     parts.push((named.clone(), entry.partition_error_code));
                 }
             }
-            sent.all()?;
+            requested.all()?;
             TransactionResponse::AddPartitions { parts }
         }
         TransactionRequest::AddOffsets { .. } => TransactionResponse::AddOffsets {
@@ -43,15 +43,16 @@ pub(super) fn response(
         },
         TransactionRequest::Commit { parts, .. } => {
             let response = TxnOffsetCommitResponse::decode(reader, version)?;
-            let mut sent = Parts::of(parts);
+            let mut requested = Parts::of(parts);
             let mut parts = Vec::new();
             for topic in &response.topics {
                 for entry in &topic.partitions {
-                    let named = sent.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
+                    let named =
+                        requested.take(&topic.name, topic.topic_id.0, entry.partition_index)?;
                     parts.push((named.clone(), entry.error_code));
                 }
             }
-            sent.all()?;
+            requested.all()?;
             TransactionResponse::Commit { parts }
         }
         TransactionRequest::End { .. } => {

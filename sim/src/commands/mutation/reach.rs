@@ -79,8 +79,8 @@ impl Reach {
             .filter(move |it| it.mutants.contains_key(&id))
     }
 
-    /// The runs that reach a mutant most often per CPU-second, up to and including the one that uses
-    /// up the budget.
+    /// The runs that reach a mutant most often per CPU-second, up to and including the one that
+    /// uses up the budget.
     pub fn choose(&self, id: u64, budget: Duration) -> Vec<&StoredRun> {
         let cost = |run: &StoredRun| run.cost + STARTUP;
         // Within one run, most repetitions meet the same state.

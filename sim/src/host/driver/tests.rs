@@ -100,7 +100,7 @@ fn full_disk_accepts_writes_to_allocated_space() {
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), DONE);
     assert!(
         rig.env.nodes[0].failed.is_empty(),
-        "a full disk is in the atlas already"
+        "a full disk is in the fault log already"
     );
 }
 

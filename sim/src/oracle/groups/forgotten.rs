@@ -38,7 +38,7 @@ struct Group {
 #[derive(Clone, Copy, Debug)]
 struct StoredOffset {
     since: Nanos,
-    sent: Nanos,
+    sent_at: Nanos,
     at: Nanos,
 }
 
@@ -47,7 +47,7 @@ struct Member {
     /// How long it stays a member without a request.
     lasts: Nanos,
     /// When its last successful request was sent.
-    sent: Nanos,
+    sent_at: Nanos,
     /// Whether it has synced, so that the next coordinator knows it.
     stored: bool,
     /// Whether it has sent LeaveGroup.
@@ -56,8 +56,8 @@ struct Member {
 
 impl Member {
     fn is_in(&self, scene: &Scene<'_>) -> bool {
-        let known = self.stored || !excuses::tenure_ended_since(scene, self.sent);
-        known && !self.leaves && self.sent + self.lasts > scene.at
+        let known = self.stored || !excuses::tenure_ended_since(scene, self.sent_at);
+        known && !self.leaves && self.sent_at + self.lasts > scene.at
     }
 }
 
@@ -153,11 +153,11 @@ impl Forgotten {
 impl Group {
     /// Records an acknowledged commit.
     fn committed(&mut self, scene: &Scene<'_>, sent: &SentRequest, of: (Arc<str>, i32)) {
-        let (sent, at) = (sent.at, scene.at);
+        let (sent_at, at) = (sent.at, scene.at);
         let before = self.commits.get(&of);
         let before = before.filter(|kept| !kept.may_have_expired(scene));
         let since = before.map_or(at, |kept| kept.since);
-        self.commits.insert(of, StoredOffset { since, sent, at });
+        self.commits.insert(of, StoredOffset { since, sent_at, at });
     }
 
     /// Records a successful JoinGroup, which has the timeout `lasts`, or SyncGroup.
@@ -167,7 +167,7 @@ impl Group {
         }
         let was_in = self.members.values().any(|member| member.is_in(scene));
         let member = self.members.entry(Arc::clone(&who.member)).or_default();
-        member.sent = sent.at;
+        member.sent_at = sent.at;
         member.lasts = lasts.unwrap_or(member.lasts);
         member.stored = lasts.is_none() && !excuses::lossy_since(scene, sent.at);
         if !was_in || self.since.is_none() {
@@ -177,31 +177,31 @@ impl Group {
 
     /// Whether the group has always had a member or an offset since then.
     fn has_existed_since(&self, scene: &Scene<'_>, name: &str, since: Nanos) -> bool {
-        let whole = |from: Nanos| {
+        let is_intact_since = |from: Nanos| {
             from <= since
                 && !excuses::group_corrupted_since(scene, name, from)
                 && !excuses::lossy_since(scene, from)
         };
         let topics = &scene.ledger.topics;
-        let goes = |topic: &Arc<str>| {
+        let may_be_deleted = |topic: &Arc<str>| {
             let mut same = topics.values().filter(|known| known.name == *topic);
             scene.ledger.ambiguous.contains(topic) || same.any(|known| known.delete_sent.is_some())
         };
         let mut commits = self.commits.iter();
         let committed = commits.any(|(of, kept)| {
-            whole(kept.since)
+            is_intact_since(kept.since)
                 && !self.delete_requested.contains(of)
-                && !goes(&of.0)
+                && !may_be_deleted(&of.0)
                 && !kept.may_have_expired(scene)
         });
         let is_in = || self.members.values().any(|member| member.is_in(scene));
-        committed || (self.since.is_some_and(whole) && is_in())
+        committed || (self.since.is_some_and(is_intact_since) && is_in())
     }
 }
 
 impl StoredOffset {
     fn may_have_expired(&self, scene: &Scene<'_>) -> bool {
-        excuses::may_have_expired(scene, self.sent, self.at, scene.at)
+        excuses::may_have_expired(scene, self.sent_at, self.at, scene.at)
     }
 }
 
@@ -232,9 +232,9 @@ mod tests {
     }
 
     #[track_caller]
-    fn assert_may_be_removed(rig: &mut Rig<Watcher>, since: Nanos, wanted: bool) {
+    fn assert_may_be_removed(rig: &mut Rig<Watcher>, since: Nanos, expected: bool) {
         rig.judge(None, |watcher, scene| {
-            assert_eq!(watcher.0.since(scene, &Arc::from("g1"), since), wanted);
+            assert_eq!(watcher.0.since(scene, &Arc::from("g1"), since), expected);
         });
     }
 

@@ -91,7 +91,7 @@ impl Generations {
                 (who, who.generation)
             }
             (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error: 0 })
-                if self.loaded.hears(scene, &who.group, sent.at) =>
+                if self.loaded.checks_heartbeats(scene, &who.group, sent.at) =>
             {
                 (who, who.generation)
             }

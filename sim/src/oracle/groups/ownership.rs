@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::history::groups::{Assignment, GroupRequest, GroupResponse, Owned, Who};
 use crate::history::{Reply, Request, Seen};
 use crate::oracle::groups::forgotten::Forgotten;
-use crate::oracle::{Oracle, Scene, Verdict, excuses, fired};
+use crate::oracle::{Oracle, Scene, Verdict, fired};
 use crate::script::Nanos;
 
 /// A group and a generation.

@@ -144,7 +144,6 @@ pub fn may_end(how: &Death, fault_log: &FaultLog) -> Verdict {
         Death::Offline(_) | Death::Refused(_) => {
             fault_log.failed_in_last_life() || fault_log.full_in_last_life()
         }
-        Death::Panicked(_) => false,
     };
     require!(
         excused,
@@ -254,10 +253,6 @@ mod tests {
             let late = [failed(), ended(1), ended(2)];
             fires(may_end(&how, &fault_log(&late)), by_itself);
         }
-        fires(
-            may_end(&Death::Panicked(why()), &fault_log(&[failed()])),
-            by_itself,
-        );
         for how in [
             Death::Kill,
             Death::PowerCut,

@@ -2,7 +2,7 @@
 //! after it. This applies to older snapshots too, because a restart uses them if the newest is
 //! corrupt. Every `.checkpoint` file is complete, and some snapshot reaches the log start offset.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_metadata::{Image, ImageBuilder};
@@ -56,8 +56,8 @@ impl Oracle for MetadataReplay {
         let is_corrupted = self.corrupted.contains(&scene.node);
         let snapshots =
             snapshots(scene, is_corrupted).map_err(|what| Violation::new(NAME, what))?;
-        let segments = segments(scene);
-        let begins = segments.first().map_or(0, |(base, _)| *base);
+        let segments = on_disk::segments(scene.media, DIR);
+        let begins = segments.keys().next().copied().unwrap_or(0);
         let reaching = snapshots.iter().filter(|snapshot| snapshot.end >= begins);
         let mut reached = begins == 0;
         for snapshot in reaching {
@@ -123,20 +123,12 @@ fn values(file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     }
 }
 
-/// The log's segments, by base offset.
-fn segments(scene: &Scene<'_>) -> Vec<(i64, String)> {
-    let names = on_disk::names(scene.media, DIR).into_iter();
-    names
-        .filter_map(|name| Some((name.strip_suffix(".log")?.parse().ok()?, name)))
-        .collect()
-}
-
 /// Replays a snapshot and the log up to `to`. Returns `None` if the disk does not reach that far
 /// yet.
 fn replay(
     scene: &Scene<'_>,
     snapshot: &Snapshot,
-    segments: &[(i64, String)],
+    segments: &BTreeMap<i64, String>,
     to: Offset,
 ) -> Result<Option<Image>, String> {
     let mut next = snapshot.end;
@@ -151,7 +143,7 @@ fn replay(
         ImageBuilder::snapshot(&snapshot.values, Offset(next - 1), snapshot.epoch)
             .map_err(|why| format!("cannot replay a snapshot: {why:?}"))?
     };
-    for (_, name) in segments {
+    for name in segments.values() {
         let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
         for batch in Batches::new(&bytes).flatten() {
             let header = batch.header();
@@ -169,7 +161,7 @@ fn replay(
 }
 
 /// Compares the image in a node's memory with a replay.
-pub(crate) fn differs(held: &Image, replayed: &Image) -> Verdict {
+pub(crate) fn differs(loaded: &Image, replayed: &Image) -> Verdict {
     let topics = |image: &Image| -> Vec<String> {
         let mut all: Vec<String> = image.topics().map(|topic| format!("{topic:?}")).collect();
         all.sort();
@@ -177,7 +169,7 @@ pub(crate) fn differs(held: &Image, replayed: &Image) -> Verdict {
     };
     let features = |image: &Image| format!("{:?}", image.features().collect::<Vec<_>>());
     let same = |part: fn(&Image) -> String| {
-        let (mine, theirs) = (part(held), part(replayed));
+        let (mine, theirs) = (part(loaded), part(replayed));
         require!(
             mine == theirs,
             "memory has {mine}, but the log has {theirs}"
@@ -186,7 +178,7 @@ pub(crate) fn differs(held: &Image, replayed: &Image) -> Verdict {
     same(features)?;
     let brokers = |image: &Image| format!("{:?}", image.brokers().collect::<Vec<_>>());
     let configs = |image: &Image| format!("{:?}", image.configs().collect::<Vec<_>>());
-    let (mine, theirs) = (topics(held), topics(replayed));
+    let (mine, theirs) = (topics(loaded), topics(replayed));
     if mine != theirs {
         let own = mine.iter().find(|topic| !theirs.contains(topic));
         let other = theirs.iter().find(|topic| !mine.contains(topic));
@@ -194,14 +186,14 @@ pub(crate) fn differs(held: &Image, replayed: &Image) -> Verdict {
     }
     same(brokers)?;
     same(configs)?;
-    let (mine, theirs) = (security::facts(held), security::facts(replayed));
+    let (mine, theirs) = (security::facts(loaded), security::facts(replayed));
     if let Some(fact) = mine.symmetric_difference(&theirs).next() {
         return fired!("memory and log differ in {fact:?}");
     }
     require!(
-        held.next_producer_id() == replayed.next_producer_id(),
+        loaded.next_producer_id() == replayed.next_producer_id(),
         "the next producer id is {} in memory, but the log has {}",
-        held.next_producer_id(),
+        loaded.next_producer_id(),
         replayed.next_producer_id()
     )
 }

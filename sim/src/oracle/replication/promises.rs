@@ -285,16 +285,12 @@ fn promise_to_client(body: &Request, reply: &Reply) -> Option<Promise> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::rig::{Rig, fires, passes};
+    use crate::oracle::rig::{Rig, create_topic, fires, passes, topic};
 
     #[test]
     fn new_topic_is_acknowledged_only_once_it_is_committed() {
         let create = |error| {
-            let body = Request::CreateTopic {
-                name: "t1".into(),
-                partitions: 1,
-                settings: Vec::new(),
-            };
+            let body = create_topic(&topic("t1", 1));
             Rig::<Promises>::new().exchange(body, &Reply::CreateTopic { error, id: None })
         };
         fires(create(0), "which is not committed");

@@ -84,7 +84,7 @@ impl Oracle for Topics {
                 (Request::Metadata { topics, .. }, Reply::Metadata { topics: shown })
                     if !self.lagging.remove(&sent.number) =>
                 {
-                    self.shown(scene, sent.at, topics.as_deref(), shown)
+                    self.check_listed(scene, sent.at, topics.as_deref(), shown)
                 }
                 _ => Ok(()),
             },
@@ -94,16 +94,16 @@ impl Oracle for Topics {
 }
 
 impl Topics {
-    fn shown(
+    fn check_listed(
         &self,
         scene: &Scene<'_>,
         sent_at: Nanos,
-        sent: Option<&[Arc<str>]>,
-        shown: &[crate::history::TopicMetadata],
+        requested: Option<&[Arc<str>]>,
+        listed: &[crate::history::TopicMetadata],
     ) -> Verdict {
         let wiped = scene.fault_log.wiped().unwrap_or(0);
         let mut names = BTreeSet::new();
-        for topic in shown {
+        for topic in listed {
             let back = self.deleted.get(&topic.id).is_some_and(|at| *at < sent_at);
             if topic.error == 0 && back {
                 return fired!("{} was deleted, but is listed again", topic.name);
@@ -114,10 +114,10 @@ impl Topics {
             if *since >= sent_at || *since < wiped {
                 continue;
             }
-            let found = shown.iter().find(|topic| topic.name == *name);
-            let wanted = sent.is_none_or(|sent| sent.contains(name));
+            let found = listed.iter().find(|topic| topic.name == *name);
+            let is_requested = requested.is_none_or(|requested| requested.contains(name));
             let lost = match found {
-                None => wanted,
+                None => is_requested,
                 Some(topic) => topic.error == UNKNOWN_TOPIC_OR_PARTITION,
             };
             if lost {

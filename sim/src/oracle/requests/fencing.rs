@@ -174,17 +174,17 @@ impl Fencing {
 }
 
 /// A partition's error code in a response.
-fn error(reply: &Reply, sent: &Named) -> Option<i16> {
-    fn find<T>(parts: &[(Named, T)], sent: &Named, error: impl Fn(&T) -> i16) -> Option<i16> {
-        let of = parts.iter().find(|(named, _)| same(sent, named));
+fn error(reply: &Reply, requested: &Named) -> Option<i16> {
+    fn find<T>(parts: &[(Named, T)], requested: &Named, error: impl Fn(&T) -> i16) -> Option<i16> {
+        let of = parts.iter().find(|(named, _)| same(requested, named));
         of.map(|(_, response)| error(response))
     }
     match reply {
         Reply::Fetch {
             error: 0, parts, ..
-        } => find(parts, sent, |fetched| fetched.error),
-        Reply::ListOffsets { parts } => find(parts, sent, |listed| listed.error),
-        Reply::EpochEnd { parts } => find(parts, sent, |end| end.error),
+        } => find(parts, requested, |fetched| fetched.error),
+        Reply::ListOffsets { parts } => find(parts, requested, |listed| listed.error),
+        Reply::EpochEnd { parts } => find(parts, requested, |end| end.error),
         _ => None,
     }
 }

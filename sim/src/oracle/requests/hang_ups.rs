@@ -201,7 +201,7 @@ fn commit_bytes(parts: &[(Named, Commit)]) -> usize {
 mod tests {
     use super::*;
     use crate::history::Death;
-    use crate::history::fault_log::{Entry, Slow};
+    use crate::history::fault_log::Slow;
     use crate::oracle::rig::{self, Rig, fires, passes};
     use crate::oracle::rig_groups::{commit, who};
     use crate::script::SECOND;
@@ -269,12 +269,7 @@ mod tests {
 
     #[test]
     fn faults_excuse_a_close() {
-        let slow = |what| {
-            hung_up(SECOND, |rig| {
-                let until = rig.at + SECOND;
-                rig.fault_log.record(rig.at, Entry::Late { what, until });
-            })
-        };
+        let slow = |what| hung_up(SECOND, |rig| rig.delay(what, SECOND));
         passes(slow(Slow::Node));
         passes(slow(Slow::Client(1)));
         fires(slow(Slow::Client(2)), "closed by the node 1000 ms");
@@ -287,8 +282,7 @@ mod tests {
         let stalled = |age| {
             hung_up(age, |rig| {
                 rig.set("connections.max.idle.ms", "900");
-                let (what, until) = (Slow::Disk, rig.at + SECOND);
-                rig.fault_log.record(rig.at, Entry::Late { what, until });
+                rig.delay(Slow::Disk, SECOND);
             })
         };
         passes(stalled(SECOND));

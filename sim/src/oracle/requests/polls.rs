@@ -244,7 +244,7 @@ mod tests {
 
     use super::*;
     use crate::history::Death;
-    use crate::history::fault_log::{Entry, Slow};
+    use crate::history::fault_log::Slow;
     use crate::oracle::rig::{self, Rig, fires, passes};
 
     /// A node that is ready.
@@ -299,11 +299,6 @@ mod tests {
         fires(of(64 << 20), "completed after 30001 ms");
     }
 
-    fn stall(rig: &mut Rig<Polls>, lasts: Nanos) {
-        let (what, until) = (Slow::Node, rig.at + lasts);
-        rig.fault_log.record(rig.at, Entry::Late { what, until });
-    }
-
     #[test]
     fn fault_excuses_a_late_fetch() {
         let topic = rig::topic("t0", 1);
@@ -315,8 +310,8 @@ mod tests {
             rig.see(&Seen::Lost(&sent))
         };
         fires(late(|_| {}), "was lost");
-        passes(late(|rig| stall(rig, 2 * SECOND)));
-        fires(late(|rig| stall(rig, SECOND)), "was lost");
+        passes(late(|rig| rig.delay(Slow::Node, 2 * SECOND)));
+        fires(late(|rig| rig.delay(Slow::Node, SECOND)), "was lost");
         passes(late(|rig| rig.restart(Death::Kill)));
     }
 

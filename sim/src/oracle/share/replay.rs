@@ -57,15 +57,15 @@ impl Replay {
                 continue;
             }
             self.loading.remove(&(scene.node, log));
-            let held = states.all().map(|(key, state)| as_logged(key, state));
-            let held = held.collect::<Result<BTreeMap<Key, State>, String>>()?;
+            let loaded = states.all().map(|(key, state)| as_logged(key, state));
+            let loaded = loaded.collect::<Result<BTreeMap<Key, State>, String>>()?;
             let logged = self.snapshots.entry(log).or_default();
-            for key in held.keys().chain(logged.keys()) {
+            for key in loaded.keys().chain(logged.keys()) {
                 let logged = partitions.get(key).and_then(|it| it.state.as_ref());
-                if held.get(key) != logged {
-                    let held = held.get(key);
+                if loaded.get(key) != logged {
+                    let loaded = loaded.get(key);
                     return Err(format!(
-                        "memory has {held:?} for {key:?}, but the log has {logged:?}"
+                        "memory has {loaded:?} for {key:?}, but the log has {logged:?}"
                     ));
                 }
             }

@@ -22,12 +22,12 @@ type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
 impl Oracle for Compaction {
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
         for (partition, log) in scene.logs(scene.media) {
-            let hurt = scene.fault_log.damaged_from(partition).is_some();
+            let is_corrupt = scene.fault_log.damaged_from(partition).is_some();
             let gone = scene.ledger.may_be_deleted(&partition.topic);
             // A node that was down during a reassignment keeps a stale directory.
             let assignment = scene.assignment(partition);
             let is_stale = assignment.is_some_and(|it| !it.replicas.contains(&scene.node));
-            if hurt || gone || is_stale || !scene.ledger.is_compacted(partition) {
+            if is_corrupt || gone || is_stale || !scene.ledger.is_compacted(partition) {
                 continue;
             }
             // There is nothing to check if the directory was rejected before the log was complete.
@@ -60,7 +60,7 @@ fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
     newest
 }
 
-fn check(scene: &Scene<'_>, partition: Partition, first: i64, there: &Newest) -> Verdict {
+fn check(scene: &Scene<'_>, partition: Partition, first: i64, stored: &Newest) -> Verdict {
     let Some(book) = scene.ledger.books.get(&partition) else {
         return Ok(());
     };
@@ -79,7 +79,7 @@ fn check(scene: &Scene<'_>, partition: Partition, first: i64, there: &Newest) ->
                 continue;
             };
             let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
-            let found = there.get(&hash).map(|(at, _)| *at);
+            let found = stored.get(&hash).map(|(at, _)| *at);
             let what = match found {
                 Some(found) if found < offset && !scene.may_have_missed(partition, offset) => {
                     "an older record of its key remains"
@@ -123,8 +123,8 @@ mod tests {
     use crate::oracle::rig::{self, Rig, batch, fires, keyed, passes, topic};
     use crate::script::SECOND;
 
-    /// Writes keys 1 and 2 twice, deletes key 9, and checks a disk that has `there` after `later`.
-    fn found(there: &[(u64, i64)], later: u64) -> Verdict {
+    /// Writes keys 1 and 2 twice, deletes key 9, and checks a disk that has `stored` after `later`.
+    fn found(stored: &[(u64, i64)], later: u64) -> Verdict {
         let t = topic("t", 1);
         let mut rig = Rig::<Compaction>::new();
         rig.compact(&t);
@@ -134,9 +134,9 @@ mod tests {
         passes(rig.produce(&t, &keyed(&batch(2, 2), &keys), 2));
         passes(rig.produce(&t, &keyed(&batch(3, 1), &[None]), 4));
         rig.at += later;
-        let there: Newest = there.iter().map(|(key, at)| (*key, (*at, None))).collect();
+        let stored: Newest = stored.iter().map(|(key, at)| (*key, (*at, None))).collect();
         let partition = rig::partition(&t);
-        rig.judge(None, |_, scene| super::check(scene, partition, 0, &there))
+        rig.judge(None, |_, scene| super::check(scene, partition, 0, &stored))
     }
 
     #[test]

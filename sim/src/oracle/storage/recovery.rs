@@ -27,13 +27,17 @@ impl Oracle for Recovery {
         let left = scene.logs(rehearsal.left);
         let found = scene.logs(scene.media);
         let starts = on_disk::checkpoint(rehearsal.left, "log-start-offset-checkpoint");
-        for held in broker.logs() {
-            let partition = Partition::of(&held);
-            if held.leaving || scene.fault_log.damaged_from(partition).is_some() {
+        for replica in broker.logs() {
+            let partition = Partition::of(&replica);
+            if replica.leaving || scene.fault_log.damaged_from(partition).is_some() {
                 continue;
             }
-            let name = format!("{}-{}", held.topic, held.id.index);
-            require!(held.is_open(), "{name} does not open: {:?}", held.phase)?;
+            let name = format!("{}-{}", replica.topic, replica.id.index);
+            require!(
+                replica.is_open(),
+                "{name} does not open: {:?}",
+                replica.phase
+            )?;
             let Some(left) = left.get(&partition) else {
                 continue;
             };
@@ -42,25 +46,28 @@ impl Oracle for Recovery {
             // Deleted offsets are not reused, even if only the checkpoint records them.
             let end = left.end.max(starts.get(&left.dir).copied().unwrap_or(0));
             // Coordinators append by themselves when members expire and transactions end.
-            let goes_on = held.assigned.0 > end
-                && scene.ledger.has_internal_writes(held.topic, held.id.index);
-            if held.assigned.0 != end && !goes_on {
+            let has_appended = replica.assigned.0 > end
+                && scene
+                    .ledger
+                    .has_internal_writes(replica.topic, replica.id.index);
+            if replica.assigned.0 != end && !has_appended {
                 return fired!(
                     "{name}: the log ended at {end} before the restart, and at {} after it",
-                    held.assigned.0
+                    replica.assigned.0
                 );
             }
-            let compacted = scene.ledger.compacted.contains(held.topic);
+            let compacted = scene.ledger.compacted.contains(replica.topic);
             same_batches(&name, left, found, compacted)?;
-            let known = held.producers().map(|producer| {
+            let known = replica.producers().map(|producer| {
                 let last = (producer.epoch, producer.last_sequence);
                 (producer.id.0, last)
             });
             let known = known.collect();
-            let forgets = excuses::forgets(scene, held.topic, held.id.index, rehearsal.lasted);
-            let all = found.filter(|_| goes_on).unwrap_or(left);
+            let forgets =
+                excuses::forgets(scene, replica.topic, replica.id.index, rehearsal.lasted);
+            let all = found.filter(|_| has_appended).unwrap_or(left);
             // A marker that the coordinator has just appended is not in the files yet.
-            if !goes_on || held.written == held.assigned {
+            if !has_appended || replica.written == replica.assigned {
                 producers(&name, all, &known, compacted, forgets)?;
             }
             acknowledged(scene, partition, &known, forgets)?;

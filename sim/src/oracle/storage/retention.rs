@@ -104,11 +104,11 @@ impl Retention {
                 .get(&(scene.node, partition))
                 .copied()
                 .unwrap_or(0);
-            let hurt = scene.fault_log.damaged_from(partition).is_some();
+            let is_corrupt = scene.fault_log.damaged_from(partition).is_some();
             let given_up = scene.given_up(partition);
             if log.first <= began.max(given_up)
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
-                || hurt
+                || is_corrupt
                 || log.dir.starts_with(share_log::TOPIC)
                 || log.dir.starts_with("t-")
                 || scene.ledger.may_be_deleted(&partition.topic)

@@ -13,7 +13,7 @@ use ottla_machine::NodeId;
 
 use crate::environment::clock::Clock;
 use crate::environment::storage::Storage;
-use crate::history::fault_log::{Entry, FaultLog};
+use crate::history::fault_log::{Entry, FaultLog, Slow};
 use crate::history::ledger::Ledger;
 use crate::history::transactions::TransactionRequest;
 use crate::history::{
@@ -208,6 +208,12 @@ impl<O: Oracle + Default> Rig<O> {
             parts: vec![(of.clone(), listed)],
         };
         self.exchange(body, &reply)
+    }
+
+    /// Records a fault that delays `what` from now on.
+    pub fn delay(&mut self, what: Slow, lasts: Nanos) {
+        let until = self.at + lasts;
+        self.fault_log.record(self.at, Entry::Late { what, until });
     }
 
     /// Records that partition 0 is corrupt from this offset on.
@@ -446,7 +452,6 @@ pub(crate) fn taken(base: i64) -> Produced {
     Produced {
         error: 0,
         base_offset: base,
-        log_append_time: -1,
         log_start: 0,
     }
 }

@@ -8,8 +8,8 @@
 //! - The coordinator's log follows Kafka's state machine, and a producer's epoch never decreases.
 //! - No producer gets epoch 32767, which is reserved for fencing.
 //! - The coordinator sends a marker, or responds to a client or a leader, only once its decision is
-//!   committed. In transaction version 1, a producer keeps its epoch, so that is checked only for its
-//!   first transaction in each partition.
+//!   committed. In transaction version 1, a producer keeps its epoch, so that is checked only for
+//!   its first transaction in each partition.
 //! - A marker never waits in a socket behind another request, where it could be executed late.
 //! - The coordinator completes a transaction only when none of its records is open, and none of its
 //!   markers is in flight.

@@ -57,22 +57,22 @@ impl Oracle for TransactionsReplay {
                 continue;
             }
             self.loading.remove(&(scene.node, partition));
-            let held = state
+            let loaded = state
                 .all()
                 .iter()
                 .map(|(id, it)| (id.to_string(), as_logged(it)));
-            let (held, logged): (TransactionLog, _) =
-                (held.collect(), &*self.logs.entry(partition).or_default());
+            let (loaded, logged): (TransactionLog, _) =
+                (loaded.collect(), &*self.logs.entry(partition).or_default());
             let may_keep_removed = scene.may_have_missed(partition, 0);
-            if let Some(key) = held
+            if let Some(key) = loaded
                 .keys()
                 .filter(|_| !may_keep_removed)
                 .chain(logged.keys())
-                .find(|key| held.get(*key) != logged.get(*key))
+                .find(|key| loaded.get(*key) != logged.get(*key))
             {
-                let (held, logged) = (held.get(key), logged.get(key));
+                let (loaded, logged) = (loaded.get(key), logged.get(key));
                 return fired!(
-                    "node {} has {held:?} for {key:.20}, but its log says {logged:?}",
+                    "node {} has {loaded:?} for {key:.20}, but its log has {logged:?}",
                     scene.node
                 );
             }

@@ -119,11 +119,7 @@ pub(super) fn clients(
         if id == 1 || stream.one_in(4) {
             ops.extend(topics.deletions(stream, horizon));
         }
-        ops.sort_by_key(|(at, _)| *at);
-        let ops = (1..).zip(ops);
-        client.ops = ops
-            .map(|(number, (at, what))| TimedOp { at, number, what })
-            .collect();
+        client.ops = TimedOp::numbered(ops);
         clients.push(client);
     }
     clients
@@ -146,10 +142,9 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
         } else {
             1
         },
-        versions: if features.random_versions {
-            Versions::Drawn
-        } else {
-            Versions::Newest
+        versions: match features.random_versions {
+            true => Versions::Drawn,
+            false => Versions::Newest,
         },
         sessions: features.sessions && !stream.one_in(4),
         committed: features.committed && stream.coin(),

@@ -122,7 +122,7 @@ fn full_disk_fails_only_operations_that_need_space() {
         assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
         assert!(
             rig.env.nodes[0].failed.is_empty(),
-            "a full disk is in the atlas already"
+            "a full disk is in the fault log already"
         );
         assert_eq!(
             rig.bytes("a").expect("the file exists").len(),

@@ -49,7 +49,7 @@ struct Member {
     /// The newest generation that it has joined.
     reported: Option<Joined>,
     /// The newest generation in which it has sent SyncGroup.
-    sent: Option<i32>,
+    sync_sent_in: Option<i32>,
 }
 
 /// A member's first successful JoinGroup in a generation.
@@ -57,31 +57,31 @@ struct Member {
 struct Joined {
     generation: i32,
     /// When the request was sent, or `None` if the member has sent another since.
-    sent: Option<Nanos>,
+    sent_at: Option<Nanos>,
     at: Nanos,
 }
 
 impl Member {
-    /// Whether a session that started at `since` had expired when a request was sent at `left`.
-    fn is_silent(&self, scene: &Scene<'_>, since: Nanos, left: Nanos) -> bool {
+    /// Whether a session that started at `since` had expired when a request was sent at `sent_at`.
+    fn is_silent(&self, scene: &Scene<'_>, since: Nanos, sent_at: Nanos) -> bool {
         let quiet = scene.fault_log.quiet_since();
         let over = since.max(quiet) + self.session + excuses::shortly(scene);
-        self.open == 0 && !self.has_lost_request && self.session > 0 && left > over
+        self.open == 0 && !self.has_lost_request && self.session > 0 && sent_at > over
     }
 
     /// Whether it should have been removed for not sending SyncGroup.
-    fn is_overdue(&self, scene: &Scene<'_>, who: &Who, left: Nanos) -> bool {
+    fn is_overdue(&self, scene: &Scene<'_>, who: &Who, sent_at: Nanos) -> bool {
         let reported = self
             .reported
             .filter(|reported| reported.generation == who.generation);
-        let Some(reported) = reported.filter(|_| self.sent != Some(who.generation)) else {
+        let Some(reported) = reported.filter(|_| self.sync_sent_in != Some(who.generation)) else {
             return false;
         };
         let quiet = scene.fault_log.quiet_since();
         let (session, rebalance) = excuses::longest(scene, &who.group);
         let over = reported.at.max(quiet) + session.max(rebalance) + excuses::shortly(scene);
         // A static member inherits the SyncGroup of its predecessor.
-        who.instance.is_none() && left > over && !excuses::tenure_ended_since(scene, reported.at)
+        who.instance.is_none() && sent_at > over && !excuses::tenure_ended_since(scene, reported.at)
     }
 }
 
@@ -199,10 +199,10 @@ impl Membership {
                 member.rebalance = u64::from(rebalance_ms.unsigned_abs()) * MS;
                 member.last_success = None;
                 if let Some(reported) = &mut member.reported {
-                    reported.sent = None;
+                    reported.sent_at = None;
                 }
             }
-            GroupRequest::Sync { who, .. } => member.sent = Some(who.generation),
+            GroupRequest::Sync { who, .. } => member.sync_sent_in = Some(who.generation),
             _ => {}
         }
     }
@@ -252,7 +252,7 @@ impl Membership {
         };
         let error = match reply {
             GroupResponse::Heartbeat { error: 0 }
-                if !self.loaded.hears(scene, &who.group, sent.at) =>
+                if !self.loaded.checks_heartbeats(scene, &who.group, sent.at) =>
             {
                 return Ok(());
             }
@@ -276,7 +276,7 @@ impl Membership {
     fn joined(
         &mut self,
         scene: &Scene<'_>,
-        sent: Nanos,
+        sent_at: Nanos,
         who: &Who,
         id: &Arc<str>,
         session_ms: i32,
@@ -301,7 +301,7 @@ impl Membership {
         member.may_be_removed |= self
             .failed_joins
             .get(&static_id)
-            .is_some_and(|at| sent < *at);
+            .is_some_and(|at| sent_at < *at);
         let owner = (Arc::clone(id), scene.at);
         let Some((before, since)) = self.owners.insert(static_id, owner) else {
             return;
@@ -310,7 +310,7 @@ impl Membership {
             return;
         }
         // Two concurrent requests may have been handled in either order.
-        let ordered = since < sent;
+        let ordered = since < sent_at;
         if !ordered {
             member.may_be_removed = true;
         }
@@ -319,7 +319,7 @@ impl Membership {
         if ordered {
             before
                 .out
-                .get_or_insert((scene.at, sent, "another member has its static id"));
+                .get_or_insert((scene.at, sent_at, "another member has its static id"));
         }
     }
 
@@ -357,7 +357,7 @@ impl Membership {
         {
             of.reported = Some(Joined {
                 generation: *generation,
-                sent: Some(sent.at),
+                sent_at: Some(sent.at),
                 at: scene.at,
             });
         }
@@ -385,8 +385,8 @@ impl Membership {
         if synced {
             shown.synced(&who.member);
         }
-        let notifications = shown.check(scene, sent, &of(who), &self.members, loaded);
-        notifications.or_else(|why| fired(NAME, why))
+        let result = shown.check(scene, sent, &of(who), &self.members, loaded);
+        result.or_else(|why| fired(NAME, why))
     }
 
     /// Checks a successful request, and records it.
@@ -463,11 +463,11 @@ impl Membership {
         let reported = member.reported.filter(|reported| {
             reported.generation == who.generation
                 && !member.has_lost_request
-                && !excuses::tenure_ended_since(scene, reported.sent.unwrap_or(0))
+                && !excuses::tenure_ended_since(scene, reported.sent_at.unwrap_or(0))
         });
         let Some(success) = member
             .last_success
-            .max(reported.and_then(|reported| reported.sent))
+            .max(reported.and_then(|reported| reported.sent_at))
         else {
             return Ok(());
         };
@@ -486,8 +486,8 @@ impl Membership {
 
     fn on_failover(&mut self, loses: bool) {
         self.silent.clear();
-        for member in self.members.values_mut() {
-            if loses {
+        if loses {
+            for member in self.members.values_mut() {
                 member.last_success = None;
                 member.synced = None;
             }

@@ -18,7 +18,7 @@ pub(super) struct Shown {
     generation: i32,
     members: BTreeSet<Arc<str>>,
     /// When the leader's request was sent. `at` is the time of the response.
-    sent: Nanos,
+    sent_at: Nanos,
     at: Nanos,
     /// Whether a member has synced, so that the generation survives a failover.
     stored: bool,
@@ -28,12 +28,12 @@ pub(super) struct Shown {
 
 impl Shown {
     /// The generation in a leader's JoinGroup response.
-    pub fn new(generation: i32, sent: Nanos, at: Nanos, members: &[MemberDescription]) -> Shown {
+    pub fn new(generation: i32, sent_at: Nanos, at: Nanos, members: &[MemberDescription]) -> Shown {
         let members = members.iter().map(|shown| Arc::clone(&shown.member));
         Shown {
             generation,
             members: members.collect(),
-            sent,
+            sent_at,
             at,
             stored: false,
             let_in: None,
@@ -79,7 +79,7 @@ impl Shown {
             let (number, generation) = (sent.number, self.generation);
             format!("#{number}: generation {generation} of {group} continues, but {why}")
         };
-        let ended = excuses::tenure_ended_since(scene, self.sent);
+        let ended = excuses::tenure_ended_since(scene, self.sent_at);
         if let Some((number, at)) = self.let_in
             && sent.at > at
             && !ended
@@ -88,9 +88,9 @@ impl Shown {
             let why = format!("it has {many} members and #{number} got a new member id");
             return Err(name(why));
         }
-        let lost = excuses::undone_since(scene, self.sent)
-            || excuses::lossy_since(scene, self.sent)
-            || excuses::group_corrupted_since(scene, group, self.sent);
+        let lost = excuses::undone_since(scene, self.sent_at)
+            || excuses::lossy_since(scene, self.sent_at)
+            || excuses::group_corrupted_since(scene, group, self.sent_at);
         let Some(loaded) = loaded.filter(|_| !ended || (self.stored && !lost)) else {
             return Ok(());
         };
