@@ -14,7 +14,7 @@
 //! | `swarm` | Generates a script from a seed. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers`, `history` |
 //! | `faults` | Fault models: corruption, power loss, Kafka's writes to a log, and planted bugs. | all above |
 //! | `application` | Runs and checks Ottla's own client. | all above |
-//! | `client` | Model clients, which execute a script's operations. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers`, `history` |
+//! | `client` | Model clients, which execute a script's operations, and the recorder of the real client's requests. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers`, `history` |
 //! | `host` | Performs a broker's effects on the simulated network and disks. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers` |
 //! | `world` | One run: executes the events in virtual time, injects the faults and calls the oracles. | all above |
 //! | `commands` | Searches for failures and planted bugs, lists surviving mutants, shrinks scripts and describes failures. | all above |

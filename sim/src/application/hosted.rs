@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use bytes::Bytes;
 use ottla_client_core::{Client, CommitFailures, Config, Error, Reply, Role, Ticket, Work};
 use ottla_machine::{
     CloseReason, Conn, Effect, Effects, Event, Job, Level, Machine, NodeId, Now, Op, Output, Parts,
@@ -38,8 +39,12 @@ pub struct Wire<'a> {
     pub net: &'a mut Net,
     /// The context of calls to `net`.
     pub air: NetContext<'a>,
-    /// The requests that clients have sent, for the triggers of faults.
-    pub requests: Vec<(ApiKey, NodeId, Link)>,
+    /// The requests that clients have sent, for the history and the triggers of faults.
+    pub requests: Vec<(ApiKey, NodeId, Link, Bytes)>,
+    /// The connections from which clients will read no more responses.
+    pub abandoned: Vec<Link>,
+    /// Until when an `Action::Delay` holds back one of the requests.
+    pub delayed_until: Option<Nanos>,
     /// The `sometimes!` sites of each turn, with the broker that its client has last talked to.
     pub sites: Vec<(NodeId, BTreeMap<&'static str, u64>)>,
 }
@@ -153,6 +158,7 @@ impl Hosted {
     /// Closes the connections of a client whose process has ended.
     pub fn disconnect(self, wire: &mut Wire<'_>) {
         for socket in self.sockets.values() {
+            wire.abandoned.push(socket.link);
             wire.net.client_close(socket.link, &mut wire.air);
         }
     }
@@ -258,6 +264,7 @@ impl Hosted {
             Effect::Close(conn, _) => {
                 oracles.trace(self.script.id, || format!("closes {conn:?}"));
                 if let Some(socket) = self.sockets.remove(&conn) {
+                    wire.abandoned.push(socket.link);
                     // A delayed request stays in the network.
                     if !socket.is_deaf {
                         wire.net.client_close(socket.link, &mut wire.air);
@@ -299,18 +306,20 @@ impl Hosted {
         }
         self.last_broker = Some(node);
         let delay = delays.remove(&key.code());
-        oracles.trace(self.script.id, || {
-            let fault = delay.map_or(String::new(), |it| format!(", delayed: {it:?}"));
-            format!("sends {key} to node {node} on {conn:?}{fault}")
-        });
+
         if let Some((delay, resets)) = delay {
+            oracles.trace(self.script.id, || format!("FAULT delays {key} on {conn:?}"));
             wire.net.cut(LinkSelector::Link(link), oracles.now + delay);
             socket.is_deaf = true;
             socket.is_gone |= resets;
+            wire.delayed_until = wire.delayed_until.max(Some(oracles.now + delay));
+        }
+        if socket.is_deaf || socket.is_gone {
+            wire.abandoned.push(link);
         }
         *self.rates.requests.entry(key.name()).or_default() += 1;
-        wire.net.client_send(link, frame, &mut wire.air);
-        wire.requests.push((key, node, link));
+        wire.net.client_send(link, frame.clone(), &mut wire.air);
+        wire.requests.push((key, node, link, frame));
     }
 
     pub fn on_reply(&mut self, reply: Reply, oracles: &mut Oracles) {

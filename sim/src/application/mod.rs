@@ -71,6 +71,11 @@ impl Applications {
         })
     }
 
+    /// Whether this client of the network is an application.
+    pub fn has(&self, id: u32) -> bool {
+        self.processes.contains_key(&id)
+    }
+
     /// Runs an application after its timer or a network event, and schedules its next timer.
     pub fn on_event(
         &mut self,

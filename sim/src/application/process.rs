@@ -98,14 +98,11 @@ impl Process {
     }
 
     pub fn on_net(&mut self, event: &ClientSocketEvent, wire: &mut Wire<'_>) {
-        let (ClientSocketEvent::Connected(link)
-        | ClientSocketEvent::Received(link, _)
-        | ClientSocketEvent::HungUp(link)
-        | ClientSocketEvent::Gone(link)) = event;
+        let link = event.link();
         let mut state = self.env.state.borrow_mut();
-        if !state.clients.values_mut().any(|it| it.on_net(*link, event)) {
+        if !state.clients.values_mut().any(|it| it.on_net(link, event)) {
             // This is the response to a delayed request.
-            wire.net.client_close(*link, &mut wire.air);
+            wire.net.client_close(link, &mut wire.air);
         }
     }
 

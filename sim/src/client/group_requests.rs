@@ -139,7 +139,8 @@ impl Client {
     /// The member's assigned partitions.
     pub(super) fn owned(&self) -> Vec<Place> {
         let owned = self.member.owned.iter();
-        let owned = owned.filter_map(|(topic, at)| Some(Place::new(topics::number(topic)?, *at)));
+        let owned =
+            owned.filter_map(|(topic, at)| Some(Place::new(Place::topic_number(topic)?, *at)));
         owned.collect()
     }
 
@@ -199,7 +200,7 @@ impl Client {
         let mut partitions = BTreeMap::new();
         let mut known = true;
         for topic in self.member.led_topics() {
-            let Some(number) = topics::number(&topic) else {
+            let Some(number) = Place::topic_number(&topic) else {
                 continue;
             };
             match self.topics.find(self.now, number) {

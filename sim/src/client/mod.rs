@@ -22,6 +22,7 @@ mod operations;
 mod produce_requests;
 mod producer;
 mod reader;
+mod recorder;
 mod responses;
 mod routing;
 pub mod security;
@@ -54,6 +55,7 @@ use member::Member;
 use modern_member::ModernMember;
 use producer::Producer;
 use reader::Reader;
+pub use recorder::Recorder;
 use share_consumer::ShareConsumer;
 use sweep::Sweep;
 pub use sweep_requests::Hurt;
@@ -93,7 +95,7 @@ pub enum Act {
     /// Reports that a request will get no response.
     Lost(Arc<SentRequest>),
     /// Reports that the node has closed a connection with these requests in flight, oldest first.
-    HungUp(NodeId, Vec<Arc<SentRequest>>),
+    HungUp(NodeId, Link, Vec<Arc<SentRequest>>),
     /// Reports an invalid response.
     Garbled(NodeId, String),
 }
@@ -305,12 +307,13 @@ impl Client {
                     self.close_connection();
                 }
             }
-            ClientSocketEvent::HungUp(_) => {
+            ClientSocketEvent::HungUp(link) => {
                 let open = connection
                     .in_flight
                     .iter()
                     .map(|request| Arc::clone(&request.sent));
-                self.acts.push(Act::HungUp(connection.node, open.collect()));
+                self.acts
+                    .push(Act::HungUp(connection.node, link, open.collect()));
             }
             ClientSocketEvent::Gone(_) => self.on_disconnected(),
         }

@@ -10,7 +10,7 @@ use super::group_requests::group_name;
 use super::member::State;
 use super::modern_member::ModernMember;
 use super::task::{INTERNAL, Task, TaskKind};
-use super::{Client, Sent, topics};
+use super::{Client, Sent};
 use crate::history::consumer_and_streams::{self, Held, LiveMember, ModernRequest, Protocol};
 use crate::history::groups::{GroupResponse, Who};
 use crate::history::{Reply, Request};
@@ -61,7 +61,10 @@ impl Client {
             return Some(member.live.clone());
         }
         let (who, config) = (self.member.who()?, self.member.config.as_ref()?);
-        let topics = config.topics.iter().filter_map(|it| topics::number(it));
+        let topics = config
+            .topics
+            .iter()
+            .filter_map(|it| Place::topic_number(it));
         consumer_and_streams::group_number(&who.group).map(|_| LiveMember {
             who,
             subscribed: Subscribed::Topics {

@@ -3,7 +3,7 @@
 use super::task::{Task, TaskKind};
 use super::{Client, is_retriable, topics};
 use crate::history::{Listed, Named, Reply, Request, SentRequest};
-use crate::script::{MS, Nanos, Operation};
+use crate::script::{MS, Nanos, Operation, Place};
 
 /// The minimum number of retries of requests other than Produce, regardless of the script.
 const TRIES: u32 = 3;
@@ -133,7 +133,7 @@ impl Client {
                 continue;
             }
             any = true;
-            if let Some(number) = topics::number(&named.topic) {
+            if let Some(number) = Place::topic_number(&named.topic) {
                 let id = matches!(error, UNKNOWN_TOPIC_ID | INCONSISTENT_TOPIC_ID);
                 self.topics.invalidate(number, id);
             }

@@ -201,7 +201,7 @@ impl Sweep {
             if topic.error != 0 {
                 return self.failed(now);
             }
-            let Some(number) = topics::number(&topic.name) else {
+            let Some(number) = Place::topic_number(&topic.name) else {
                 continue;
             };
             let partitions = topic.partitions.iter();

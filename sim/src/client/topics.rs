@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::environment::net::NodeId;
 use crate::history::consumer_and_streams;
 use crate::history::{Named, TopicId, TopicMetadata};
-use crate::script::{MS, Nanos, Place, Script, is_compacted};
+use crate::script::{MS, Nanos, Place, Script};
 
 /// An unknown topic id.
 pub(crate) const NO_ID: TopicId = [0; 16];
@@ -72,10 +72,11 @@ impl Topics {
     /// Creates a cache that knows only which topics the script creates.
     pub fn new(script: &Script) -> Topics {
         let mut topics = Topics::default();
-        for (number, settings) in script.created_topics() {
-            let topic = topics.topic(number);
-            topic.scripted = true;
-            topic.compacted |= is_compacted(settings);
+        for (number, _) in script.created_topics() {
+            topics.topic(number).scripted = true;
+        }
+        for number in script.compacted_topics() {
+            topics.topic(number).compacted = true;
         }
         topics
     }
@@ -217,7 +218,7 @@ impl Topics {
     /// Applies a Metadata response, including topics that were not requested.
     pub fn update(&mut self, now: Nanos, shown: &[TopicMetadata]) {
         for topic in shown {
-            let Some(number) = number(&topic.name) else {
+            let Some(number) = Place::topic_number(&topic.name) else {
                 continue;
             };
             let known = self.topic(number);
@@ -249,11 +250,6 @@ impl Topics {
     }
 }
 
-/// Parses the number in a topic's name.
-pub(crate) fn number(name: &str) -> Option<u32> {
-    name.strip_prefix('t')?.parse().ok()
-}
-
 pub(crate) fn place(named: &Named) -> Option<Place> {
-    Some(Place::new(number(&named.topic)?, named.index))
+    Some(Place::new(Place::topic_number(&named.topic)?, named.index))
 }

@@ -1,8 +1,10 @@
 //! Builds the record batches that clients produce, and parses those that they fetch.
 //!
-//! Every record carries its [`RecordId`]: at the start of the value, or in the key of a tombstone,
-//! or in the header "id" if that key is shared. Apart from timestamps, a batch depends only on its
-//! [`Recipe`] and the seed, and not on when it is built.
+//! A model client's record carries its [`RecordId`]: at the start of the value, or in the key of a
+//! tombstone, or in the header "id" if that key is shared. Apart from timestamps, a batch depends
+//! only on its [`Recipe`] and the seed, and not on when it is built.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_record::{
@@ -296,6 +298,70 @@ pub(crate) fn corrupted(bytes: &Bytes, stream: &mut Stream) -> Bytes {
     let at = stream.within(17, bytes.len() as u64 - 1) as usize;
     bytes[at] ^= 1 << stream.below(8);
     Bytes::from(bytes)
+}
+
+/// The ids of the real client's records, which carry none. Their contents are unique, but the
+/// client may send one again in a split batch or with a new sequence. It then gets another id.
+#[derive(Clone, Debug, Default)]
+pub struct RecordIds(BTreeMap<(u64, Option<Producer>, i64), RecordId>);
+
+impl RecordIds {
+    /// Describes a batch that a client sends. Its new records become part of operation `op`.
+    pub(crate) fn assign(&mut self, bytes: &[u8], (client, op): (u32, u32)) -> Batch {
+        const VALID: &str = "the client sends valid batches";
+        let view = View::parse(bytes).expect(VALID);
+        let header = view.header();
+        let mut batch = Batch {
+            producer: Producer::of(header),
+            transactional: header.is_transactional(),
+            records: Vec::new(),
+            codec: header.attributes as u8 & 7,
+            wrong: None,
+            contents: Vec::new(),
+            keys: Vec::new(),
+            bytes: bytes.len(),
+        };
+        let (number, span) = (
+            self.0.len() as u16,
+            header.last_offset() - header.base_offset,
+        );
+        for record in &view.records(DECOMPRESSED_LIMIT).expect(VALID) {
+            let record = record.expect(VALID);
+            let headers = record.headers().map(|header| (header.key, header.value));
+            let content = content(record.key, record.value, headers);
+            let new = RecordId {
+                client,
+                op,
+                batch: number,
+                record: batch.records.len() as u16,
+            };
+            let id = *self.0.entry((content, batch.producer, span)).or_insert(new);
+            batch.records.push((id, header.timestamp_of(&record)));
+            batch.contents.push(content);
+            batch.keys.push(Key {
+                hash: record.key.map(|key| hash(7, key)),
+                tombstone: record.value.is_none(),
+            });
+        }
+        batch
+    }
+
+    /// Adds the ids to stored batches. Compaction keeps a batch's producer and its offsets.
+    pub(crate) fn fill_in(&self, batches: &mut [FetchedBatch]) {
+        for batch in batches {
+            let span = batch.last_offset.wrapping_sub(batch.base_offset);
+            for (_, _, id, content) in &mut batch.records {
+                *id = id.or_else(|| self.0.get(&(*content, batch.producer, span)).copied());
+            }
+        }
+    }
+
+    /// Parses stored batches, with the ids of all their records.
+    pub(crate) fn show(&self, bytes: &[u8]) -> Vec<FetchedBatch> {
+        let mut batches = show(bytes).batches;
+        self.fill_in(&mut batches);
+        batches
+    }
 }
 
 /// The parsed records of a partition.

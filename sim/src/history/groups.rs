@@ -32,11 +32,11 @@ pub struct Who {
 }
 
 /// An offset commit.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Commit {
     /// The offset.
     pub offset: i64,
-    /// The commit metadata, which is unique to the request.
+    /// The commit metadata. Only a model client's is unique to the request.
     pub metadata: Arc<str>,
 }
 

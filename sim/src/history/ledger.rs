@@ -12,6 +12,7 @@ use std::sync::Arc;
 use ottla_machine::NodeId;
 
 use crate::environment::storage::Storage;
+use crate::history::batch::RecordIds;
 use crate::history::fault_log::FaultLog;
 use crate::history::kafka_transactions::Transactions;
 use crate::history::transactions::{self, TransactionRequest};
@@ -24,7 +25,7 @@ use crate::readers::observer::ClusterEvent;
 use crate::readers::on_disk;
 use crate::readers::share_log;
 use crate::script::accounts::NAMESPACE;
-use crate::script::{MS, NEVER, Nanos, Place, Script, is_compacted};
+use crate::script::{MS, NEVER, Nanos, Place, Script};
 
 /// A batch that a consumer has fetched.
 #[derive(Clone, Debug)]
@@ -149,6 +150,10 @@ pub struct Ledger {
     relaxed: BTreeSet<Arc<str>>,
     /// All batches that were sent.
     pub sent: BTreeMap<BatchId, Sent>,
+    /// The size of the largest of them, in bytes.
+    pub largest_batch: usize,
+    /// The ids of the real client's records.
+    pub record_ids: RecordIds,
     /// The batches of transactions that are not known to be committed.
     void: BTreeSet<BatchId>,
     /// The transactions that another broker has written to the disk.
@@ -216,11 +221,8 @@ impl Ledger {
         }
         ledger.compacted.insert(group_log::TOPIC.into());
         ledger.compacted.insert(transactions::TOPIC.into());
-        for (topic, settings) in script.created_topics() {
-            if is_compacted(settings) {
-                ledger.compacted.insert(format!("t{topic}").into());
-            }
-        }
+        let names = script.compacted_topics().map(Place::topic_name);
+        ledger.compacted.extend(names.map(Arc::from));
         ledger
     }
 
@@ -392,9 +394,7 @@ impl Ledger {
                 let added = parts.iter().map(|it| (Arc::clone(&it.topic), it.index));
                 self.added_to_transactions.extend(added);
             }
-            Request::Transaction(TransactionRequest::Commit { group, .. })
-                if crate::history::consumer_and_streams::group_number(group).is_none() =>
-            {
+            Request::Transaction(TransactionRequest::Commit { group, .. }) => {
                 self.transacted.insert(Arc::clone(group));
             }
             Request::DeleteRecords { parts } => {
@@ -433,6 +433,7 @@ impl Ledger {
             may_be_duplicated: false,
         });
         sent.times += 1;
+        self.largest_batch = self.largest_batch.max(batch.bytes);
         let age = at - sent.first_at;
         let has_expired = self.producer_expiration.is_some_and(|it| it <= age);
         sent.may_be_duplicated = sent.times > 1 && (batch.producer.is_none() || has_expired);

@@ -28,7 +28,7 @@ pub use crate::ids::{Named, Partition, Producer, TopicId};
 use crate::readers::observer::ClusterEvent;
 use crate::script::{Nanos, Operation};
 
-/// Identifies a record within a run. It is encoded in the record's value.
+/// Identifies a record within a run. A model client encodes it in the record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordId {
     /// The client.
@@ -83,7 +83,7 @@ pub enum Wrong {
 /// A request that a client has sent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SentRequest {
-    /// A unique id: the client's id in the upper half, and the correlation id in the lower half.
+    /// A unique id: the client's id in the upper half, and a count of its requests in the lower.
     pub number: u64,
     /// The client.
     pub client: u32,
@@ -271,6 +271,8 @@ pub struct Fetched {
     pub log_start: i64,
     /// The diverging epoch and its end offset.
     pub diverging: Option<(i32, i64)>,
+    /// Whether it names a preferred read replica instead of returning records.
+    pub is_redirected: bool,
     pub batches: Vec<FetchedBatch>,
     /// The producer id and first offset of each aborted transaction, for `read_committed`.
     pub aborted: Vec<(i64, i64)>,
@@ -393,8 +395,8 @@ pub enum Seen<'a> {
     Lost(&'a SentRequest),
     /// The node has closed a connection with requests in flight. A `Lost` event follows for each.
     HungUp {
-        /// The client.
-        client: u32,
+        /// The connection.
+        link: u64,
         /// The requests, oldest first.
         open: &'a [Arc<SentRequest>],
     },

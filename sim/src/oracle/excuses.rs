@@ -11,6 +11,7 @@ use crate::history::fault_log::{Entry, Slow};
 use crate::history::groups::GroupResponse;
 use crate::history::{Death, Reply, Request, Seen, SentRequest};
 use crate::readers::group_log::TOPIC;
+use crate::script::applications::{Action, Step};
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation, Place};
 
@@ -252,6 +253,19 @@ pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
         }
         _ => None,
     });
+    let members = scene.script.applications.iter();
+    let members = members.filter(|it| it.setting("group.id") == Some(wanted));
+    let times = times.chain(members.map(|it| {
+        let ms = |name, default| {
+            it.setting(name)
+                .map_or(Ok(default), str::parse)
+                .expect("it is valid")
+        };
+        (
+            ms("session.timeout.ms", 45_000),
+            ms("max.poll.interval.ms", 300_000),
+        )
+    }));
     let nanos = |ms: i32| u64::from(ms.unsigned_abs()) * MS;
     times.fold((0, 0), |(session, rebalance), (one, other)| {
         (session.max(nanos(one)), rebalance.max(nanos(other)))
@@ -318,15 +332,18 @@ pub(super) fn clock_jumps(scene: &Scene<'_>) -> bool {
 }
 
 /// Whether a coordinator may have written this itself: a placeholder without an offset, or the
-/// offset of a new partition. No client's commit has empty metadata.
+/// offset of a new partition. The real client's commit of offset 0 looks the same.
 pub fn is_initial_offset(scene: &Scene<'_>, topic: &str, offset: i64, metadata: &str) -> bool {
     let changes_topic = |operation: &Operation| match operation {
         Operation::CreatePartitions { topic: number, .. }
         | Operation::DeleteTopic { topic: number, .. } => *Place::topic_name(*number) == *topic,
         _ => false,
     };
-    metadata.is_empty()
-        && (offset == -1 || offset == 0 && scene.script.operations().any(changes_topic))
+    let mut steps = scene.script.applications.iter().flat_map(|it| &it.steps);
+    let adds_partition =
+        |it: &Step| matches!(it.what, Action::AddPartition(to) if to.name() == topic);
+    let mut may_grow = || scene.script.operations().any(changes_topic) || steps.any(adds_partition);
+    metadata.is_empty() && (offset == -1 || offset == 0 && may_grow())
 }
 
 #[cfg(test)]

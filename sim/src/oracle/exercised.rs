@@ -7,7 +7,7 @@ use ottla_machine::NodeId;
 
 use super::storage::tiered;
 use super::{Scene, fetch_offset};
-use crate::history::consumer_and_streams::group_number;
+use crate::history::consumer_and_streams::is_modern;
 use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::ledger::requested;
 use crate::history::pairs::{Feature, Pairs};
@@ -155,9 +155,9 @@ impl Exercised {
                 Request::Group(GroupRequest::Commit { who, .. }),
                 Reply::Group(GroupResponse::Commit { parts }),
             ) if !who.member.is_empty() => {
-                let feature = match group_number(&who.group) {
-                    Some(_) => Feature::ConsumerGroup,
-                    None => Feature::ClassicGroup,
+                let feature = match is_modern(scene.script, &who.group) {
+                    true => Feature::ConsumerGroup,
+                    false => Feature::ClassicGroup,
                 };
                 for (named, _) in parts.iter().filter(|(_, error)| *error == 0) {
                     self.note_named(scene, named, feature);

@@ -20,8 +20,6 @@ mod tests;
 mod transactions;
 mod verdict;
 
-use std::sync::Arc;
-
 use ottla_broker::{Broker, ReplicaView};
 use ottla_machine::Note;
 
@@ -154,25 +152,6 @@ impl Oracles {
         oracles
     }
 
-    /// The oracles that need no history of model clients, for a run with applications.
-    pub fn for_applications(script: &Script) -> Oracles {
-        let mut oracles = Oracles {
-            ledger: Ledger::new(script),
-            ..Oracles::default()
-        };
-        let compacted = (script.applications.iter()).flat_map(|it| it.compacted_topics());
-        oracles.ledger.compacted.extend(compacted.map(Arc::from));
-        oracles.add::<node::invariants::Invariants>(Scope::Always);
-        oracles.add::<replication::quorum::Quorum>(Scope::Nodes);
-        oracles.add::<replication::controller::Controller>(Scope::Nodes);
-        oracles.add::<replication::eligible_replicas::Replication>(Scope::Nodes);
-        oracles.add::<replication::isr_changes::IsrChanges>(Scope::Nodes);
-        oracles.add::<storage::log_files::LogFiles>(Scope::Nodes);
-        oracles.add::<transactions::index::TransactionIndex>(Scope::Nodes);
-        oracles.add::<transactions::replay::TransactionsReplay>(Scope::Nodes);
-        oracles
-    }
-
     fn add<O: Oracle + Default + 'static>(&mut self, scope: Scope) {
         self.insert(scope, Box::<O>::default());
     }
@@ -216,7 +195,7 @@ impl Oracles {
             Seen::Responded(sent, reply) if scene.is_stale(sent, reply) => &Seen::Lost(sent),
             seen => seen,
         };
-        let is_classic = groups::consumer_and_streams::group_of(seen).is_none();
+        let is_classic = groups::consumer_and_streams::group_of(&scene, seen).is_none();
         for (scope, oracle) in &mut self.registered {
             if *scope == Scope::Clients || *scope == Scope::ClassicGroups && is_classic {
                 oracle.see(&scene, seen)?;
@@ -312,6 +291,5 @@ impl Oracles {
 /// Whether the rules about nodes still apply, and whether those about clients do.
 fn rules_in_force(stage: &Stage<'_>) -> (bool, bool) {
     let full = stage.observer.guarantee == Guarantee::Full;
-    let has_history = stage.script.applications.is_empty();
-    (full, has_history && (full || !stage.script.is_cluster()))
+    (full, full || !stage.script.is_cluster())
 }

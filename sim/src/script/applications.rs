@@ -50,14 +50,18 @@ impl Application {
         matches!(self.program, Program::Pool(_)) && !marks
     }
 
-    /// The names of the compacted topics that it creates.
-    pub fn compacted_topics(&self) -> impl Iterator<Item = &'static str> {
-        let topics = match &self.program {
-            Program::Operator(topics) => &topics[..],
+    /// Whether it may join its group with the consumer protocol (KIP-848).
+    pub fn may_use_consumer_protocol(&self) -> bool {
+        let is_classic = self.setting("partition.assignment.strategy").is_some();
+        self.is_member() && self.offered == Offered::Newest && !is_classic
+    }
+
+    /// The topics that it creates.
+    pub fn created_topics(&self) -> &[TopicScript] {
+        match &self.program {
+            Program::Operator(topics) => topics,
             _ => &[],
-        };
-        let compacted = topics.iter().filter(|it| it.has_policy("compact"));
-        compacted.map(|it| it.topic.name())
+        }
     }
 }
 
@@ -138,6 +142,14 @@ pub enum Topic {
 }
 
 impl Topic {
+    /// All of them.
+    pub const ALL: [Topic; 4] = [
+        Topic::Input,
+        Topic::Output,
+        Topic::Compacted,
+        Topic::Recreated,
+    ];
+
     /// Its name in Kafka.
     pub fn name(self) -> &'static str {
         match self {

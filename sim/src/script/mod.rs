@@ -107,6 +107,27 @@ impl Script {
         })
     }
 
+    /// The values with which a client or an application creates topics, for one topic config.
+    pub fn topic_configs<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (u32, &'a str)> {
+        let of_clients = self.created_topics().filter_map(move |(number, settings)| {
+            let (_, value) = settings.iter().find(|(it, _)| it == name)?;
+            Some((number, &**value))
+        });
+        let topics = self.applications.iter().flat_map(|it| it.created_topics());
+        of_clients.chain(topics.filter_map(move |it| {
+            Some((
+                Place::topic_number(it.topic.name())?,
+                &**it.settings.get(name)?,
+            ))
+        }))
+    }
+
+    /// The numbers of the topics that are created with compaction.
+    pub fn compacted_topics(&self) -> impl Iterator<Item = u32> {
+        let policies = self.topic_configs("cleanup.policy");
+        policies.filter_map(|(number, policy)| policy.contains("compact").then_some(number))
+    }
+
     /// The operations of all clients.
     pub fn operations(&self) -> impl Iterator<Item = &Operation> {
         let ops = self.clients.iter().flat_map(|client| &client.ops);

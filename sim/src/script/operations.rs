@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use super::applications::Topic;
 use super::share::ShareOperation;
 use crate::nanos::Nanos;
 
@@ -102,6 +103,8 @@ impl Place {
     pub const TRANSACTIONS: u32 = 1_001;
     /// The number of `__share_group_state`, likewise.
     pub const SHARE_STATE: u32 = 1_002;
+    /// The number of the first topic of the applications.
+    const APPLICATIONS: u32 = 1_010;
     /// The number of the first dead-letter topic. Only brokers write to those.
     pub const DEAD_LETTERS: u32 = 1_100;
     /// The prefix that brokers require of a dead-letter topic's name.
@@ -119,7 +122,18 @@ impl Place {
             Place::TRANSACTIONS => "__transaction_state".into(),
             Place::SHARE_STATE => "__share_group_state".into(),
             Place::DEAD_LETTERS.. => format!("{}{number}", Place::DEAD_LETTER_PREFIX).into(),
+            Place::APPLICATIONS.. => Topic::ALL[(number - Place::APPLICATIONS) as usize]
+                .name()
+                .into(),
             _ => format!("t{number}").into(),
+        }
+    }
+
+    /// The number of a topic that clients write to.
+    pub fn topic_number(name: &str) -> Option<u32> {
+        match Topic::ALL.iter().position(|it| it.name() == name) {
+            Some(at) => Some(Place::APPLICATIONS + at as u32),
+            None => name.strip_prefix('t')?.parse().ok(),
         }
     }
 }

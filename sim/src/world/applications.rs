@@ -1,12 +1,15 @@
-//! Connects the applications to the network, the event queue and the observer. A run with
-//! applications has no model clients, and ends when the applications have finished.
+//! Connects the applications to the network, the event queue, the history and the observer. They
+//! replace the model clients until they have finished, and the final clients then check the logs.
 
 use super::{Phase, World};
 use crate::application::{Applications, Wire};
+use crate::client::{Act, Recorder};
 use crate::environment::agenda::{Occasion, ScheduledEvent};
 use crate::environment::net::{ClientSocketEvent, NodeId};
 use crate::history::Seen;
-use crate::oracle::Oracles;
+use crate::history::fault_log::{Entry, Slow};
+use crate::history::ledger::Ledger;
+use crate::oracle::node::liveness;
 use crate::script::{Nanos, Trigger};
 use crate::world::trace::Lane;
 
@@ -14,7 +17,6 @@ impl World {
     pub(super) fn start_applications(&mut self, is_traced: bool) {
         self.applications = Applications::new(&self.script, is_traced);
         if self.applications.is_some() {
-            self.oracles = Some(Oracles::for_applications(&self.script));
             for application in &self.script.applications {
                 let event = ScheduledEvent::Client(application.id);
                 self.env.agenda.at(0, event);
@@ -24,57 +26,92 @@ impl World {
 
     /// Runs an application after a network event, or else after its timer.
     pub(super) fn run_application(&mut self, id: u32, event: Option<&ClientSocketEvent>) {
-        let Some(applications) = &mut self.applications else {
+        if !self.applications.as_ref().is_some_and(|it| it.has(id)) {
             return;
-        };
+        }
         if let Some(ClientSocketEvent::Received(_, bytes)) = event {
             self.hash.bytes(bytes);
+        }
+        if let Some(event) = event {
+            self.record_traffic(id, |recorder, _| recorder.on_net(event));
         }
         let (net, air) = self.env.air(self.now);
         let mut wire = Wire {
             net,
             air,
             requests: Vec::new(),
+            abandoned: Vec::new(),
+            delayed_until: None,
             sites: Vec::new(),
         };
+        let applications = self.applications.as_mut().expect("it has the id");
         applications.on_event(id, event, self.clock.wall(self.now), &mut wire);
         let Wire {
-            requests, sites, ..
+            requests,
+            abandoned,
+            delayed_until,
+            sites,
+            ..
         } = wire;
+        if let Some(until) = delayed_until {
+            let what = Slow::Client(id);
+            self.fault_log.record(self.now, Entry::Late { what, until });
+        }
         for (node, sites) in sites {
             self.on_sites(node, sites);
         }
-        for (key, node, link) in requests {
-            self.counts.sent += 1;
+        let now = self.now;
+        for (key, node, link, bytes) in requests {
+            self.record_traffic(id, |recorder, ledger| {
+                vec![recorder.on_request((id, node, link), now, &bytes, ledger)]
+            });
             let occasion = Occasion::new(node, node, Some(link));
             self.trigger(Trigger::Request(key.code()), occasion);
+        }
+        for link in abandoned {
+            self.record_traffic(id, |recorder, _| recorder.on_abandoned(link));
         }
         self.take_findings();
     }
 
+    fn record_traffic(
+        &mut self,
+        id: u32,
+        decode: impl FnOnce(&mut Recorder, &mut Ledger) -> Vec<Act>,
+    ) {
+        if let Some(oracles) = &mut self.oracles {
+            for act in decode(&mut self.recorder, &mut oracles.ledger) {
+                self.record(id, act);
+            }
+        }
+    }
+
     pub(super) fn show_applications(&mut self, node: NodeId, seen: &Seen<'_>) {
-        if let (Some(applications), Seen::Cluster(event)) = (&self.applications, seen) {
+        if let (Some(applications), Seen::Cluster(event)) = (&self.applications, seen)
+            && self.phase < Phase::Checking
+        {
             applications.on_cluster(self.now, event, &self.observer, self.view(node).media);
             self.take_findings();
         }
     }
 
-    /// Replaces the phases after the faults.
-    pub(super) fn await_applications(&mut self) {
+    /// Whether the healing phase must wait for applications.
+    pub(super) fn awaits_applications(&mut self) -> bool {
         let is_new = |it: &Applications| !it.is_healed() && self.is_whole();
         let has_healed = self.applications.as_ref().is_some_and(is_new);
-        let is_tolerated = self.is_tolerated();
         let Some(applications) = &mut self.applications else {
-            return;
+            return false;
         };
         if has_healed {
             applications.on_healed(self.now);
             self.patience = Nanos::MAX;
         }
-        if !is_tolerated || applications.is_over(self.now) {
-            self.phase = Phase::Over;
+        let is_over = applications.is_over(self.now);
+        if is_over {
+            self.patience = self.patience.min(self.now + liveness::HEALING);
         }
         self.take_findings();
+        !is_over || self.phase == Phase::Over
     }
 
     fn take_findings(&mut self) {

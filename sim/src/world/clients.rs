@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::World;
 use crate::client::{Act, Client};
 use crate::environment::agenda::ScheduledEvent;
-use crate::environment::net::ClientSocketEvent;
-use crate::history::Seen;
+use crate::environment::net::{ClientSocketEvent, Link};
 use crate::history::fault_log::{Entry, Slow};
+use crate::history::{Reply, Seen};
 use crate::script::Script;
 use crate::world::trace::Lane;
 
@@ -53,7 +53,6 @@ impl World {
 
     fn perform(&mut self, place: usize, acts: Vec<Act>) {
         let client = self.clients[place].id();
-        let lane = Lane::Client(client);
         for act in acts {
             let (net, mut air) = self.env.air(self.now);
             match act {
@@ -66,30 +65,44 @@ impl World {
                     net.client_send(link, bytes, &mut air);
                 }
                 Act::Close(link) => net.client_close(link, &mut air),
-                Act::SentRequest(sent) => {
-                    self.counts.sent += 1;
-                    self.notify(lane, sent.node, &Seen::SentRequest(&sent));
-                }
-                Act::Responded(sent, reply) => {
-                    self.counts.responded += 1;
-                    self.tally.count(&sent.body, &reply);
-                    self.notify(lane, sent.node, &Seen::Responded(&sent, &reply));
-                }
-                Act::Throttled(lasts) => {
-                    let (what, until) = (Slow::Client(client), self.now + lasts);
-                    self.fault_log.record(self.now, Entry::Late { what, until });
-                    self.reached("a model client was throttled");
-                }
-                Act::Lost(sent) => self.notify(lane, sent.node, &Seen::Lost(&sent)),
-                Act::HungUp(node, ref open) => {
-                    self.notify(lane, node, &Seen::HungUp { client, open })
-                }
-                Act::Garbled(node, ref what) => {
-                    self.notify(lane, node, &Seen::Garbled { client, what })
-                }
+                act => self.record(client, act),
             }
         }
         self.wake(place);
+    }
+
+    /// Adds what a model client or an application reports to the history.
+    pub(super) fn record(&mut self, client: u32, act: Act) {
+        let lane = Lane::Client(client);
+        match act {
+            Act::Connect { .. } | Act::Send(..) | Act::Close(_) => unreachable!("it is no report"),
+            Act::SentRequest(sent) => {
+                self.counts.sent += 1;
+                self.notify(lane, sent.node, &Seen::SentRequest(&sent));
+            }
+            Act::Responded(sent, mut reply) => {
+                self.counts.responded += 1;
+                self.tally.count(&sent.body, &reply);
+                if let (Reply::Fetch { parts, .. }, Some(oracles)) = (&mut reply, &self.oracles) {
+                    for (_, fetched) in parts {
+                        oracles.ledger.record_ids.fill_in(&mut fetched.batches);
+                    }
+                }
+                self.notify(lane, sent.node, &Seen::Responded(&sent, &reply));
+            }
+            Act::Throttled(lasts) => {
+                let (what, until) = (Slow::Client(client), self.now + lasts);
+                self.fault_log.record(self.now, Entry::Late { what, until });
+                self.reached("a model client was throttled");
+            }
+            Act::Lost(sent) => self.notify(lane, sent.node, &Seen::Lost(&sent)),
+            Act::HungUp(node, Link(link), ref open) => {
+                self.notify(lane, node, &Seen::HungUp { link, open })
+            }
+            Act::Garbled(node, ref what) => {
+                self.notify(lane, node, &Seen::Garbled { client, what })
+            }
+        }
     }
 
     /// Lets a client start its next operation early. Shrinking may have removed the client.

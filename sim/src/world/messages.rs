@@ -21,12 +21,12 @@ pub fn trace(seen: &Seen<'_>) -> String {
         Seen::Cluster(_) | Seen::Tick | Seen::Warned(_) => String::new(),
         Seen::Responded(sent, reply) => format!("#{} -> {}", sent.number, response(reply)),
         Seen::Lost(sent) => format!("#{} -> no response: connection lost", sent.number),
-        Seen::HungUp { client, open } => {
+        Seen::HungUp { link, open } => {
             let open: Vec<String> = open
                 .iter()
                 .map(|open| format!("#{}", open.number))
                 .collect();
-            format!("broker disconnected client {client}: {}", open.join(" "))
+            format!("broker closed connection {link}: {}", open.join(" "))
         }
         Seen::Garbled { client, what } => format!("client {client} got a bad response: {what}"),
         Seen::Started { life } => format!("process {life} starts"),

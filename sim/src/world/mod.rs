@@ -38,9 +38,9 @@ use ottla_broker::Broker;
 use ottla_machine::{NodeId, Note};
 
 use crate::application::Applications;
-use crate::client::Client;
 use crate::client::security::login::PipelinedLogin;
 use crate::client::security::user::User;
+use crate::client::{Client, Recorder};
 use crate::draw::Draw;
 use crate::environment::agenda::ScheduledEvent;
 use crate::environment::clock::Clock;
@@ -128,6 +128,7 @@ pub struct World {
     fault_log: FaultLog,
     clients: Vec<Client>,
     applications: Option<Applications>,
+    recorder: Recorder,
     users: Vec<User>,
     /// When each client is on the agenda.
     awake: Vec<Option<Nanos>>,
@@ -186,6 +187,7 @@ impl World {
             fault_log,
             clients: Vec::new(),
             applications: None,
+            recorder: Recorder::default(),
             users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),

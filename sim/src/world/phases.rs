@@ -68,13 +68,16 @@ impl World {
 
     /// Enters the next phase if the current one is complete.
     pub(super) fn advance_phase(&mut self) {
+        if self.phase == Phase::Healing && self.awaits_applications() {
+            return;
+        }
         let is_idle = || {
             self.clients.iter().all(Client::is_idle)
                 && self.users.iter().all(|it| it.wake_at().is_none())
         };
         match self.phase {
             Phase::Faulty | Phase::Over => {}
-            _ if self.applications.is_some() => self.await_applications(),
+
             _ if self.script.is_cluster() && !self.is_tolerated() => self.end_if_overdue(),
             Phase::Healing if is_idle() && self.is_whole() => self.check_if_groups_settled(),
             Phase::Checking if is_idle() => self.start_resting(),

@@ -20,7 +20,7 @@ const OPENING: Nanos = 60 * SECOND;
 
 impl World {
     pub(super) fn rehearse(&mut self) {
-        if self.oracles.is_none() || self.applications.is_some() {
+        if self.oracles.is_none() {
             return;
         }
         let verdict = match self.copy(self.script.topology.clone()).restarted() {

@@ -1,17 +1,18 @@
 //! The ground truth for the applications' oracles: every record below a high watermark, the outcome
 //! of its transaction, and the groups' committed offsets. It is read from the leaders' disks.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_core::TopicPartition;
 use ottla_protocol::messages::GroupRecord;
-use ottla_protocol::{DecodeError, Reader};
+
 use ottla_record::{Batch, COMMIT, control_kind};
 
 use crate::readers::group_log;
 use crate::readers::on_disk::DECOMPRESSED_LIMIT;
 use crate::script::applications::Topic;
-use crate::script::{Nanos, Script};
+use crate::script::{Nanos, Place, Script};
 
 /// The id of a record, which is the start of its value.
 pub fn id_of(value: Option<&[u8]>) -> Option<usize> {
@@ -105,7 +106,7 @@ pub struct Logs {
     pub largest_batch: usize,
     /// When each member of a consumer group (KIP-848) was last removed.
     pub removed: BTreeMap<String, Nanos>,
-    compacted: BTreeSet<&'static str>,
+    compacted: BTreeSet<Cow<'static, str>>,
     commits: BTreeMap<GroupPartition, Vec<(Nanos, i64)>>,
     /// The offsets of open transactions, by partition of `__consumer_offsets` and producer id.
     pending: BTreeMap<(i32, i64), Vec<(GroupPartition, i64)>>,
@@ -113,9 +114,8 @@ pub struct Logs {
 
 impl Logs {
     pub fn new(script: &Script) -> Logs {
-        let applications = script.applications.iter();
         Logs {
-            compacted: applications.flat_map(|it| it.compacted_topics()).collect(),
+            compacted: script.compacted_topics().map(Place::topic_name).collect(),
             ..Logs::default()
         }
     }
@@ -180,7 +180,7 @@ impl Logs {
             self.removed.extend(removed);
             let transaction = (id.partition, header.producer_id);
             let offsets = records.iter().filter(|_| commits.is_none());
-            let offsets = offsets.filter_map(|it| offset_commit(it.key?, it.value?).expect(VALID));
+            let offsets = offsets.filter_map(|it| offset_commit(it.key?, it.value?));
             let mut offsets: Vec<_> = offsets.collect();
             if let Some(commits) = commits {
                 let pending = self.pending.remove(&transaction);
@@ -227,19 +227,12 @@ impl Logs {
 }
 
 /// Parses a record of `__consumer_offsets`, if it is an offset commit.
-fn offset_commit(key: &[u8], value: &[u8]) -> Result<Option<(GroupPartition, i64)>, DecodeError> {
-    let (mut key, mut value) = (Reader::new(key), Reader::new(value));
-    if 1 < key.i16()? {
-        return Ok(None);
-    }
-    let mut string = || -> Result<String, DecodeError> {
-        let bytes = (0..key.i16()?).map(|_| key.i8().map(|byte| char::from(byte as u8)));
-        bytes.collect()
+fn offset_commit(key: &[u8], value: &[u8]) -> Option<(GroupPartition, i64)> {
+    let Ok(GroupRecord::OffsetCommit(key, Some(value))) = GroupRecord::decode(key, Some(value))
+    else {
+        return None;
     };
-    let (group, topic) = (string()?, string()?);
-    let partition = TopicPartition::new(topic, key.i32()?);
-    let _version = value.i16()?;
+    let partition = TopicPartition::new(&*key.topic, key.partition);
     // A coordinator's placeholder has the offset -1, which means none.
-    let offset = value.i64()?;
-    Ok((0 <= offset).then_some(((group, partition), offset)))
+    (0 <= value.offset).then(|| ((key.group.into(), partition), value.offset))
 }

@@ -261,6 +261,7 @@ fn fetch(
                 log_start: entry.log_start_offset,
                 diverging: (diverging.epoch >= 0 || diverging.end_offset >= 0)
                     .then_some((diverging.epoch, diverging.end_offset)),
+                is_redirected: 0 <= entry.preferred_read_replica,
                 batches: shown.batches,
                 aborted: entry
                     .aborted_transactions

@@ -114,6 +114,17 @@ pub enum ClientSocketEvent {
     Gone(Link),
 }
 
+impl ClientSocketEvent {
+    /// The connection.
+    pub fn link(&self) -> Link {
+        let (Self::Connected(link)
+        | Self::Received(link, _)
+        | Self::HungUp(link)
+        | Self::Gone(link)) = self;
+        *link
+    }
+}
+
 /// A notification and its recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notification {

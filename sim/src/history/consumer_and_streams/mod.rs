@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ottla_protocol::Uuid;
 
 use crate::history::groups::{Owned, Who};
-use crate::script::Subscribed;
+use crate::script::{Script, Subscribed};
 
 /// The numbers of the groups that may use these protocols. Classic members may join them too.
 pub const GROUPS: Range<u32> = 200..210;
@@ -133,6 +133,14 @@ impl Subscribed {
 pub fn group_number(name: &str) -> Option<u32> {
     let number = name.strip_prefix('g')?.parse().ok();
     number.filter(|number| GROUPS.contains(number))
+}
+
+/// Whether some member of this group may use the consumer or the streams protocol.
+pub fn is_modern(script: &Script, name: &str) -> bool {
+    let mut applications = script.applications.iter();
+    group_number(name).is_some()
+        || applications
+            .any(|it| it.setting("group.id") == Some(name) && it.may_use_consumer_protocol())
 }
 
 /// The numbers of a streams group's repartition topic, and of its two subtopologies' changelogs.

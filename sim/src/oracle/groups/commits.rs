@@ -1,5 +1,6 @@
 //! Checks OffsetFetch responses against the history of OffsetCommit requests. A commit that
-//! OffsetFetch has returned once counts as acknowledged.
+//! OffsetFetch has returned once counts as acknowledged. If several have the same offset and
+//! metadata, one of them must satisfy the rules.
 //!
 //! - A returned offset was committed with that value, and the commit was not rejected.
 //!   The offset 0 that a coordinator gives to a new partition counts as no offset.
@@ -48,7 +49,7 @@ struct SentCommit {
     sent: Nanos,
     member: Arc<str>,
     generation: i32,
-    offset: i64,
+    commit: Commit,
     outcome: Outcome,
 }
 
@@ -72,8 +73,8 @@ struct Deleted {
 
 #[derive(Clone, Debug, Default)]
 pub struct Commits {
-    /// The commits of each partition, by their unique metadata.
-    made: BTreeMap<Key, BTreeMap<Arc<str>, SentCommit>>,
+    /// The commits of each partition, by request number.
+    made: BTreeMap<Key, BTreeMap<u64, SentCommit>>,
     /// The OffsetDelete requests. `ended` has the DeleteGroups requests.
     deleted: BTreeMap<Key, BTreeMap<u64, Deleted>>,
     ended: BTreeMap<Arc<str>, BTreeMap<u64, Deleted>>,
@@ -128,13 +129,16 @@ impl Oracle for Commits {
             }
             let of = (Arc::clone(topic), *index);
             let shown = groups.get(group).and_then(|group| group.commits.get(&of));
-            let shown = shown
-                .filter(|it| !excuses::is_initial_offset(scene, topic, it.offset, &it.metadata));
+
             let shown = shown.map(|it| Commit {
                 offset: it.offset,
                 metadata: Arc::from(&*it.metadata),
             });
-            if let Err(what) = self.check_offset(scene, key, sent, shown.as_ref()) {
+            let shown = shown.filter(|it| !self.is_initial(scene, key, sent, it));
+            if let Some(Err(what)) = shown
+                .as_ref()
+                .map(|it| self.check_offset(scene, key, sent, it))
+            {
                 return fired!("after a restart {what}");
             }
             let missing = shown.is_none().then(|| self.missing(scene, key, sent));
@@ -154,13 +158,15 @@ fn key(group: &Arc<str>, named: &Named) -> Key {
 }
 
 /// Whether a replica has the record of this commit beyond the committed end of its log.
-fn is_pending(scene: &Scene<'_>, commit: &Commit) -> bool {
+fn is_pending(scene: &Scene<'_>, (group, topic, index): &Key, commit: &Commit) -> bool {
     if scene.observer.guarantee != Guarantee::Full {
         return false;
     }
     let is_it = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
         let record = GroupRecord::decode(key, value.as_deref());
-        matches!(record, Ok(GroupRecord::OffsetCommit(_, Some(it))) if *it.metadata == *commit.metadata)
+        matches!(record, Ok(GroupRecord::OffsetCommit(of, Some(it)))
+            if (&*of.group, &*of.topic, of.partition) == (&**group, &**topic, *index)
+                && (it.offset, &*it.metadata) == (commit.offset, &*commit.metadata))
     };
     let partitions = scene.observer.partitions.values();
     let mut partitions = partitions.filter(|it| *it.topic == *group_log::TOPIC && !it.unclean);
@@ -208,10 +214,10 @@ impl Commits {
                         sent: sent.at,
                         member: Arc::clone(&who.member),
                         generation: who.generation,
-                        offset: commit.offset,
+                        commit: commit.clone(),
                         outcome: Outcome::Open,
                     };
-                    of.insert(Arc::clone(&commit.metadata), made);
+                    of.insert(sent.number, made);
                 }
             }
             GroupRequest::DeleteOffsets { group, parts } => {
@@ -243,16 +249,13 @@ impl Commits {
     ) -> Verdict {
         match (body, reply) {
             (
-                GroupRequest::Commit { who, parts },
+                GroupRequest::Commit { who, .. },
                 GroupResponse::Commit {
                     parts: notifications,
                 },
             ) => {
                 for (named, error) in notifications {
-                    let commit = parts.iter().find(|(of, _)| of == named);
-                    if let Some((_, commit)) = commit {
-                        self.decided(scene, &key(&who.group, named), commit, *error);
-                    }
+                    self.decided(scene, &key(&who.group, named), sent.number, *error);
                 }
                 let succeeded = notifications.iter().any(|(_, error)| *error == 0);
                 self.check_member(sent, who, succeeded)
@@ -299,9 +302,9 @@ impl Commits {
         }
     }
 
-    fn decided(&mut self, scene: &Scene<'_>, key: &Key, commit: &Commit, error: i16) {
+    fn decided(&mut self, scene: &Scene<'_>, key: &Key, number: u64, error: i16) {
         let of = self.made.get_mut(key);
-        let Some(made) = of.and_then(|of| of.get_mut(&commit.metadata)) else {
+        let Some(made) = of.and_then(|of| of.get_mut(&number)) else {
             return;
         };
         let topic = matches!(error, UNKNOWN_TOPIC_OR_PARTITION | UNKNOWN_TOPIC_ID);
@@ -353,20 +356,30 @@ impl Commits {
                 absent.remove(&key);
                 continue;
             }
-            let (offset, metadata) = (commit.offset, &commit.metadata);
-            if offset < 0 || excuses::is_initial_offset(scene, &named.topic, offset, metadata) {
+            if commit.offset < 0 || self.is_initial(scene, &key, sent.at, commit) {
                 absent.insert(key);
                 continue;
             }
             absent.remove(&key);
-            if let Err(what) = self.check_offset(scene, &key, sent.at, Some(commit)) {
+            if let Err(what) = self.check_offset(scene, &key, sent.at, commit) {
                 return fired!("#{}: {what}", sent.number);
             }
             let lossy = excuses::lossy_since(scene, sent.at);
-            let made = self.made.get_mut(&key);
-            let made = made.and_then(|of| of.get_mut(&commit.metadata));
+            let made = self
+                .made
+                .get_mut(&key)
+                .into_iter()
+                .flat_map(BTreeMap::values_mut);
+            let mut equal = made.filter(|made| made.commit == *commit);
+            let is_certain =
+                !excuses::is_initial_offset(scene, &named.topic, commit.offset, &commit.metadata);
+            let made = equal
+                .next()
+                .filter(|_| is_certain && equal.next().is_none());
             if let Some(made) = made.filter(|made| made.outcome == Outcome::Open && !lossy) {
-                if !excuses::group_corrupted_since(scene, group, 0) && is_pending(scene, commit) {
+                if !excuses::group_corrupted_since(scene, group, 0)
+                    && is_pending(scene, &key, commit)
+                {
                     return fired!(
                         "#{}: commit #{} is above the high watermark",
                         sent.number,
@@ -382,30 +395,41 @@ impl Commits {
         Ok(())
     }
 
+    /// Whether the coordinator may have written an offset, and no client's commit explains it.
+    fn is_initial(&self, scene: &Scene<'_>, key: &Key, sent: Nanos, shown: &Commit) -> bool {
+        excuses::is_initial_offset(scene, &key.1, shown.offset, &shown.metadata)
+            && self.check_offset(scene, key, sent, shown).is_err()
+    }
+
     /// Checks an offset that was returned for a request sent at `sent`.
     fn check_offset(
         &self,
         scene: &Scene<'_>,
         key: &Key,
         sent: Nanos,
-        shown: Option<&Commit>,
+        shown: &Commit,
     ) -> Result<(), String> {
-        let Some(commit) = shown else {
-            return Ok(());
-        };
-        let (group, topic, index) = key;
-        let name = |what: String| format!("for {topic}-{index}, {group} has {what}");
-        let of = self.made.get(key);
-        let Some(made) = of.and_then(|of| of.get(&commit.metadata)) else {
-            return Err(name(format!("{commit:?}, which was never committed")));
-        };
-        let notifications = format!("offset {} of commit #{}", commit.offset, made.number);
-        if made.offset != commit.offset {
-            let what = format!("{notifications}, which committed offset {}", made.offset);
-            return Err(name(what));
+        let mut result = Err(format!("{shown:?}, which was never committed"));
+        let all = self.made.get(key).into_iter().flat_map(BTreeMap::values);
+        for made in all.filter(|made| made.commit == *shown) {
+            result = result.or_else(|_| self.check_commit(scene, key, sent, made));
         }
+        let (group, topic, index) = key;
+        result.map_err(|what| format!("for {topic}-{index}, {group} has {what}"))
+    }
+
+    /// Checks that this commit may be the current one.
+    fn check_commit(
+        &self,
+        scene: &Scene<'_>,
+        key @ (group, ..): &Key,
+        sent: Nanos,
+        made: &SentCommit,
+    ) -> Result<(), String> {
+        let of = self.made.get(key);
+        let notifications = format!("offset {} of commit #{}", made.commit.offset, made.number);
         if made.outcome == Outcome::Rejected {
-            return Err(name(format!("{notifications}, which was rejected")));
+            return Err(format!("{notifications}, which was rejected"));
         }
         let then = match made.outcome {
             Outcome::Known(at) => at,
@@ -418,7 +442,7 @@ impl Commits {
         });
         if let Some(newer) = newer {
             let what = format!("{notifications}, but #{} came after it", newer.number);
-            return Err(name(what));
+            return Err(what);
         }
         let Outcome::Known(known) = made.outcome else {
             return Ok(());
@@ -429,9 +453,7 @@ impl Commits {
             known < deleted.sent && deleted.done.is_some_and(|done| done < sent)
         });
         match deleted {
-            Some((number, _)) => Err(name(format!(
-                "{notifications}, which #{number} has deleted"
-            ))),
+            Some((number, _)) => Err(format!("{notifications}, which #{number} has deleted")),
             None => Ok(()),
         }
     }
@@ -531,7 +553,7 @@ mod tests {
         passes(two().fetch_offset(9, "two"));
         fires(two().fetch_offset(5, "one"), "came after it");
         fires(two().exchange(look(None), &none()), "has nothing for t1-0");
-        fires(two().fetch_offset(5, "two"), "which committed offset 9");
+        fires(two().fetch_offset(5, "two"), "which was never committed");
         fires(two().fetch_offset(9, "three"), "never committed");
     }
 
@@ -570,7 +592,7 @@ mod tests {
             let sent = SentRequest { link: 2, ..sent };
             passes(rig.respond(&sent, &committed(0)));
             let of = rig.oracle.made.values_mut().flat_map(BTreeMap::values_mut);
-            let lost = of.into_iter().find(|made| made.offset == 5);
+            let lost = of.into_iter().find(|made| made.commit.offset == 5);
             lost.expect("the commit is recorded").link = 7;
             rig.fetch_offset(5, "old")
         };

@@ -15,15 +15,18 @@ use crate::script::Nanos;
 
 /// A group and a generation.
 type GenerationKey = (Arc<str>, i32);
+/// The assignments of one SyncGroup request, by member id.
+type Plan = BTreeMap<Arc<str>, Bytes>;
+/// The static id of each member, by group and member id.
+type Instances = BTreeMap<(Arc<str>, Arc<str>), Arc<str>>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
     /// The assignments that leaders have sent.
-    plans: BTreeMap<GenerationKey, Vec<BTreeMap<Arc<str>, Bytes>>>,
+    plans: BTreeMap<GenerationKey, Vec<Plan>>,
     /// The assignments that members have received.
     received: BTreeMap<GenerationKey, Received>,
-    /// The static id of each member, by group and member id.
-    instances: BTreeMap<(Arc<str>, Arc<str>), Arc<str>>,
+    instances: Instances,
     forgotten: Forgotten,
 }
 
@@ -31,7 +34,8 @@ pub struct Ownership {
 struct Received {
     /// When the first member received its assignment.
     at: Nanos,
-    mark: Bytes,
+    /// The plans that agree with all assignments so far.
+    plans: Vec<Plan>,
     /// The owner of each partition: its static id, or else its member id.
     owners: BTreeMap<Owned, Arc<str>>,
 }
@@ -104,14 +108,7 @@ impl Ownership {
             )
         };
         let holder = who.instance.as_ref().unwrap_or(&who.member);
-        let mine = |member: &Arc<str>| {
-            let of = (Arc::clone(&who.group), Arc::clone(member));
-            *member == who.member
-                || who.instance.as_ref().is_some_and(|instance| {
-                    let known = self.instances.get(&of);
-                    known.map_or_else(|| is_named(member, instance), |known| known == instance)
-                })
-        };
+        let instances = &self.instances;
         // A generation that no leader has synced, stored after a lost one, keeps the earlier
         // assignments.
         let own = self.plans.contains_key(&of);
@@ -120,11 +117,13 @@ impl Ownership {
             .plans
             .range(from..=of.clone())
             .flat_map(|(_, plans)| plans);
-        let nothing = Bytes::new();
-        let fits = |plan: &BTreeMap<Arc<str>, Bytes>| {
-            let mut meant = plan.iter().filter(|(member, _)| mine(member)).peekable();
+        let fits = |plan: &Plan| {
+            let mut meant = plan
+                .iter()
+                .filter(|(member, _)| is_own_id(instances, who, member))
+                .peekable();
             match meant.peek() {
-                None => *given == nothing,
+                None => given.is_empty(),
                 Some(_) => meant.any(|(_, bytes)| bytes == given),
             }
         };
@@ -135,19 +134,18 @@ impl Ownership {
                 Assignment::read(given)
             ));
         }
-        let Ok(assignment) = Assignment::read(given) else {
-            return Ok(());
-        };
-        if assignment.mark.is_empty() {
+        let assignment = Assignment::read(given).unwrap_or_default();
+        if given.is_empty() {
             return Ok(());
         }
         let first = || Received {
             at: scene.at,
-            mark: assignment.mark.clone(),
+            plans: plans.clone().filter(|it| fits(it)).cloned().collect(),
             owners: BTreeMap::new(),
         };
         let received = self.received.entry(of).or_insert_with(first);
-        if received.mark != assignment.mark {
+        received.plans.retain(fits);
+        if received.plans.is_empty() {
             let reset = self
                 .forgotten
                 .may_have_reset(scene, &who.group, received.at)
@@ -170,6 +168,14 @@ impl Ownership {
         }
         Ok(())
     }
+}
+
+/// Whether a member id is that of `who`, or of a predecessor with its static id.
+fn is_own_id(instances: &Instances, who: &Who, member: &Arc<str>) -> bool {
+    let known = instances.get(&(Arc::clone(&who.group), Arc::clone(member)));
+    let has =
+        |instance: &Arc<str>| known.map_or_else(|| is_named(member, instance), |it| it == instance);
+    *member == who.member || who.instance.as_ref().is_some_and(has)
 }
 
 /// Whether a member id belongs to this static id, which is its prefix as in Kafka.

@@ -80,7 +80,7 @@ fn waits_for(sent: &SentRequest) -> Option<&Arc<str>> {
 impl Rebalances {
     fn on_request(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
         let joins = |op: &Operation| matches!(op, Operation::JoinGroup { .. });
-        if !scene.script.operations().any(joins) {
+        if !scene.script.operations().any(joins) && scene.script.applications.is_empty() {
             return;
         }
         self.pipelines.on_sent(sent);
@@ -214,7 +214,7 @@ const ROLL: u64 = 6;
 /// just then, and the driver performs syncs one at a time.
 fn slack(scene: &Scene<'_>) -> Nanos {
     let weather = &scene.script.weather;
-    let many = scene.script.clients.len() as u64;
+    let many = (scene.script.clients.len() + scene.script.applications.len()) as u64;
     let partitions = on_disk::names(scene.media, "").len() as u64;
     SECOND
         + 2 * weather.travel(MEMBER_BYTES * many)

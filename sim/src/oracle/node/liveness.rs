@@ -156,7 +156,13 @@ pub fn may_end(how: &Death, fault_log: &FaultLog) -> Verdict {
 /// have transactions, also adds a `read_committed` consumer.
 pub fn last_clients(script: &Script, now: Nanos) -> Script {
     let mut script = script.clone();
-    let id = script.clients.iter().map(|client| client.id).max();
+    let applications = script.applications.iter().map(|it| it.id);
+    let id = script
+        .clients
+        .iter()
+        .map(|it| it.id)
+        .chain(applications)
+        .max();
     let op = |number, what| TimedOp {
         at: now,
         number,
@@ -191,7 +197,7 @@ pub fn last_clients(script: &Script, now: Nanos) -> Script {
         ..last.clone()
     };
     script.clients.push(last);
-    if transacted.is_some() || script.has_visits() {
+    if transacted.is_some() || script.has_visits() || !script.applications.is_empty() {
         script.clients.push(reader);
     }
     script

@@ -207,7 +207,10 @@ mod tests {
     use crate::script::SECOND;
 
     fn close(rig: &mut Rig<HangUps>, open: &[Arc<SentRequest>]) -> Verdict {
-        rig.see(&Seen::HungUp { client: 1, open })
+        rig.see(&Seen::HungUp {
+            link: open[0].link,
+            open,
+        })
     }
 
     /// Closes a connection whose fetch is `age` old, after `meanwhile`.

@@ -22,8 +22,6 @@ pub struct Polls {
     /// When a process last became ready.
     ready: Nanos,
     pipelines: Pipelines,
-    /// The script's largest batch, in bytes.
-    largest: Option<u64>,
 }
 
 const NAME: &str = "long-polls";
@@ -81,14 +79,14 @@ impl Polls {
     }
 
     /// The worst-case duration of a fetch, apart from its wait.
-    fn slack(&mut self, scene: &Scene<'_>, sent: &SentRequest) -> Nanos {
+    fn slack(&self, scene: &Scene<'_>, sent: &SentRequest) -> Nanos {
         let Request::Fetch {
             wanted, max_bytes, ..
         } = &sent.body
         else {
             return 0;
         };
-        let largest = *self.largest.get_or_insert_with(|| largest(scene));
+        let largest = largest(scene);
         let many = wanted.len() as u64;
         let room = |bytes: i32| u64::from(bytes.max(0).unsigned_abs());
         let parts = wanted.iter().map(|(_, _, bytes)| room(*bytes));
@@ -127,7 +125,7 @@ fn largest(scene: &Scene<'_>) -> u64 {
         }
         _ => 0,
     });
-    bytes.max().unwrap_or(0) + 1_000
+    (bytes.max().unwrap_or(0) + 1_000).max(scene.ledger.largest_batch as u64)
 }
 
 /// Checks a fetch that timed out empty.
@@ -196,7 +194,10 @@ fn check_omitted(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched
 }
 
 fn is_empty(fetched: &Fetched) -> bool {
-    fetched.error == 0 && fetched.diverging.is_none() && fetched.batches.is_empty()
+    fetched.error == 0
+        && !fetched.is_redirected
+        && fetched.diverging.is_none()
+        && fetched.batches.is_empty()
 }
 
 /// Describes the records from `from` on that were known to be readable at `known`, if any.

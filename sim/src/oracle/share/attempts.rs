@@ -12,8 +12,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::NodeId;
-
 use super::sources;
 use crate::history::fault_log::Entry;
 use crate::history::share::{self, CLOSE, Delivery, ShareRequest, ShareResponse};
@@ -38,8 +36,7 @@ pub(super) struct Attempts {
     delivered: BTreeMap<Attempt, Vec<Fetch>>,
     /// The fetches without a response, by number, with their group and when their client gave up.
     pending: BTreeMap<u64, (Fetch, Arc<str>, Nanos)>,
-    /// Each client's connection to each node.
-    links: BTreeMap<(u32, NodeId), u64>,
+
     /// The connections on which a consumer has closed its share session.
     left: BTreeSet<u64>,
     /// When clients saw that a broker had closed a connection.
@@ -55,10 +52,7 @@ impl Attempts {
                     .entry(sent.number)
                     .and_modify(|it| it.2 = scene.at);
             }
-            Seen::HungUp { client, .. } => {
-                let link = self.links.remove(&(*client, scene.node));
-                self.hung_up_at.extend(link.map(|it| (it, scene.at)));
-            }
+            Seen::HungUp { link, .. } => _ = self.hung_up_at.insert(*link, scene.at),
             Seen::Responded(sent, Reply::Share(ShareResponse::Session { parts, .. })) => {
                 let Some((fetch, group, _)) = self.pending.remove(&sent.number) else {
                     return;
@@ -76,7 +70,7 @@ impl Attempts {
 
     fn on_request(&mut self, sent: &SentRequest) {
         let (link, sent_at) = (sent.link, sent.at);
-        self.links.insert((sent.client, sent.node), link);
+
         if let Request::Share(group, ShareRequest::Session(request)) = &sent.body {
             if request.epoch == CLOSE {
                 self.left.insert(link);

@@ -26,6 +26,7 @@ use crate::history::{Partition, Reply, Request, Seen, SentRequest};
 use crate::readers::group_log;
 use crate::readers::observer::{ClusterEvent, ReplicaState, StoredBatch};
 use crate::readers::share_log::{self, Key};
+use crate::script::applications::Program;
 use crate::script::share::ShareOperation;
 use crate::script::{MS, Operation, Place, Script};
 use attempts::Attempts;
@@ -186,8 +187,13 @@ impl ShareGroups {
             Operation::Share(ShareOperation::Consume(it)) => &it.topics[..],
             _ => &[],
         });
+        let of_workers = script.applications.iter().flat_map(|it| match &it.program {
+            Program::Worker { topics, .. } => &topics[..],
+            _ => &[],
+        });
+        let names = topics.map(|it| Place::topic_name(*it).into());
         ShareGroups {
-            topics: topics.map(|it| Place::topic_name(*it).into()).collect(),
+            topics: names.chain(of_workers.map(|it| it.name().into())).collect(),
             ..ShareGroups::default()
         }
     }
@@ -235,9 +241,7 @@ impl ShareGroups {
             name if name.starts_with(Place::DEAD_LETTER_PREFIX) => {
                 self.on_dead_letters(scene, &bytes())?
             }
-            name if self.topics.contains(name) => {
-                self.source(partition).on_batch(scene.at, &bytes())
-            }
+            name if self.topics.contains(name) => self.source(partition).on_batch(scene, &bytes()),
             _ => {}
         }
         Ok(())

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ottla_metadata::{Image, Resource, resource_type};
 
-use crate::history::batch;
 use crate::history::{Partition, RecordId};
 use crate::oracle::Scene;
 use crate::readers::observer::PartitionTruth;
@@ -36,8 +35,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub fn on_batch(&mut self, now: Nanos, bytes: &[u8]) {
-        for batch in batch::show(bytes).batches {
+    pub fn on_batch(&mut self, scene: &Scene<'_>, bytes: &[u8]) {
+        for batch in scene.ledger.record_ids.show(bytes) {
             let producer = batch.producer.map_or(-1, |it| it.id);
             if batch.is_control() {
                 for offset in self.open.remove(&producer).unwrap_or_default() {
@@ -53,7 +52,7 @@ impl Source {
                 let record = Record {
                     id,
                     content,
-                    committed_at: now,
+                    committed_at: scene.at,
                     is_visible: (!batch.is_transactional()).then_some(true),
                 };
                 self.records.insert(offset, record);

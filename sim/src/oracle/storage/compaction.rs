@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::batch::show;
 use crate::history::{Partition, RecordId};
 use crate::oracle::excuses::setting;
 use crate::oracle::{Oracle, Rehearsal, Scene, Verdict, fired};
@@ -47,7 +46,7 @@ fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
     let mut newest = Newest::new();
     for name in on_disk::segments(scene.media, dir).values() {
         let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
-        for batch in show(&bytes).batches {
+        for batch in scene.ledger.record_ids.show(&bytes) {
             for (offset, _, record, _) in batch.records {
                 let record = record.filter(|record| !scene.ledger.is_void(*record));
                 let key = record.and_then(|record| scene.ledger.key_of(record));

@@ -174,8 +174,8 @@ impl SurvivingRecords {
             if !is_compacted {
                 continue;
             }
-            let shown = show(&stored.bytes(scene.media));
-            for (offset, _, id, _) in shown.batches.iter().flat_map(|it| &it.records) {
+            let shown = scene.ledger.record_ids.show(&stored.bytes(scene.media));
+            for (offset, _, id, _) in shown.iter().flat_map(|it| &it.records) {
                 if let Some((key, _)) = id.and_then(|id| scene.ledger.key_of(id)) {
                     history.add_record(base, *offset, key);
                 }

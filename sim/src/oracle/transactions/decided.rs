@@ -24,6 +24,7 @@ use ottla_machine::NodeId;
 use super::super::{Scene, Verdict, excuses, fired};
 use super::log::{Log, Written};
 use super::{NAME, read};
+use crate::history::consumer_and_streams::is_modern;
 use crate::history::groups::{Commit, GroupRequest, GroupResponse};
 use crate::history::transactions::{Epoch, Name, TransactionRequest, TransactionResponse};
 use crate::history::{Fetched, Named, Partition, Reply, Request, Seen, SentRequest};
@@ -40,7 +41,7 @@ struct ClientTransaction {
     /// Whether it was committed, and when the client received that response.
     reported: Option<(bool, Nanos)>,
     /// The offsets that it commits. `sent` is the time of the first such request.
-    offsets: BTreeMap<Key, i64>,
+    offsets: BTreeMap<Key, Commit>,
     sent: Nanos,
     /// Whether OffsetFetch has returned one of them.
     counts: bool,
@@ -94,7 +95,7 @@ impl Decided {
                 (
                     Request::Group(GroupRequest::Fetch { group, stable, .. }),
                     Reply::Group(GroupResponse::Fetch { error: 0, parts }),
-                ) if scene.ledger.is_transacted(group) => {
+                ) if scene.ledger.is_transacted(group) && !is_modern(scene.script, group) => {
                     for (named, commit, _) in parts.iter().filter(|(.., error)| *error == 0) {
                         let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
                         self.offset(scene, sent, &key, commit, *stable)?;
@@ -144,7 +145,7 @@ impl Decided {
                 }
                 for (named, commit) in parts {
                     let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
-                    made.offsets.insert(key, commit.offset);
+                    made.offsets.insert(key, commit.clone());
                 }
             }
             _ => {}
@@ -291,20 +292,24 @@ impl Decided {
             ));
         }
         let is_initial = excuses::is_initial_offset(scene, topic, commit.offset, &commit.metadata);
-        let name = (commit.offset >= 0 && !is_initial).then(|| name_of(&commit.metadata));
-        let shown = name.and_then(|name| self.made.get_mut(&name?));
-        if name.is_some() {
-            let made = shown.filter(|made| made.offsets.get(key) == Some(&commit.offset));
-            match made {
-                None => return wrong(format!("{commit:?}, which no transaction has committed")),
-                Some(made) if !made.may_commit() => {
-                    let what = "which is from a transaction that was not committed";
-                    return wrong(format!("{commit:?}, {what}"));
-                }
-                Some(made) => made.counts = true,
+        // The real client's transactions may commit equal values. The latest stands for all.
+        let has_it = |made: &ClientTransaction| made.offsets.get(key) == Some(commit);
+        let equal = self
+            .made
+            .iter()
+            .filter(|(_, made)| has_it(made) && made.may_commit());
+        let equal = Vec::from_iter(equal.map(|(name, made)| (made.sent, *name)));
+        match equal[..] {
+            _ if commit.offset < 0 || is_initial => {}
+            [] => {
+                return wrong(format!(
+                    "{commit:?}, which is not from a committed transaction"
+                ));
             }
+            [(_, only)] => self.made.entry(only).or_default().counts = true,
+            _ => {}
         }
-        let name = name.flatten();
+        let name = equal.iter().max().map(|(_, name)| *name);
         let shown = name.and_then(|name| self.made.get(&name));
         let is_later = |other: &Name, of: &ClientTransaction| match (name, shown) {
             (Some(name), Some(shown)) => {
@@ -441,12 +446,6 @@ fn begins(body: &Request) -> Option<Name> {
         ) => Some(of.name),
         _ => None,
     }
-}
-
-/// The transaction that a commit's metadata names.
-fn name_of(metadata: &str) -> Option<Name> {
-    let (client, op) = metadata.strip_prefix('x')?.split_once('.')?;
-    Some((client.parse().ok()?, op.trim_end_matches('.').parse().ok()?))
 }
 
 /// Checks that a transaction has ended, with the same allowed outcome everywhere.

@@ -185,6 +185,6 @@ fn a_group_has_the_offsets_of_committed_transactions() {
     passes(History::new(true, 15).offset(true));
     fires(
         History::new(false, 0).offset(false),
-        "from a transaction that was not committed",
+        "not from a committed transaction",
     );
 }

@@ -6,7 +6,7 @@
 //!
 //! An acknowledged commit is in the committed log, and stays while its topic is subscribed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::messages::{OffsetCommitKey, OffsetCommitValue};
@@ -27,9 +27,11 @@ const FENCING: [ErrorCode; 3] = [
     ErrorCode::StaleMemberEpoch,
 ];
 
-/// The sender of each commit and whether the log has it, by the commit's unique metadata.
+/// The senders of each commit and whether the log has it, by topic, partition and value.
 #[derive(Default)]
-pub struct Commits(BTreeMap<Arc<str>, (Option<Who>, bool)>);
+pub struct Commits(BTreeMap<(Arc<str>, i32, Commit), Senders>);
+
+type Senders = (BTreeSet<Option<Who>>, bool);
 
 /// A commit's sender, unless it is a transaction that names no member, and its offsets.
 type CommitRequest<'a> = (Option<&'a Who>, &'a [(Named, Commit)]);
@@ -49,11 +51,16 @@ impl Commits {
         let (Seen::SentRequest(sent) | Seen::Responded(sent, _)) = *seen else {
             return Ok(());
         };
-        let Some((who, commits @ [(_, commit), ..])) = request(sent) else {
+        let Some((who, commits)) = request(sent) else {
             return Ok(());
         };
-        let known = self.0.entry(commit.metadata.clone());
-        let (_, is_logged) = known.or_insert((who.cloned(), false));
+        let mut is_logged = false;
+        for (named, commit) in commits {
+            let key = (Arc::clone(&named.topic), named.index, commit.clone());
+            let (senders, has_record) = self.0.entry(key).or_default();
+            senders.insert(who.cloned());
+            is_logged |= *has_record;
+        }
         let Seen::Responded(
             _,
             Reply::Group(GroupResponse::Commit { parts })
@@ -63,7 +70,7 @@ impl Commits {
             return Ok(());
         };
         let number = sent.number;
-        if !*is_logged && parts.iter().any(|(_, error)| *error == 0) {
+        if !is_logged && parts.iter().any(|(_, error)| *error == 0) {
             return fired!("#{number} succeeded, but is not committed");
         }
         let is_valid = |(named, _): &(Named, Commit)| {
@@ -99,17 +106,24 @@ impl Commits {
             }
             return Ok(());
         };
+        let commit = Commit {
+            offset: value.offset,
+            metadata: Arc::from(&*value.metadata),
+        };
+        let (senders, is_logged) = self.0.entry((topic.into(), index, commit)).or_default();
+        *is_logged = true;
         if excuses::is_initial_offset(scene, topic, value.offset, &value.metadata) {
             return Ok(());
         }
-        let Some((who, is_logged)) = self.0.get_mut(&*value.metadata) else {
-            return fired!("{name}: no client has committed {value:?}");
-        };
-        *is_logged = true;
-        let partition = (topic, value.topic_id, index);
         require!(
-            history.group.protocol.is_none() || may_commit(history, who.as_ref(), partition),
-            "{name}: {who:?} has committed {topic}-{index}, but is not its owner"
+            !senders.is_empty(),
+            "{name}: no client has committed {value:?}"
+        )?;
+        let is_owner =
+            |who: &Option<Who>| may_commit(history, who.as_ref(), (topic, value.topic_id, index));
+        require!(
+            history.group.protocol.is_none() || senders.iter().any(is_owner),
+            "{name}: {senders:?} has committed {topic}-{index}, but is not its owner"
         )
     }
 }

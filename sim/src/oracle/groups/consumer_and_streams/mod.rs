@@ -57,8 +57,8 @@ struct Checks {
     new_partitions: new_partitions::NewPartitions,
 }
 
-/// The group that a request concerns, if it is one of [`consumer_and_streams::GROUPS`].
-pub(crate) fn group_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<str>> {
+/// The group that a request concerns, if it may be a consumer or streams group.
+pub(crate) fn group_of<'a>(scene: &Scene<'_>, seen: &Seen<'a>) -> Option<&'a Arc<str>> {
     let (Seen::SentRequest(sent) | Seen::Responded(sent, _) | Seen::Lost(sent)) = *seen else {
         return None;
     };
@@ -69,12 +69,12 @@ pub(crate) fn group_of<'a>(seen: &Seen<'a>) -> Option<&'a Arc<str>> {
         Request::Group(request) => request.group()?,
         _ => return None,
     };
-    consumer_and_streams::group_number(group).map(|_| group)
+    consumer_and_streams::is_modern(scene.script, group).then_some(group)
 }
 
 impl Oracle for ModernGroups {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        if let Some(name) = group_of(seen).filter(|it| !self.excused.contains(*it)) {
+        if let Some(name) = group_of(scene, seen).filter(|it| !self.excused.contains(*it)) {
             let it = self.checks(name);
             it.heartbeats.see(scene, &it.history, seen)?;
             it.ownership.see(scene, &it.history, seen)?;

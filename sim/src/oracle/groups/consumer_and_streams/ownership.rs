@@ -103,10 +103,12 @@ fn longest_delay(scene: &Scene<'_>, sender: u32) -> Nanos {
 /// The sender of a request that lists all that it holds, and that list.
 fn listed<'a>(scene: &Scene<'_>, sent: &'a SentRequest) -> Option<(&'a Id, Units)> {
     match &sent.body {
-        Request::Modern(ModernRequest::Heartbeat(heartbeat)) => Some((
-            &heartbeat.who.member,
-            heartbeat.owned.as_ref()?.active.clone(),
-        )),
+        Request::Modern(ModernRequest::Heartbeat(heartbeat)) => {
+            let listed = heartbeat.owned.as_ref().map(|it| it.active.clone());
+            // A member that leaves need not send the empty list.
+            let leaves = heartbeat.who.generation < 0;
+            Some((&heartbeat.who.member, listed.or(leaves.then(Units::new))?))
+        }
         Request::Group(GroupRequest::Join { who, protocols, .. }) => {
             let subscription = Subscription::read(&protocols.first()?.1).ok()?;
             Some((&who.member, by_id(scene, &subscription.owned)))

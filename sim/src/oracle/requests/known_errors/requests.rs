@@ -10,6 +10,7 @@ use crate::history::transactions::TransactionRequest;
 use crate::history::{Batch, Named, Reply, Request, SentRequest};
 use crate::oracle::Scene;
 use crate::oracle::excuses::setting;
+use crate::script::Place;
 
 /// The default of `message.max.bytes`.
 const MAX_BATCH_BYTES: u64 = 1_048_588;
@@ -88,10 +89,10 @@ fn config_values<'a>(
     of: &'a Named,
     name: &'a str,
 ) -> impl Iterator<Item = &'a str> + use<'a> {
-    let topics = scene.script.created_topics();
-    let own = topics.filter(move |(number, _)| *of.topic == format!("t{number}"));
-    let all = own.flat_map(|(_, settings)| settings);
-    all.filter(move |it| it.0 == name).map(|it| &*it.1)
+    let all = scene.script.topic_configs(name);
+    all.filter_map(move |(number, value)| {
+        (*of.topic == *Place::topic_name(number)).then_some(value)
+    })
 }
 
 fn batch_deserves(
@@ -133,8 +134,7 @@ fn batch_deserves(
 fn group_request_deserves(scene: &Scene<'_>, body: &GroupRequest, error: E) -> bool {
     let is_modern = body
         .group()
-        .and_then(|it| consumer_and_streams::group_number(it))
-        .is_some();
+        .is_some_and(|it| consumer_and_streams::is_modern(scene.script, it));
     match (body, error) {
         (_, E::FencedInstanceId) => body.who().is_some_and(|it| it.instance.is_some()),
         (GroupRequest::Commit { .. } | GroupRequest::Fetch { .. }, E::StaleMemberEpoch)
