@@ -57,10 +57,21 @@ pub fn coverage(args: CoverageArgs) -> Result<bool, String> {
         println!("{allowed:>12}  calls of {api} were allowed, and {denied} denied");
     }
     print_pairs(&summary.pairs);
+    print_ended_rules(&summary);
     let never = rows.iter().filter(|(_, count)| **count == 0).count();
     println!("{} of {} sites reached", rows.len() - never, rows.len());
     println!("{}", line(&summary));
     Ok(never <= args.most && !rows.is_empty() && summary.failures.is_empty())
+}
+
+/// Prints the share of the runs whose rules about committed data ended early, and the causes.
+fn print_ended_rules(summary: &Summary) {
+    for (action, runs) in &summary.rules_ended {
+        println!("{runs:>12}  runs ended their rules, because {action}");
+    }
+    let ended: u64 = summary.rules_ended.values().sum();
+    let percent = 100.0 * ended as f64 / (summary.seeds + summary.variants) as f64;
+    println!("{percent:.1}% of the runs ended with rules off");
 }
 
 /// Prints the pairs of features that have never met on one partition, and the excluded ones.

@@ -22,7 +22,9 @@ pub struct Summary {
     pub busy: Duration,
     /// The runs that failed.
     pub failures: Vec<Run>,
-    /// How often each `sometimes!` site was reached.
+    /// The runs whose rules ended early, by the action that ended them.
+    pub rules_ended: BTreeMap<&'static str, u64>,
+    /// The number of runs that reached each `sometimes!` site.
     pub sites: BTreeMap<&'static str, u64>,
     /// The numbers of requests and responses.
     pub sent: (u64, u64),
@@ -68,8 +70,11 @@ impl Summary {
         self.sent.1 += report.counts.responded;
         self.tally.add(&report.tally);
         self.pairs.add(&report.pairs);
-        for (site, count) in &report.sites {
-            *self.sites.entry(site).or_insert(0) += count;
+        for site in report.sites.keys() {
+            *self.sites.entry(site).or_default() += 1;
+        }
+        if let Some(action) = report.rules_ended_by {
+            *self.rules_ended.entry(action).or_default() += 1;
         }
         if report.failure.is_some() {
             self.failures.push(run.clone());

@@ -14,14 +14,14 @@ use ottla_record::{ABORT, Batch, BuilderSettings, COMMIT, control_batch, end_tra
 use crate::draw::{Domain, Draw, Stream, entity};
 use crate::environment::storage::Storage;
 use crate::history::batch::{self, Recipe};
+use crate::history::kafka_transactions::KAFKA_PRODUCERS;
 use crate::history::{Appended, Partition, Producer, What};
 use crate::readers::on_disk;
 
 /// The client id in the visitor's records. No client of a script has it.
 const CLIENT: u32 = 0;
 
-/// The first of the visitors' producer ids. No node allocates these.
-const PRODUCERS: i64 = 1 << 40;
+/// The number of producers of one visit.
 const PER_VISIT: u64 = 3;
 
 /// A few keys that no client writes, so aborted records often share one with a committed record
@@ -143,7 +143,7 @@ impl Visitor {
         let mut sequences = [0; PER_VISIT as usize];
         for _ in 0..stream.size(1, 12) {
             let nth = stream.below(PER_VISIT);
-            let id = PRODUCERS + i64::from(self.nth) * PER_VISIT as i64 + nth as i64;
+            let id = KAFKA_PRODUCERS + i64::from(self.nth) * PER_VISIT as i64 + nth as i64;
             if tail.open.contains_key(&id) && stream.one_in(3) {
                 self.end(tail, id, stream.coin());
             } else {

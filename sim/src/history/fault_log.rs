@@ -202,11 +202,15 @@ impl FaultLog {
         (since, away)
     }
 
-    /// Whether a fault since then may have kept this node from getting a response from another.
-    pub fn hinders(&self, node: NodeId, since: Nanos) -> bool {
+    /// Whether a fault since then may have kept a running node from getting a peer's response.
+    pub fn hinders(&self, node: NodeId, peer: NodeId, since: Nanos) -> bool {
         self.entries().zip(&self.nodes).any(|((at, entry), of)| {
-            let is_restart = matches!(entry, Entry::Died { .. } | Entry::Away { .. });
-            since <= entry.until().unwrap_or(at) && !(is_restart && *of == Some(node))
+            let is_between = match entry {
+                Entry::Late { what, .. } if *what == Slow::Requests => true,
+                Entry::Died { .. } => *of == Some(peer),
+                _ => [Some(node), Some(peer)].contains(of),
+            };
+            is_between && since <= entry.until().unwrap_or(at)
         })
     }
 

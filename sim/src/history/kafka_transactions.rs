@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use crate::history::{Appended, Batch, What};
 
+/// The first of Kafka's producer ids. No node allocates these.
+pub const KAFKA_PRODUCERS: i64 = 1 << 40;
+
 /// One transaction.
 #[derive(Clone, Debug)]
 pub struct Transaction {

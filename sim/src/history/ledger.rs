@@ -9,8 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::NodeId;
-
 use crate::environment::storage::Storage;
 use crate::history::batch::RecordIds;
 use crate::history::fault_log::FaultLog;
@@ -136,10 +134,8 @@ pub struct Ledger {
     is_cluster: bool,
     /// When a process last ended in a way that may have lost unsynced data.
     pub lossy: Option<Nanos>,
-    /// Whether a replica in a cluster may have gone back to an earlier state.
+    /// Whether a replica in a cluster may have lost records that it had not synced.
     pub rolled_back: bool,
-    /// The nodes whose files a fault has replaced, corrupted or written to.
-    pub edited: BTreeSet<NodeId>,
     /// Whether the nodes acknowledge records that are not synced.
     is_lossy: bool,
     /// `producer.id.expiration.ms`, if the script sets it.
@@ -372,7 +368,6 @@ impl Ledger {
             Seen::Responded(sent, reply) => self.on_response(at, sent, reply, fault_log),
             Seen::Died { how, .. } => self.died(at, how, fault_log, media),
             Seen::Cluster(event) if self.is_cluster => self.on_cluster(at, event),
-            Seen::DiskLost => self.rolled_back |= on_disk::directory_id(media).is_some(),
             Seen::Started { .. } => self.started(at, fault_log),
             Seen::KafkaWrote { left } => left.iter().for_each(|left| self.visited(at, left)),
             _ => {}

@@ -441,6 +441,8 @@ pub enum Seen<'a> {
     Tick,
     /// The node's disk has lost data, or was replaced.
     DiskLost,
+    /// The node has caught up after such a loss, or after corruption.
+    CaughtUp,
     /// One of the node's metadata files was corrupted or removed.
     MetadataCorrupted,
     /// An operator is about to give up the holes of the node's replica.

@@ -163,9 +163,6 @@ impl Oracles {
 
     /// Checks an event, then records it in the ledger.
     pub fn see(&mut self, stage: &Stage<'_>, seen: &Seen<'_>) -> Verdict {
-        if let Seen::DiskLost | Seen::MetadataCorrupted | Seen::KafkaWrote { .. } = seen {
-            self.ledger.edited.insert(stage.node);
-        }
         let scene = stage.with(&self.ledger);
         self.exercised.see(&scene, seen);
         let (of_nodes, of_clients) = rules_in_force(stage);

@@ -327,6 +327,18 @@ pub enum Fault {
         /// Whether the node keeps running, with an unreadable range. Otherwise it restarts.
         running: bool,
     },
+    /// An operator deletes files of a replica.
+    DeleteFiles {
+        /// Selects the replica and the files.
+        place: u64,
+        /// Whether the node keeps running. Otherwise it restarts.
+        running: bool,
+    },
+    /// The node restarts with the directory of one replica as it is in its last backup.
+    RollBackReplica {
+        /// Selects the replica.
+        place: u64,
+    },
     /// The network drops packets between the node and some others.
     Isolate {
         /// The other nodes, as one bit each. The lowest bit is node 1.
@@ -390,6 +402,18 @@ pub enum Fault {
         #[serde(with = "crate::nanos")]
         lasts: Nanos,
     },
+}
+
+impl Fault {
+    /// Whether it changes the files of one replica, which the cluster must repair.
+    pub fn edits_replica(&self) -> bool {
+        matches!(
+            self,
+            Fault::CorruptReplica { .. }
+                | Fault::DeleteFiles { .. }
+                | Fault::RollBackReplica { .. }
+        )
+    }
 }
 
 /// The fault of one disk. The first log directory neither fails nor is replaced by it.

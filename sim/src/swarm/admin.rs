@@ -12,8 +12,9 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         )
     };
     let loses_records = |it: &TimedFault| {
-        let corrupts = matches!(it.what, Fault::Damage(_) | Fault::CorruptReplica { .. });
-        loses_disk(it) || corrupts || matches!(it.what, Fault::LoseReplica { .. })
+        loses_disk(it)
+            || matches!(it.what, Fault::Damage(_) | Fault::LoseReplica { .. })
+            || it.what.edits_replica()
     };
     let mut actions = Vec::new();
     if stream.one_in(4) {

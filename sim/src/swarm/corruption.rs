@@ -1,6 +1,7 @@
-//! Generates corruption in a cluster, often when the other replicas are behind or away.
+//! Generates corruption, deleted files and rolled-back directories in a cluster, often when the other
+//! replicas are behind or away.
 
-use super::cluster::{Focus, STARTUP};
+use super::cluster::{Focus, STARTUP, partitions};
 use super::{Profile, rereader};
 use crate::draw::{Domain, Draw, Stream};
 use crate::script::{Aim, Fault, MS, Nanos, SECOND, Script, TimedFault, Trigger};
@@ -12,9 +13,12 @@ pub(super) fn script(seed: u64) -> Script {
         true => Profile::Tiered,
         false => Profile::Cluster,
     };
+    // A compacted log may need a replacement instead of a repair, which few seeds would reach.
+    let must_compact = profile == Profile::Cluster && stream.one_in(3);
     let mut script = loop {
         let script = super::script(stream.bits(), profile);
-        if can_repair(&script) && script.topology.brokers().count() > 2 {
+        let has_replicas = script.topology.brokers().count() > 2 && !partitions(&script).is_empty();
+        if can_repair(&script) && has_replicas && (!must_compact || compacts(&script)) {
             break script;
         }
     };
@@ -41,10 +45,24 @@ pub(super) fn script(seed: u64) -> Script {
         let roll_ms = stream.size(500, 2_000).to_string();
         script.settings.insert("log.roll.ms".into(), roll_ms);
     }
+    if must_compact {
+        let backoff_ms = stream.size(100, 500).to_string();
+        script
+            .settings
+            .insert("log.cleaner.backoff.ms".into(), backoff_ms);
+    }
     rereader::add_steady(&mut script);
     script.faults.retain(|fault| fault.at < script.horizon);
     script.faults.sort_by_key(|fault| fault.at);
     script
+}
+
+fn compacts(script: &Script) -> bool {
+    let is_compacted =
+        |(name, value): &(String, String)| name == "cleanup.policy" && value == "compact";
+    script
+        .created_topics()
+        .any(|(_, settings)| settings.iter().any(is_compacted))
 }
 
 fn can_repair(script: &Script) -> bool {
@@ -65,7 +83,7 @@ pub(super) fn add(stream: &mut Stream, focus: Focus, script: &mut Script) {
             }
         }
     }
-    if focus != Focus::Metadata && stream.one_in(3) {
+    if focus != Focus::Metadata && stream.coin() {
         add_to_replicas(stream, 4, script);
     }
 }
@@ -79,10 +97,26 @@ fn after_commit(stream: &mut Stream, script: &mut Script, corruption: Fault) {
     });
 }
 
+/// Any fault that changes the files of one replica.
+fn damage(stream: &mut Stream) -> Fault {
+    let (place, running) = (stream.bits(), stream.one_in(4));
+    match stream.below(6) {
+        0 => Fault::DeleteFiles { place, running },
+        1 => Fault::RollBackReplica { place },
+        _ => Fault::CorruptReplica { place, running },
+    }
+}
+
 fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {
+    for _ in 0..2 {
+        let at = stream.within(STARTUP, script.horizon);
+        script.faults.push(TimedFault {
+            aim: Aim::All,
+            ..TimedFault::new(at, Fault::Backup)
+        });
+    }
     for _ in 0..stream.within(most / 2, most) {
-        let (place, running) = (stream.bits(), stream.one_in(4));
-        let corruption = Fault::CorruptReplica { place, running };
+        let corruption = damage(stream);
         let leader = Aim::Leader(stream.below(1_000) as u32);
         let at = episode(stream, script, corruption, leader, Aim::Follower);
         if stream.one_in(2) {
@@ -95,11 +129,10 @@ fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {
 fn add_to_other_nodes(stream: &mut Stream, at: Nanos, script: &mut Script) {
     let nodes = script.topology.nodes.len() as u64;
     for delay in 1..=stream.within(1, 3) {
-        let (place, running) = (stream.bits(), stream.one_in(4));
         script.faults.push(TimedFault {
             aim: Aim::Node(stream.within(1, nodes) as i32),
             down: stream.size(10 * MS, 20 * SECOND),
-            ..TimedFault::new(at + delay, Fault::CorruptReplica { place, running })
+            ..TimedFault::new(at + delay, damage(stream))
         });
     }
 }
@@ -116,8 +149,8 @@ fn episode(
     let nodes = script.topology.nodes.len() as u64;
     let node = Aim::Node(stream.within(1, nodes) as i32);
     let mut corrupted_at = at;
-    let mut add = |at, aim, down, what| {
-        if matches!(what, Fault::CorruptReplica { .. }) {
+    let mut add = |at, aim, down, what: Fault| {
+        if what.edits_replica() {
             corrupted_at = at;
         }
         script.faults.push(TimedFault {
@@ -128,7 +161,7 @@ fn episode(
     };
     let soon = stream.size(10 * MS, SECOND);
     let late = stream.within(2 * SECOND, 5 * SECOND);
-    match stream.below(5) {
+    match stream.below(6) {
         0 => add(at, leader, soon, corruption),
         1 => add(at, node, soon, corruption),
         2 => {
@@ -139,6 +172,14 @@ fn episode(
             let (patience, power) = (30 * SECOND, false);
             add(at, node, late, Fault::Stop { patience, power });
             add(at + late - MS, node, soon, corruption);
+        }
+        4 => {
+            // All nodes stop. Some start long before the others, and one of them is corrupt.
+            for id in 1..=nodes as i32 {
+                let down = *stream.pick(&[soon, soon, 2 * late]);
+                add(at, Aim::Node(id), down, Fault::Kill { effects: None });
+            }
+            add(at + 1, node, soon, corruption);
         }
         _ => {
             // The corrupt replica meets a stale one, while the leader is away.

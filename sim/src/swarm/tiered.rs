@@ -38,7 +38,7 @@ pub(super) fn add(stream: &mut Stream, is_faulty: bool, topics: &Topics, script:
     script.faults.retain(|it| {
         !matches!(
             it.what,
-            Fault::Damage(_) | Fault::Backup | Fault::Restore | Fault::Visit { .. }
+            Fault::Damage(_) | Fault::Restore | Fault::Visit { .. }
         )
     });
     script.store = Some(store(stream, is_faulty, script.horizon));

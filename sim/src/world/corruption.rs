@@ -2,18 +2,18 @@
 //! have each committed batch between them. Every oracle keeps checking: the cluster must keep all
 //! committed records, and heal by itself.
 
-use std::collections::BTreeSet;
-
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, Offset};
 
 use super::World;
-use super::disks::Extent;
-use crate::draw::Domain;
-use crate::faults::corruption::{metadata, replica};
+use super::disks::{Extent, Lost};
+use crate::draw::{Domain, Stream};
+use crate::environment::storage::Storage;
+use crate::faults::corruption::{by_hand, metadata, replica};
 use crate::history::fault_log::Entry;
 use crate::history::{Partition, Seen};
-use crate::readers::journal;
-use crate::readers::observer::{Assignment, Loss};
+use crate::readers::observer::{Assignment, DamagedFile, Loss};
+use crate::readers::on_disk;
+use crate::script::Fault;
 use crate::script::topology::index;
 use crate::world::trace::Lane;
 
@@ -21,7 +21,7 @@ use crate::world::trace::Lane;
 #[derive(Clone, Debug)]
 pub(super) enum Latent {
     Metadata(metadata::Flipped),
-    Segment(Partition, replica::FlawedSegment),
+    Replica(Partition, replica::Latent),
 }
 
 impl World {
@@ -31,6 +31,10 @@ impl World {
         }
         let mut stream = self.env.draw.stream(Domain::Damage, place);
         let log = self.view(id).metadata_log().filter(|_| is_running);
+        if log.is_none() {
+            self.stop_for_editing(id);
+        }
+        let before = self.env.node(id).media.clone();
         let what = match log {
             Some(log) => {
                 let committed = log.high_watermark.0.min(self.observer.metadata.log.end());
@@ -40,10 +44,7 @@ impl World {
                 self.latent.extend(latent.map(|it| (id, it)));
                 flipped.map(|it| it.what)
             }
-            None => {
-                self.stop_for_editing(id);
-                metadata::corrupt_stopped(&mut self.env.node(id).media, &mut stream)
-            }
+            None => metadata::corrupt_stopped(&mut self.env.node(id).media, &mut stream),
         };
         let Some(what) = what else { return };
         self.reached("a node's metadata files were corrupted");
@@ -52,11 +53,48 @@ impl World {
             // A truncation reads the log again. If it meets the flaw first, the node stops.
             self.record_fault(id, Entry::Failed { what });
         }
-        self.record_loss(id, false, true);
+        self.record_loss(id, Lost::Metadata);
+        self.record_damage(id, &before);
         self.notify(Lane::Disk(id), id, &Seen::MetadataCorrupted);
     }
 
-    pub(super) fn corrupt_replica(&mut self, id: NodeId, place: u64, is_running: bool) {
+    /// Injects a fault that changes the files of one replica.
+    pub(super) fn damage_replica(&mut self, id: NodeId, fault: &Fault) {
+        let backup = self.nodes[index(id)].backup.clone();
+        match (fault, backup) {
+            (&Fault::CorruptReplica { place, running }, _) => {
+                self.edit_replica(
+                    id,
+                    place,
+                    running,
+                    |media, dir, end, stream| match running {
+                        true => replica::corrupt_running(media, dir, end, stream),
+                        false => replica::corrupt_stopped(media, dir, stream),
+                    },
+                );
+            }
+            (&Fault::DeleteFiles { place, running }, _) => {
+                self.edit_replica(id, place, running, |media, dir, _, stream| {
+                    by_hand::delete_files(media, dir, running, stream)
+                });
+            }
+            (&Fault::RollBackReplica { place }, Some(backup)) => {
+                self.edit_replica(id, place, false, |media, dir, _, _| {
+                    by_hand::roll_back(media, dir, &backup)
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// `edit` gets the node's disk, the replica's directory and the end of its committed records.
+    fn edit_replica(
+        &mut self,
+        id: NodeId,
+        place: u64,
+        is_running: bool,
+        edit: impl FnOnce(&mut Storage, &str, i64, &mut Stream) -> Option<replica::Corruption>,
+    ) {
         let is_corruption = |it: &Loss| it.of_replica.is_some() && !it.of_data;
         let is_spare = !self.script.is_lossy()
             && self.is_tolerated()
@@ -74,16 +112,18 @@ impl World {
         if !is_running {
             self.stop_for_editing(id);
         }
-        let intact = self.intact_batches(partition);
+        let intact_batches = |world: &World| {
+            let views = super::views(&world.nodes, &world.env, world.now);
+            world.observer.intact_batches(partition, &views)
+        };
+        let intact = intact_batches(self);
         let media = &mut self.env.node(id).media;
         let before = media.clone();
-        let corruption = match is_running {
-            true => replica::corrupt_running(media, &dir, committed, &mut stream),
-            false => replica::corrupt_stopped(media, &dir, &mut stream),
+        let Some(corruption) = edit(media, &dir, committed, &mut stream) else {
+            return;
         };
-        let Some(corruption) = corruption else { return };
         if self.is_corrupt_anywhere(partition) {
-            if !self.intact_batches(partition).is_superset(&intact) {
+            if !intact_batches(self).is_superset(&intact) {
                 self.env.node(id).media = before;
                 return;
             }
@@ -91,12 +131,16 @@ impl World {
         }
         self.reached("a replica's files were corrupted");
         self.trace(Lane::Fault, || format!("node {id}: {}", corruption.what));
-        let latent = corruption.flawed.map(|it| Latent::Segment(partition, it));
+        let latent = corruption.latent.map(|it| Latent::Replica(partition, it));
         self.latent.extend(latent.map(|it| (id, it)));
         if corruption.is_producer_state {
             self.record_fault(id, Entry::ProducerStateLost(partition));
         }
-        self.record_loss(id, false, false);
+        if corruption.is_unlisted {
+            self.excuse_rollback(partition);
+        }
+        self.record_loss(id, Lost::Suspected);
+        self.record_damage(id, &before);
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.of_replica = Some(partition);
             loss.is_unlisted = corruption.is_unlisted;
@@ -105,22 +149,27 @@ impl World {
         self.notify(Lane::Disk(id), id, &Seen::DiskLost);
     }
 
+    /// Records the files in which a fault has changed this earlier state of the node's disk.
+    pub(super) fn record_damage(&mut self, id: NodeId, before: &Storage) {
+        let mut files = DamagedFile::between(id, before, &self.env.node(id).media);
+        for file in &mut files {
+            // A node has nothing to catch up on if it can rebuild the file from its segments.
+            file.is_pending = self.observer.losses[index(id)].is_some();
+        }
+        self.observer.damaged.extend(files);
+    }
+
+    /// Records that a replica may have lost tombstones and markers without knowing it. As in Kafka,
+    /// the other replicas may expire those before it has fetched them again.
+    pub(super) fn excuse_rollback(&mut self, partition: Partition) {
+        if let Some(truth) = self.observer.partitions.get_mut(&partition) {
+            truth.missed_below = truth.log.end();
+        }
+    }
+
     fn is_corrupt_anywhere(&self, partition: Partition) -> bool {
         let mut losses = self.observer.losses.iter().flatten();
         losses.any(|it| it.of_replica == Some(partition))
-    }
-
-    /// The base offsets of the committed batches that any replica could read.
-    fn intact_batches(&self, partition: Partition) -> BTreeSet<i64> {
-        let log = &self.observer.partitions[&partition].log;
-        let assignment = self.observer.assignment(partition);
-        let intact_on = |id: &NodeId| {
-            let mut media = self.view(*id).media.clone();
-            journal::settle(&mut media);
-            log.intact(&media)
-        };
-        let replicas = assignment.iter().flat_map(|it| &it.replicas);
-        replicas.flat_map(intact_on).collect()
     }
 
     /// The node's replicas that have records, and whose records another replica has too. If another
@@ -145,13 +194,24 @@ impl World {
         match self.latent.get(&id) {
             None => view.life != life,
             Some(Latent::Metadata(it)) => view.life != life || it.is_superseded(view.media),
-            Some(Latent::Segment(partition, it)) => {
-                let truth = self.observer.partitions.get(partition);
+            Some(Latent::Replica(partition, damage)) => {
                 // A node that was down when its replica moved away never opens the files again.
                 let assignment = self.observer.assignment(*partition);
-                let has_moved = assignment.is_some_and(|it| !it.replicas.contains(&id));
-                has_moved
-                    || truth.is_none_or(|truth| it.is_repaired(view.media, truth.highest_start))
+                if assignment.is_none_or(|it| !it.replicas.contains(&id)) {
+                    return true;
+                }
+                let truth = &self.observer.partitions[partition];
+                match damage {
+                    replica::Latent::Flawed(it) => it.is_repaired(view.media, truth.highest_start),
+                    replica::Latent::Deleted(base) => {
+                        let replica = view.broker.and_then(|it| it.replica(partition.id()));
+                        let log = replica.and_then(|it| it.replica()).map(|it| it.log());
+                        let offset = Offset(*base);
+                        view.life != life
+                            || log.is_some_and(|it| it.segment_base(offset) != Some(offset))
+                            || on_disk::segments(view.media, &truth.log.dir).contains_key(base)
+                    }
+                }
             }
         }
     }

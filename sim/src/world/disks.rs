@@ -20,15 +20,12 @@ use crate::faults::damage;
 use crate::history::fault_log::{Entry, Slow};
 use crate::history::{Death, Partition, Seen};
 use crate::readers::observer::{
-    Assignment, Guarantee, LogCursor, Loss, MetadataCommit, Requirement,
+    Assignment, DamagedFile, Guarantee, LogCursor, Loss, MetadataCommit, Requirement,
 };
 use crate::readers::{journal, on_disk};
 use crate::script::topology::index;
-use crate::script::{ConfigResource, Damage, Fault, Nanos, Operation, SECOND, Script, Target};
+use crate::script::{ConfigResource, Damage, Fault, Operation, SECOND, Script, Target};
 use crate::world::trace::Lane;
-
-/// The longest time for which a new leader compares its log with the other replicas'.
-const COMPARISON: Nanos = 15 * SECOND;
 
 /// The data that a disk fault destroys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,15 +38,24 @@ pub(super) enum Extent {
     SinceBackup,
 }
 
+/// What a node has to catch up on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lost {
+    /// Records that the node may still have, or that it can tell are missing.
+    Suspected,
+    /// Records of its partitions.
+    Records,
+    /// Parts of its metadata log.
+    Metadata,
+    /// Both.
+    Everything,
+}
+
 /// The files in which a broker stores its epoch.
 const MARKERS: [&str; 2] = [clean_shutdown::FILE, clean_shutdown::DURABLE_EPOCH_FILE];
 
 impl World {
     pub(super) fn inject_into_disk(&mut self, id: NodeId, fault: &Fault) {
-        let empty = Storage::with_dirs(
-            self.script.weather.capacity,
-            self.script.topology.node(id).log_dirs(),
-        );
         match *fault {
             Fault::SyncFails => self.env.node(id).dice.arm(),
             Fault::DiskStall { lasts } => {
@@ -68,22 +74,18 @@ impl World {
             }
             Fault::LogDir { dir, what, lasts } => self.inject_into_dir(id, dir, what, lasts),
             Fault::Damage(ref what) => self.damage(id, what),
-            Fault::Wipe if self.may_lose(id, Extent::Everything) => {
-                self.replace_disk(id, Extent::Everything, |_| formatted(empty));
-                if !self.script.is_cluster() {
-                    self.fault_log.record(self.now, Entry::Wiped);
-                }
-            }
+            Fault::Wipe if self.may_lose(id, Extent::Everything) => self.wipe(id),
             Fault::Unmount { lasts }
                 if self.nodes[index(id)].unmounted.is_none()
                     && self.may_lose(id, Extent::Everything) =>
             {
+                let empty = self.empty_disk(id);
                 self.node(id).unmounted =
                     Some(self.replace_disk(id, Extent::Everything, |_| empty));
                 self.schedule_end(self.end_of(lasts), FaultEnd::Unmount(id));
             }
             Fault::CorruptMetadata { place, running } => self.corrupt_metadata(id, place, running),
-            Fault::CorruptReplica { place, running } => self.corrupt_replica(id, place, running),
+            _ if fault.edits_replica() => self.damage_replica(id, fault),
             Fault::Age => self.age(),
             Fault::Backup if !self.is_sole_voter_for_now(id) => {
                 self.node(id).backup = Some(self.env.node(id).media.durable_image())
@@ -104,6 +106,19 @@ impl World {
                 });
             }
             _ => {}
+        }
+    }
+
+    fn empty_disk(&self, id: NodeId) -> Storage {
+        let dirs = self.script.topology.node(id).log_dirs();
+        Storage::with_dirs(self.script.weather.capacity, dirs)
+    }
+
+    pub(super) fn wipe(&mut self, id: NodeId) {
+        let disk = formatted(self.empty_disk(id));
+        self.replace_disk(id, Extent::Everything, |_| disk);
+        if !self.script.is_cluster() {
+            self.fault_log.record(self.now, Entry::Wiped);
         }
     }
 
@@ -172,11 +187,13 @@ impl World {
     fn damage(&mut self, id: NodeId, what: &Damage) {
         self.stop_for_editing(id);
         let draw = self.env.draw;
+        let before = self.env.node(id).media.clone();
         if let Some(entry) = damage::damage(&mut self.env.node(id).media, what, draw) {
+            self.record_damage(id, &before);
             self.trace(Lane::Fault, || format!("{entry:?}"));
             self.record_fault(id, entry);
-            if matches!(what.target, Target::Segment | Target::LeaderEpochs) {
-                self.stop_observing();
+            if what.target == Target::Segment {
+                self.stop_observing("the only copy of a segment was damaged");
             }
         }
     }
@@ -190,13 +207,19 @@ impl World {
     ) -> Storage {
         let is_tolerated = self.is_within_tolerance(id, extent);
         self.crash(id, Crash::Kill, None);
-        self.record_loss(id, true, extent != Extent::Partitions);
+        match extent {
+            Extent::Partitions => self.record_loss(id, Lost::Records),
+            _ => self.record_loss(id, Lost::Everything),
+        }
+        self.observer
+            .damaged
+            .retain(|it| it.node != id || extent == Extent::Partitions);
+        self.observer.damaged.push(DamagedFile::disk(id));
         if !self.script.is_cluster() {
-            self.stop_observing();
+            self.stop_observing("the only disk was replaced");
         } else if is_tolerated {
             self.reached("a cluster lost a disk that it can spare");
         } else if self.is_tolerated() {
-            self.reached("a cluster lost more disks than it tolerates");
             self.observer.guarantee = Guarantee::Preservation;
         }
         let media = &mut self.env.node(id).media;
@@ -206,6 +229,13 @@ impl World {
         let is_silent = self.claims_everything(id);
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.is_silent |= is_silent;
+        }
+        if on_disk::directory_id(self.view(id).media).is_some() {
+            let assignments = self.observer.assignments();
+            let own = assignments.filter(|(.., it)| it.replicas.contains(&id));
+            for partition in Vec::from_iter(own.map(|(partition, ..)| partition)) {
+                self.excuse_rollback(partition);
+            }
         }
         self.notify(Lane::Disk(id), id, &Seen::DiskLost);
         old
@@ -229,10 +259,20 @@ impl World {
         entries.any(|(_, it)| matches!(it, Entry::Failed { what } if is_marker(what)))
     }
 
-    /// Whether a fault may have kept a new leader from comparing its log with the other replicas'.
-    fn may_miss_peers(&self, id: NodeId) -> bool {
-        self.fault_log
-            .hinders(id, self.now.saturating_sub(COMPARISON))
+    /// Whether faults may have kept every replica that has all committed records from responding to
+    /// a new leader.
+    fn may_miss_peers(&self, id: NodeId, partition: Partition) -> bool {
+        let truth = &self.observer.partitions[&partition];
+        // A node compares its log once it is elected and has opened it.
+        let opened = truth.open_since[index(id)].unwrap_or(self.now);
+        let since = truth.elected_at.max(opened);
+        let could_respond = |peer: &NodeId| {
+            truth.open_since[index(*peer)].is_some_and(|it| it < since)
+                && !self.fault_log.hinders(id, *peer, since)
+                && !self.lacks_committed(*peer, partition)
+        };
+        let assignment = self.observer.assignment(partition);
+        !assignment.is_some_and(|it| it.replicas.iter().any(could_respond))
     }
 
     fn lacks_committed(&self, id: NodeId, partition: Partition) -> bool {
@@ -252,37 +292,32 @@ impl World {
         let topic = &self.observer.partitions[&partition].topic;
         if loss.is_some_and(|it| it.of_replica == Some(partition))
             && node_config::allows_unclean(&self.script, self.observer.image(), topic, id)
-            && self.may_miss_peers(id)
+            && self.may_miss_peers(id, partition)
             && self.lacks_committed(id, partition)
         {
             self.record_unclean(partition);
         }
     }
 
-    /// Stops checking committed data if a replica with undetectable data loss becomes leader.
-    pub(super) fn check_silent_leaders(&mut self) {
-        let is_silent = |id: NodeId| {
-            let loss = self.observer.losses[index(id)];
-            loss.is_some_and(|it| it.is_silent || it.is_traceless && self.may_miss_peers(id))
-        };
-        let is_short = |(partition, _, it): (_, _, &Assignment)| {
-            self.observer.has_led_since(it.leader, partition, self.now)
-                && self.view(it.leader).broker.is_some()
-                && is_silent(it.leader)
-                && self.lacks_committed(it.leader, partition)
-        };
-        if self.script.topology.ids().any(is_silent) && self.observer.assignments().any(is_short) {
-            self.reached("a replica with an undetectable loss was elected");
-            self.stop_observing();
+    /// Stops checking committed data if a new leader could not know that it lacks some.
+    pub(super) fn check_silent_leader(&mut self, id: NodeId, partition: Partition) {
+        let is_hidden =
+            |it: Loss| it.is_silent || it.is_traceless && it.of_replica == Some(partition);
+        if self.observer.losses[index(id)].is_some_and(is_hidden)
+            && self.lacks_committed(id, partition)
+            && self.may_miss_peers(id, partition)
+        {
+            self.stop_observing("a loss left no trace, and no replica that knew better responded");
         }
     }
 
-    /// Stops checking committed data if, for a valid reason, only replicas that have lost data
-    /// remain eligible. A change of `min.insync.replicas` clears the ELR (KIP-966), a broker that
+    /// Lets replicas that have lost data be elected if, for a valid reason, no other remains
+    /// eligible. A change of `min.insync.replicas` clears the ELR (KIP-966), a broker that
     /// cannot store or read its epoch counts as unclean, and cancelling a reassignment drops the
     /// adding replicas even if they are in sync.
     pub(super) fn check_cleared_elr(&mut self, commit: &MetadataCommit) {
-        let lacks_records = |loss: Loss| loss.of_data || self.script.is_lossy();
+        let is_lossy = self.script.is_lossy();
+        let lacks_records = |loss: Loss| loss.of_data || is_lossy;
         let has_lost = |id: &NodeId| self.observer.losses[index(*id)].is_some_and(lacks_records);
         if !self.script.topology.ids().any(|id| has_lost(&id)) {
             return;
@@ -303,9 +338,14 @@ impl World {
                 (has_reason || is_cancelled) && !is_exposed(before) && is_exposed(it)
             })
         };
-        if self.observer.assignments().any(became_exposed) {
+        let exposed = self.observer.assignments().filter(|it| became_exposed(*it));
+        for partition in Vec::from_iter(exposed.map(|(partition, ..)| partition)) {
             self.reached("only replicas that have lost data remained eligible");
-            self.stop_observing();
+            let truth = self.observer.partitions.entry(partition);
+            truth.and_modify(|it| it.was_exposed = true);
+            for loss in self.observer.losses.iter_mut().flatten() {
+                loss.is_silent |= lacks_records(*loss);
+            }
         }
     }
 
@@ -324,32 +364,34 @@ impl World {
         let of_data = *how == Death::PowerCut || self.fault_log.of(id).failed_in_last_life();
         let is_risky = of_data || self.observer.has_lost_data();
         if is_risky && !self.is_within_tolerance(id, Extent::Partitions) {
-            self.stop_observing();
+            self.stop_observing("a crash may have lost records that were not synced");
         }
-        self.record_loss(id, of_data, false);
+        self.record_loss(
+            id,
+            if of_data {
+                Lost::Records
+            } else {
+                Lost::Suspected
+            },
+        );
     }
 
-    pub(super) fn record_loss(&mut self, id: NodeId, of_data: bool, of_metadata: bool) {
+    pub(super) fn record_loss(&mut self, id: NodeId, lost: Lost) {
+        let of_metadata = matches!(lost, Lost::Metadata | Lost::Everything);
         let is_voter = self.script.topology.node(id).role.is_controller();
         let end = (of_metadata && is_voter).then(|| self.observer.metadata.log.end());
-        let earlier = self.observer.losses[index(id)];
-        self.observer.losses[index(id)] = Some(Loss {
-            life: self.nodes[index(id)].life,
-            of_data: of_data || earlier.is_some_and(|it| it.of_data),
-            is_silent: earlier.is_some_and(|it| it.is_silent),
-            of_metadata: end.or(earlier.and_then(|it| it.of_metadata)),
-            of_replica: earlier.and_then(|it| it.of_replica),
-            is_unlisted: earlier.is_some_and(|it| it.is_unlisted),
-            is_traceless: earlier.is_some_and(|it| it.is_traceless),
-        });
+        let loss = self.observer.losses[index(id)].get_or_insert_default();
+        loss.life = self.nodes[index(id)].life;
+        loss.of_data |= matches!(lost, Lost::Records | Lost::Everything);
+        loss.of_metadata = end.or(loss.of_metadata);
     }
 
-    /// Stops checking committed data, which may legitimately be lost or replaced from now on.
-    pub(super) fn stop_observing(&mut self) {
-        if self.script.is_cluster() && self.is_tolerated() {
-            self.reached("a cluster's run went on without its rules");
+    /// Stops checking committed data after an action that, according to the manual, may lose some.
+    pub(super) fn stop_observing(&mut self, action: &'static str) {
+        if !matches!(self.observer.guarantee, Guarantee::None(_)) {
+            self.trace(Lane::Oracle, || format!("the rules end: {action}"));
+            self.observer.guarantee = Guarantee::None(action);
         }
-        self.observer.guarantee = Guarantee::None;
     }
 
     fn may_lose(&self, id: NodeId, extent: Extent) -> bool {
@@ -442,7 +484,18 @@ impl World {
             if view.ready && has_noticed && is_in_sync && has_metadata && !has_holes {
                 self.observer.losses[index(id)] = None;
                 self.latent.remove(&id);
-                self.trace(Lane::Cluster, || format!("node {id} has caught up"));
+                if let Some(truth) = loss
+                    .of_replica
+                    .and_then(|it| self.observer.partitions.get(&it))
+                    && self.observer.awaits_repair(id, &truth.log.dir)
+                {
+                    self.reached("a replica with a damaged segment was repaired");
+                }
+                let damaged = self.observer.damaged.iter_mut();
+                damaged
+                    .filter(|it| it.node == id)
+                    .for_each(|it| it.is_pending = false);
+                self.notify(Lane::Cluster, id, &Seen::CaughtUp);
             }
         }
     }

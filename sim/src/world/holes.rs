@@ -1,17 +1,19 @@
-//! An operator who runs `ottla topic repair --accept-loss` after the faults, for the holes that no
-//! replica can fill. The oracle `accepted-loss` checks that the node keeps every other batch, and
-//! `liveness` that the holes end. During the faults, the operator only releases waiting candidates.
+//! An operator who does what the manual says if a partition cannot recover by itself. After the
+//! faults, that is `ottla topic repair --accept-loss` for the holes that no replica can fill, and an
+//! unclean election if no replica is eligible. The oracles `repair` and `accepted-loss` check that no
+//! other batch is lost. During the faults, the operator only releases waiting candidates.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_broker::ReplicaView;
 use ottla_machine::NodeId;
 use ottla_protocol::ACCEPT_LOSS;
-use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
+use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
+use ottla_protocol::messages::{DeleteRecordsRequest, ElectLeadersRequest};
 
 use super::inquiries::frame;
 use super::{Phase, World};
@@ -24,6 +26,18 @@ use crate::world::trace::Lane;
 
 /// How long the operator waits for a node that is away.
 const PATIENCE: Nanos = 2 * SECOND;
+/// The type of election that `ottla cluster elect --unclean` requests.
+const UNCLEAN: i8 = 1;
+
+/// Why only an operator can end a hole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Hopeless {
+    /// Other replicas have its records, but none can replace the whole compacted log. Taking them
+    /// anyway may revive a deleted key, and must lose no record.
+    Compacted,
+    /// No replica has its records.
+    Destroyed,
+}
 
 impl World {
     /// Schedules the operator's next visit, if a fault may have left a hole.
@@ -41,16 +55,47 @@ impl World {
         if self.phase >= Phase::Stopping {
             return;
         }
-        for (id, partition, topic) in self.hopeless_replicas() {
+        for ((id, partition, topic), hole) in self.hopeless_replicas() {
             self.reached("an operator accepted the loss of a hole");
             let truth = self.observer.partitions.get(&partition);
-            if self.script.is_cluster() && truth.is_some_and(|it| !it.unclean) {
-                self.record_unclean(partition);
+            let is_checked = self.script.is_cluster() && truth.is_some_and(|it| !it.unclean);
+            match hole {
+                Hopeless::Compacted => self.excuse_rollback(partition),
+                Hopeless::Destroyed if is_checked => self.record_unclean(partition),
+                Hopeless::Destroyed => {}
             }
             self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             self.send_acceptance(id, partition, topic);
         }
+        self.elect_uncleanly();
         self.plan_hole_check();
+    }
+
+    /// Elects a leader for each partition that has none, and that for a valid reason has no eligible
+    /// replica either.
+    fn elect_uncleanly(&mut self) {
+        let mut offline = Vec::new();
+        for (partition, topic, it) in self.observer.assignments() {
+            let is_eligible = !it.isr.is_empty() || !it.elr.is_empty();
+            if !is_eligible && self.observer.partitions[&partition].was_exposed {
+                offline.push((partition, topic.name.to_string(), it.replicas[0]));
+            }
+        }
+        for (partition, topic, broker) in offline {
+            match topic.starts_with("__") {
+                true => self.stop_observing("a coordinator's log needed an unclean election"),
+                false => self.record_unclean(partition),
+            }
+            let request = ElectLeadersRequest {
+                election_type: UNCLEAN,
+                topic_partitions: Some(vec![TopicPartitions {
+                    topic: topic.into(),
+                    partitions: vec![partition.index],
+                }]),
+                timeout_ms: 1_000,
+            };
+            self.send_as_operator(broker, 0, frame!(ElectLeaders, 2, request));
+        }
     }
 
     /// Ends the wait of an elected replica whose end is in doubt while another replica is away, if
@@ -114,36 +159,35 @@ impl World {
     }
 
     /// The replicas with a hole that only an operator can end, with their topics' names.
-    pub(super) fn hopeless_replicas(&self) -> BTreeSet<(NodeId, Partition, String)> {
-        let mut found = BTreeSet::new();
+    pub(super) fn hopeless_replicas(&self) -> BTreeMap<(NodeId, Partition, String), Hopeless> {
+        let mut found = BTreeMap::new();
         for node in self.nodes.iter().filter(|it| it.ready) {
             let logs = node.broker().into_iter().flat_map(|it| it.logs());
             for replica in logs.filter(|it| it.is_open() && !it.leaving) {
                 let partition = Partition::of(&replica);
-                let is_hopeless = |hole: Range<i64>| {
-                    self.is_undecidable(node.id, partition, &hole)
-                        || self.is_lost_everywhere(node.id, partition, hole)
-                };
-                if holes(&replica).any(is_hopeless) {
-                    found.insert((node.id, partition, replica.topic.to_owned()));
+                let judge =
+                    |hole: Range<i64>| match self.is_lost_everywhere(node.id, partition, &hole) {
+                        true => Some(Hopeless::Destroyed),
+                        false => self.undecidable(node.id, partition, &hole),
+                    };
+                if let Some(worst) = holes(&replica).filter_map(judge).max() {
+                    found.insert((node.id, partition, replica.topic.to_owned()), worst);
                 }
             }
         }
         found
     }
 
-    /// Whether the manual leaves this hole to an operator, because every eligible replica is corrupt.
+    /// Why the manual leaves this hole to an operator, if every eligible replica is corrupt.
     /// None can then replace a compacted log, or show that a destroyed batch was not committed.
-    fn is_undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> bool {
-        let truth = self.observer.partitions.get(&partition);
-        let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {
-            return false;
-        };
+    fn undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> Option<Hopeless> {
+        let truth = self.observer.partitions.get(&partition)?;
+        let assignment = self.observer.assignment(partition)?;
         let is_corrupt = |id: &NodeId| {
             self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
         };
         if !assignment.isr.iter().chain(&assignment.elr).all(is_corrupt) {
-            return false;
+            return None;
         }
         let others = assignment.replicas.iter().filter(|it| **it != id);
         let uncommitted = hole.start.max(truth.log.end())..hole.end;
@@ -153,18 +197,24 @@ impl World {
             let batches = cursor.read(media, &truth.log.dir, hole.end);
             hole.end <= cursor.offset && batches.iter().all(|it| it.is_readable(media))
         };
-        let is_destroyed = !uncommitted.is_empty() && !others.clone().any(has_them);
+        if !uncommitted.is_empty() && !others.clone().any(has_them) {
+            return Some(Hopeless::Destroyed);
+        }
         let is_compacted = |id: &NodeId| {
             let mut logs = self.view(*id).broker.into_iter().flat_map(|it| it.logs());
             let replica = logs.find(|it| Partition::of(it) == partition);
             let log = replica.and_then(|it| it.replica()).map(|it| it.log());
             log.is_some_and(|it| hole.start < it.cleaned().0)
         };
-        is_destroyed || assignment.replicas.iter().any(is_compacted)
+        assignment
+            .replicas
+            .iter()
+            .any(is_compacted)
+            .then_some(Hopeless::Compacted)
     }
 
     /// Whether a fault has destroyed the only copy of a committed batch in this hole.
-    fn is_lost_everywhere(&self, id: NodeId, partition: Partition, hole: Range<i64>) -> bool {
+    fn is_lost_everywhere(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> bool {
         if !self.script.is_cluster() {
             return self.fault_log.damaged_from(partition).is_some();
         }

@@ -183,7 +183,8 @@ impl World {
             && matches!(&how, Death::Offline(why) if why.contains("none of the topics and brokers"))
             && self.is_tolerated()
         {
-            self.stop_observing();
+            self.reached("an operator wiped a disk that its node had rejected");
+            return self.wipe(id);
         }
         if let Err(violation) = liveness::may_end(&how, &self.fault_log.of(id))
             && (self.is_tolerated() || !self.script.is_cluster())
@@ -223,7 +224,6 @@ impl World {
         let is_hurt = |partition| self.fault_log.damaged_from(partition).is_some();
         let media = &mut self.env.nodes[index(id)].media;
         let left = visit(media, self.env.draw, life, wall, is_hurt);
-        self.stop_observing();
         self.notify(Lane::Fault, id, &Seen::KafkaWrote { left: &left });
     }
 

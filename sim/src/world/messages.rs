@@ -17,6 +17,7 @@ pub fn trace(seen: &Seen<'_>) -> String {
         Seen::User(it, Some(outcome)) => format!("#{} -> {outcome:?}", it.id),
         Seen::LossAccepted(partition) => format!("an operator gives up the holes of {partition:?}"),
         Seen::MetadataCorrupted => "has corrupt metadata".to_owned(),
+        Seen::CaughtUp => "has caught up".to_owned(),
         Seen::DiskLost => "has lost data".to_owned(),
         Seen::Cluster(_) | Seen::Tick | Seen::Warned(_) => String::new(),
         Seen::Responded(sent, reply) => format!("#{} -> {}", sent.number, response(reply)),

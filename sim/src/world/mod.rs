@@ -82,6 +82,8 @@ pub struct Counts {
 pub struct Report {
     /// The first violation, if there was one.
     pub failure: Option<Failure>,
+    /// The action after which the rules about committed data no longer applied, if there was one.
+    pub rules_ended_by: Option<&'static str>,
     /// The hash of everything that happened.
     pub hash: String,
     /// The activity counters.
@@ -257,6 +259,11 @@ impl World {
         let fired = self.env.nodes.iter().flat_map(|node| node.dice.fired());
         Report {
             failure: self.failure,
+            rules_ended_by: match self.observer.guarantee {
+                Guarantee::Full => None,
+                Guarantee::Preservation => Some("more disks were lost than the cluster tolerates"),
+                Guarantee::None(action) => Some(action),
+            },
             hash: self.hash.print(),
             counts: self.counts,
             tally: self.tally,

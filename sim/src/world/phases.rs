@@ -282,7 +282,7 @@ impl World {
             let state = describe_assignment(it);
             pending.push(format!("{}-{} has {state}", topic.name, partition.index));
         }
-        for (id, partition, topic) in self.hopeless_replicas() {
+        for (id, partition, topic) in self.hopeless_replicas().into_keys() {
             let index = partition.index;
             pending.push(format!("{topic}-{index} has a hole on node {id}"));
         }

@@ -90,7 +90,7 @@ impl World {
         copy.oracles = None;
         copy.users.clear();
         copy.observer.store = self.observer.store.clone();
-        copy.observer.guarantee = crate::readers::observer::Guarantee::None;
+        copy.observer.guarantee = crate::readers::observer::Guarantee::None("a rehearsal");
         for (own, original) in copy.env.nodes.iter_mut().zip(&self.env.nodes) {
             own.media = original.media.clone();
         }

@@ -299,16 +299,11 @@ impl World {
             self.excuse_missed_deletions(event);
             if let ClusterEvent::LeaderEstablished(partition) = event {
                 self.excuse_waived_wait(id, *partition);
+                self.check_silent_leader(id, *partition);
             }
             if let ClusterEvent::MetadataCommitted(commit) = event {
                 self.check_cleared_elr(commit);
             }
-        }
-        if events
-            .iter()
-            .any(|it| matches!(it, ClusterEvent::LeaderEstablished(_)))
-        {
-            self.check_silent_leaders();
         }
         for event in &events {
             self.notify(Lane::Cluster, id, &Seen::Cluster(event));
@@ -346,6 +341,7 @@ impl World {
         truth.and_modify(|it| it.unclean = true);
         self.fault_log
             .record(self.now, Entry::ElectedUncleanly(partition));
+        self.reached("an operator's choice ended the rules of one partition");
     }
 
     /// Records that a new replica continues from records that the current leader did not send: it
@@ -372,7 +368,7 @@ impl World {
             (!before.replicas.contains(id) || is_new && before.leader != after.leader)
                 && !on_disk::segments(&self.env.nodes[index(*id)].media, &truth.log.dir).is_empty()
         }) {
-            truth.missed_below = truth.expirable_below;
+            truth.missed_below = truth.missed_below.max(truth.expirable_below);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Corrupts and removes files in a cluster, which has to repair them. No oracle excuses a loss
 //! for these faults, unlike for those of `damage`.
 
+pub mod by_hand;
 pub mod metadata;
 pub mod replica;
 

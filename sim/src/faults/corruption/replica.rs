@@ -1,5 +1,7 @@
 //! Corrupts or removes any file of one replica, or a file that describes all of a node's replicas.
 
+use std::collections::BTreeMap;
+
 use ottla_broker::clean_shutdown;
 use ottla_log::inventory;
 use ottla_record::Batches;
@@ -21,8 +23,17 @@ pub struct Corruption {
     pub is_traceless: bool,
     /// Whether it has hit a producer snapshot, which may be the only record of deleted batches.
     pub is_producer_state: bool,
-    /// The segment, if it still exists and has bad bytes.
-    pub flawed: Option<FlawedSegment>,
+    /// The damage, if the node may run without finding it.
+    pub latent: Option<Latent>,
+}
+
+/// Damage that a restart need not reveal, or that has not restarted the node.
+#[derive(Clone, Debug)]
+pub enum Latent {
+    /// A segment still exists, and has bad bytes.
+    Flawed(FlawedSegment),
+    /// The segment with this base offset is deleted.
+    Deleted(i64),
 }
 
 /// A segment with bad bytes.
@@ -64,11 +75,11 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
         Harm::Truncate(len) => is_unlisted && batch_ends(&content, i64::MAX).contains(&len),
         Harm::Overwrite { .. } => false,
     };
-    let mut flawed = None;
+    let mut latent = None;
     match &harm {
         Harm::Overwrite { at, bytes } if is_segment => {
             let bytes = bytes.iter().copied().map(Some);
-            flawed = Some(add_flaws(media, path, *at, bytes)?);
+            latent = Some(Latent::Flawed(add_flaws(media, path, *at, bytes)?));
         }
         _ => harm.apply(media, path),
     }
@@ -77,7 +88,7 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
         is_unlisted,
         is_traceless,
         is_producer_state: path.ends_with(".snapshot"),
-        flawed,
+        latent,
     })
 }
 
@@ -99,7 +110,7 @@ pub fn corrupt_running(
         is_unlisted: listed_bytes(media, dir, path) <= at,
         is_traceless: false,
         is_producer_state: false,
-        flawed: Some(flawed),
+        latent: Some(Latent::Flawed(flawed)),
     })
 }
 
@@ -113,7 +124,7 @@ fn remove_directory(media: &mut Storage, dir: &str) -> Option<Corruption> {
         is_unlisted,
         is_traceless: is_unlisted,
         is_producer_state: false,
-        flawed: None,
+        latent: None,
     })
 }
 
@@ -157,10 +168,15 @@ fn add_flaws(
 
 /// The number of a segment's bytes that the durable inventory lists.
 fn listed_bytes(media: &Storage, dir: &str, path: &str) -> u64 {
-    let listed = on_disk::inventory_entry(&media.durable_image(), dir)
-        .unwrap_or_default()
-        .log;
-    let mut segments = listed.segments.iter();
-    let segment = segments.find(|it| *path == format!("{dir}/{:020}.log", it.base.0));
-    segment.map_or(0, |it| it.bytes)
+    listed_segments(media, dir).get(path).map_or(0, |it| *it)
+}
+
+/// The paths and sizes of the segments that the durable inventory lists.
+pub(super) fn listed_segments(media: &Storage, dir: &str) -> BTreeMap<String, u64> {
+    let entry = on_disk::inventory_entry(&media.durable_image(), dir);
+    let segments = entry.unwrap_or_default().log.segments;
+    let sizes = segments
+        .iter()
+        .map(|it| (format!("{dir}/{:020}.log", it.base.0), it.bytes));
+    sizes.collect()
 }

@@ -72,7 +72,8 @@ impl Convergence {
         partition: Partition,
     ) -> Option<(&'a PartitionTruth, &Newest, Newest)> {
         let truth = scene.observer.partitions.get(&partition)?;
-        let committed = self.committed.get(&partition).filter(|_| !truth.unclean)?;
+        let is_exempt = truth.unclean || scene.observer.awaits_repair(node, &truth.log.dir);
+        let committed = self.committed.get(&partition).filter(|_| !is_exempt)?;
         let (media, mut own) = (scene.view(node).media, Newest::new());
         for batch in LogCursor::default().read(media, &truth.log.dir, truth.log.end()) {
             add(&mut own, media, &batch);
@@ -116,6 +117,7 @@ impl Convergence {
         for (key, &(offset, has_value)) in committed {
             if !has_value
                 && offset >= truth.expirable_below.max(truth.highest_start)
+                && offset >= truth.missed_below
                 && !scene.may_have_expired_early(partition, offset)
                 && own.get(key).is_none_or(|(kept, _)| *kept < offset)
             {

@@ -70,7 +70,12 @@ impl Oracle for Replication {
             }
             Seen::Started { .. } | Seen::DiskLost => {
                 self.matching.retain(|(node, _), _| *node != scene.node);
-                self.gapless.remove(&scene.node);
+                // A running node finds a deleted file only when it reads or opens it again.
+                if matches!(seen, Seen::DiskLost) && scene.broker.is_some() {
+                    self.gapless.insert(scene.node);
+                } else {
+                    self.gapless.remove(&scene.node);
+                }
                 Ok(())
             }
             Seen::Ready { .. } => {

@@ -2,13 +2,15 @@
 //!
 //! A node rebuilds a bad index and fetches a bad segment again, so clients rarely notice a bug that
 //! writes a wrong file or distrusts a right one. Its log message is the only trace. The rule also
-//! covers the restarts on copies of the disks.
+//! covers the restarts on copies of the disks. A damaged file explains only messages about its own
+//! log, and only until it is repaired.
 
 use ottla_machine::Note;
 
 use crate::history::Death;
 use crate::history::fault_log::Entry;
 use crate::oracle::{Scene, Verdict, require};
+use crate::readers::on_disk::METADATA_DIR;
 
 const NAME: &str = "alarms";
 
@@ -68,7 +70,7 @@ pub(crate) fn check(scene: &Scene<'_>, note: &Note) -> Verdict {
         true => Cause::Crash,
         false => *needed,
     };
-    let worst = worst_fault(scene);
+    let worst = worst_fault(scene, &note.text);
     require!(
         needed <= worst,
         "the worst fault so far is {worst:?}, but a node reports: {}",
@@ -88,15 +90,25 @@ fn is_torn_hole(scene: &Scene<'_>, text: &str) -> bool {
         })
 }
 
-fn worst_fault(scene: &Scene<'_>) -> Cause {
-    if !scene.ledger.edited.is_empty() {
+/// The worst fault that may explain this message.
+fn worst_fault(scene: &Scene<'_>, text: &str) -> Cause {
+    // Messages about the metadata log do not name its directory.
+    let is_meant = |dir: &str| dir == METADATA_DIR || text.contains(dir);
+    let mut damage = scene
+        .nodes
+        .iter()
+        .flat_map(|it| scene.observer.damage_of(it));
+    if damage.any(|it| is_meant(it.dir())) {
         return Cause::Damage;
     }
-    let causes = scene.fault_log.entries().map(|(_, entry)| cause_of(entry));
+    let causes = scene
+        .fault_log
+        .entries()
+        .map(|(_, entry)| cause_of(entry, text));
     causes.max().unwrap_or(Cause::Nothing)
 }
 
-fn cause_of(entry: &Entry) -> Cause {
+fn cause_of(entry: &Entry, text: &str) -> Cause {
     match entry {
         Entry::Died { how, .. } if *how != (Death::Stopped { clean: true }) => Cause::Crash,
         Entry::Full { .. } => Cause::Shortage,
@@ -104,7 +116,12 @@ fn cause_of(entry: &Entry) -> Cause {
             Some("full" | "busy") => Cause::Shortage,
             _ => Cause::Damage,
         },
-        Entry::Damaged { .. } | Entry::Wiped => Cause::Damage,
+        // No other node can repair the segment of a single one.
+        Entry::Damaged {
+            path,
+            offset: Some(_),
+            ..
+        } if text.contains(path.split('/').next().unwrap_or("")) => Cause::Damage,
         _ => Cause::Nothing,
     }
 }

@@ -7,8 +7,8 @@
 //! - The leader epoch cache has the epoch of every batch, and a producer's state its latest batch.
 //! - A voter's promise is durable when the voter relies on it.
 //!
-//! A log is checked from its start whenever it has been opened. The rules end when a fault first
-//! corrupts a file, because a corrupt header may describe any bytes.
+//! A log is checked from its start whenever it has been opened or repaired. The rules pause while it
+//! has a damaged segment, because a corrupt header may describe any bytes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +22,6 @@ use crate::readers::journal::JournalCursor;
 use crate::readers::observer::{LogCursor, ReplicaState, StoredBatch};
 use crate::readers::on_disk::{self, METADATA_DIR};
 use crate::script::topology::{MAX_NODES, index};
-use crate::script::{Fault, Nanos};
 
 const NAME: &str = "flushes";
 /// The turns of a node between two checks of the batches that only the journal protects.
@@ -38,8 +37,6 @@ const PROMISE_SLOTS_APART: u64 = 4096;
 pub struct Flushes {
     nodes: [NodeLogs; MAX_NODES],
     checked_names: usize,
-    /// The time of the script's first corruption, once it has been looked up.
-    corrupt_from: Option<Nanos>,
 }
 
 /// The open logs of one process. The metadata log has no partition.
@@ -65,17 +62,17 @@ struct CheckedLog {
 
 impl Oracle for Flushes {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        if matches!(seen, Seen::Started { .. } | Seen::Died { .. }) {
+        if matches!(
+            seen,
+            Seen::Started { .. } | Seen::Died { .. } | Seen::DiskLost | Seen::MetadataCorrupted
+        ) {
             self.nodes[index(scene.node)] = NodeLogs::default();
         }
         Ok(())
     }
 
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
-        let corrupt_from = *self
-            .corrupt_from
-            .get_or_insert_with(|| first_corruption(scene));
-        let Some(broker) = scene.broker.filter(|_| scene.at < corrupt_from) else {
+        let Some(broker) = scene.broker else {
             return Ok(());
         };
         for state in replicas {
@@ -122,6 +119,9 @@ impl Flushes {
             journaled: VecDeque::new(),
             file: None,
         });
+        if scene.observer.awaits_repair(scene.node, &checked.dir) {
+            return Ok(());
+        }
         let flushed = log.flushed().0;
         checked.cursor.offset = checked.cursor.offset.max(log.local_start().0);
         if flushed <= checked.cursor.offset {
@@ -256,14 +256,4 @@ fn check_producers(node: NodeId, dir: &str, log: &Log, batches: &[StoredBatch]) 
         }
     }
     Ok(())
-}
-
-fn first_corruption(scene: &Scene<'_>) -> Nanos {
-    let corruptions = scene.script.faults.iter().filter(|it| {
-        matches!(
-            it.what,
-            Fault::Damage(_) | Fault::CorruptMetadata { .. } | Fault::CorruptReplica { .. }
-        )
-    });
-    corruptions.map(|it| it.at).min().unwrap_or(Nanos::MAX)
 }

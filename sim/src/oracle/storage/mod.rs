@@ -13,6 +13,7 @@ pub(super) mod log_files;
 pub(super) mod periodic_work;
 pub(super) mod recovery;
 pub(super) mod refusal;
+pub(super) mod repair;
 pub(super) mod retention;
 pub mod sent_bytes;
 pub(super) mod surviving_records;
@@ -23,6 +24,7 @@ use super::{Oracles, Scope};
 pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<accepted_loss::AcceptedLoss>(Scope::Always);
     oracles.add::<flushes::Flushes>(Scope::Nodes);
+    oracles.add::<repair::Repair>(Scope::Nodes);
     oracles.add::<tiered::Tiered>(Scope::Nodes);
     oracles.add::<log_dirs::LogDirs>(Scope::Nodes);
     oracles.add::<log_files::LogFiles>(Scope::Nodes);

@@ -53,7 +53,7 @@ struct Allowed {
 impl Oracle for Retention {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Started { .. } => self.on_start(scene),
+            Seen::Started { .. } | Seen::DiskLost => self.on_start(scene),
             Seen::Died { how, .. } => return self.check(scene, how),
             _ => {}
         }

@@ -237,9 +237,9 @@ impl SurvivingRecords {
         };
         let truth = &scene.observer.partitions[&partition];
         let files = on_disk::names(scene.media, &truth.log.dir);
-        // During a swap, the records may be in a file that is not a segment yet. Corrupt bytes
-        // below the log start offset are never repaired, and hide the rest of their segment.
-        if files.iter().any(|it| it.ends_with(".swap")) || scene.ledger.rolled_back {
+        // During a swap, the records may be in a file that is not a segment yet.
+        let is_swapping = files.iter().any(|it| it.ends_with(".swap"));
+        if is_swapping || scene.observer.awaits_repair(scene.node, &truth.log.dir) {
             return Ok(());
         }
         let start = replica.local_start.max(truth.highest_start).max(certain);

@@ -11,7 +11,9 @@
 //! batches below that. Both rules are checked whenever all records of a replica are committed.
 //!
 //! A replica that has opened with a hole does not know the batches in it until it opens again. It
-//! must still expose no other batch of an open or aborted transaction.
+//! must still expose no other batch of an open or aborted transaction. If retention deletes the hole
+//! first, the replica never sees its markers. It then takes a producer's next transaction to have
+//! started below the log start offset, which hides no other batch.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +45,22 @@ impl Span {
         let mut batches = self.batches.iter();
         let (first, _) = batches.find(|(_, last)| *last >= replica.local_start)?;
         (*first < replica.high_watermark).then_some(*first)
+    }
+
+    /// Its first offset for a replica that has seen none of the markers below its log start offset.
+    fn first_without_deleted_markers<'a>(
+        &self,
+        spans: impl Iterator<Item = &'a Span>,
+        replica: &ReplicaState,
+    ) -> i64 {
+        let mut earlier = spans
+            .filter(|it| it.producer == self.producer && it.first < self.first)
+            .peekable();
+        let oldest = earlier.peek().map_or(self.first, |it| it.first);
+        match earlier.all(|it| it.end < replica.log_start) {
+            true => oldest,
+            false => self.first,
+        }
     }
 }
 
@@ -154,10 +172,12 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
         return Ok(());
     };
     let (dir, spans) = (&truth.log.dir, spans.iter().filter(|it| it.first < end));
-    let expected = spans
-        .clone()
-        .find(|it| it.end >= end)
-        .map_or(end, |it| it.first);
+    let earliest = |span: &Span| match truth.held_back_at.is_empty() {
+        true => span.first,
+        false => span.first_without_deleted_markers(spans.clone(), replica),
+    };
+    let open = spans.clone().filter(|it| it.end >= end);
+    let expected = open.map(earliest).min().unwrap_or(end);
     // Compaction may have removed all records of a transaction that has ended.
     let is_compacted = scene.ledger.compacted.contains(&truth.topic);
     let open = spans
@@ -183,7 +203,8 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
     }
     match is_compacted {
         true => Ok(()),
-        false => check_aborted(scene, replica, spans).or_else(|why| fired!("{dir}: {why}")),
+        false => check_aborted(scene, replica, spans.clone(), earliest)
+            .or_else(|why| fired!("{dir}: {why}")),
     }
 }
 
@@ -191,6 +212,7 @@ fn check_aborted<'a>(
     scene: &Scene<'_>,
     replica: &ReplicaState,
     spans: impl Iterator<Item = &'a Span>,
+    earliest: impl Fn(&Span) -> i64,
 ) -> Result<(), String> {
     let (partition, end) = (replica.partition, replica.high_watermark);
     let Some(view) = view_of(scene, partition) else {
@@ -199,7 +221,7 @@ fn check_aborted<'a>(
     let mut listed = view.aborted(Offset(replica.local_start), Offset(end));
     for span in spans.filter(|it| it.is_aborted && it.end < end) {
         let served = span.first_served(replica);
-        let firsts = span.first..=served.unwrap_or(span.end);
+        let firsts = earliest(span)..=served.unwrap_or(span.end);
         let is_it =
             |(producer, first): &(i64, i64)| *producer == span.producer && firsts.contains(first);
         match listed.iter().position(is_it) {

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_record::end_transaction_epoch;
 
 use crate::environment::net::{Link, Marker, Promise, Rpc, RpcEvent};
+use crate::history::kafka_transactions::KAFKA_PRODUCERS;
 use crate::history::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
 use crate::history::{Partition, Reply, Request, Seen};
 use crate::oracle::{Oracle, Scene, Verdict, Violation, excuses, fired};
@@ -143,6 +144,10 @@ impl Markers {
     ) -> Verdict {
         for batch in batches.iter().filter(|it| it.header.is_transactional()) {
             let producer = batch.header.producer_id;
+            if KAFKA_PRODUCERS <= producer && scene.ledger.transactions.contains_key(&partition) {
+                // Kafka has left no coordinator state for its transactions.
+                continue;
+            }
             if !batch.header.is_control() {
                 self.open.insert((producer, partition));
                 self.check_open(scene, producer, partition)?;

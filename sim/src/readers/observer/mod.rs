@@ -6,6 +6,7 @@
 //! observer to find their targets. It never changes a run by itself.
 
 mod committed_log;
+mod damage;
 mod metadata_log;
 mod metadata_model;
 mod store;
@@ -24,6 +25,7 @@ use crate::ids::Partition;
 use crate::script::topology::{MAX_NODES, index};
 use crate::script::{Nanos, Script};
 pub use committed_log::{CommittedLog, LogCursor, Requirement, StoredBatch};
+pub use damage::{DamagedFile, Guarantee, Loss};
 pub use metadata_log::{MetadataCommit, MetadataLog, Voters, replay, snapshot_end, snapshot_ends};
 pub use store::StoreTruth;
 
@@ -147,36 +149,6 @@ impl ClusterEvent {
     }
 }
 
-/// How much a run still guarantees.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Guarantee {
-    /// The faults are within what the nodes tolerate: nothing committed may be lost.
-    Full,
-    /// Too many disks are lost. The nodes may stop, but must not destroy what is left.
-    Preservation,
-    /// Data may legitimately be lost or replaced, so the observer has stopped.
-    None,
-}
-
-/// A node whose disk may lack data that it had acknowledged.
-#[derive(Clone, Copy, Debug)]
-pub struct Loss {
-    /// The last process before the loss.
-    pub life: u32,
-    /// Whether data is really missing. Otherwise the cluster only has to assume so.
-    pub of_data: bool,
-    /// Whether the disk still claims to have everything, so that not even the node knows better.
-    pub is_silent: bool,
-    /// If the metadata log is affected, the offset up to which the node must catch up.
-    pub of_metadata: Option<i64>,
-    /// A replica that is corrupt. The node has to find that out before it leads the partition.
-    pub of_replica: Option<Partition>,
-    /// Whether only the other replicas can reveal that, because the inventory lags.
-    pub is_unlisted: bool,
-    /// Whether the replica moreover looks complete, so that it need not wait for the others.
-    pub is_traceless: bool,
-}
-
 /// What is known about one partition.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionTruth {
@@ -184,6 +156,10 @@ pub struct PartitionTruth {
     pub topic: Arc<str>,
     /// Its committed batches.
     pub log: CommittedLog,
+    /// When its current leader epoch was committed.
+    pub elected_at: Nanos,
+    /// Since when each node's current process has had its replica open.
+    pub open_since: [Option<Nanos>; MAX_NODES],
     /// The node that acts as its leader in the current epoch, and since when.
     pub established: Option<(NodeId, Nanos)>,
     /// Since when that leader's high watermark has covered everything committed. As in Kafka, a
@@ -199,6 +175,8 @@ pub struct PartitionTruth {
     pub highest_start: i64,
     /// Whether an unclean election, which its settings allow, may have replaced committed data.
     pub unclean: bool,
+    /// Whether, for a valid reason, only replicas that had lost data have remained eligible.
+    pub was_exposed: bool,
     /// The committed end when the ISR last had all replicas. No later tombstone has expired.
     pub expirable_below: i64,
     /// The offset below which a new replica may have missed expired tombstones and markers.
@@ -241,6 +219,8 @@ pub struct Observer {
     pub partitions: BTreeMap<Partition, PartitionTruth>,
     /// The loss of each node, until the node has caught up.
     pub losses: [Option<Loss>; MAX_NODES],
+    /// The files that faults have changed.
+    pub damaged: Vec<DamagedFile>,
     /// The object store.
     pub store: StoreTruth,
     /// The last epoch in which each node was seen as the active controller.
@@ -258,6 +238,7 @@ impl Observer {
             controller: None,
             partitions: BTreeMap::new(),
             losses: [None; MAX_NODES],
+            damaged: Vec::new(),
             store: StoreTruth::default(),
             led: [-1; MAX_NODES],
         }
@@ -312,6 +293,31 @@ impl Observer {
         loss.is_some_and(|loss| loss.is_silent || !node.ready || node.life == loss.life)
     }
 
+    /// The files of a node that may still have the damage of a fault.
+    pub fn damage_of<'a>(&'a self, node: &NodeView<'a>) -> impl Iterator<Item = &'a DamagedFile> {
+        let (id, media) = (node.id, node.media);
+        let files = self.damaged.iter();
+        files.filter(move |it| it.node == id && it.remains(media))
+    }
+
+    /// Whether a fault has changed a segment of this log, and its node has not caught up since.
+    pub fn awaits_repair(&self, node: NodeId, dir: &str) -> bool {
+        let mut pending = self.damaged.iter().filter(|it| it.is_pending);
+        pending.any(|it| it.node == node && it.dir() == dir && it.path.ends_with(".log"))
+    }
+
+    /// The base offsets of the committed batches that any replica could read.
+    pub fn intact_batches(&self, partition: Partition, nodes: &[NodeView<'_>]) -> BTreeSet<i64> {
+        let replicas = self.assignment(partition).into_iter();
+        let replicas = replicas.flat_map(|it| &it.replicas);
+        let intact_on = |id: &NodeId| {
+            self.partitions[&partition]
+                .log
+                .intact(nodes[index(*id)].media)
+        };
+        replicas.flat_map(intact_on).collect()
+    }
+
     /// Observes a node after a turn in which these replicas changed. An error means that the
     /// committed metadata cannot be replayed.
     pub fn observe(
@@ -339,21 +345,22 @@ impl Observer {
                 delta
                     .topics
                     .iter()
-                    .for_each(|change| self.on_topic(change, events));
+                    .for_each(|change| self.on_topic(now, change, events));
             }
         }
         for replica in replicas {
             if replica.leader_epoch.is_some() {
                 self.on_leader(now, node, replica, events);
             }
-            if replica.has_unreplayed_holes
-                && let Some(truth) = self.partitions.get_mut(&replica.partition)
-            {
+            let Some(truth) = self.partitions.get_mut(&replica.partition) else {
+                continue;
+            };
+            truth.open_since[index(node.id)].get_or_insert(now);
+            if replica.has_unreplayed_holes {
                 truth.held_back_at.insert(replica.last_stable);
             }
             // A leader can also advance its log start offset and resign within one turn.
-            let truth = self.partitions.get_mut(&replica.partition);
-            if let Some(truth) = truth.filter(|it| it.acting[index(node.id)]) {
+            if truth.acting[index(node.id)] {
                 truth.highest_start = truth.highest_start.max(replica.log_start);
             }
         }
@@ -384,10 +391,11 @@ impl Observer {
         for partition in self.partitions.values_mut() {
             partition.established.take_if(|(leader, _)| *leader == node);
             partition.acting[index(node)] = false;
+            partition.open_since[index(node)] = None;
         }
     }
 
-    fn on_topic(&mut self, change: &TopicChange, events: &mut Vec<ClusterEvent>) {
+    fn on_topic(&mut self, now: Nanos, change: &TopicChange, events: &mut Vec<ClusterEvent>) {
         let (old, topic) = match change {
             TopicChange::Created(topic) => (&[][..], topic),
             TopicChange::Changed { from, to } => (&from.partitions[..], to),
@@ -413,6 +421,7 @@ impl Observer {
                 });
             if before.is_some_and(|before| before.leader_epoch != after.leader_epoch) {
                 truth.established = None;
+                truth.elected_at = now;
             }
             let (before, after) = (before.cloned(), Arc::clone(after));
             events.push(ClusterEvent::PartitionChanged {

@@ -36,9 +36,20 @@ struct Producers {
 }
 
 /// Checks the log in `dir`, whose log start offset is `start`. Its recovery point allows `ends`.
-pub(super) fn check(media: &Storage, dir: &str, start: i64, ends: RangeInclusive<i64>) -> Checked {
+/// It skips the indexes and snapshots among the `damaged` paths.
+pub(super) fn check(
+    media: &Storage,
+    dir: &str,
+    start: i64,
+    ends: RangeInclusive<i64>,
+    damaged: &[&str],
+) -> Checked {
     let read = |name: &str| on_disk::file(media, &format!("{dir}/{name}"));
-    let beside = |offset: i64, suffix: &str| read(&format!("{offset:020}.{suffix}"));
+    let is_damaged = |name: &str| damaged.contains(&format!("{dir}/{name}").as_str());
+    let beside = |offset: i64, suffix: &str| {
+        let name = format!("{offset:020}.{suffix}");
+        read(&name).filter(|_| !is_damaged(&name))
+    };
     let segments = on_disk::segments(media, dir);
     // The next start completes a swap, and rebuilds its files.
     let names = on_disk::names(media, dir);
@@ -64,8 +75,11 @@ pub(super) fn check(media: &Storage, dir: &str, start: i64, ends: RangeInclusive
         }
         check_aborts_exist(&batches, &index("txnindex"))?;
         batches.retain(|it| start <= it.header.base_offset);
-        check_epochs(&batches, &epochs)?;
-        producers.replay(&batches, &index("txnindex"))?;
+        if !is_damaged("leader-epoch-checkpoint") {
+            check_epochs(&batches, &epochs)?;
+        }
+        let has_aborts = !is_damaged(&format!("{base:020}.txnindex"));
+        producers.replay(&batches, has_aborts.then(|| index("txnindex")).as_deref())?;
     }
     if let Some(snapshot) = beside(end, "snapshot") {
         producers.check_snapshot(end, &snapshot)?;
@@ -212,7 +226,7 @@ fn check_aborts_exist(batches: &[Stored], index: &[u8]) -> Checked {
 
 impl Producers {
     /// Applies the batches of a segment, and checks that its transaction index has their aborts.
-    fn replay(&mut self, batches: &[Stored], index: &[u8]) -> Checked {
+    fn replay(&mut self, batches: &[Stored], index: Option<&[u8]>) -> Checked {
         for batch in batches.iter().filter(|it| it.header.has_producer_id()) {
             let header = &batch.header;
             let producer = header.producer_id;
@@ -221,6 +235,7 @@ impl Producers {
                 self.ended.insert(producer, offset);
                 let first = self.open.remove(&producer);
                 if let Some(first) = first.filter(|_| batch.aborts)
+                    && let Some(index) = index
                     && !aborts_in(index).any(|it| it.marker == offset && it.first <= first)
                 {
                     return Err(format!(
@@ -282,7 +297,7 @@ mod tests {
         let (_, mut media) = node(script(vec![create(1), write(), write()]));
         on_disk::made::put(&mut media, "t0-0/leader-epoch-checkpoint", b"0\n1\n0 0\n");
         on_disk::made::put(&mut media, &format!("t0-0/{name}"), bytes);
-        check(&media, "t0-0", 0, 20..=20)
+        check(&media, "t0-0", 0, 20..=20, &[])
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //!   outlast the idle time, unless a disk has failed in that process.
 //! - A snapshot on the disk has the metadata below the start of the metadata log.
 //!
-//! The first two rules skip a node whose files a fault has changed.
+//! The first two rules skip a file that a fault has changed, and a log that is not repaired yet.
 
 mod derived;
 
@@ -19,7 +19,6 @@ use ottla_journal::format::DIRECTORY as JOURNAL_DIR;
 use ottla_media::{Node, Status};
 
 use crate::environment::storage::Storage;
-use crate::history::fault_log::Entry;
 use crate::history::{Death, Partition, Seen};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::readers::observer::{ReplicaState, snapshot_end};
@@ -50,7 +49,7 @@ impl Oracle for LogFiles {
         match seen {
             Seen::Died { how, .. } => {
                 let opened = std::mem::take(&mut self.opened[index(scene.node)]);
-                if **how == (Death::Stopped { clean: true }) && !is_edited(scene) {
+                if **how == (Death::Stopped { clean: true }) {
                     return check_stopped(scene, &opened, &self.truncating[index(scene.node)]);
                 }
             }
@@ -85,7 +84,6 @@ impl Oracle for LogFiles {
         let before = &self.leftovers[index(scene.node)];
         if before.is_empty()
             || rest.lasted < LEAST_REST
-            || is_edited(scene)
             || scene.fault_log.of(scene.node).disk_failed_in_this_life()
         {
             return Ok(());
@@ -104,11 +102,6 @@ impl Oracle for LogFiles {
         }
         Ok(())
     }
-}
-
-fn is_edited(scene: &Scene<'_>) -> bool {
-    let is_damage = |(_, entry): (Nanos, &Entry)| matches!(entry, Entry::Damaged { .. });
-    scene.ledger.edited.contains(&scene.node) || scene.fault_log.entries().any(is_damage)
 }
 
 /// The temporary files and the indexes without a segment.
@@ -161,14 +154,24 @@ fn check_stopped(
             Some(point) => point..=point,
             None => ANY_END,
         };
-        if let Err(why) = derived::check(media, dir, start, ends) {
-            fired!("{dir}, after a clean shutdown: {why}")?;
-        }
+        check_log(scene, dir, start, ends)?;
     }
-    if !opened.is_empty()
-        && let Err(why) = derived::check(media, METADATA_DIR, snapshot_end(media), ANY_END)
-    {
-        return fired!("{METADATA_DIR}, after a clean shutdown: {why}");
+    match opened.is_empty() {
+        true => Ok(()),
+        false => check_log(scene, METADATA_DIR, snapshot_end(media), ANY_END),
     }
-    Ok(())
+}
+
+fn check_log(scene: &Scene<'_>, dir: &str, start: i64, ends: RangeInclusive<i64>) -> Verdict {
+    let damage = scene.observer.damage_of(scene.view(scene.node));
+    let damaged = Vec::from_iter(damage.map(|it| it.path.as_str()));
+    let has_bad_batches = |path: &&str| {
+        let is_segment = path.ends_with(".log") && path.starts_with(&format!("{dir}/"));
+        is_segment || path.is_empty()
+    };
+    if damaged.iter().any(has_bad_batches) {
+        return Ok(());
+    }
+    let checked = derived::check(scene.media, dir, start, ends, &damaged);
+    checked.or_else(|why| fired!("{dir}, after a clean shutdown: {why}"))
 }
