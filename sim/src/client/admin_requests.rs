@@ -22,9 +22,10 @@ use ottla_protocol::messages::{
     ElectLeadersRequest, IncrementalAlterConfigsRequest, UpdateFeaturesRequest,
 };
 
+use super::Client;
 use super::encode::Frame;
+use super::sending::{Attempt, wait_unless};
 use super::task::Task;
-use super::{Client, Sent};
 use crate::environment::net::NodeId;
 use crate::environment::storage::DIR_NAMES;
 use crate::history::Request;
@@ -38,35 +39,32 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 impl Client {
-    pub(super) fn send_admin(&mut self, mut task: Task, operation: &Operation) -> Sent {
-        let (key, is_ready) = match operation {
-            Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, self.select_any()),
-            Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, self.select_any()),
+    pub(super) fn admin_request(&mut self, task: &mut Task, operation: &Operation) -> Attempt {
+        let (key, broker) = match *operation {
+            Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, None),
+            Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, None),
             Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
-                (ApiKey::UpdateFeatures, self.select_any())
+                (ApiKey::UpdateFeatures, None)
             }
             Operation::DescribeProducers { broker, .. } => {
-                (ApiKey::DescribeProducers, self.select(NodeId(*broker)))
+                (ApiKey::DescribeProducers, Some(broker))
             }
-            Operation::MoveReplica { broker, .. } => {
-                (ApiKey::AlterReplicaLogDirs, self.select(NodeId(*broker)))
-            }
-            Operation::ElectLeaders => (ApiKey::ElectLeaders, self.select_any()),
+            Operation::MoveReplica { broker, .. } => (ApiKey::AlterReplicaLogDirs, Some(broker)),
+            Operation::ElectLeaders => (ApiKey::ElectLeaders, None),
             Operation::AlterConfig {
                 resource: ConfigResource::Broker(id),
                 ..
-            } => (ApiKey::IncrementalAlterConfigs, self.select(NodeId(*id))),
-            _ => (ApiKey::IncrementalAlterConfigs, self.select_any()),
+            } => (ApiKey::IncrementalAlterConfigs, Some(id)),
+            _ => (ApiKey::IncrementalAlterConfigs, None),
         };
-        if !is_ready {
-            return Sent::Blocked(task);
-        }
-        let frame = self.frame_since(key, 0, &mut task);
+        wait_unless(match broker {
+            Some(id) => self.select(NodeId(id)),
+            None => self.select_any(),
+        })?;
+        let frame = self.frame_since(key, 0, task);
         let timeout_ms = self.timeout_ms(&mut task.stream);
         let bytes = encode(frame, operation, timeout_ms);
-        let body = Request::Admin(operation.clone());
-        self.send_request(task, frame, body, bytes, 0);
-        Sent::Done
+        Ok(frame.with(Request::Admin(operation.clone()), bytes))
     }
 }
 

@@ -72,8 +72,8 @@ pub(crate) struct Connection {
     /// The number of consecutive failures.
     pub failures: u32,
     pub login: PipelinedLogin,
-    received: Bytes,
-    partial: BytesMut,
+    /// The received bytes that are not a complete frame yet.
+    pub input: BytesMut,
 }
 
 impl Connection {
@@ -89,8 +89,7 @@ impl Connection {
             opened: 0,
             failures: 0,
             login: PipelinedLogin::default(),
-            received: Bytes::new(),
-            partial: BytesMut::new(),
+            input: BytesMut::new(),
         }
     }
 
@@ -107,8 +106,7 @@ impl Connection {
         self.opened += 1;
         self.negotiated = false;
         self.draining = false;
-        self.received.clear();
-        self.partial.clear();
+        self.input.clear();
     }
 
     /// Marks the connection as down, and returns the requests that were in flight.
@@ -118,61 +116,21 @@ impl Connection {
         self.draining = false;
         std::mem::take(&mut self.in_flight)
     }
-
-    /// Queues a sent request. The broker may deliberately hold it for `waits`.
-    pub fn push(&mut self, now: Nanos, waits: Nanos, timeout: Nanos, mut request: InFlight) {
-        let before = self.in_flight.back().map_or(0, |request| request.expected);
-        request.expected = before.max(now) + waits;
-        request.deadline = request.expected.saturating_add(timeout);
-        self.in_flight.push_back(request);
-    }
-
-    pub fn feed(&mut self, bytes: Bytes) {
-        if self.partial.is_empty() {
-            self.received = bytes;
-        } else {
-            self.partial.extend_from_slice(&bytes);
-        }
-    }
-
-    /// The next complete frame, without its length prefix. Fails if the length is invalid.
-    pub fn frame(&mut self) -> Result<Option<Bytes>, String> {
-        if self.partial.is_empty() {
-            let Some(length) = frame_length(&self.received)? else {
-                self.save_partial();
-                return Ok(None);
-            };
-            if self.received.len() < 4 + length {
-                self.save_partial();
-                self.partial.reserve(4 + length - self.partial.len());
-                return Ok(None);
-            }
-            self.received.advance(4);
-            return Ok(Some(self.received.split_to(length)));
-        }
-        let is_complete = |length: &usize| self.partial.len() >= 4 + length;
-        let Some(length) = frame_length(&self.partial)?.filter(is_complete) else {
-            return Ok(None);
-        };
-        self.partial.advance(4);
-        Ok(Some(self.partial.split_to(length).freeze()))
-    }
-
-    fn save_partial(&mut self) {
-        self.partial.extend_from_slice(&self.received);
-        self.received.clear();
-    }
 }
 
-/// The length of the first frame, if its prefix is complete.
-fn frame_length(bytes: &[u8]) -> Result<Option<usize>, String> {
-    let Some(prefix) = bytes.first_chunk() else {
-        return Ok(None);
+/// Removes the first frame if it is complete, and returns it without its length prefix. Fails if
+/// the length is invalid.
+pub(crate) fn next_frame(input: &mut BytesMut) -> Result<Option<Bytes>, String> {
+    let length = match input.first_chunk().copied().map(i32::from_be_bytes) {
+        Some(length @ 0..=MAX_FRAME_BYTES) => length as usize,
+        Some(length) => return Err(format!("invalid frame length {length}")),
+        None => return Ok(None),
     };
-    match i32::from_be_bytes(*prefix) {
-        length @ 0..=MAX_FRAME_BYTES => Ok(Some(length as usize)),
-        length => Err(format!("invalid frame length {length}")),
+    if input.len() < 4 + length {
+        return Ok(None);
     }
+    input.advance(4);
+    Ok(Some(input.split_to(length).freeze()))
 }
 
 #[cfg(test)]
@@ -187,12 +145,11 @@ mod tests {
             sent.extend_from_slice(frame);
         }
         for piece in [1, 2, 3, 5, 11, 200, sent.len()] {
-            let mut connection = Connection::new(crate::environment::net::NODE);
-            connection.up(Link(1));
+            let mut input = BytesMut::new();
             let mut seen = Vec::new();
             for bytes in sent.chunks(piece) {
-                connection.feed(Bytes::copy_from_slice(bytes));
-                while let Some(frame) = connection.frame().unwrap() {
+                input.extend_from_slice(bytes);
+                while let Some(frame) = next_frame(&mut input).unwrap() {
                     seen.push(frame.to_vec());
                 }
             }
@@ -204,8 +161,7 @@ mod tests {
 
     #[test]
     fn negative_frame_length_is_an_error() {
-        let mut connection = Connection::new(crate::environment::net::NODE);
-        connection.feed(Bytes::from_static(&[0xff, 0, 0, 0, 1]));
-        assert!(connection.frame().is_err());
+        let mut input = BytesMut::from(&[0xff, 0, 0, 0, 1][..]);
+        assert!(next_frame(&mut input).is_err());
     }
 }

@@ -1,15 +1,13 @@
 //! Sends Fetch requests, and advances or resets the positions from their responses.
 
-use std::sync::Arc;
-
 use ottla_protocol::ApiKey;
 
-use super::encode::Limits;
+use super::Client;
+use super::encode::{Limits, Outgoing};
 use super::reader::{FetchTarget, Plan};
-use super::sending::Places;
+use super::sending::{Attempt, Unsent};
 use super::task::{INTERNAL, List, Task, TaskKind};
 use super::topics;
-use super::{Client, Sent};
 use crate::draw::Stream;
 use crate::history::{Fetched, Named, Request, SentRequest};
 use crate::script::{MS, Operation, Place};
@@ -25,11 +23,12 @@ fn wrong_session(stream: &mut Stream, (id, epoch): (i32, i32)) -> (i32, i32) {
 }
 
 impl Client {
-    pub(super) fn send_fetch(&mut self, mut task: Task) -> Sent {
-        let TaskKind::Fetch { index, places } = &task.kind else {
-            return Sent::Done;
-        };
-        let script = Arc::clone(&self.script);
+    pub(super) fn fetch_request(
+        &mut self,
+        task: &mut Task,
+        index: usize,
+        mut places: Vec<Place>,
+    ) -> Attempt {
         let sessions = self.me().sessions;
         let Operation::Fetch {
             max_wait_ms,
@@ -37,34 +36,25 @@ impl Client {
             max_bytes,
             partition_max_bytes,
             ..
-        } = &script.clients[self.place].ops[*index].what
+        } = self.me().ops[index].what
         else {
-            return Sent::Done;
-        };
-        let index = *index;
-        let mut places = match self.resolve(task.raw, places) {
-            Places::At(places) => places,
-            Places::Later => return Sent::Blocked(task),
-            Places::NoTopic => return self.wait_for_topic(task),
+            return Err(Unsent::Dropped);
         };
         let rest = self.split_by_leader(&mut places, |place| *place);
         if !rest.is_empty() {
             let fetch = |places| TaskKind::Fetch { index, places };
             let kind = fetch(rest);
-            self.enqueue(Task { kind, ..task });
+            self.enqueue(Task { kind, ..*task });
             task.kind = fetch(places.clone());
         }
-        let mut task = match self.reach_leader(task, places.first().copied()) {
-            Ok(task) => task,
-            Err(sent) => return *sent,
-        };
-        if sessions && self.reader.is_fetching() || self.begin_reading(&mut task, &places) {
-            return Sent::Blocked(task);
+        self.reach_leader(task.raw, places.first().copied())?;
+        if sessions && self.reader.is_fetching() || self.begin_reading(task, &places) {
+            return Err(Unsent::Blocked);
         }
         let limits = Limits {
-            max_wait_ms: *max_wait_ms,
-            min_bytes: *min_bytes,
-            max_bytes: *max_bytes,
+            max_wait_ms,
+            min_bytes,
+            max_bytes,
             committed: self.me().committed,
         };
         // Sometimes keep the session's other partitions as well.
@@ -76,7 +66,7 @@ impl Client {
         let session = self.reader.session_version();
         let session = session.filter(|_| sessions && !task.stream.one_in(16));
         let version = self.fetch_version(&mut task.stream, session, places.iter().copied());
-        let targets = self.targets(&mut task.stream, version, &places, *partition_max_bytes);
+        let targets = self.targets(&mut task.stream, version, &places, partition_max_bytes);
         let sessionless = !sessions || version < 7 || task.stream.one_in(24);
         let mut plan = if sessionless {
             self.reader.sessionless(targets, version >= 7 && sessions)
@@ -86,8 +76,7 @@ impl Client {
         if plan.session.1 > 0 && task.stream.one_in(20) {
             plan.session = wrong_session(&mut task.stream, plan.session);
         }
-        self.send_fetch_plan(task, version, limits, plan);
-        Sent::Done
+        Ok(self.planned_fetch(version, limits, &plan))
     }
 
     /// Builds the request's entry for each partition.
@@ -172,20 +161,21 @@ impl Client {
         }
     }
 
-    pub(super) fn send_fetch_plan(&mut self, task: Task, version: i16, limits: Limits, plan: Plan) {
+    pub(super) fn planned_fetch(&mut self, version: i16, limits: Limits, plan: &Plan) -> Outgoing {
         let frame = self.frame(ApiKey::Fetch, version);
-        let bytes = frame.fetch(limits, &plan);
+        let bytes = frame.fetch(limits, plan);
+        let entry = |it: &FetchTarget| (it.named.clone(), it.offset, it.max_bytes);
         let body = Request::Fetch {
             max_wait_ms: limits.max_wait_ms,
             min_bytes: limits.min_bytes,
             max_bytes: limits.max_bytes,
             committed: limits.committed,
             session: plan.session,
-            wanted: plan.all,
-            epochs: plan.epochs,
+            wanted: plan.all.iter().map(entry).collect(),
+            epochs: plan.all.iter().map(|it| it.leader_epoch).collect(),
         };
         let waits = u64::from(limits.max_wait_ms.max(0).unsigned_abs()) * MS;
-        self.send_request(task, frame, body, bytes, waits);
+        frame.with(body, bytes).held_for(waits)
     }
 
     pub(super) fn on_fetched(

@@ -8,14 +8,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_protocol::ApiKey;
 
+use super::encode::{Frame, Outgoing};
 use super::member::{
     COORDINATOR_NOT_AVAILABLE, JoinConfig, NOT_COORDINATOR, State, Step, takes_id,
 };
 use super::operations::sorted;
-use super::sending::Places;
+use super::sending::{Attempt, Unsent, wait_unless};
 use super::task::{INTERNAL, PendingCommit, Task, TaskKind};
 use super::topics::{self, Found};
-use super::{Client, Sent, is_retriable};
+use super::{Client, is_retriable};
 use crate::history::consumer_and_streams;
 use crate::history::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, NO_GENERATION, Subscription, Who,
@@ -180,19 +181,38 @@ impl Client {
             return false;
         }
         self.member.busy = true;
-        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Member);
-        match step {
-            Step::FindCoordinator => self.send_find(task, who.group, false),
-            Step::Join => self.send_join(task, who, &config),
-            Step::Sync => self.send_sync(task, who, &partitions),
+        let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Member);
+        let request = match step {
+            Step::FindCoordinator => self.find_request(&mut task, who.group, false),
+            Step::Join => self.join_request(&mut task, who, &config),
+            Step::Sync => self.sync_request(&mut task, who, &config, &partitions),
             Step::Fetch => {
                 let owned = self.owned();
-                self.send_offset_fetch(task, who.group.clone(), Some(&owned), Some(who));
+                self.offset_fetch_request(&mut task, who.group.clone(), Some(&owned), Some(who))
             }
-            Step::Heartbeat => self.send_heartbeat(task, who),
-            Step::Leave => self.send_leave(task, who),
-        }
+            Step::Heartbeat => {
+                let frame = self.member_frame(ApiKey::Heartbeat, &who, &mut task);
+                let bytes = frame.heartbeat(&who);
+                frame.with(Request::Group(GroupRequest::Heartbeat { who }), bytes)
+            }
+            Step::Leave => {
+                let frame = self.member_frame(ApiKey::LeaveGroup, &who, &mut task);
+                let bytes = frame.leave_group(&who);
+                frame.with(Request::Group(GroupRequest::Leave { who }), bytes)
+            }
+        };
+        self.send_request(task, request);
         true
+    }
+
+    /// The header of a member's request, in a version that has its instance id.
+    fn member_frame(&mut self, key: ApiKey, who: &Who, task: &mut Task) -> Frame {
+        let least = match key {
+            _ if who.instance.is_none() => 0,
+            ApiKey::JoinGroup => 5,
+            _ => 3,
+        };
+        self.frame_since(key, least, task)
     }
 
     /// The partition counts of the group's topics, or `None` while metadata is pending.
@@ -214,22 +234,22 @@ impl Client {
         known.then_some(partitions)
     }
 
-    pub(super) fn send_find(&mut self, mut task: Task, group: Arc<str>, transactional: bool) {
+    pub(super) fn find_request(
+        &mut self,
+        task: &mut Task,
+        group: Arc<str>,
+        transactional: bool,
+    ) -> Outgoing {
         let least = i16::from(transactional);
-        let frame = self.frame_since(ApiKey::FindCoordinator, least, &mut task);
+        let frame = self.frame_since(ApiKey::FindCoordinator, least, task);
         let bytes = frame.find_coordinator(&group, transactional);
         let body = Request::Group(GroupRequest::FindCoordinator { group });
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(body, bytes)
     }
 
-    fn send_join(&mut self, mut task: Task, who: Who, config: &JoinConfig) {
-        let who = Who {
-            generation: NO_GENERATION,
-            ..who
-        };
-        let least = if who.instance.is_some() { 5 } else { 0 };
-        let version = self.version(ApiKey::JoinGroup, &mut task.stream, least, i16::MAX);
-        let frame = self.frame(ApiKey::JoinGroup, version);
+    fn join_request(&mut self, task: &mut Task, mut who: Who, config: &JoinConfig) -> Outgoing {
+        who.generation = NO_GENERATION;
+        let frame = self.member_frame(ApiKey::JoinGroup, &who, task);
         let padding = self.me().padding as usize;
         let protocols = config.assignors.iter().map(|assignor| {
             let subscription = self.member.subscription(*assignor);
@@ -241,28 +261,27 @@ impl Client {
             who,
             session_ms: config.session_ms,
             // Version 0 uses the session timeout as the rebalance timeout.
-            rebalance_ms: if version == 0 {
-                config.session_ms
-            } else {
-                config.rebalance_ms
+            rebalance_ms: match frame.version {
+                0 => config.session_ms,
+                _ => config.rebalance_ms,
             },
             topics: config.topics.clone(),
             protocols,
         });
         let waits = u64::from(config.rebalance_ms.unsigned_abs()) * MS + JOIN_SLACK;
-        self.send_request(task, frame, body, bytes, waits);
+        frame.with(body, bytes).held_for(waits)
     }
 
     /// Requests a member id without joining, which works from version 4 on (KIP-394).
-    fn send_member_id_request(
+    fn member_id_request(
         &mut self,
-        mut task: Task,
+        task: &mut Task,
         group: Arc<str>,
         session_ms: i32,
         assignors: &[Assignor],
-    ) {
+    ) -> Outgoing {
         let who = non_member(group);
-        let frame = self.frame_since(ApiKey::JoinGroup, 4, &mut task);
+        let frame = self.frame_since(ApiKey::JoinGroup, 4, task);
         let wants = Subscription::default().bytes();
         let protocols = assignors.iter().map(|it| (it.name().into(), wants.clone()));
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
@@ -274,12 +293,17 @@ impl Client {
             topics: Vec::new(),
             protocols,
         });
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(body, bytes)
     }
 
-    fn send_sync(&mut self, mut task: Task, who: Who, partitions: &BTreeMap<Arc<str>, i32>) {
-        let least = if who.instance.is_some() { 3 } else { 0 };
-        let frame = self.frame_since(ApiKey::SyncGroup, least, &mut task);
+    fn sync_request(
+        &mut self,
+        task: &mut Task,
+        who: Who,
+        config: &JoinConfig,
+        partitions: &BTreeMap<Arc<str>, i32>,
+    ) -> Outgoing {
+        let frame = self.member_frame(ApiKey::SyncGroup, &who, task);
         // A group whose assignments have user data cannot be upgraded.
         let mark = match consumer_and_streams::group_number(&who.group) {
             Some(_) => Bytes::new(),
@@ -288,47 +312,19 @@ impl Client {
         let assignments = self.member.assign(partitions, &mark);
         let protocol = self.member.assignor.map(|assignor| assignor.name());
         let bytes = frame.sync_group(&who, protocol, &assignments);
-        let rebalance = self.member.config.as_ref();
-        let rebalance = rebalance.map_or(0, |config| config.rebalance_ms);
-        let waits = u64::from(rebalance.unsigned_abs()) * MS;
+        let waits = u64::from(config.rebalance_ms.unsigned_abs()) * MS;
         let body = Request::Group(GroupRequest::Sync { who, assignments });
-        self.send_request(task, frame, body, bytes, waits);
+        frame.with(body, bytes).held_for(waits)
     }
 
-    fn send_heartbeat(&mut self, mut task: Task, who: Who) {
-        let least = if who.instance.is_some() { 3 } else { 0 };
-        let frame = self.frame_since(ApiKey::Heartbeat, least, &mut task);
-        let bytes = frame.heartbeat(&who);
-        let body = Request::Group(GroupRequest::Heartbeat { who });
-        self.send_request(task, frame, body, bytes, 0);
-    }
-
-    fn send_leave(&mut self, mut task: Task, who: Who) {
-        let least = if who.instance.is_some() { 3 } else { 0 };
-        let frame = self.frame_since(ApiKey::LeaveGroup, least, &mut task);
-        let bytes = frame.leave_group(&who);
-        let body = Request::Group(GroupRequest::Leave { who });
-        self.send_request(task, frame, body, bytes, 0);
-    }
-
-    /// Sends OffsetCommit. The commit metadata identifies the request.
-    pub(super) fn send_commit(&mut self, mut task: Task) -> Sent {
-        let TaskKind::Commit(pending) = &task.kind else {
-            return Sent::Done;
-        };
-        let pending = pending.clone();
+    /// Builds OffsetCommit. The commit metadata identifies the request.
+    pub(super) fn commit_request(&mut self, pending: PendingCommit, task: &mut Task) -> Attempt {
         let who = pending.who;
         let places: Vec<Place> = pending.offsets.iter().map(|(place, _)| *place).collect();
         if !task.raw {
-            match self.resolve(false, &places) {
-                Places::At(_) => {}
-                Places::Later => return Sent::Blocked(task),
-                Places::NoTopic => return self.wait_for_topic(task),
-            }
+            self.resolve(false, &places)?;
         }
-        if !self.select_coordinator(&who.group) {
-            return Sent::Blocked(task);
-        }
+        wait_unless(self.select_coordinator(&who.group))?;
         let least = match consumer_and_streams::group_number(&who.group) {
             _ if self.is_modern(&who) => MEMBER_EPOCH_SINCE,
             _ if who.instance.is_some() => 7,
@@ -337,14 +333,12 @@ impl Client {
         };
         let ids = places.iter().all(|it| self.topics.named(*it, true).by_id);
         let most = if ids { i16::MAX } else { 9 };
-        let version = self.version(ApiKey::OffsetCommit, &mut task.stream, least, most);
-        let frame = self.frame(ApiKey::OffsetCommit, version);
+        let frame = self.frame_within(ApiKey::OffsetCommit, least..=most, task);
         let mut metadata = format!("{:x}", self.number(frame));
-        let padding = pending.padding;
-        let padding = padding.unwrap_or_else(|| self.commit_padding(&mut task));
+        let padding = pending.padding.unwrap_or_else(|| self.commit_padding(task));
         metadata.extend(std::iter::repeat_n('.', padding as usize));
         let metadata: Arc<str> = metadata.into();
-        let named = self.topics.all_named(&places, version >= 10);
+        let named = self.topics.all_named(&places, frame.version >= 10);
         let parts = named.into_iter().zip(pending.offsets);
         let parts = parts.map(|(named, (_, offset))| {
             let metadata = Arc::clone(&metadata);
@@ -353,8 +347,7 @@ impl Client {
         let parts: Vec<(Named, Commit)> = parts.collect();
         let bytes = frame.offset_commit(&who, &parts);
         let body = Request::Group(GroupRequest::Commit { who, parts });
-        self.send_request(task, frame, body, bytes, 0);
-        Sent::Done
+        Ok(frame.with(body, bytes))
     }
 
     /// A random length for the padding of a commit's metadata.
@@ -365,83 +358,67 @@ impl Client {
         }
     }
 
-    /// Sends a group request that needs no membership.
-    pub(super) fn send_group(&mut self, task: Task, operation: &Operation) -> Sent {
-        let is_ready = match operation {
-            Operation::KnockAtGroup { group, .. }
-            | Operation::FetchOffsets { group, .. }
-            | Operation::DeleteOffsets { group, .. }
-            | Operation::DescribeGroup { group }
-            | Operation::DescribeModern { group, .. }
-            | Operation::DeleteGroup { group } => self.select_coordinator(&group_name(*group)),
-            _ => self.select_any(),
+    /// Builds a group request that needs no membership.
+    pub(super) fn group_request(&mut self, task: &mut Task, operation: &Operation) -> Attempt {
+        let (Operation::KnockAtGroup { group, .. }
+        | Operation::FetchOffsets { group, .. }
+        | Operation::DeleteOffsets { group, .. }
+        | Operation::DescribeGroup { group }
+        | Operation::DescribeModern { group, .. }
+        | Operation::DeleteGroup { group }) = operation
+        else {
+            wait_unless(self.select_any())?;
+            let frame = self.frame_since(ApiKey::ListGroups, 0, task);
+            return Ok(frame.with(Request::Group(GroupRequest::List), frame.list_groups()));
         };
-        if !is_ready {
-            return Sent::Blocked(task);
-        }
-        self.send_to_coordinator(task, operation)
-    }
-
-    fn send_to_coordinator(&mut self, mut task: Task, operation: &Operation) -> Sent {
-        let (frame, bytes, body) = match operation {
+        let group = group_name(*group);
+        wait_unless(self.select_coordinator(&group))?;
+        Ok(match operation {
             Operation::KnockAtGroup {
-                group,
                 session_ms,
                 assignors,
-            } => {
-                self.send_member_id_request(task, group_name(*group), *session_ms, assignors);
-                return Sent::Done;
+                ..
+            } => self.member_id_request(task, group, *session_ms, assignors),
+            Operation::DescribeModern { streams, .. } => {
+                self.modern_describe(task, group, *streams)
             }
-            &Operation::DescribeModern { group, streams } => {
-                return self.send_modern_describe(task, (group, streams));
-            }
-            Operation::FetchOffsets { group, places } => {
+            Operation::FetchOffsets { places, .. } => {
                 if let Some(places) = places
-                    && let Places::Later = self.resolve(task.raw, places)
+                    && let Err(Unsent::Blocked) = self.resolve(task.raw, places)
                 {
-                    return Sent::Blocked(task);
+                    return Err(Unsent::Blocked);
                 }
-                let group = group_name(*group);
                 let who = self.modern.as_ref().map(|it| it.live.who.clone());
                 let who = who.or(self.member.who()).filter(|who| who.group == group);
-                self.send_offset_fetch(task, group, places.as_deref(), who);
-                return Sent::Done;
+                self.offset_fetch_request(task, group, places.as_deref(), who)
             }
-            Operation::DeleteOffsets { group, places } => {
-                let group = group_name(*group);
+            Operation::DeleteOffsets { places, .. } => {
                 let parts = self.topics.all_named(&sorted(places), false);
-                let frame = self.frame_since(ApiKey::OffsetDelete, 0, &mut task);
+                let frame = self.frame_since(ApiKey::OffsetDelete, 0, task);
                 let bytes = frame.offset_delete(&group, &parts);
-                (frame, bytes, GroupRequest::DeleteOffsets { group, parts })
+                let body = GroupRequest::DeleteOffsets { group, parts };
+                frame.with(Request::Group(body), bytes)
             }
-            Operation::DescribeGroup { group } => {
-                let group = group_name(*group);
-                let frame = self.frame_since(ApiKey::DescribeGroups, 0, &mut task);
+            Operation::DescribeGroup { .. } => {
+                let frame = self.frame_since(ApiKey::DescribeGroups, 0, task);
                 let bytes = frame.describe_group(&group);
-                (frame, bytes, GroupRequest::Describe { group })
-            }
-            Operation::DeleteGroup { group } => {
-                let group = group_name(*group);
-                let frame = self.frame_since(ApiKey::DeleteGroups, 0, &mut task);
-                let bytes = frame.delete_group(&group);
-                (frame, bytes, GroupRequest::Delete { group })
+                frame.with(Request::Group(GroupRequest::Describe { group }), bytes)
             }
             _ => {
-                let frame = self.frame_since(ApiKey::ListGroups, 0, &mut task);
-                (frame, frame.list_groups(), GroupRequest::List)
+                let frame = self.frame_since(ApiKey::DeleteGroups, 0, task);
+                let bytes = frame.delete_group(&group);
+                frame.with(Request::Group(GroupRequest::Delete { group }), bytes)
             }
-        };
-        self.send_request(task, frame, Request::Group(body), bytes, 0);
-        Sent::Done
+        })
     }
 
-    fn send_offset_fetch(
+    fn offset_fetch_request(
         &mut self,
-        mut task: Task,
+        task: &mut Task,
         group: Arc<str>,
         places: Option<&[Place]>,
         who: Option<Who>,
-    ) {
+    ) -> Outgoing {
         let places = places.map(sorted);
         let mut known = places.iter().flatten();
         let ids = known.all(|place| self.topics.named(*place, true).by_id);
@@ -451,11 +428,10 @@ impl Client {
             Some(_) if ids => (1, i16::MAX),
             Some(_) => (1, 9),
         };
-        let version = self.version(ApiKey::OffsetFetch, &mut task.stream, least, most);
-        let frame = self.frame(ApiKey::OffsetFetch, version);
-        let parts = places.map(|places| self.topics.all_named(&places, version >= 10));
-        let stable = (task.stream.coin() || self.me().committed) && version >= STABLE_SINCE;
-        let is_named = |who: &&Who| version >= MEMBER_EPOCH_SINCE && self.is_modern(who);
+        let frame = self.frame_within(ApiKey::OffsetFetch, least..=most, task);
+        let parts = places.map(|places| self.topics.all_named(&places, frame.version >= 10));
+        let stable = (task.stream.coin() || self.me().committed) && frame.version >= STABLE_SINCE;
+        let is_named = |who: &&Who| frame.version >= MEMBER_EPOCH_SINCE && self.is_modern(who);
         let member = who.as_ref().filter(is_named);
         let bytes = frame.offset_fetch(&group, parts.as_deref(), member, stable);
         let body = Request::Group(GroupRequest::Fetch {
@@ -464,7 +440,7 @@ impl Client {
             who,
             stable,
         });
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(body, bytes)
     }
 
     pub(super) fn on_group(
@@ -472,7 +448,7 @@ impl Client {
         task: Task,
         body: &Request,
         reply: &GroupResponse,
-        sent: Nanos,
+        sent_at: Nanos,
     ) {
         let Request::Group(body) = body else {
             return;
@@ -480,7 +456,7 @@ impl Client {
         match &task.kind {
             TaskKind::Member => {
                 self.member.busy = false;
-                if self.on_member(body, reply, sent) {
+                if self.on_member(body, reply, sent_at) {
                     self.member_failed();
                 }
             }
@@ -534,7 +510,7 @@ impl Client {
     }
 
     /// Applies a response to the member. Returns whether to retry after a backoff.
-    fn on_member(&mut self, body: &GroupRequest, reply: &GroupResponse, sent: Nanos) -> bool {
+    fn on_member(&mut self, body: &GroupRequest, reply: &GroupResponse, sent_at: Nanos) -> bool {
         let now = self.now;
         match (body, reply) {
             (_, GroupResponse::FindCoordinator { error: 0, .. }) => self.member.on_found(),
@@ -564,7 +540,7 @@ impl Client {
                 let assignment = Assignment::read(assignment).unwrap_or_default();
                 self.member.on_synced(now, assignment);
             }
-            (_, GroupResponse::Heartbeat { error: 0 }) => self.member.on_heartbeat(sent, now),
+            (_, GroupResponse::Heartbeat { error: 0 }) => self.member.on_heartbeat(sent_at, now),
             (_, GroupResponse::Leave { error: 0 }) => self.member.vanish(),
             (_, GroupResponse::Heartbeat { error } | GroupResponse::Leave { error }) => {
                 return self.member.on_error(*error);

@@ -354,10 +354,10 @@ impl Member {
         self.positions.extend(committed);
     }
 
-    /// Handles the success of a heartbeat that was sent at `sent`.
-    pub fn on_heartbeat(&mut self, sent: Nanos, now: Nanos) {
+    /// Handles the success of a heartbeat that was sent at `sent_at`.
+    pub fn on_heartbeat(&mut self, sent_at: Nanos, now: Nanos) {
         self.failures = 0;
-        self.proven |= self.finishing && sent >= self.since && self.state == State::In;
+        self.proven |= self.finishing && sent_at >= self.since && self.state == State::In;
         self.beat(now);
         let due = self.finishing && now >= self.since + RENEWAL * self.longest();
         if due && self.state == State::In && !self.led.is_empty() && !self.renewed {

@@ -42,15 +42,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::{ApiKey, ErrorCode};
+use ottla_protocol::ErrorCode;
 
 use crate::client::security::login::PipelinedLogin;
 use crate::draw::{Domain, Draw, Stream, mix};
 use crate::environment::net::{ClientSocketEvent, Link, NodeId};
 use crate::history::{Partition, Reply, SentRequest};
 use crate::script::accounts::APP;
-use crate::script::{ClientScript, MS, Nanos, Script, Versions};
-use connection::{Connection, InFlight, State};
+use crate::script::{ClientScript, MS, Nanos, Script};
+use connection::{Connection, InFlight, State, next_frame};
 use member::Member;
 use modern_member::ModernMember;
 use producer::Producer;
@@ -140,14 +140,6 @@ pub struct Client {
     internal: u64,
     /// The effects of the current event.
     acts: Vec<Act>,
-}
-
-/// The result of an attempt to send a task.
-enum Sent {
-    /// It was sent, rescheduled or dropped.
-    Done,
-    /// It must wait.
-    Blocked(Task),
 }
 
 impl Client {
@@ -275,15 +267,9 @@ impl Client {
         acts: &mut Vec<Act>,
     ) {
         (self.now, self.wall) = (now, wall_ms);
-        let (ClientSocketEvent::Connected(link)
-        | ClientSocketEvent::Received(link, _)
-        | ClientSocketEvent::HungUp(link)
-        | ClientSocketEvent::Gone(link)) = notification;
-        let Some(at) = self
-            .connections
-            .iter()
-            .position(|connection| connection.link() == Some(link))
-        else {
+        let link = notification.link();
+        let mut connections = self.connections.iter();
+        let Some(at) = connections.position(|it| it.link() == Some(link)) else {
             return;
         };
         self.choose(at);
@@ -300,7 +286,7 @@ impl Client {
             }
             ClientSocketEvent::Received(_, bytes) => {
                 let bytes = connection.login.strip(bytes);
-                connection.feed(bytes);
+                connection.input.extend_from_slice(&bytes);
                 if let Err(error) = self.read() {
                     let node = self.connections[self.at].node;
                     self.acts.push(Act::Garbled(node, error));
@@ -502,7 +488,7 @@ impl Client {
 
     /// Handles all complete frames on the current connection.
     fn read(&mut self) -> Result<(), String> {
-        while let Some(frame) = self.connections[self.at].frame()? {
+        while let Some(frame) = next_frame(&mut self.connections[self.at].input)? {
             self.on_frame(&frame)?;
             if !matches!(self.connections[self.at].state, State::Up { .. }) {
                 break;
@@ -522,14 +508,14 @@ impl Client {
             self.acts
                 .extend(decode::throttle_time(key, version, frame).map(Act::Throttled));
         }
-        if let Some(request) = self.connections[self.at].in_flight.pop_front() {
-            self.connections[self.at].failures = 0;
-            // The response precedes the effects that it causes.
-            let at = self.acts.len();
-            self.learn_coordinator(&request.sent.body, &reply);
-            self.on_reply(request.task, &request.sent, &reply);
-            self.acts.insert(at, Act::Responded(request.sent, reply));
-        }
+        let connection = &mut self.connections[self.at];
+        let request = connection.in_flight.pop_front().expect("it was decoded");
+        connection.failures = 0;
+        // The response precedes the effects that it causes.
+        let at = self.acts.len();
+        self.learn_coordinator(&request.sent.body, &reply);
+        self.on_reply(request.task, &request.sent, &reply);
+        self.acts.insert(at, Act::Responded(request.sent, reply));
         Ok(())
     }
 
@@ -595,23 +581,6 @@ impl Client {
     fn enqueue_new(&mut self, op: u32, until: Nanos, kind: TaskKind) {
         let task = self.task(op, until, kind);
         self.enqueue(task);
-    }
-
-    /// Chooses a version that both sides support, within `least..=most` if possible.
-    fn version(&self, key: ApiKey, stream: &mut Stream, least: i16, most: i16) -> i16 {
-        let own = ottla_protocol::versions(key);
-        let mut served = self.connections[self.at]
-            .ranges
-            .iter()
-            .flat_map(|ranges| ranges.iter());
-        let served = served.find(|range| range.0 == key.code());
-        let (low, high) = served.map_or((*own.start(), *own.end()), |range| (range.1, range.2));
-        let (low, high) = (low.max(*own.start()), high.min(*own.end()));
-        let (low, high) = (low.max(least).min(high), high.min(most).max(low));
-        match self.me().versions {
-            Versions::Newest => high,
-            Versions::Drawn => stream.within(low as u64, high.max(low) as u64) as i16,
-        }
     }
 }
 

@@ -6,12 +6,15 @@ use std::sync::Arc;
 
 use ottla_protocol::ApiKey;
 
+use super::Client;
+use super::encode::Outgoing;
 use super::group_requests::group_name;
 use super::member::State;
 use super::modern_member::ModernMember;
 use super::task::{INTERNAL, Task, TaskKind};
-use super::{Client, Sent};
-use crate::history::consumer_and_streams::{self, Held, LiveMember, ModernRequest, Protocol};
+use crate::history::consumer_and_streams::{
+    self, Heartbeat, Held, LiveMember, ModernRequest, Protocol,
+};
 use crate::history::groups::{GroupResponse, Who};
 use crate::history::{Reply, Request};
 use crate::script::{Nanos, Operation, Place, Subscribed};
@@ -131,20 +134,24 @@ impl Client {
         member.busy = true;
         let heartbeat = is_found.then(|| member.heartbeat(self.now));
         let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Modern(who.member));
-        let Some(heartbeat) = heartbeat else {
-            self.send_find(task, who.group, false);
-            return true;
+        let request = match heartbeat {
+            Some(heartbeat) => self.modern_heartbeat(&mut task, heartbeat),
+            None => self.find_request(&mut task, who.group, false),
         };
+        self.send_request(task, request);
+        true
+    }
+
+    fn modern_heartbeat(&mut self, task: &mut Task, heartbeat: Heartbeat) -> Outgoing {
         // Version 0 of ConsumerGroupHeartbeat cannot remove a regular expression.
         let (key, least) = match heartbeat.protocol {
             Protocol::Consumer => (ApiKey::ConsumerGroupHeartbeat, 1),
             Protocol::Streams => (ApiKey::StreamsGroupHeartbeat, 0),
         };
-        let frame = self.frame_since(key, least, &mut task);
+        let frame = self.frame_since(key, least, task);
         let bytes = frame.modern_heartbeat(&heartbeat);
         let body = Request::Modern(ModernRequest::Heartbeat(Box::new(heartbeat)));
-        self.send_request(task, frame, body, bytes, 0);
-        true
+        frame.with(body, bytes)
     }
 
     /// Handles the response to a request of the member `id`, or with `None`, its loss.
@@ -155,8 +162,8 @@ impl Client {
         member.busy = false;
         let retry_at = self.now + self.backoff(member.failures, self.orders);
         let continues = match exchange {
-            Some((Request::Modern(ModernRequest::Heartbeat(sent)), Reply::Modern(response))) => {
-                member.on_response((self.now, retry_at), sent.who.generation, response)
+            Some((Request::Modern(ModernRequest::Heartbeat(request)), Reply::Modern(response))) => {
+                member.on_response((self.now, retry_at), request.who.generation, response)
             }
             Some((_, Reply::Group(GroupResponse::FindCoordinator { error: 0, .. }))) => {
                 member.found = true;
@@ -167,20 +174,19 @@ impl Client {
         self.modern = continues.then_some(member);
     }
 
-    pub(super) fn send_modern_describe(
+    pub(super) fn modern_describe(
         &mut self,
-        mut task: Task,
-        (group, streams): (u32, bool),
-    ) -> Sent {
+        task: &mut Task,
+        group: Arc<str>,
+        streams: bool,
+    ) -> Outgoing {
         let (key, protocol) = match streams {
             true => (ApiKey::StreamsGroupDescribe, Protocol::Streams),
             false => (ApiKey::ConsumerGroupDescribe, Protocol::Consumer),
         };
-        let group = group_name(group);
-        let frame = self.frame_since(key, 0, &mut task);
+        let frame = self.frame_since(key, 0, task);
         let bytes = frame.modern_describe(&group);
         let body = Request::Modern(ModernRequest::Describe(protocol, group));
-        self.send_request(task, frame, body, bytes, 0);
-        Sent::Done
+        frame.with(body, bytes)
     }
 }

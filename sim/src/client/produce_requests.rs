@@ -13,12 +13,12 @@ use std::sync::Arc;
 use ottla_protocol::ApiKey;
 use ottla_record::sequence_after;
 
-use super::encode::Frame;
+use super::encode::{Frame, Outgoing};
 use super::producer::{EncodedBatch, places_of};
-use super::sending::Places;
+use super::sending::{Attempt, Unsent, wait_unless};
 use super::task::{Intent, Produce, Task, TaskKind};
 use super::topics::{self, NO_ID};
-use super::{Client, Sent, is_retriable};
+use super::{Client, is_retriable};
 use crate::draw::Stream;
 use crate::history::batch::{self, Recipe};
 use crate::history::{Batch, Named, Produced, Producer, Request, SentRequest, Wrong};
@@ -43,34 +43,12 @@ const INVALID_PRODUCER_EPOCH: i16 = 47;
 const UNKNOWN_SERVER_ERROR: i16 = -1;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
-/// Whether a task's batches can be sent.
-enum Ready {
-    Now,
-    Later,
-    /// The topic does not exist.
-    NoTopic,
-    /// Nothing is left to send.
-    Never,
-}
-
 impl Client {
-    pub(super) fn send_produce(&mut self, task: Task) -> Sent {
-        let mut task = match self.route_produce(task) {
-            Ok(task) => task,
-            Err(sent) => return *sent,
-        };
-        let TaskKind::Produce(mut produce) = task.kind.clone() else {
-            return Sent::Done;
-        };
-        let ready = match produce.batches.is_empty() {
-            true => self.make_batches(&mut task, &mut produce),
-            false => self.may_resend(&task, &produce),
-        };
-        match ready {
-            Ready::Now => {}
-            Ready::Later => return Sent::Blocked(task),
-            Ready::NoTopic => return self.wait_for_topic(task),
-            Ready::Never => return Sent::Done,
+    pub(super) fn produce_request(&mut self, task: &mut Task) -> Attempt {
+        let mut produce = self.route_produce(task)?;
+        match produce.batches.is_empty() {
+            true => self.make_batches(task, &mut produce)?,
+            false => self.check_resend(task, &produce)?,
         }
         if self.is_numbered(&produce) {
             for place in places_of(&produce.batches) {
@@ -79,22 +57,17 @@ impl Client {
         }
         let (acks, batches, first) = (produce.acks, produce.batches.clone(), produce.first);
         task.kind = TaskKind::Produce(produce);
-        self.send_batches(task, acks, &batches, first);
-        Sent::Done
+        Ok(self.batches_request(task, acks, &batches, first))
     }
 
     /// Keeps the batches for one leader and chooses that leader. The others become a second task.
-    fn route_produce(&mut self, mut task: Task) -> Result<Task, Box<Sent>> {
+    fn route_produce(&mut self, task: &mut Task) -> Attempt<Produce> {
         let TaskKind::Produce(produce) = &mut task.kind else {
-            return Ok(task);
+            return Err(Unsent::Dropped);
         };
         let mut rest = produce.clone();
         if produce.batches.is_empty() {
-            produce.places = match self.resolve(task.raw, &produce.places) {
-                Places::At(places) => places,
-                Places::Later => return Err(Box::new(Sent::Blocked(task))),
-                Places::NoTopic => return Err(Box::new(self.wait_for_topic(task))),
-            };
+            produce.places = self.resolve(task.raw, &produce.places)?;
             rest.places = self.split_by_leader(&mut produce.places, |place| *place);
             rest.first_batch += produce.places.len() as u16;
         } else {
@@ -104,12 +77,11 @@ impl Client {
         let first = places_of(&produce.batches).next();
         let first = first.or(produce.places.first().copied());
         if !rest.places.is_empty() || !rest.batches.is_empty() {
-            self.enqueue(Task {
-                kind: TaskKind::Produce(rest),
-                ..task
-            });
+            let kind = TaskKind::Produce(rest);
+            self.enqueue(Task { kind, ..*task });
         }
-        self.reach_leader(task, first)
+        self.reach_leader(task.raw, first)?;
+        Ok(produce.clone())
     }
 
     /// Whether the producer tracks the sequences of these batches.
@@ -120,52 +92,40 @@ impl Client {
             && !produce.batches.is_empty()
     }
 
-    fn may_resend(&mut self, task: &Task, produce: &Produce) -> Ready {
+    fn check_resend(&mut self, task: &Task, produce: &Produce) -> Attempt<()> {
         if produce.intent == Intent::Duplicate {
-            return Ready::Now;
-        }
-        if self.me().idempotent {
-            if !self.is_numbered(produce) {
-                return Ready::Never;
-            }
-            if !places_of(&produce.batches).all(|it| self.producer.is_first(it, task.order)) {
-                return Ready::Later;
-            }
+            return Ok(());
         }
         let places: Vec<Place> = places_of(&produce.batches).collect();
-        match self.resolve(task.raw, &places) {
-            Places::At(_) => Ready::Now,
-            Places::Later => Ready::Later,
-            Places::NoTopic => Ready::NoTopic,
+        if self.me().idempotent {
+            if !self.is_numbered(produce) {
+                return Err(Unsent::Dropped);
+            }
+            let is_first = |place: &Place| self.producer.is_first(*place, task.order);
+            wait_unless(places.iter().all(is_first))?;
         }
+        self.resolve(task.raw, &places).map(drop)
     }
 
     /// Builds a task's batches if they can be sent now.
-    fn make_batches(&mut self, task: &mut Task, produce: &mut Produce) -> Ready {
+    fn make_batches(&mut self, task: &mut Task, produce: &mut Produce) -> Attempt<()> {
         let places = produce.places.clone();
         if self.me().idempotent {
             let renews = |other: &Task| {
                 other.order < task.order
                     && matches!(other.kind, TaskKind::ProducerId { renew: true })
             };
-            if self.producer.id.is_none() || self.tasks.iter().any(renews) {
-                return Ready::Later;
-            }
+            wait_unless(self.producer.id.is_some() && !self.tasks.iter().any(renews))?;
             let counted = produce.intent == Intent::Valid;
-            if counted && !places.iter().all(|place| self.producer.may_send(*place)) {
-                return Ready::Later;
-            }
+            wait_unless(!counted || places.iter().all(|place| self.producer.may_send(*place)))?;
         }
         produce.generation = self.producer.generation;
         for (number, place) in places.into_iter().enumerate() {
-            let Some(encoded) =
-                self.make_batch(task, produce, place, produce.first_batch + number as u16)
-            else {
-                return Ready::Never;
-            };
-            produce.batches.push(encoded);
+            let number = produce.first_batch + number as u16;
+            let encoded = self.make_batch(task, produce, place, number);
+            produce.batches.push(encoded.ok_or(Unsent::Dropped)?);
         }
-        Ready::Now
+        Ok(())
     }
 
     /// Builds one batch. Returns `None` for a gap that the broker might legitimately accept.
@@ -255,34 +215,33 @@ impl Client {
         }
     }
 
-    pub(super) fn send_batches(
+    pub(super) fn batches_request(
         &mut self,
-        mut task: Task,
+        task: &mut Task,
         acks: i16,
         batches: &[EncodedBatch],
         again: Option<u64>,
-    ) {
+    ) -> Outgoing {
         let is_zstd = |encoded: &EncodedBatch| encoded.batch.codec == ZSTD;
         let least = if batches.iter().any(is_zstd) { 7 } else { 0 };
         let lacks_id = self.topics.lacks_id(places_of(batches));
         let most = if lacks_id { 12 } else { i16::MAX };
-        let version = self.version(ApiKey::Produce, &mut task.stream, least, most);
-        let frame = self.frame(ApiKey::Produce, version);
+        let frame = self.frame_within(ApiKey::Produce, least..=most, task);
         if let TaskKind::Produce(produce) = &mut task.kind {
             produce.first.get_or_insert(self.number(frame));
         }
-        self.send_produce_request(task, frame, None, acks, batches, again);
+        self.encode_batches(task, frame, None, acks, batches, again)
     }
 
-    pub(super) fn send_produce_request(
+    pub(super) fn encode_batches(
         &mut self,
-        mut task: Task,
+        task: &mut Task,
         frame: Frame,
         transactional_id: Option<&str>,
         acks: i16,
         batches: &[EncodedBatch],
         again: Option<u64>,
-    ) {
+    ) -> Outgoing {
         let timeout = self.timeout_ms(&mut task.stream);
         let parts = batches.iter().map(|encoded| {
             let named = self.topics.named(encoded.place, frame.version >= 13);
@@ -292,8 +251,7 @@ impl Client {
         let bytes = batches.iter().map(|encoded| &encoded.bytes);
         let entries = parts.iter().map(|(named, _)| named).zip(bytes);
         let bytes = frame.produce(transactional_id, acks, timeout, entries);
-        let body = Request::Produce { acks, parts, again };
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(Request::Produce { acks, parts, again }, bytes)
     }
 
     pub(super) fn on_produced(

@@ -55,10 +55,8 @@ pub(crate) struct Plan {
     pub session: (i32, i32),
     pub send: Vec<FetchTarget>,
     pub forget: Vec<Named>,
-    /// All that the broker must serve: partition, fetch offset and byte limit.
-    pub all: Vec<(Named, i64, i32)>,
-    /// The current leader epoch sent for each of them.
-    pub epochs: Vec<i32>,
+    /// All that the broker must serve, including the partitions that the session caches.
+    pub all: Vec<FetchTarget>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -147,8 +145,7 @@ impl Reader {
         }
         Plan {
             session: (id, -1),
-            all: all(&targets),
-            epochs: epochs(&targets),
+            all: targets.clone(),
             send: targets,
             forget: Vec::new(),
         }
@@ -165,7 +162,6 @@ impl Reader {
             session.version = version;
         }
         let mut forget = Vec::new();
-        let mut send = Vec::new();
         for old in cached.iter().filter(|_| !is_full) {
             let new = targets.iter().find(|target| target.place == old.place);
             // By name, a recreated topic is the same; forgetting it would drop its new entry.
@@ -173,18 +169,14 @@ impl Reader {
                 forget.push(old.named.clone());
             }
         }
-        for target in &targets {
-            if is_full || !cached.contains(target) {
-                send.push(target.clone());
-            }
-        }
-        session.cached = targets;
+        let mut send = targets.clone();
+        send.retain(|target| is_full || !cached.contains(target));
+        session.cached.clone_from(&targets);
         Plan {
             session: number,
             send,
             forget,
-            all: all(&session.cached),
-            epochs: epochs(&session.cached),
+            all: targets,
         }
     }
 
@@ -236,16 +228,6 @@ impl Reader {
         }
         false
     }
-}
-
-fn all(targets: &[FetchTarget]) -> Vec<(Named, i64, i32)> {
-    let all = targets.iter();
-    all.map(|target| (target.named.clone(), target.offset, target.max_bytes))
-        .collect()
-}
-
-fn epochs(targets: &[FetchTarget]) -> Vec<i32> {
-    targets.iter().map(|target| target.leader_epoch).collect()
 }
 
 #[cfg(test)]

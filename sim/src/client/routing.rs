@@ -3,9 +3,9 @@
 //! Like a real client, this one routes by cached metadata, and refreshes it after an error or a
 //! lost connection. With a single broker there is nothing to choose.
 
+use super::Client;
 use super::connection::State;
-use super::task::Task;
-use super::{Client, Sent};
+use super::sending::{Attempt, Unsent, wait_unless};
 use crate::environment::net::NodeId;
 use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::{Reply, Request};
@@ -81,29 +81,18 @@ impl Client {
             .collect()
     }
 
-    /// Chooses the leader for a task. An error says what became of a task that cannot be sent now.
-    pub(super) fn reach_leader(
-        &mut self,
-        task: Task,
-        place: Option<Place>,
-    ) -> Result<Task, Box<Sent>> {
-        let is_ready = match place.map(|place| (place, self.leader(place))) {
-            Some((_, Some(leader))) => self.select(leader),
-            Some((place, None)) => {
-                self.topics.refresh(place.topic);
-                if !task.raw {
-                    self.retry(task);
-                    return Err(Box::new(Sent::Done));
-                }
-                self.select_any()
+    /// Chooses the leader of a partition. A `raw` task goes to any broker if there is none.
+    pub(super) fn reach_leader(&mut self, raw: bool, place: Option<Place>) -> Attempt<()> {
+        if let Some(place) = place {
+            if let Some(leader) = self.leader(place) {
+                return wait_unless(self.select(leader));
             }
-            None => self.select_any(),
-        };
-        if is_ready {
-            Ok(task)
-        } else {
-            Err(Box::new(Sent::Blocked(task)))
+            self.topics.refresh(place.topic);
+            if !raw {
+                return Err(Unsent::NoLeader);
+            }
         }
+        wait_unless(self.select_any())
     }
 
     pub(super) fn learn_coordinator(&mut self, body: &Request, reply: &Reply) {

@@ -1,18 +1,18 @@
 //! Sends each task once its metadata is known and no task that must precede it is waiting.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_protocol::ApiKey;
 
 use super::connection::{InFlight, State};
-use super::encode::Frame;
+use super::encode::{Frame, Outgoing};
 use super::task::{INTERNAL, Intent, List, Task, TaskKind};
 use super::topics::{Found, NO_ID};
-use super::{Act, Client, Sent};
+use super::{Act, Client};
 use crate::draw::{Domain, Stream};
 use crate::history::{Request, SentRequest};
-use crate::script::{MS, NEVER, Nanos, Operation, Place};
+use crate::script::{MS, NEVER, Nanos, Operation, Place, Versions};
 
 /// The maximum timeout in a request.
 const LONGEST_MS: u64 = 30_000;
@@ -20,14 +20,23 @@ const LONGEST_MS: u64 = 30_000;
 /// How often a task retries while its topic does not exist.
 const TOPIC_RETRIES: u32 = 4;
 
-/// The result of resolving a task's partitions.
-pub(super) enum Places {
-    /// The existing partitions.
-    At(Vec<Place>),
-    /// Metadata is pending.
-    Later,
-    /// None of the topics exists.
+/// Why a task has no request to send now.
+pub(super) enum Unsent {
+    /// It waits for metadata, a connection or another task.
+    Blocked,
+    /// None of its topics exists.
     NoTopic,
+    /// Its partition has no known leader.
+    NoLeader,
+    /// It has nothing left to send.
+    Dropped,
+}
+
+/// The result of building a task's request, or of a step toward that.
+pub(super) type Attempt<T = Outgoing> = Result<T, Unsent>;
+
+pub(super) fn wait_unless(is_ready: bool) -> Attempt<()> {
+    is_ready.then_some(()).ok_or(Unsent::Blocked)
 }
 
 impl Client {
@@ -50,14 +59,15 @@ impl Client {
     fn send_internal(&mut self) -> bool {
         if self.topics.needs_refresh() && self.topics.not_before <= self.now && self.select_any() {
             let (topics, creates) = self.topics.next();
-            let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Refresh);
+            let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Refresh);
             self.topics.pending = true;
             let least = match (self.topics.wants_ids, creates) {
                 (true, _) => 10,
                 (false, true) => 0,
                 (false, false) => 4,
             };
-            self.send_metadata_since(least, task, Some(&topics), creates);
+            let request = self.metadata_request_since(least, &mut task, Some(&topics), creates);
+            self.send_request(task, request);
             return true;
         }
         let waits = |task: &Task| match &task.kind {
@@ -78,92 +88,90 @@ impl Client {
         let mut at = 0;
         while at < self.tasks.len() {
             if self.tasks[at].not_before <= self.now {
+                // It may queue other tasks behind itself.
                 let task = self.tasks.remove(at);
-                // It may have queued other tasks behind itself.
-                match self.send_task(task) {
-                    Sent::Done => return true,
-                    Sent::Blocked(task) => self.tasks.insert(at, task),
-                }
+                let Some(blocked) = self.send_task(task) else {
+                    return true;
+                };
+                self.tasks.insert(at, blocked);
             }
             at += 1;
         }
         false
     }
 
-    fn send_task(&mut self, mut task: Task) -> Sent {
+    /// Sends, reschedules or drops a task. Returns it if it must wait.
+    fn send_task(&mut self, mut task: Task) -> Option<Task> {
+        match self.task_request(&mut task) {
+            Ok(request) => self.send_request(task, request),
+            Err(Unsent::Blocked) => return Some(task),
+            Err(Unsent::NoTopic) => self.wait_for_topic(task),
+            Err(Unsent::NoLeader) => self.retry(task),
+            Err(Unsent::Dropped) => {}
+        }
+        None
+    }
+
+    /// Chooses the connection for a queued task, and builds its request.
+    fn task_request(&mut self, task: &mut Task) -> Attempt {
         let script = Arc::clone(&self.script);
         let ops = &script.clients[self.place].ops;
         let operation = |index: usize| &ops[index].what;
-        let goes_to_any_broker = matches!(
-            task.kind,
-            TaskKind::ProducerId { .. } | TaskKind::Create(_) | TaskKind::Find(_)
-        );
-        if goes_to_any_broker && !self.select_any() {
-            return Sent::Blocked(task);
-        }
-        match &mut task.kind {
-            &mut TaskKind::Admin(index) => return self.send_admin(task, operation(index)),
+        match task.kind {
+            TaskKind::Admin(index) => self.admin_request(task, operation(index)),
             TaskKind::ProducerId { renew } => {
-                if *renew && !self.producer.is_idle() {
-                    return Sent::Blocked(task);
-                }
-                self.send_producer_id(task);
+                wait_unless(self.select_any() && (!renew || self.producer.is_idle()))?;
+                Ok(self.producer_id_request(task))
             }
-            &mut TaskKind::Create(index) => self.send_create(task, operation(index)),
-            &mut TaskKind::Request(index) => return self.send_operation(task, operation(index)),
-            TaskKind::List(list) => {
-                let list = list.clone();
-                return self.send_seek(task, list);
+            TaskKind::Create(index) | TaskKind::Request(index) => {
+                self.topic_request(task, operation(index))
             }
-            TaskKind::Fetch { .. } => return self.send_fetch(task),
-            TaskKind::Produce(_) => return self.send_produce(task),
-            TaskKind::Commit(_) => return self.send_commit(task),
-            &mut TaskKind::Group(index) => return self.send_group(task, operation(index)),
-            &mut TaskKind::ShareAdmin(index) => {
-                return self.send_share_admin(task, operation(index));
+            TaskKind::List(ref list) => self.seek_request(list.clone(), task),
+            TaskKind::Fetch { index, ref places } => {
+                let places = self.resolve(task.raw, places)?;
+                self.fetch_request(task, index, places)
             }
-            TaskKind::Find(group) => {
+            TaskKind::Produce(_) => self.produce_request(task),
+            TaskKind::Commit(ref pending) => self.commit_request(pending.clone(), task),
+            TaskKind::Group(index) => self.group_request(task, operation(index)),
+            TaskKind::ShareAdmin(index) => self.share_admin_request(task, operation(index)),
+            TaskKind::Find(ref group) => {
                 let group = Arc::clone(group);
-                self.send_find(task, group, false);
+                wait_unless(self.select_any())?;
+                Ok(self.find_request(task, group, false))
             }
-            TaskKind::Versions
-            | TaskKind::Refresh
-            | TaskKind::Sweep(_)
-            | TaskKind::Member
-            | TaskKind::Modern(_)
-            | TaskKind::Share
-            | TaskKind::Transact(_) => {
-                unreachable!("these tasks are never queued")
-            }
+            _ => unreachable!("{:?} is never queued", task.kind),
         }
-        Sent::Done
     }
 
-    fn send_operation(&mut self, mut task: Task, operation: &Operation) -> Sent {
+    fn topic_request(&mut self, task: &mut Task, operation: &Operation) -> Attempt {
         match *operation {
-            Operation::EpochEnd { place, epoch } => return self.send_epoch_end(task, place, epoch),
-            Operation::DeleteRecords { place, back } => {
-                return self.send_delete_records(task, place, back);
-            }
-            _ if !self.select_any() => return Sent::Blocked(task),
-            Operation::DeleteTopic { topic, by_id } => return self.send_delete(task, topic, by_id),
+            Operation::EpochEnd { place, epoch } => self.epoch_end_request(task, place, epoch),
+            Operation::DeleteRecords { place, back } => self.trim_request(task, place, back),
+            _ if !self.select_any() => Err(Unsent::Blocked),
+            Operation::CreateTopic {
+                topic,
+                partitions,
+                replicas,
+                ref settings,
+            } => Ok(self.create_request(task, topic, partitions, replicas, settings)),
+            Operation::DeleteTopic { topic, by_id } => self.delete_request(task, topic, by_id),
             Operation::Metadata { ref topics } => {
                 let creates = topics.is_some() && task.stream.one_in(16);
-                self.send_metadata(task, topics.as_deref(), creates);
+                Ok(self.metadata_request(task, topics.as_deref(), creates))
             }
-            Operation::DescribeConfigs { topic } => self.send_configs(task, topic),
+            Operation::DescribeConfigs { topic } => Ok(self.configs_request(task, topic)),
             _ => unreachable!("{operation:?} has another kind of task"),
         }
-        Sent::Done
     }
 
     /// Maps the script's partitions to existing ones, unless `raw` is set.
-    pub(super) fn resolve(&mut self, raw: bool, places: &[Place]) -> Places {
+    pub(super) fn resolve(&mut self, raw: bool, places: &[Place]) -> Attempt<Vec<Place>> {
         let mut at = Vec::with_capacity(places.len());
         for place in places {
             match self.topics.find(self.now, place.topic) {
                 _ if raw => at.push(*place),
-                Found::Unknown => return Places::Later,
+                Found::Unknown => return Err(Unsent::Blocked),
                 Found::Missing => {}
                 Found::Known { partitions } => {
                     at.push(Place::new(place.topic, place.partition % partitions.max(1)))
@@ -173,29 +181,26 @@ impl Client {
         if at.is_empty() && !places.is_empty() {
             // Another client may be creating the topics.
             self.topics.invalidate_all(places);
-            return Places::NoTopic;
+            return Err(Unsent::NoTopic);
         }
         at.sort_unstable();
         at.dedup();
-        Places::At(at)
+        Ok(at)
     }
 
     /// Resolves the one partition of a task, and chooses its leader.
-    fn reach_partition(&mut self, task: Task, place: Place) -> Result<(Task, Place), Box<Sent>> {
-        match self.resolve(task.raw, &[place]) {
-            Places::At(places) => Ok((self.reach_leader(task, Some(places[0]))?, places[0])),
-            Places::Later => Err(Box::new(Sent::Blocked(task))),
-            Places::NoTopic => Err(Box::new(self.wait_for_topic(task))),
-        }
+    fn reach_partition(&mut self, task: &Task, place: Place) -> Attempt<Place> {
+        let place = self.resolve(task.raw, &[place])?[0];
+        self.reach_leader(task.raw, Some(place))?;
+        Ok(place)
     }
 
     /// Retries or abandons a task whose topic does not exist.
-    pub(super) fn wait_for_topic(&mut self, task: Task) -> Sent {
+    fn wait_for_topic(&mut self, task: Task) {
         // A batch that was already sent keeps the script's retry budget.
-        let sent = matches!(&task.kind, TaskKind::Produce(produce) if produce.first.is_some());
+        let was_sent = matches!(&task.kind, TaskKind::Produce(produce) if produce.first.is_some());
         let retries = self.me().retries;
-        self.retry_at_most(task, if sent { retries } else { TOPIC_RETRIES });
-        Sent::Done
+        self.retry_at_most(task, if was_sent { retries } else { TOPIC_RETRIES });
     }
 
     pub(super) fn frame(&mut self, key: ApiKey, version: i16) -> Frame {
@@ -207,21 +212,38 @@ impl Client {
         }
     }
 
-    /// The header of a task's request, in version `least` or a later one if possible.
-    pub(super) fn frame_since(&mut self, key: ApiKey, least: i16, task: &mut Task) -> Frame {
-        let version = self.version(key, &mut task.stream, least, i16::MAX);
+    /// Chooses a version that both sides support, within `least..=most` if possible.
+    pub(super) fn version(&self, key: ApiKey, stream: &mut Stream, least: i16, most: i16) -> i16 {
+        let own = ottla_protocol::versions(key);
+        let served = self.connections[self.at].ranges.as_deref().unwrap_or(&[]);
+        let served = served.iter().find(|range| range.0 == key.code());
+        let (low, high) = served.map_or((*own.start(), *own.end()), |range| (range.1, range.2));
+        let (low, high) = (low.max(*own.start()), high.min(*own.end()));
+        let (low, high) = (low.max(least).min(high), high.min(most).max(low));
+        match self.me().versions {
+            Versions::Newest => high,
+            Versions::Drawn => stream.within(low as u64, high.max(low) as u64) as i16,
+        }
+    }
+
+    /// The header of a task's request, in one of these versions if possible.
+    pub(super) fn frame_within(
+        &mut self,
+        key: ApiKey,
+        versions: RangeInclusive<i16>,
+        task: &mut Task,
+    ) -> Frame {
+        let version = self.version(key, &mut task.stream, *versions.start(), *versions.end());
         self.frame(key, version)
     }
 
+    pub(super) fn frame_since(&mut self, key: ApiKey, least: i16, task: &mut Task) -> Frame {
+        self.frame_within(key, least..=i16::MAX, task)
+    }
+
     /// Reports a request to the oracles, sends it, and queues it as in flight.
-    pub(super) fn send_request(
-        &mut self,
-        task: Task,
-        frame: Frame,
-        body: Request,
-        bytes: Bytes,
-        waits: Nanos,
-    ) {
+    pub(super) fn send_request(&mut self, task: Task, request: Outgoing) {
+        let frame = request.frame;
         let State::Up { link } = self.connections[self.at].state else {
             unreachable!("a request needs an open connection");
         };
@@ -232,23 +254,25 @@ impl Client {
             link: link.0,
             at: self.now,
             version: frame.version,
-            body,
+            body: request.body,
         });
         self.acts.push(Act::SentRequest(Arc::clone(&sent)));
-        self.acts.push(Act::Send(link, bytes));
+        self.acts.push(Act::Send(link, request.bytes));
         if matches!(sent.body, Request::Produce { acks: 0, .. }) {
             self.acts.push(Act::Lost(sent));
             return;
         }
-        let patience = self.request_timeout();
-        let request = InFlight {
+        let timeout = self.request_timeout();
+        let in_flight = &mut self.connections[self.at].in_flight;
+        let before = in_flight.back().map_or(0, |it| it.expected);
+        let expected = before.max(self.now) + request.waits;
+        in_flight.push_back(InFlight {
             frame,
             sent,
             task,
-            expected: 0,
-            deadline: 0,
-        };
-        self.connections[self.at].push(self.now, waits, patience, request);
+            expected,
+            deadline: expected.saturating_add(timeout),
+        });
     }
 
     pub(super) fn number(&self, frame: Frame) -> u64 {
@@ -278,10 +302,15 @@ impl Client {
         let known = ottla_protocol::versions(ApiKey::ApiVersions);
         let frame = self.frame(ApiKey::ApiVersions, version);
         let bytes = frame.api_versions(version.min(*known.end()));
-        self.send_request(task, frame, Request::ApiVersions, bytes, 0);
+        self.send_request(task, frame.with(Request::ApiVersions, bytes));
     }
 
-    pub(super) fn send_metadata(&mut self, task: Task, topics: Option<&[u32]>, creates: bool) {
+    pub(super) fn metadata_request(
+        &mut self,
+        task: &mut Task,
+        topics: Option<&[u32]>,
+        creates: bool,
+    ) -> Outgoing {
         let least = match topics {
             None => 0,
             // In version 0, an empty list means all topics. Versions up to 3 always auto-create.
@@ -289,28 +318,26 @@ impl Client {
             Some(_) if creates => 0,
             Some(_) => 4,
         };
-        self.send_metadata_since(least, task, topics, creates);
+        self.metadata_request_since(least, task, topics, creates)
     }
 
-    fn send_metadata_since(
+    fn metadata_request_since(
         &mut self,
         least: i16,
-        mut task: Task,
+        task: &mut Task,
         topics: Option<&[u32]>,
         creates: bool,
-    ) {
+    ) -> Outgoing {
         let topics = topics.map(|numbers| self.topics.names(numbers));
-        let frame = self.frame_since(ApiKey::Metadata, least, &mut task);
+        let frame = self.frame_since(ApiKey::Metadata, least, task);
         let bytes = frame.metadata(topics.as_deref(), creates);
-        let body = Request::Metadata { topics, creates };
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(Request::Metadata { topics, creates }, bytes)
     }
 
-    pub(super) fn send_producer_id(&mut self, mut task: Task) {
-        let frame = self.frame_since(ApiKey::InitProducerId, 0, &mut task);
+    pub(super) fn producer_id_request(&mut self, task: &mut Task) -> Outgoing {
+        let frame = self.frame_since(ApiKey::InitProducerId, 0, task);
         let bytes = frame.init_producer(None, 60_000, None);
-        let body = Request::InitProducerId;
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(Request::InitProducerId, bytes)
     }
 
     /// A request's `timeout_ms`: usually the client's timeout, sometimes as short as a disk write.
@@ -324,19 +351,17 @@ impl Client {
         timeout as i32
     }
 
-    fn send_create(&mut self, mut task: Task, operation: &Operation) {
-        let &Operation::CreateTopic {
-            topic,
-            partitions,
-            replicas,
-            ref settings,
-        } = operation
-        else {
-            return;
-        };
-        let version = self.version(ApiKey::CreateTopics, &mut task.stream, 0, i16::MAX);
+    fn create_request(
+        &mut self,
+        task: &mut Task,
+        topic: u32,
+        partitions: i32,
+        replicas: i16,
+        settings: &[(String, String)],
+    ) -> Outgoing {
+        let frame = self.frame_since(ApiKey::CreateTopics, 0, task);
         let replicas = match replicas {
-            0 if version >= 4 && task.stream.coin() => -1,
+            0 if frame.version >= 4 && task.stream.coin() => -1,
             0 => self
                 .script
                 .setting("default.replication.factor")
@@ -345,84 +370,71 @@ impl Client {
         };
         let timeout = self.timeout_ms(&mut task.stream);
         let name = self.topics.name(topic);
-        let frame = self.frame(ApiKey::CreateTopics, version);
         let bytes = frame.create_topic(&name, partitions, replicas, settings, timeout);
         let body = Request::CreateTopic {
             name,
             partitions,
             settings: settings.to_vec(),
         };
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(body, bytes)
     }
 
-    fn send_delete(&mut self, mut task: Task, topic: u32, by_id: bool) -> Sent {
-        if by_id && self.topics.find(self.now, topic) == Found::Unknown {
-            return Sent::Blocked(task);
-        }
+    fn delete_request(&mut self, task: &mut Task, topic: u32, by_id: bool) -> Attempt {
+        wait_unless(!by_id || self.topics.find(self.now, topic) != Found::Unknown)?;
         let id = self.topics.id(topic);
         let by_id = by_id && id != NO_ID;
         let least = if by_id { 6 } else { 0 };
-        let frame = self.frame_since(ApiKey::DeleteTopics, least, &mut task);
+        let frame = self.frame_since(ApiKey::DeleteTopics, least, task);
         let timeout = self.timeout_ms(&mut task.stream);
         let name = self.topics.name(topic);
         let bytes = frame.delete_topic(&name, by_id.then_some(id), timeout);
         let body = Request::DeleteTopic { name, id, by_id };
-        self.send_request(task, frame, body, bytes, 0);
-        Sent::Done
+        Ok(frame.with(body, bytes))
     }
 
-    fn send_configs(&mut self, mut task: Task, topic: u32) {
-        let version = self.version(ApiKey::DescribeConfigs, &mut task.stream, 0, i16::MAX);
+    fn configs_request(&mut self, task: &mut Task, topic: u32) -> Outgoing {
+        let frame = self.frame_since(ApiKey::DescribeConfigs, 0, task);
         let name = self.topics.name(topic);
-        let frame = self.frame(ApiKey::DescribeConfigs, version);
-        let (synonyms, documentation) = (task.stream.coin(), version >= 3 && task.stream.coin());
+        let synonyms = task.stream.coin();
+        let documentation = frame.version >= 3 && task.stream.coin();
         let bytes = frame.describe_configs(&name, synonyms, documentation);
         let body = Request::DescribeConfigs {
             name,
             documentation,
         };
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(body, bytes)
     }
 
-    fn send_epoch_end(&mut self, task: Task, place: Place, epoch: i32) -> Sent {
-        let (mut task, place) = match self.reach_partition(task, place) {
-            Ok(reached) => reached,
-            Err(sent) => return *sent,
-        };
-        let version = self.version(ApiKey::OffsetForLeaderEpoch, &mut task.stream, 0, i16::MAX);
+    fn epoch_end_request(&mut self, task: &mut Task, place: Place, epoch: i32) -> Attempt {
+        let place = self.reach_partition(task, place)?;
+        let frame = self.frame_since(ApiKey::OffsetForLeaderEpoch, 0, task);
         let named = self.topics.named(place, false);
-        let leader_epoch = match version {
+        let leader_epoch = match frame.version {
             2.. => self.leader_epoch(&mut task.stream, place),
             _ => -1,
         };
-        let frame = self.frame(ApiKey::OffsetForLeaderEpoch, version);
         let bytes = frame.epoch_end(&named, epoch, leader_epoch);
         let body = Request::EpochEnd {
             parts: vec![(named, epoch)],
             epochs: vec![leader_epoch],
         };
-        self.send_request(task, frame, body, bytes, 0);
-        Sent::Done
+        Ok(frame.with(body, bytes))
     }
 
-    fn send_delete_records(&mut self, task: Task, place: Place, back: Option<u32>) -> Sent {
-        let (mut task, place) = match self.reach_partition(task, place) {
-            Ok(reached) => reached,
-            Err(sent) => return *sent,
-        };
+    fn trim_request(&mut self, task: &mut Task, place: Place, back: Option<u32>) -> Attempt {
+        let place = self.reach_partition(task, place)?;
         let read = self.reader.position(place).map_or(0, |it| it.offset);
         // Sometimes use an offset far beyond the end of the log.
         let beyond = i64::from(task.stream.one_in(16)) * NEVER;
         let before = back.map_or(-1, |back| (read - i64::from(back)).max(beyond));
-        let frame = self.frame_since(ApiKey::DeleteRecords, 0, &mut task);
+        let frame = self.frame_since(ApiKey::DeleteRecords, 0, task);
         let timeout = self.timeout_ms(&mut task.stream);
         let named = self.topics.named(place, false);
         let bytes = frame.delete_records(&named, before, timeout);
         let body = Request::DeleteRecords {
             parts: vec![(named, before)],
         };
-        self.send_request(task, frame, body, bytes, 0);
-        Sent::Done
+        Ok(frame.with(body, bytes))
     }
 
     /// The current leader epoch to send: -1 half of the time, and rarely a stale or future one.
@@ -436,49 +448,39 @@ impl Client {
         }
     }
 
-    fn send_seek(&mut self, mut task: Task, mut list: List) -> Sent {
-        match self.resolve(task.raw, &list.places) {
-            Places::At(places) => list.places = places,
-            Places::Later => return Sent::Blocked(task),
-            Places::NoTopic => return self.wait_for_topic(task),
+    fn seek_request(&mut self, mut list: List, task: &mut Task) -> Attempt {
+        list.places = self.resolve(task.raw, &list.places)?;
+        let places = self.split_by_leader(&mut list.places, |place| *place);
+        if !places.is_empty() {
+            let kind = TaskKind::List(List { places, ..list });
+            self.enqueue(Task { kind, ..*task });
         }
-        let rest = self.split_by_leader(&mut list.places, |place| *place);
-        if !rest.is_empty() {
-            self.enqueue(Task {
-                kind: TaskKind::List(List {
-                    places: rest,
-                    ..list
-                }),
-                ..task
-            });
+        task.kind = TaskKind::List(list.clone());
+        self.reach_leader(task.raw, list.places.first().copied())?;
+        if list.seek {
+            self.reader.start_reset(&list.places);
         }
-        let (places, timestamp, seek) = (list.places.clone(), list.timestamp, list.seek);
-        task.kind = TaskKind::List(list);
-        let task = match self.reach_leader(task, places.first().copied()) {
-            Ok(task) => task,
-            Err(sent) => return *sent,
-        };
-        if seek {
-            self.reader.start_reset(&places);
-        }
-        self.send_list(task, &places, timestamp);
-        Sent::Done
+        Ok(self.list_request(task, &list.places, list.timestamp))
     }
 
-    pub(super) fn send_list(&mut self, mut task: Task, places: &[Place], timestamp: i64) {
+    pub(super) fn list_request(
+        &mut self,
+        task: &mut Task,
+        places: &[Place],
+        timestamp: i64,
+    ) -> Outgoing {
         let committed = self.me().committed;
         let least = if committed { 2 } else { 0 };
-        let version = self.version(ApiKey::ListOffsets, &mut task.stream, least, i16::MAX);
+        let frame = self.frame_since(ApiKey::ListOffsets, least, task);
         let mut parts = Vec::with_capacity(places.len());
         let mut epochs = Vec::with_capacity(places.len());
         for place in places {
             parts.push((self.topics.named(*place, false), timestamp));
-            epochs.push(match version {
+            epochs.push(match frame.version {
                 4.. => self.leader_epoch(&mut task.stream, *place),
                 _ => -1,
             });
         }
-        let frame = self.frame(ApiKey::ListOffsets, version);
         let entries = parts.iter().zip(&epochs);
         let entries = entries.map(|((named, timestamp), epoch)| (named, *timestamp, *epoch));
         let bytes = frame.list_offsets(committed, entries);
@@ -487,6 +489,6 @@ impl Client {
             parts,
             epochs,
         };
-        self.send_request(task, frame, body, bytes, 0);
+        frame.with(body, bytes)
     }
 }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use ottla_protocol::{ApiKey, ErrorCode};
 
+use super::encode::Outgoing;
+use super::sending::{Attempt, Unsent, wait_unless};
 use super::share_consumer::{ShareConsumer, ShareMember};
 use super::task::{INTERNAL, Task, TaskKind};
 use super::topics::Found;
-use super::{Client, Sent, is_retriable};
+use super::{Client, is_retriable};
 use crate::history::share::{
     self, CLOSE, Delivery, OPEN, SessionRequest, ShareFetch, ShareRequest, ShareResponse,
 };
@@ -114,8 +116,7 @@ impl Client {
         };
         self.select_coordinator(&group).then_some(())?;
         self.share_member()?.is_busy = true;
-        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Share);
-        self.send_share_request(task, group, request);
+        self.send_as_share_consumer(group, request);
         Some(())
     }
 
@@ -214,28 +215,32 @@ impl Client {
             (it.max_wait_ms, it.min_bytes, it.max_bytes, it.max_records) = (0, 0, 0, 0);
         }
         let group = share_group_name(script.group);
-        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Share);
-        self.send_share_request(task, group, ShareRequest::Session(request));
+        self.send_as_share_consumer(group, ShareRequest::Session(request));
         Some(())
     }
 
-    pub(super) fn send_share_admin(&mut self, task: Task, operation: &Operation) -> Sent {
-        let Some((group, request)) = self.share_admin_request(operation) else {
-            return Sent::Blocked(task);
-        };
+    fn send_as_share_consumer(&mut self, group: Arc<str>, body: ShareRequest) {
+        let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Share);
+        let request = self.share_request(&mut task, group, body);
+        self.send_request(task, request);
+    }
+
+    pub(super) fn share_admin_request(
+        &mut self,
+        task: &mut Task,
+        operation: &Operation,
+    ) -> Attempt {
+        let (group, body) = self.share_admin_body(operation).ok_or(Unsent::Blocked)?;
         let group = share_group_name(group);
-        if request == ShareRequest::AlterOffsets(Vec::new()) {
-            return Sent::Done;
+        if body == ShareRequest::AlterOffsets(Vec::new()) {
+            return Err(Unsent::Dropped);
         }
-        if !self.select_coordinator(&group) {
-            return Sent::Blocked(task);
-        }
-        self.send_share_request(task, group, request);
-        Sent::Done
+        wait_unless(self.select_coordinator(&group))?;
+        Ok(self.share_request(task, group, body))
     }
 
     /// The group and the request of an operation, or `None` while metadata is pending.
-    fn share_admin_request(&mut self, operation: &Operation) -> Option<(u32, ShareRequest)> {
+    fn share_admin_body(&mut self, operation: &Operation) -> Option<(u32, ShareRequest)> {
         let Operation::Share(operation) = operation else {
             return None;
         };
@@ -261,11 +266,16 @@ impl Client {
         })
     }
 
-    /// Sends the request, or FindCoordinator if it needs a coordinator that is unknown.
-    fn send_share_request(&mut self, mut task: Task, group: Arc<str>, request: ShareRequest) {
+    /// Builds the request, or FindCoordinator if it needs a coordinator that is unknown.
+    fn share_request(
+        &mut self,
+        task: &mut Task,
+        group: Arc<str>,
+        request: ShareRequest,
+    ) -> Outgoing {
         let needs_coordinator = !matches!(request, ShareRequest::Session(_));
         if needs_coordinator && !self.coordinators.contains_key(&group) {
-            return self.send_find(task, group, false);
+            return self.find_request(task, group, false);
         }
         let (key, least, waits) = match &request {
             ShareRequest::Heartbeat { .. } => (ApiKey::ShareGroupHeartbeat, 0, 0),
@@ -282,9 +292,11 @@ impl Client {
             ShareRequest::DeleteOffsets(_) => (ApiKey::DeleteShareGroupOffsets, 0, 0),
             ShareRequest::DeleteGroup => (ApiKey::DeleteGroups, 0, 0),
         };
-        let frame = self.frame_since(key, least, &mut task);
+        let frame = self.frame_since(key, least, task);
         let bytes = frame.share(&group, &request);
-        self.send_request(task, frame, Request::Share(group, request), bytes, waits);
+        frame
+            .with(Request::Share(group, request), bytes)
+            .held_for(waits)
     }
 
     /// Handles the response to a share task's request, or its loss.
@@ -377,7 +389,7 @@ impl Client {
 
     fn on_share_session_result(
         &mut self,
-        sent: Nanos,
+        sent_at: Nanos,
         request: &SessionRequest,
         response: Option<&ShareResponse>,
     ) {
@@ -407,7 +419,7 @@ impl Client {
         }
         if request.fetch.is_some() {
             let is_empty = parts.iter().all(|it| it.acquired.is_empty());
-            let earliest = if is_empty { sent + BACKOFF } else { 0 };
+            let earliest = if is_empty { sent_at + BACKOFF } else { 0 };
             session.fetch_at = earliest.max(now + consumer.script.pause);
         }
         if error != Some(ErrorCode::None) || parts.iter().any(|it| it.error != 0) {

@@ -55,20 +55,6 @@ enum Work {
     Read(BTreeMap<Place, Progress>),
 }
 
-/// The failure count of each partition. One that never succeeds must not block the others.
-#[derive(Clone, Debug, Default)]
-struct Failures(BTreeMap<Place, u32>);
-
-impl Failures {
-    fn of(&self, place: &Place) -> u32 {
-        self.0.get(place).copied().unwrap_or(0)
-    }
-
-    fn count(&mut self, place: Place) {
-        *self.0.entry(place).or_insert(0) += 1;
-    }
-}
-
 /// A write sweep or a read sweep.
 #[derive(Clone, Debug)]
 pub(crate) struct Sweep {
@@ -82,7 +68,8 @@ pub(crate) struct Sweep {
     pub busy: bool,
     has_metadata: bool,
     begun: bool,
-    failures: Failures,
+    /// The failure count of each partition. One that never succeeds must not block the others.
+    failures: BTreeMap<Place, u32>,
     work: Work,
 }
 
@@ -95,7 +82,7 @@ impl Sweep {
             busy: false,
             has_metadata: false,
             begun: false,
-            failures: Failures::default(),
+            failures: BTreeMap::new(),
             work,
         }
     }
@@ -124,8 +111,8 @@ impl Sweep {
     /// The lowest failure count among the remaining partitions.
     fn least(&self) -> u32 {
         let left = self.left();
-        let failures = left.iter().map(|place| self.failures.of(place));
-        failures.min().unwrap_or(0)
+        let failures = left.iter().map(|place| self.failures.get(place));
+        failures.min().flatten().copied().unwrap_or(0)
     }
 
     /// The next step, or `None` when done. `make` builds a numbered batch for a producer.
@@ -137,7 +124,7 @@ impl Sweep {
             return Some(Step::Topics);
         }
         let least = self.least();
-        let failures = &self.failures;
+        let is_first = |place: &Place| self.failures.get(place).copied().unwrap_or(0) == least;
         match &mut self.work {
             Work::Write { left, .. } if left.is_empty() => None,
             Work::Write { producer: None, .. } => Some(Step::ProducerId),
@@ -147,7 +134,7 @@ impl Sweep {
                 built,
             } => {
                 let first = left.iter_mut();
-                let first = first.filter(|(place, _)| failures.of(place) == least);
+                let first = first.filter(|(place, _)| is_first(place));
                 let batches = first.take(MAX_PARTITIONS).map(|(place, encoded)| {
                     let encoded = encoded.get_or_insert_with(|| {
                         *built += 1;
@@ -158,7 +145,7 @@ impl Sweep {
                 Some(Step::Produce(batches.collect()))
             }
             Work::Read(left) => {
-                let first = || left.iter().filter(|(place, _)| failures.of(place) == least);
+                let first = || left.iter().filter(|(place, _)| is_first(place));
                 let lacks = |of: fn(&Progress) -> bool| {
                     let lacking = first().filter(|(_, progress)| of(progress));
                     let places: Vec<Place> = lacking
@@ -195,7 +182,6 @@ impl Sweep {
     }
 
     pub fn on_topics(&mut self, now: Nanos, shown: &[TopicMetadata]) {
-        self.busy = false;
         let mut places = Vec::new();
         for topic in shown {
             if topic.error != 0 {
@@ -216,7 +202,6 @@ impl Sweep {
     }
 
     pub fn on_producer(&mut self, now: Nanos, error: i16, id: i64, epoch: i16) {
-        self.busy = false;
         if error != 0 {
             return self.failed(now);
         }
@@ -226,7 +211,6 @@ impl Sweep {
     }
 
     pub fn on_produced(&mut self, now: Nanos, parts: &[(Named, Produced)]) {
-        self.busy = false;
         let Work::Write { producer, left, .. } = &mut self.work else {
             return;
         };
@@ -241,7 +225,7 @@ impl Sweep {
                 }
                 error => {
                     has_error = true;
-                    self.failures.count(place);
+                    *self.failures.entry(place).or_default() += 1;
                     self.has_metadata = false;
                     if !super::is_retriable(error) {
                         *producer = None;
@@ -260,7 +244,6 @@ impl Sweep {
     }
 
     pub fn on_listed(&mut self, now: Nanos, timestamp: i64, parts: &[(Named, Listed)]) {
-        self.busy = false;
         let Work::Read(left) = &mut self.work else {
             return;
         };
@@ -278,7 +261,7 @@ impl Sweep {
                 0 => progress.end = Some(listed.offset),
                 _ => {
                     has_error = true;
-                    self.failures.count(place);
+                    *self.failures.entry(place).or_default() += 1;
                 }
             }
         }
@@ -295,7 +278,6 @@ impl Sweep {
         parts: &[(Named, Fetched)],
         to_stable: bool,
     ) {
-        self.busy = false;
         let Work::Read(left) = &mut self.work else {
             return;
         };
@@ -324,7 +306,7 @@ impl Sweep {
                 OFFSET_OUT_OF_RANGE => progress.from = None,
                 _ => {
                     has_error = true;
-                    self.failures.count(place);
+                    *self.failures.entry(place).or_default() += 1;
                     self.has_metadata = false;
                 }
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Client;
-use super::encode::Limits;
+use super::encode::{Limits, Outgoing};
 use super::producer::EncodedBatch;
 use super::reader::FetchTarget;
 use super::sweep::{Step, Sweep};
@@ -68,8 +68,9 @@ impl Client {
         if !is_ready {
             return false;
         }
-        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Sweep(step.clone()));
-        self.send_step(task, step);
+        let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Sweep(step.clone()));
+        let request = self.step_request(&mut task, step);
+        self.send_request(task, request);
         true
     }
 
@@ -93,12 +94,12 @@ impl Client {
         Some(self.leader(first))
     }
 
-    fn send_step(&mut self, mut task: Task, step: Step) {
+    fn step_request(&mut self, task: &mut Task, step: Step) -> Outgoing {
         match step {
-            Step::Topics => self.send_metadata(task, None, false),
-            Step::ProducerId => self.send_producer_id(task),
-            Step::Produce(batches) => self.send_batches(task, -1, &batches, None),
-            Step::List { places, timestamp } => self.send_list(task, &places, timestamp),
+            Step::Topics => self.metadata_request(task, None, false),
+            Step::ProducerId => self.producer_id_request(task),
+            Step::Produce(batches) => self.batches_request(task, -1, &batches, None),
+            Step::List { places, timestamp } => self.list_request(task, &places, timestamp),
             Step::Fetch(from) => {
                 let version =
                     self.fetch_version(&mut task.stream, None, from.iter().map(|from| from.0));
@@ -118,7 +119,7 @@ impl Client {
                     committed: self.me().committed,
                 };
                 let plan = self.reader.sessionless(targets, false);
-                self.send_fetch_plan(task, version, limits, plan);
+                self.planned_fetch(version, limits, &plan)
             }
         }
     }
@@ -175,6 +176,7 @@ impl Client {
         let Some(sweep) = &mut self.sweep else {
             return;
         };
+        sweep.busy = false;
         match (step, reply) {
             (Step::Topics, Reply::Metadata { topics }) => {
                 self.topics.update(now, topics);

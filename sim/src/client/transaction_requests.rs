@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use ottla_protocol::ApiKey;
 
+use super::encode::Outgoing;
 use super::group_requests::group_name;
 use super::member::{COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR};
 use super::producer::{EncodedBatch, places_of};
-use super::sending::Places;
+use super::sending::Unsent;
 use super::task::{INTERNAL, Task, TaskKind};
 use super::topics;
 use super::transactor::{Outcome, Step, TxnSpec};
@@ -83,9 +84,7 @@ impl Client {
         let Some(step) = self.transactor.next(self.now) else {
             return false;
         };
-        let Some(spec) = self.transactor.open.as_ref().map(|open| open.spec.clone()) else {
-            return false;
-        };
+        let spec = self.transactor.current().spec.clone();
         let places = match step {
             Step::AddPartitions => spec.writes.concat(),
             Step::Write(at) => spec.writes[at].clone(),
@@ -99,9 +98,9 @@ impl Client {
                 || topics.all(|topic| found.iter().any(|it| it.topic == topic))
         };
         let places = match self.resolve(false, &places) {
-            Places::At(found) if is_complete(&found) => found,
-            Places::Later => return false,
-            Places::NoTopic | Places::At(_) => {
+            Ok(found) if is_complete(&found) => found,
+            Err(Unsent::Blocked) => return false,
+            _ => {
                 self.topics.invalidate_all(&places);
                 let again = self.retry_at();
                 self.transactor.on_result(step, Outcome::Retry, again);
@@ -124,17 +123,18 @@ impl Client {
         if !is_ready {
             return false;
         }
-        let task = self.task(INTERNAL, Nanos::MAX, TaskKind::Transact(step));
+        let mut task = self.task(INTERNAL, Nanos::MAX, TaskKind::Transact(step));
         self.transactor.on_sent(self.now, step);
-        match (step, self.transactor.of(client)) {
-            (Step::FindCoordinator, _) => self.send_find(task, spec.id, true),
-            (Step::FindGroup, _) => self.send_find(task, spec.group(), false),
-            (Step::Init, _) => self.send_init(task, &spec),
+        let request = match (step, self.transactor.of(client)) {
+            (Step::FindCoordinator, _) => self.find_request(&mut task, spec.id, true),
+            (Step::FindGroup, _) => self.find_request(&mut task, spec.group(), false),
+            (Step::Init, _) => self.init_request(&mut task, &spec),
             (_, None) => unreachable!("InitProducerId comes first"),
-            (Step::Write(at), Some(_)) => self.send_writes(task, &spec, at),
-            (Step::Offsets, Some(of)) => self.send_offsets(task, &spec, of, &places),
-            (_, Some(of)) => self.send_rest(task, step, &spec, of, &places),
-        }
+            (Step::Write(at), Some(_)) => self.write_request(&mut task, &spec, at),
+            (Step::Offsets, Some(of)) => self.offsets_request(&mut task, &spec, of, &places),
+            (_, Some(of)) => self.coordinator_request(&mut task, step, &spec, of, &places),
+        };
+        self.send_request(task, request);
         true
     }
 
@@ -162,28 +162,34 @@ impl Client {
         self.now + self.backoff(self.transactor.failures, self.orders)
     }
 
-    fn send_init(&mut self, mut task: Task, spec: &TxnSpec) {
+    fn init_request(&mut self, task: &mut Task, spec: &TxnSpec) -> Outgoing {
         let known = self.transactor.known();
         let least = if known.is_some() { KNOWN_SINCE } else { 0 };
-        let frame = self.frame_since(ApiKey::InitProducerId, least, &mut task);
+        let frame = self.frame_since(ApiKey::InitProducerId, least, task);
         let bytes = frame.init_producer(Some(&spec.id), spec.timeout_ms, known);
         let body = TransactionRequest::Init {
             id: Arc::clone(&spec.id),
             known,
             timeout_ms: spec.timeout_ms,
         };
-        self.send_request(task, frame, Request::Transaction(body), bytes, 0);
+        frame.with(Request::Transaction(body), bytes)
     }
 
-    fn send_rest(&mut self, mut task: Task, step: Step, spec: &TxnSpec, of: Of, places: &[Place]) {
+    fn coordinator_request(
+        &mut self,
+        task: &mut Task,
+        step: Step,
+        spec: &TxnSpec,
+        of: Of,
+        places: &[Place],
+    ) -> Outgoing {
         let (key, least, most) = match (step, spec.older) {
             (Step::AddPartitions, _) => (ApiKey::AddPartitionsToTxn, 0, ADD_PARTITIONS),
             (Step::AddOffsets, _) => (ApiKey::AddOffsetsToTxn, 0, i16::MAX),
             (_, true) => (ApiKey::EndTxn, 0, OLDER_END),
             (_, false) => (ApiKey::EndTxn, OLDER_END + 1, i16::MAX),
         };
-        let version = self.version(key, &mut task.stream, least, most);
-        let frame = self.frame(key, version);
+        let frame = self.frame_within(key, least..=most, task);
         let (body, bytes) = match step {
             Step::AddPartitions => {
                 let parts = self.topics.all_named(places, false);
@@ -201,13 +207,11 @@ impl Client {
                 (TransactionRequest::End { of, commit }, bytes)
             }
         };
-        self.send_request(task, frame, Request::Transaction(body), bytes, 0);
+        frame.with(Request::Transaction(body), bytes)
     }
 
-    fn send_writes(&mut self, mut task: Task, spec: &TxnSpec, at: usize) {
-        let Some(write) = self.transactor.open.as_ref().map(|open| &open.writes[at]) else {
-            return;
-        };
+    fn write_request(&mut self, task: &mut Task, spec: &TxnSpec, at: usize) -> Outgoing {
+        let write = &self.transactor.current().writes[at];
         let (mut batches, again) = (write.batches.clone(), write.first);
         batches.retain(|encoded| write.to.1.contains(&encoded.place));
         let lacks_id = self.topics.lacks_id(places_of(&batches));
@@ -216,27 +220,22 @@ impl Client {
             false if lacks_id => (OLDER_PRODUCE + 1, OLDER_PRODUCE + 1),
             false => (OLDER_PRODUCE + 1, i16::MAX),
         };
-        let version = self.version(ApiKey::Produce, &mut task.stream, least, most);
-        let frame = self.frame(ApiKey::Produce, version);
+        let frame = self.frame_within(ApiKey::Produce, least..=most, task);
         let number = self.number(frame);
-        if let Some(open) = &mut self.transactor.open {
-            open.writes[at].first.get_or_insert(number);
-        }
-        self.send_produce_request(task, frame, Some(&spec.id), -1, &batches, again);
+        let write = &mut self.transactor.current().writes[at];
+        write.first.get_or_insert(number);
+        self.encode_batches(task, frame, Some(&spec.id), -1, &batches, again)
     }
 
     /// Builds a write's batches on its first attempt.
     fn make_writes(&mut self, spec: &TxnSpec, of: &Of, at: usize, places: &[Place]) {
-        let made = self.transactor.open.as_ref();
-        if made.is_none_or(|open| !open.writes[at].batches.is_empty()) {
+        if !self.transactor.current().writes[at].batches.is_empty() {
             return;
         }
         let mut batches = Vec::with_capacity(places.len());
         for place in places {
             let sequence = self.transactor.sequence(*place, spec.records.max(1));
-            let Some(open) = &mut self.transactor.open else {
-                return;
-            };
+            let open = self.transactor.current();
             open.batch_count += 1;
             let (id, epoch) = of.producer;
             let recipe = Recipe {
@@ -254,13 +253,17 @@ impl Client {
             let (batch, bytes) = batch::make_transactional(self.draw, &recipe);
             batches.push(EncodedBatch::new(*place, batch, bytes));
         }
-        if let Some(open) = &mut self.transactor.open {
-            open.writes[at].batches = batches;
-        }
+        self.transactor.current().writes[at].batches = batches;
     }
 
-    /// Sends TxnOffsetCommit. The commit metadata identifies the transaction.
-    fn send_offsets(&mut self, mut task: Task, spec: &TxnSpec, of: Of, places: &[Place]) {
+    /// Builds TxnOffsetCommit. The commit metadata identifies the transaction.
+    fn offsets_request(
+        &mut self,
+        task: &mut Task,
+        spec: &TxnSpec,
+        of: Of,
+        places: &[Place],
+    ) -> Outgoing {
         let lacks_id = self.topics.lacks_id(places.iter().copied());
         let (least, most) = match spec.older {
             true if spec.member.is_some() => (MEMBER_SINCE, OLDER_COMMIT),
@@ -268,15 +271,15 @@ impl Client {
             false if lacks_id => (OLDER_COMMIT + 1, OLDER_COMMIT + 1),
             false => (OLDER_COMMIT + 1, i16::MAX),
         };
-        let version = self.version(ApiKey::TxnOffsetCommit, &mut task.stream, least, most);
-        let frame = self.frame(ApiKey::TxnOffsetCommit, version);
+        let frame = self.frame_within(ApiKey::TxnOffsetCommit, least..=most, task);
         let group = spec.group();
-        let padding = ".".repeat(self.commit_padding(&mut task) as usize);
+        let padding = ".".repeat(self.commit_padding(task) as usize);
         let commit = Commit {
             offset: of.name.1.into(),
             metadata: format!("x{}.{}{padding}", of.name.0, of.name.1).into(),
         };
-        let named = self.topics.all_named(places, version > OLDER_COMMIT + 1);
+        let by_id = frame.version > OLDER_COMMIT + 1;
+        let named = self.topics.all_named(places, by_id);
         let parts: Vec<_> = named.into_iter().map(|it| (it, commit.clone())).collect();
         let who = spec.member.clone();
         let bytes = frame.txn_offset_commit(&of, &group, who.as_ref(), &parts);
@@ -286,7 +289,7 @@ impl Client {
             who,
             parts,
         };
-        self.send_request(task, frame, Request::Transaction(body), bytes, 0);
+        frame.with(Request::Transaction(body), bytes)
     }
 
     pub(super) fn on_transacted(&mut self, step: Step, sent: &SentRequest, reply: &Reply) {

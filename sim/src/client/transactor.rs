@@ -295,6 +295,11 @@ impl Transactor {
         None
     }
 
+    /// The open transaction, after [`Transactor::next`] has returned a step.
+    pub fn current(&mut self) -> &mut Transaction {
+        self.open.as_mut().expect("a step has a transaction")
+    }
+
     /// The transaction that the next request belongs to.
     pub fn of(&self, client: u32) -> Option<Of> {
         let open = self.open.as_ref()?;
@@ -319,9 +324,7 @@ impl Transactor {
     }
 
     pub fn on_sent(&mut self, now: Nanos, step: Step) {
-        let Some(open) = &mut self.open else {
-            return;
-        };
+        let open = self.current();
         if !matches!(step, Step::FindCoordinator | Step::FindGroup | Step::Init) {
             open.begun.get_or_insert(now);
         }

@@ -31,7 +31,8 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, EncodeError, Records, Uuid, Writer};
 
 use super::reader::Plan;
-use crate::history::Named;
+use crate::history::{Named, Request};
+use crate::script::Nanos;
 
 /// The resource type of a topic.
 const TOPIC: i8 = 2;
@@ -44,7 +45,32 @@ pub(crate) struct Frame {
     pub correlation: i32,
 }
 
+/// A request that is ready to be sent.
+pub(crate) struct Outgoing {
+    pub frame: Frame,
+    /// Its description for the oracles.
+    pub body: Request,
+    pub bytes: Bytes,
+    /// How long the broker may deliberately hold it.
+    pub waits: Nanos,
+}
+
+impl Outgoing {
+    pub fn held_for(self, waits: Nanos) -> Outgoing {
+        Outgoing { waits, ..self }
+    }
+}
+
 impl Frame {
+    pub fn with(self, body: Request, bytes: Bytes) -> Outgoing {
+        Outgoing {
+            frame: self,
+            body,
+            bytes,
+            waits: 0,
+        }
+    }
+
     pub(super) fn of(self, body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>) -> Bytes {
         let frame =
             ottla_protocol::request(self.key, self.version, self.correlation, Some("sim"), body);

@@ -6,10 +6,10 @@ mod requests;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ottla_protocol::{Reader, RequestHeader};
 
-use super::connection::Connection;
+use super::connection::next_frame;
 use super::encode::Frame;
 use super::{Act, decode};
 use crate::environment::net::{ClientSocketEvent, Link, NodeId};
@@ -22,11 +22,14 @@ use requests::{Decoder, Sender};
 #[derive(Default)]
 pub struct Recorder {
     senders: BTreeMap<u32, Sender>,
-    /// Each connection, with its requests in flight.
-    links: BTreeMap<Link, (Connection, InFlight)>,
+    links: BTreeMap<Link, Connection>,
 }
 
-type InFlight = VecDeque<(Frame, Arc<SentRequest>)>;
+struct Connection {
+    node: NodeId,
+    input: BytesMut,
+    in_flight: VecDeque<(Frame, Arc<SentRequest>)>,
+}
 
 impl Recorder {
     /// Records a request frame, which includes its length.
@@ -68,34 +71,41 @@ impl Recorder {
             version,
             body: decoder.request(key).expect(VALID),
         });
-        let new = || (Connection::new(node), InFlight::new());
-        let (_, in_flight) = self.links.entry(link).or_insert_with(new);
-        in_flight.push_back((frame, Arc::clone(&sent)));
+        let connection = self.links.entry(link).or_insert_with(|| Connection {
+            node,
+            input: BytesMut::new(),
+            in_flight: VecDeque::new(),
+        });
+        connection.in_flight.push_back((frame, Arc::clone(&sent)));
         Act::SentRequest(sent)
     }
 
     /// The client will read nothing more from this connection.
     pub fn on_abandoned(&mut self, link: Link) -> Vec<Act> {
-        let in_flight = self.links.remove(&link).into_iter().flat_map(|it| it.1);
+        let connection = self.links.remove(&link);
+        let in_flight = connection.into_iter().flat_map(|it| it.in_flight);
         in_flight.map(|(_, sent)| Act::Lost(sent)).collect()
     }
 
     /// Records an event of a connection.
     pub fn on_net(&mut self, event: &ClientSocketEvent) -> Vec<Act> {
-        let Some((connection, in_flight)) = self.links.get_mut(&event.link()) else {
+        let Some(connection) = self.links.get_mut(&event.link()) else {
             return Vec::new();
         };
         let mut acts = Vec::new();
         match event {
             ClientSocketEvent::Connected(_) => {}
             ClientSocketEvent::Received(_, bytes) => {
-                connection.feed(bytes.clone());
-                if let Err(why) = read(connection, in_flight, &mut acts) {
+                connection.input.extend_from_slice(bytes);
+                if let Err(why) = read(connection, &mut acts) {
                     acts.push(Act::Garbled(connection.node, why));
                 }
             }
             ClientSocketEvent::HungUp(link) => {
-                let open = in_flight.iter().map(|(_, sent)| Arc::clone(sent));
+                let open = connection
+                    .in_flight
+                    .iter()
+                    .map(|(_, sent)| Arc::clone(sent));
                 acts.push(Act::HungUp(connection.node, *link, open.collect()));
             }
             ClientSocketEvent::Gone(link) => return self.on_abandoned(*link),
@@ -105,15 +115,11 @@ impl Recorder {
 }
 
 /// Decodes the complete responses of a connection.
-fn read(
-    connection: &mut Connection,
-    in_flight: &mut InFlight,
-    acts: &mut Vec<Act>,
-) -> Result<(), String> {
-    while let Some(bytes) = connection.frame()? {
-        let (frame, sent) = in_flight.pop_front().ok_or("response without a request")?;
+fn read(connection: &mut Connection, acts: &mut Vec<Act>) -> Result<(), String> {
+    while let Some(bytes) = next_frame(&mut connection.input)? {
+        let oldest = connection.in_flight.pop_front();
+        let (frame, sent) = oldest.ok_or("response without a request")?;
         let reply = decode::response(frame, &sent.body, &bytes)?;
-
         acts.push(Act::Responded(sent, reply));
     }
     Ok(())

@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::wire;
+use crate::client::connection::next_frame;
 use crate::script::accounts;
 use crate::script::security::Mechanism;
 
@@ -33,7 +34,7 @@ impl PipelinedLogin {
             return bytes;
         }
         self.input.extend_from_slice(&bytes);
-        while wire::take_frame(&mut self.input).is_some() {
+        while let Ok(Some(_)) = next_frame(&mut self.input) {
             self.responses -= 1;
             if self.responses == 0 {
                 return self.input.split().freeze();

@@ -15,6 +15,7 @@ use ottla_sasl::{
 };
 
 use super::wire::{self, Context, Memory};
+use crate::client::connection::next_frame;
 use crate::draw::{Domain, Stream};
 use crate::environment::net::{ClientSocketEvent, Link, Net, NetContext};
 use crate::history::security::{Body, Outcome, UserEvent, UserRequest, tagged};
@@ -128,9 +129,8 @@ impl User {
 
     fn on_net(&mut self, event: &ClientSocketEvent, cx: &mut UserContext<'_>) {
         use ClientSocketEvent::{Connected, Gone, HungUp, Received};
-        let (Connected(link) | Received(link, _) | HungUp(link) | Gone(link)) = event;
         let mut connections = self.connections.iter_mut();
-        let Some((&node, connection)) = connections.find(|(_, it)| it.link == *link) else {
+        let Some((&node, connection)) = connections.find(|(_, it)| it.link == event.link()) else {
             return;
         };
         let mut frame = None;
@@ -138,7 +138,7 @@ impl User {
             Connected(_) => connection.is_up = true,
             Received(_, bytes) => {
                 connection.input.extend_from_slice(bytes);
-                frame = wire::take_frame(&mut connection.input);
+                frame = next_frame(&mut connection.input).unwrap_or_default();
             }
             HungUp(_) | Gone(_) => self.close(node, cx),
         }

@@ -1,6 +1,6 @@
 //! Encodes the users' requests, each API in one or two versions, and decodes their responses.
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_metadata::Image;
 use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, DecodeError, Reader, Records, ResponseHeader, Uuid};
@@ -43,14 +43,6 @@ impl Context<'_> {
             .topic_named(name)
             .map_or(Uuid([1; 16]), |it| it.id)
     }
-}
-
-/// Removes the first frame, if it is complete, and returns it without its length.
-pub(super) fn take_frame(input: &mut BytesMut) -> Option<Bytes> {
-    let length = u32::from_be_bytes(*input.first_chunk()?) as usize;
-    let mut frame = (input.len() >= 4 + length).then(|| input.split_to(4 + length))?;
-    frame.advance(4);
-    Some(frame.freeze())
 }
 
 /// In this version, a member joins with its first request.
