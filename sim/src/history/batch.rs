@@ -84,9 +84,12 @@ fn build(draw: Draw, recipe: &Recipe, settings: BuilderSettings) -> (Batch, Byte
         builder: Builder::new(settings),
         value: Vec::new(),
         key: Vec::new(),
-        records: Vec::with_capacity(recipe.records as usize),
-        contents: Vec::with_capacity(recipe.records as usize),
-        keys: Vec::with_capacity(recipe.records as usize),
+        batch: Batch {
+            producer: recipe.producer,
+            transactional: settings.transactional,
+            codec: recipe.codec,
+            ..Batch::default()
+        },
     };
     // A producer whose last batch has no timestamp would expire immediately.
     let timeless = generator.stream.one_in(64) && recipe.producer.is_none();
@@ -96,17 +99,8 @@ fn build(draw: Draw, recipe: &Recipe, settings: BuilderSettings) -> (Batch, Byte
         time += generator.stream.below(5) as i64 - 1;
     }
     let bytes = generator.builder.finish();
-    let batch = Batch {
-        producer: recipe.producer,
-        transactional: settings.transactional,
-        records: generator.records,
-        codec: recipe.codec,
-        wrong: None,
-        contents: generator.contents,
-        keys: generator.keys,
-        bytes: bytes.len(),
-    };
-    (batch, bytes)
+    generator.batch.bytes = bytes.len();
+    (generator.batch, bytes)
 }
 
 fn settings(recipe: &Recipe) -> BuilderSettings {
@@ -128,9 +122,7 @@ struct Generator {
     builder: Builder,
     value: Vec<u8>,
     key: Vec<u8>,
-    records: Vec<(RecordId, i64)>,
-    contents: Vec<u64>,
-    keys: Vec<Key>,
+    batch: Batch,
 }
 
 impl Generator {
@@ -141,14 +133,14 @@ impl Generator {
             batch: recipe.batch,
             record: record as u16,
         };
-        let drawn = self.stream.bits();
+        let random = self.stream.bits();
         let left = recipe.records.max(1) - record;
         let last = left == 1;
-        let without_value = drawn.is_multiple_of(16) && !last;
-        let with_key = recipe.keyed || without_value || (drawn >> 8).is_multiple_of(2);
+        let without_value = random.is_multiple_of(16) && !last;
+        let with_key = recipe.keyed || without_value || (random >> 8).is_multiple_of(2);
         let mut id_bytes = Vec::with_capacity(ID_BYTES);
         put_id(id, &mut id_bytes);
-        let mut headers = headers(drawn >> 16).to_vec();
+        let mut headers = headers(random >> 16).to_vec();
         self.key.clear();
         if without_value && recipe.keyed {
             headers.push(RecordHeader {
@@ -160,7 +152,7 @@ impl Generator {
             put_id(id, &mut self.key);
         } else if with_key {
             let (begins, many) = recipe.keys;
-            let key = format!("{begins}{}", (drawn >> 24) % many);
+            let key = format!("{begins}{}", (random >> 24) % many);
             self.key.extend_from_slice(key.as_bytes());
         }
         self.value.clear();
@@ -175,13 +167,13 @@ impl Generator {
         let key = (!self.key.is_empty()).then_some(&self.key[..]);
         let value = (!without_value).then_some(&self.value[..]);
         self.builder.append(time, key, value, &headers);
-        self.keys.push(Key {
+        let headers = headers.iter().map(|header| (header.key, header.value));
+        self.batch.records.push((id, time));
+        self.batch.contents.push(content(key, value, headers));
+        self.batch.keys.push(Key {
             hash: key.map(|key| hash(7, key)),
             tombstone: without_value,
         });
-        self.records.push((id, time));
-        let headers = headers.iter().map(|header| (header.key, header.value));
-        self.contents.push(content(key, value, headers));
     }
 
     /// The padding of the last value that makes the batch grow by exactly `room`. Varint lengths
@@ -194,7 +186,7 @@ impl Generator {
         time: i64,
         headers: &[RecordHeader<'_>],
     ) -> usize {
-        let first = self.records.first().map_or(time, |(_, first)| *first);
+        let first = self.batch.records.first().map_or(time, |it| it.1);
         let nullable = |length: usize| varint(length as i64) + length;
         let extras = headers.iter().map(|header| {
             nullable(header.key.len()) + header.value.map_or(1, |value| nullable(value.len()))
@@ -233,7 +225,7 @@ fn varint(value: i64) -> usize {
 }
 
 /// Random headers, usually none.
-fn headers(drawn: u64) -> &'static [RecordHeader<'static>] {
+fn headers(random: u64) -> &'static [RecordHeader<'static>] {
     const fn header(key: &'static [u8], value: Option<&'static [u8]>) -> RecordHeader<'static> {
         RecordHeader { key, value }
     }
@@ -242,7 +234,7 @@ fn headers(drawn: u64) -> &'static [RecordHeader<'static>] {
         header(b"", Some(b"")),
         header(b"trace", None),
     ];
-    match drawn % 16 {
+    match random % 16 {
         0 => ALL,
         1 => &ALL[..1],
         2 => &ALL[1..],
@@ -314,17 +306,12 @@ impl RecordIds {
         let mut batch = Batch {
             producer: Producer::of(header),
             transactional: header.is_transactional(),
-            records: Vec::new(),
             codec: header.attributes as u8 & 7,
-            wrong: None,
-            contents: Vec::new(),
-            keys: Vec::new(),
             bytes: bytes.len(),
+            ..Batch::default()
         };
-        let (number, span) = (
-            self.0.len() as u16,
-            header.last_offset() - header.base_offset,
-        );
+        let number = self.0.len() as u16;
+        let span = header.last_offset() - header.base_offset;
         for record in &view.records(DECOMPRESSED_LIMIT).expect(VALID) {
             let record = record.expect(VALID);
             let headers = record.headers().map(|header| (header.key, header.value));
@@ -398,7 +385,7 @@ pub(crate) fn show(mut bytes: &[u8]) -> Shown {
 
 fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
     let header = batch.header();
-    shown.batches.push(FetchedBatch {
+    let last = shown.batches.push_mut(FetchedBatch {
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
         leader_epoch: header.partition_leader_epoch,
@@ -409,9 +396,6 @@ fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
         ends: None,
         records: Vec::new(),
     });
-    let Some(last) = shown.batches.last_mut() else {
-        return Ok(());
-    };
     let records = batch.records(DECOMPRESSED_LIMIT)?;
     for record in &records {
         let record = record?;
@@ -557,9 +541,6 @@ mod tests {
             content(None, None, [(&b"a"[..], None)].into_iter()),
             content(None, None, [(&b"a"[..], Some(&b""[..]))].into_iter()),
         ];
-        let mut unlike = all.to_vec();
-        unlike.sort_unstable();
-        unlike.dedup();
-        assert_eq!(unlike.len(), all.len());
+        assert_eq!(std::collections::BTreeSet::from(all).len(), all.len());
     }
 }

@@ -84,19 +84,20 @@ pub enum Entry {
 }
 
 impl Entry {
+    /// Whether it only delays clients or one kind of request, which leaves every node healthy.
+    fn is_minor(&self) -> bool {
+        let Entry::Late { what, .. } = self else {
+            return false;
+        };
+        matches!(what, Slow::Client(_) | Slow::Clients | Slow::Requests)
+    }
+
     /// Whether it makes its node unhealthy now.
     fn ails(&self, now: Nanos) -> bool {
         let is_serious = match self {
-            Entry::Late { what, .. } => {
-                matches!(
-                    what,
-                    Slow::Disk | Slow::Dir(_) | Slow::Links | Slow::OneWay | Slow::Inbound
-                )
-            }
-            entry => matches!(
-                entry,
-                Entry::Away { .. } | Entry::Full { .. } | Entry::Offline { .. }
-            ),
+            Entry::Late { what, .. } => *what != Slow::Node && !self.is_minor(),
+            Entry::Away { .. } | Entry::Full { .. } | Entry::Offline { .. } => true,
+            _ => false,
         };
         is_serious && self.until() > Some(now)
     }
@@ -191,11 +192,7 @@ impl FaultLog {
                     away.extend(*node);
                     at
                 }
-
-                Entry::Late {
-                    what: Slow::Client(_) | Slow::Clients | Slow::Requests,
-                    ..
-                } => 0,
+                _ if entry.is_minor() => 0,
                 entry => entry.until().unwrap_or(at),
             });
         }
@@ -227,21 +224,15 @@ impl FaultLog {
         let unhealthy: Vec<NodeId> = self.ailments(now).map(|(node, _)| node).collect();
         let (mut since, mut counted) = (0, Vec::new());
         for ((at, entry), node) in self.entries().zip(&self.nodes) {
-            since = since.max(match (entry, node.filter(|it| unhealthy.contains(it))) {
-                (
-                    Entry::Late {
-                        what: Slow::Client(_) | Slow::Clients | Slow::Requests,
-                        ..
-                    },
-                    _,
-                ) => 0,
-                (_, Some(node)) if entry.ails(now) && !counted.contains(&node) => {
+            since = since.max(match node.filter(|it| unhealthy.contains(it)) {
+                _ if entry.is_minor() => 0,
+                Some(node) if entry.ails(now) && !counted.contains(&node) => {
                     counted.push(node);
                     at
                 }
                 // Further faults of an unhealthy node, such as a restart loop, excuse nothing.
-                (_, Some(_)) => 0,
-                (_, None) => entry.until().unwrap_or(at),
+                Some(_) => 0,
+                None => entry.until().unwrap_or(at),
             });
         }
         since
@@ -249,28 +240,24 @@ impl FaultLog {
 
     /// When the longest of the faults began that keep a node away now.
     pub fn away_since(&self, node: NodeId, now: Nanos) -> Option<Nanos> {
-        self.entries()
-            .zip(&self.nodes)
-            .find_map(|((at, entry), of)| {
-                let is_away = matches!(entry, Entry::Away { until } if now < *until);
-                (is_away && *of == Some(node)).then_some(at)
-            })
+        let mut all = self.entries().zip(&self.nodes);
+        all.find_map(|((at, entry), of)| {
+            let is_away = matches!(entry, Entry::Away { until } if now < *until);
+            (is_away && *of == Some(node)).then_some(at)
+        })
     }
 
     /// All entries, in order of time.
-    pub fn entries(&self) -> impl Iterator<Item = (Nanos, &Entry)> {
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = (Nanos, &Entry)> {
         self.entries.iter().map(|(at, entry)| (*at, entry))
     }
 
     /// How the last process ended, if one has.
     pub fn last_death(&self) -> Option<&Death> {
-        self.entries
-            .iter()
-            .rev()
-            .find_map(|(_, entry)| match entry {
-                Entry::Died { how, .. } => Some(how),
-                _ => None,
-            })
+        self.entries().rev().find_map(|(_, entry)| match entry {
+            Entry::Died { how, .. } => Some(how),
+            _ => None,
+        })
     }
 
     /// The entries since the process before the last one ended. One process may have two `Died`
@@ -289,16 +276,15 @@ impl FaultLog {
     /// Whether a disk operation was made to fail in the process that ended last. A read of a
     /// partition's file does not count, because it may neither stop a node nor lose a write.
     pub fn failed_in_last_life(&self) -> bool {
-        let failed = |(_, entry): &(Nanos, Entry)| matches!(entry, Entry::Failed { what } if !is_partition_read(what));
-        self.last_life().iter().any(failed)
+        let mut entries = self.last_life().iter();
+        entries.any(|(_, it)| matches!(it, Entry::Failed { what } if !is_partition_read(what)))
     }
 
     /// Whether a disk has failed or has been full since the last process ended.
     pub fn disk_failed_in_this_life(&self) -> bool {
-        let died = self
-            .entries()
-            .filter(|(_, it)| matches!(it, Entry::Died { .. }));
-        let since = died.map(|(at, _)| at).last().unwrap_or(0);
+        let mut entries = self.entries();
+        let died = entries.rfind(|(_, it)| matches!(it, Entry::Died { .. }));
+        let since = died.map_or(0, |(at, _)| at);
         self.entries().any(|(at, entry)| match entry {
             Entry::Failed { .. } => since <= at,
             Entry::Full { until } => since <= *until,
@@ -396,15 +382,8 @@ impl FaultLog {
 
     /// When the disk was last wiped.
     pub fn wiped(&self) -> Option<Nanos> {
-        let wiped = self.entries().filter(|(_, entry)| **entry == Entry::Wiped);
-        wiped.map(|(at, _)| at).last()
-    }
-
-    /// Whether a segment of this topic was corrupted, so that a node may return errors for it.
-    pub fn has_corrupt_segment(&self, topic: &str) -> bool {
-        let of_topic = |path: &str| path.rsplit_once('-').is_some_and(|(name, _)| name == topic);
-        let segment = |entry: &Entry| matches!(entry, Entry::Damaged { damage, path, .. } if damage.target == Target::Segment && of_topic(path));
-        self.entries().any(|(_, entry)| segment(entry))
+        let wiped = self.entries().rfind(|(_, entry)| **entry == Entry::Wiped);
+        wiped.map(|(at, _)| at)
     }
 
     /// Whether a producer snapshot of this partition was corrupted. It is the only record of
@@ -534,9 +513,9 @@ mod tests {
     #[test]
     fn shutdown_ends_with_the_process() {
         let stops = Entry::Stops { until: 9 * SECOND };
-        let heard = |entries| fault_log(entries).connected_since(1) / SECOND;
-        assert_eq!(heard(vec![stops.clone()]), 9);
-        assert_eq!(heard(vec![stops, died(1, Death::Kill), failed()]), 2);
+        let connected = |entries| fault_log(entries).connected_since(1) / SECOND;
+        assert_eq!(connected(vec![stops.clone()]), 9);
+        assert_eq!(connected(vec![stops, died(1, Death::Kill), failed()]), 2);
     }
 
     #[test]

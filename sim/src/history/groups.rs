@@ -40,6 +40,14 @@ pub struct Commit {
     pub metadata: Arc<str>,
 }
 
+impl Commit {
+    /// A commit from the wire, where null metadata means empty.
+    pub fn new(offset: i64, metadata: Option<&str>) -> Commit {
+        let metadata = metadata.unwrap_or("").into();
+        Commit { offset, metadata }
+    }
+}
+
 /// A partition of a topic, by name.
 pub type Owned = (Arc<str>, i32);
 
@@ -238,14 +246,8 @@ impl Subscription {
             let topic: Arc<str> = Arc::from(&*of.topic);
             owned.extend(of.partitions.iter().map(|at| (Arc::clone(&topic), *at)));
         }
-        Ok(Subscription {
-            topics: decoded
-                .topics
-                .iter()
-                .map(|topic| Arc::from(&**topic))
-                .collect(),
-            owned,
-        })
+        let topics = decoded.topics.into_iter().map(Arc::from).collect();
+        Ok(Subscription { topics, owned })
     }
 }
 

@@ -703,8 +703,7 @@ impl Ledger {
 
 /// Forgets everything from this offset on.
 fn forget_from(book: &mut Book, at: Nanos, from: i64) {
-    let whole = |shown: &mut Shown| shown.batch.last_offset < from;
-    book.shown.retain(|_, shown| whole(shown));
+    book.shown.retain(|_, shown| shown.batch.last_offset < from);
     book.acked
         .retain(|base, acked| *base + acked.batch.records.len() as i64 <= from);
     book.high_watermark = book.high_watermark.min(from);

@@ -42,7 +42,7 @@ pub struct RecordId {
 }
 
 /// A batch as it was sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     /// Its producer, if it is idempotent.
     pub producer: Option<Producer>,

@@ -1,12 +1,12 @@
 //! The committed batches of one replicated log, and the comparison of a disk with them.
 //!
-//! Everything here reads segment files directly, so it does not depend on what a broker believes.
+//! Everything here reads segment files directly, so it does not depend on a broker's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_record::{Batch, Batches, COMMIT, HEADER_LEN, Header, control_kind};
+use ottla_record::{Batch, Batches, COMMIT, HEADER_LEN, Header, Record, control_kind};
 
 use crate::environment::storage::Storage;
 use crate::readers::journal::JournalCursor;
@@ -24,6 +24,11 @@ pub struct StoredBatch {
 }
 
 impl StoredBatch {
+    /// The file position after it.
+    fn end(&self) -> u64 {
+        self.position + self.header.size() as u64
+    }
+
     /// All of its bytes, from the disk on which it was found.
     pub fn bytes(&self, media: &Storage) -> Bytes {
         let bytes = media.read(self.file, self.position, self.header.size());
@@ -37,8 +42,7 @@ impl StoredBatch {
 
     /// Whether its node would read it without a flaw.
     pub fn is_readable(&self, media: &Storage) -> bool {
-        let end = self.position + self.header.size() as u64;
-        !media.flaws.spoils(self.file, self.position..end)
+        !media.flaws.spoils(self.file, self.position..self.end())
     }
 
     /// The keys and values of its records.
@@ -57,20 +61,14 @@ impl StoredBatch {
     /// Whether this marker commits its transaction.
     pub fn commits(&self, media: &Storage) -> bool {
         let bytes = self.bytes(media);
-        let records = Batch::parse(&bytes)
-            .ok()
-            .and_then(|it| it.records(on_disk::DECOMPRESSED_LIMIT).ok());
-        records.is_some_and(|it| {
-            it.iter()
-                .flatten()
-                .any(|it| control_kind(it.key) == Ok(COMMIT))
-        })
+        let records = Batch::parse(&bytes).and_then(|it| it.records(on_disk::DECOMPRESSED_LIMIT));
+        let is_commit = |record: Record<'_>| control_kind(record.key) == Ok(COMMIT);
+        records.is_ok_and(|it| it.iter().flatten().any(is_commit))
     }
 
     /// Whether its segment would keep it after a power loss, without a replay of the journal.
     pub fn is_synced(&self, media: &Storage) -> bool {
-        let end = self.position + self.header.size() as u64;
-        media.durable(self.file, self.position, end) == Ok(true)
+        media.durable(self.file, self.position, self.end()) == Ok(true)
     }
 
     /// The inode of its segment.
@@ -80,8 +78,7 @@ impl StoredBatch {
 
     /// Whether its segment or the journal would keep it after a power loss.
     pub fn is_durable(&self, media: &Storage, dir: &str, journal: &mut JournalCursor) -> bool {
-        let end = self.position + self.header.size() as u64;
-        self.is_synced(media) || journal.covers(media, dir, self.file, self.position, end)
+        self.is_synced(media) || journal.covers(media, dir, self.file, self.position, self.end())
     }
 }
 
@@ -146,11 +143,8 @@ impl LogCursor {
     /// Reads on in the current file. When `resuming`, the file may have been rewritten since, so
     /// only a batch that starts exactly at the next offset is trusted.
     fn scan(&mut self, media: &Storage, to: i64, resuming: bool, batches: &mut Vec<StoredBatch>) {
-        let Some(file) = media
-            .status(&self.path)
-            .ok()
-            .filter(|_| !self.path.is_empty())
-        else {
+        let file = media.status(&self.path).ok();
+        let Some(file) = file.filter(|_| !self.path.is_empty()) else {
             return;
         };
         while self.offset < to {

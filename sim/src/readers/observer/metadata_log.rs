@@ -146,19 +146,14 @@ pub fn replay(builder: &mut ImageBuilder, batch: &Batch<'_>) -> Result<(), Strin
 }
 
 fn voters_in(batch: &Batch<'_>) -> Option<Voters> {
-    let records = batch
-        .records(DECOMPRESSED_LIMIT)
-        .ok()
-        .filter(|_| batch.header().is_control())?;
-    let record = records
-        .iter()
-        .flatten()
-        .find(|it| control_kind(it.key) == Ok(KRAFT_VOTERS))?;
+    if !batch.header().is_control() {
+        return None;
+    }
+    let records = batch.records(DECOMPRESSED_LIMIT).ok()?;
+    let mut records = records.iter().flatten();
+    let record = records.find(|it| control_kind(it.key) == Ok(KRAFT_VOTERS))?;
     let record = VotersRecord::decode(&mut Reader::new(record.value?), 0).ok()?;
     let voters = record.voters.iter();
-    Some(
-        voters
-            .map(|it| (NodeId(it.voter_id), Some(it.voter_directory_id)))
-            .collect(),
-    )
+    let voters = voters.map(|it| (NodeId(it.voter_id), Some(it.voter_directory_id)));
+    Some(voters.collect())
 }
