@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::encode::Frame;
+use super::reader::Session;
 use super::task::Task;
 use crate::client::security::login::PipelinedLogin;
 use crate::environment::net::{Link, NodeId};
@@ -72,6 +73,7 @@ pub(crate) struct Connection {
     /// The number of consecutive failures.
     pub failures: u32,
     pub login: PipelinedLogin,
+    pub session: Session,
     /// The received bytes that are not a complete frame yet.
     pub input: BytesMut,
 }
@@ -89,6 +91,7 @@ impl Connection {
             opened: 0,
             failures: 0,
             login: PipelinedLogin::default(),
+            session: Session::default(),
             input: BytesMut::new(),
         }
     }

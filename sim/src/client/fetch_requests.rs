@@ -48,7 +48,7 @@ impl Client {
             task.kind = fetch(places.clone());
         }
         self.reach_leader(task.raw, places.first().copied())?;
-        if sessions && self.reader.is_fetching() || self.begin_reading(task, &places) {
+        if sessions && self.session().is_fetching || self.begin_reading(task, &places) {
             return Err(Unsent::Blocked);
         }
         let limits = Limits {
@@ -59,19 +59,20 @@ impl Client {
         };
         // Sometimes keep the session's other partitions as well.
         if sessions && task.stream.coin() {
-            let cached = self.reader.cached().filter(|it| !places.contains(it));
+            let cached = self.session().cached().filter(|it| !places.contains(it));
             places.extend(cached.collect::<Vec<_>>());
             places.sort_unstable();
         }
-        let session = self.reader.session_version();
+        let session = self.session().version();
         let session = session.filter(|_| sessions && !task.stream.one_in(16));
         let version = self.fetch_version(&mut task.stream, session, places.iter().copied());
         let targets = self.targets(&mut task.stream, version, &places, partition_max_bytes);
         let sessionless = !sessions || version < 7 || task.stream.one_in(24);
         let mut plan = if sessionless {
-            self.reader.sessionless(targets, version >= 7 && sessions)
+            self.session()
+                .sessionless(targets, version >= 7 && sessions)
         } else {
-            self.reader.in_session(targets, version)
+            self.session().in_session(targets, version)
         };
         if plan.session.1 > 0 && task.stream.one_in(20) {
             plan.session = wrong_session(&mut task.stream, plan.session);
@@ -103,10 +104,8 @@ impl Client {
                 max_bytes,
             };
             // The broker must serve a partition that it skipped, even if the request omits it.
-            let unmoved = self
-                .reader
-                .unmoved(&target, version)
-                .filter(|_| !stream.one_in(4));
+            let unmoved = self.session().unmoved(&target, version);
+            let unmoved = unmoved.filter(|_| !stream.one_in(4));
             targets.push(unmoved.unwrap_or(target));
         }
         targets
@@ -195,7 +194,7 @@ impl Client {
             return;
         };
         if ours.1 >= 0 {
-            self.reader.on_response(*ours, error, session);
+            self.session().on_response(*ours, error, session);
         }
         self.invalidate_metadata(parts.iter().map(|(named, fetched)| (named, fetched.error)));
         let mut reset = Vec::new();

@@ -226,7 +226,7 @@ impl Client {
             match self.topics.find(self.now, number) {
                 Found::Unknown => known = false,
                 Found::Missing => {}
-                Found::Known { partitions: many } => {
+                Found::Known(many) => {
                     partitions.insert(topic, many);
                 }
             }
@@ -282,8 +282,8 @@ impl Client {
     ) -> Outgoing {
         let who = non_member(group);
         let frame = self.frame_since(ApiKey::JoinGroup, 4, task);
-        let wants = Subscription::default().bytes();
-        let protocols = assignors.iter().map(|it| (it.name().into(), wants.clone()));
+        let empty = Subscription::default().bytes();
+        let protocols = assignors.iter().map(|it| (it.name().into(), empty.clone()));
         let protocols: Vec<(Arc<str>, Bytes)> = protocols.collect();
         let bytes = frame.join_group(&who, session_ms, session_ms, &protocols);
         let body = Request::Group(GroupRequest::Join {

@@ -238,9 +238,9 @@ impl Member {
 
     /// The topics that the group subscribes to, if this member is the leader.
     pub fn led_topics(&self) -> BTreeSet<Arc<str>> {
-        let wants = self.led.iter();
-        let wants = wants.filter_map(|member| Subscription::read(&member.bytes).ok());
-        wants.flat_map(|wants| wants.topics).collect()
+        let members = self.led.iter();
+        let subscriptions = members.filter_map(|it| Subscription::read(&it.bytes).ok());
+        subscriptions.flat_map(|it| it.topics).collect()
     }
 
     /// Computes each member's assignment, with `mark` as its user data.
@@ -249,18 +249,16 @@ impl Member {
         partitions: &BTreeMap<Arc<str>, i32>,
         mark: &bytes::Bytes,
     ) -> Vec<(Arc<str>, bytes::Bytes)> {
-        let wants = self.led.iter();
-        let wants = wants.map(|member| Subscription::read(&member.bytes).unwrap_or_default());
-        let wants: Vec<Subscription> = wants.collect();
-        let given = self.assignor.unwrap_or(Assignor::Range);
-        let given = given.assign(&wants, partitions);
-        let given = self.led.iter().zip(given);
-        let given = given.map(|(member, owned)| {
+        let read = |it: &MemberDescription| Subscription::read(&it.bytes).unwrap_or_default();
+        let subscriptions: Vec<Subscription> = self.led.iter().map(read).collect();
+        let assignor = self.assignor.unwrap_or(Assignor::Range);
+        let assigned = assignor.assign(&subscriptions, partitions);
+        let assigned = self.led.iter().zip(assigned).map(|(member, owned)| {
             let mark = mark.clone();
             let bytes = Assignment { owned, mark }.bytes();
             (Arc::clone(&member.member), bytes)
         });
-        given.collect()
+        assigned.collect()
     }
 
     fn rejoin(&mut self) {
@@ -335,12 +333,12 @@ impl Member {
     pub fn on_synced(&mut self, now: Nanos, assignment: Assignment) {
         self.failures = 0;
         let kept = |owned: &Owned| assignment.owned.contains(owned);
-        let gives_up = self.assignor == Some(Assignor::Cooperative) && !self.owned.iter().all(kept);
+        let revokes = self.assignor == Some(Assignor::Cooperative) && !self.owned.iter().all(kept);
         self.owned = assignment.owned;
         self.state = State::In;
         self.fetched = self.owned.is_empty();
         self.beat(now);
-        if gives_up {
+        if revokes {
             // Other members are waiting for the partitions that it has revoked.
             self.rejoin();
         }

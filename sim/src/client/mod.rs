@@ -1,8 +1,9 @@
 //! Simulated Kafka clients: pure state machines that turn time and network events into [`Act`]s.
 //!
 //! A client starts its script's operations in order, each once it is due and the in-flight limit
-//! allows. An operation becomes a `task`, which `sending` and the `*_requests` modules send and
-//! `responses` completes or retries. Its random choices depend only on the client and its number.
+//! allows. An operation becomes a `task`, which the `*_requests` modules turn into a request.
+//! `sending` sends that, and `responses` completes or retries the task. Its random choices depend
+//! only on the client and its number.
 //!
 //! The client reports each request to the oracles before it sends it, and later reports exactly one
 //! decoded response or loss. A request with acks=0 counts as lost immediately. A response that is
@@ -272,7 +273,7 @@ impl Client {
         let Some(at) = connections.position(|it| it.link() == Some(link)) else {
             return;
         };
-        self.choose(at);
+        self.at = at;
         let connection = &mut self.connections[at];
         match notification {
             ClientSocketEvent::Connected(_) => {
@@ -429,7 +430,7 @@ impl Client {
                 }
             };
             if deadline.is_some_and(|deadline| deadline <= self.now) {
-                self.choose(at);
+                self.at = at;
                 self.close_connection();
             }
         }

@@ -149,9 +149,7 @@ impl Client {
             Protocol::Streams => (ApiKey::StreamsGroupHeartbeat, 0),
         };
         let frame = self.frame_since(key, least, task);
-        let bytes = frame.modern_heartbeat(&heartbeat);
-        let body = Request::Modern(ModernRequest::Heartbeat(Box::new(heartbeat)));
-        frame.with(body, bytes)
+        frame.modern(ModernRequest::Heartbeat(Box::new(heartbeat)))
     }
 
     /// Handles the response to a request of the member `id`, or with `None`, its loss.
@@ -185,8 +183,6 @@ impl Client {
             false => (ApiKey::ConsumerGroupDescribe, Protocol::Consumer),
         };
         let frame = self.frame_since(key, 0, task);
-        let bytes = frame.modern_describe(&group);
-        let body = Request::Modern(ModernRequest::Describe(protocol, group));
-        frame.with(body, bytes)
+        frame.modern(ModernRequest::Describe(protocol, group))
     }
 }

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use crate::history::ledger::same;
 use crate::history::{Fetched, Named};
 use crate::script::Place;
-use crate::script::topology::MAX_NODES;
 
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 
@@ -59,37 +58,24 @@ pub(crate) struct Plan {
     pub all: Vec<FetchTarget>,
 }
 
+/// The fetch session with one broker.
 #[derive(Clone, Debug, Default)]
-struct Session {
+pub(crate) struct Session {
     id: i32,
     /// 0 if the next fetch is full.
     epoch: i32,
     version: i16,
     cached: Vec<FetchTarget>,
     /// A fetch of the session is in flight.
-    fetching: bool,
+    pub is_fetching: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reader {
     positions: BTreeMap<Place, Position>,
-    /// One session per connection.
-    sessions: [Session; MAX_NODES],
-    /// The index of the current connection.
-    at: usize,
 }
 
 impl Reader {
-    /// Selects the session of this connection.
-    pub fn choose(&mut self, at: usize) {
-        self.at = at;
-    }
-
-    /// Whether a fetch of the session is in flight.
-    pub fn is_fetching(&self) -> bool {
-        self.sessions[self.at].fetching
-    }
-
     pub fn position(&self, place: Place) -> Option<Position> {
         self.positions.get(&place).copied()
     }
@@ -109,97 +95,6 @@ impl Reader {
         if let Some(position) = self.positions.get_mut(&place) {
             position.pending = false;
         }
-    }
-
-    /// The partitions that the session caches.
-    pub fn cached(&self) -> impl Iterator<Item = Place> {
-        self.sessions[self.at]
-            .cached
-            .iter()
-            .map(|target| target.place)
-    }
-
-    /// The session's entry for a partition whose position has not moved. Returns `None` in versions
-    /// that might be unable to encode it.
-    pub fn unmoved(&self, target: &FetchTarget, version: i16) -> Option<FetchTarget> {
-        if version < EPOCHS_SINCE {
-            return None;
-        }
-        let unmoved = |cached: &&FetchTarget| {
-            (cached.place, cached.offset) == (target.place, target.offset)
-                && cached.named == target.named
-        };
-        self.sessions[self.at].cached.iter().find(unmoved).cloned()
-    }
-
-    /// The Fetch version of the open session.
-    pub fn session_version(&self) -> Option<i16> {
-        (self.sessions[self.at].epoch != 0).then_some(self.sessions[self.at].version)
-    }
-
-    /// Plans a sessionless fetch. With `closing`, it also closes the current session.
-    pub fn sessionless(&mut self, targets: Vec<FetchTarget>, closing: bool) -> Plan {
-        let mut id = 0;
-        if closing {
-            id = std::mem::take(&mut self.sessions[self.at]).id;
-        }
-        Plan {
-            session: (id, -1),
-            all: targets.clone(),
-            send: targets,
-            forget: Vec::new(),
-        }
-    }
-
-    /// Plans a fetch after which the session holds exactly these partitions.
-    pub fn in_session(&mut self, targets: Vec<FetchTarget>, version: i16) -> Plan {
-        self.sessions[self.at].fetching = true;
-        let session = &mut self.sessions[self.at];
-        let number = (session.id, session.epoch);
-        let cached = std::mem::take(&mut session.cached);
-        let is_full = session.epoch == 0;
-        if is_full {
-            session.version = version;
-        }
-        let mut forget = Vec::new();
-        for old in cached.iter().filter(|_| !is_full) {
-            let new = targets.iter().find(|target| target.place == old.place);
-            // By name, a recreated topic is the same; forgetting it would drop its new entry.
-            if new.is_none_or(|new| !same(&new.named, &old.named)) {
-                forget.push(old.named.clone());
-            }
-        }
-        let mut send = targets.clone();
-        send.retain(|target| is_full || !cached.contains(target));
-        session.cached.clone_from(&targets);
-        Plan {
-            session: number,
-            send,
-            forget,
-            all: targets,
-        }
-    }
-
-    pub fn on_response(&mut self, session: (i32, i32), error: i16, id: i32) {
-        self.sessions[self.at].fetching = false;
-        let own = &mut self.sessions[self.at];
-        match error {
-            0 if id == 0 => *own = Session::default(),
-            0 => {
-                own.id = id;
-                own.epoch = session.1.checked_add(1).unwrap_or(1);
-            }
-            FETCH_SESSION_ID_NOT_FOUND => *own = Session::default(),
-            _ => self.invalidate_session(),
-        }
-    }
-
-    /// Marks the broker's state of the session as unknown.
-    pub fn invalidate_session(&mut self) {
-        self.sessions[self.at] = Session {
-            id: self.sessions[self.at].id,
-            ..Session::default()
-        };
     }
 
     /// Applies the response to a fetch from `from`. Returns whether the position needs a reset.
@@ -230,6 +125,86 @@ impl Reader {
     }
 }
 
+impl Session {
+    /// The partitions that it caches.
+    pub fn cached(&self) -> impl Iterator<Item = Place> {
+        self.cached.iter().map(|target| target.place)
+    }
+
+    /// Its entry for a partition whose position has not moved. Returns `None` in versions that
+    /// might be unable to encode it.
+    pub fn unmoved(&self, target: &FetchTarget, version: i16) -> Option<FetchTarget> {
+        if version < EPOCHS_SINCE {
+            return None;
+        }
+        let unmoved = |cached: &&FetchTarget| {
+            (cached.place, cached.offset) == (target.place, target.offset)
+                && cached.named == target.named
+        };
+        self.cached.iter().find(unmoved).cloned()
+    }
+
+    /// Its Fetch version, if it is open.
+    pub fn version(&self) -> Option<i16> {
+        (self.epoch != 0).then_some(self.version)
+    }
+
+    /// Plans a sessionless fetch. With `closing`, it also closes this session.
+    pub fn sessionless(&mut self, targets: Vec<FetchTarget>, closing: bool) -> Plan {
+        let id = if closing { std::mem::take(self).id } else { 0 };
+        Plan {
+            session: (id, -1),
+            all: targets.clone(),
+            send: targets,
+            forget: Vec::new(),
+        }
+    }
+
+    /// Plans a fetch after which the session holds exactly these partitions.
+    pub fn in_session(&mut self, targets: Vec<FetchTarget>, version: i16) -> Plan {
+        self.is_fetching = true;
+        let mut cached = std::mem::replace(&mut self.cached, targets.clone());
+        if self.epoch == 0 {
+            self.version = version;
+            cached.clear();
+        }
+        let is_dropped = |old: &&FetchTarget| {
+            let new = targets.iter().find(|target| target.place == old.place);
+            // By name, a recreated topic is the same; forgetting it would drop its new entry.
+            new.is_none_or(|new| !same(&new.named, &old.named))
+        };
+        let dropped = cached.iter().filter(is_dropped);
+        let changed = targets.iter().filter(|target| !cached.contains(target));
+        Plan {
+            session: (self.id, self.epoch),
+            send: changed.cloned().collect(),
+            forget: dropped.map(|old| old.named.clone()).collect(),
+            all: targets,
+        }
+    }
+
+    pub fn on_response(&mut self, session: (i32, i32), error: i16, id: i32) {
+        self.is_fetching = false;
+        match error {
+            0 if id == 0 => *self = Session::default(),
+            0 => {
+                self.id = id;
+                self.epoch = session.1.checked_add(1).unwrap_or(1);
+            }
+            FETCH_SESSION_ID_NOT_FOUND => *self = Session::default(),
+            _ => self.invalidate(),
+        }
+    }
+
+    /// Marks the broker's state of the session as unknown.
+    pub fn invalidate(&mut self) {
+        *self = Session {
+            id: self.id,
+            ..Session::default()
+        };
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -252,37 +227,37 @@ mod tests {
 
     #[test]
     fn incremental_fetch_sends_only_changes() {
-        let mut reader = Reader::default();
-        let plan = reader.in_session(vec![target(0, 1, 0), target(1, 1, 0)], 13);
+        let mut session = Session::default();
+        let plan = session.in_session(vec![target(0, 1, 0), target(1, 1, 0)], 13);
         assert_eq!(
             (plan.session, plan.send.len(), plan.forget.len()),
             ((0, 0), 2, 0)
         );
-        reader.on_response(plan.session, 0, 77);
-        assert_eq!(reader.session_version(), Some(13));
+        session.on_response(plan.session, 0, 77);
+        assert_eq!(session.version(), Some(13));
 
         // One position has advanced, and the other has not.
-        let plan = reader.in_session(vec![target(0, 1, 5), target(1, 1, 0)], 13);
+        let plan = session.in_session(vec![target(0, 1, 5), target(1, 1, 0)], 13);
         assert_eq!(plan.session, (77, 1));
         assert_eq!(plan.send, [target(0, 1, 5)]);
         assert_eq!(plan.all.len(), 2);
-        reader.on_response(plan.session, 0, 77);
+        session.on_response(plan.session, 0, 77);
 
         // One partition is removed, and the other's topic was recreated.
-        let plan = reader.in_session(vec![target(1, 2, 0)], 13);
+        let plan = session.in_session(vec![target(1, 2, 0)], 13);
         assert_eq!(plan.session, (77, 2));
         let forgotten = plan.forget.iter().map(|named| (named.id[0], named.index));
         let forgotten: Vec<_> = forgotten.collect();
         assert_eq!(forgotten, [(1, 0), (1, 1)]);
         assert_eq!(plan.send, [target(1, 2, 0)]);
-        reader.on_response(plan.session, 71, 0);
+        session.on_response(plan.session, 71, 0);
 
         // After the error, the next fetch is full and closes the session.
-        let plan = reader.in_session(vec![target(1, 2, 0)], 13);
+        let plan = session.in_session(vec![target(1, 2, 0)], 13);
         assert_eq!((plan.session, plan.send.len()), ((77, 0), 1));
-        reader.invalidate_session();
-        assert_eq!(reader.in_session(vec![], 13).session, (77, 0));
-        reader.on_response((77, 0), FETCH_SESSION_ID_NOT_FOUND, 0);
-        assert_eq!(reader.in_session(vec![], 13).session, (0, 0));
+        session.invalidate();
+        assert_eq!(session.in_session(vec![], 13).session, (77, 0));
+        session.on_response((77, 0), FETCH_SESSION_ID_NOT_FOUND, 0);
+        assert_eq!(session.in_session(vec![], 13).session, (0, 0));
     }
 }

@@ -194,8 +194,8 @@ impl Client {
             }
             TaskKind::Produce(_) => self.retry_produce(task),
             TaskKind::Fetch { .. } => {
-                if self.reader.is_fetching() {
-                    self.reader.invalidate_session();
+                if self.session().is_fetching {
+                    self.session().invalidate();
                 }
                 self.retry_limited(task);
             }

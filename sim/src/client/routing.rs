@@ -5,6 +5,7 @@
 
 use super::Client;
 use super::connection::State;
+use super::reader::Session;
 use super::sending::{Attempt, Unsent, wait_unless};
 use crate::environment::net::NodeId;
 use crate::history::groups::{GroupRequest, GroupResponse};
@@ -12,15 +13,14 @@ use crate::history::{Reply, Request};
 use crate::script::Place;
 
 impl Client {
-    /// Makes this connection the current one.
-    pub(super) fn choose(&mut self, at: usize) {
-        self.at = at;
-        self.reader.choose(at);
+    /// The fetch session of the current connection.
+    pub(super) fn session(&mut self) -> &mut Session {
+        &mut self.connections[self.at].session
     }
 
     /// Chooses a connection and returns whether it can take a request now. Connects if necessary.
     fn select_at(&mut self, at: usize) -> bool {
-        self.choose(at);
+        self.at = at;
         let room = self.max_in_flight();
         let connection = &mut self.connections[at];
         connection.wanted |= matches!(connection.state, State::Down { .. });

@@ -173,7 +173,7 @@ impl Client {
                 _ if raw => at.push(*place),
                 Found::Unknown => return Err(Unsent::Blocked),
                 Found::Missing => {}
-                Found::Known { partitions } => {
+                Found::Known(partitions) => {
                     at.push(Place::new(place.topic, place.partition % partitions.max(1)))
                 }
             }

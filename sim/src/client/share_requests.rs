@@ -57,7 +57,7 @@ impl Client {
         self.share.iter_mut().for_each(|it| it.member = None);
         for at in 0..self.connections.len() {
             if self.connections[at].link().is_some() {
-                self.choose(at);
+                self.at = at;
                 self.close_connection();
             }
         }
@@ -134,7 +134,7 @@ impl Client {
             let count = match self.topics.find(self.now, topic) {
                 Found::Unknown => return None,
                 Found::Missing => 0,
-                Found::Known { partitions } => partitions,
+                Found::Known(partitions) => partitions,
             };
             let places = (0..count).map(|partition| Place { topic, partition });
             parts.extend(places.map(|place| self.topics.named(place, false)));
@@ -294,9 +294,8 @@ impl Client {
         };
         let frame = self.frame_since(key, least, task);
         let bytes = frame.share(&group, &request);
-        frame
-            .with(Request::Share(group, request), bytes)
-            .held_for(waits)
+        let body = Request::Share(group, request);
+        frame.with(body, bytes).held_for(waits)
     }
 
     /// Handles the response to a share task's request, or its loss.

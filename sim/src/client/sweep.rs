@@ -181,9 +181,9 @@ impl Sweep {
         self.failed(now);
     }
 
-    pub fn on_topics(&mut self, now: Nanos, shown: &[TopicMetadata]) {
+    pub fn on_topics(&mut self, now: Nanos, topics: &[TopicMetadata]) {
         let mut places = Vec::new();
-        for topic in shown {
+        for topic in topics {
             if topic.error != 0 {
                 return self.failed(now);
             }

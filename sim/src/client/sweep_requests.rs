@@ -118,7 +118,7 @@ impl Client {
                     max_bytes: 1 << 20,
                     committed: self.me().committed,
                 };
-                let plan = self.reader.sessionless(targets, false);
+                let plan = self.session().sessionless(targets, false);
                 self.planned_fetch(version, limits, &plan)
             }
         }
@@ -126,7 +126,7 @@ impl Client {
 
     /// Abandons work that only involves corrupt data. Returns whether there was any and none
     /// remains.
-    pub fn abandon_corrupt(&mut self, hurt: &Hurt) -> bool {
+    pub fn abandon_corrupt(&mut self, corrupt: &Hurt) -> bool {
         let idle = |client: &Client| {
             client.sweep.is_none() && client.tasks.is_empty() && client.member.is_idle()
         };
@@ -136,11 +136,12 @@ impl Client {
                 TaskKind::Commit(_) | TaskKind::Group(_) | TaskKind::Find(_)
             )
         };
-        let asks_hurt = hurt.groups && self.in_flight().any(|request| of_groups(&request.task));
-        if idle(self) && !asks_hurt {
+        let has_group_request =
+            corrupt.groups && self.in_flight().any(|request| of_groups(&request.task));
+        if idle(self) && !has_group_request {
             return false;
         }
-        if hurt.groups {
+        if corrupt.groups {
             self.tasks.retain(|task| !of_groups(task));
             // Do not retry the requests that are in flight.
             for request in self
@@ -156,14 +157,12 @@ impl Client {
                 self.member.vanish();
             }
         }
-        let is_hurt = |place: &Place| {
-            hurt.partitions.contains(&Partition::new(
-                self.topics.id(place.topic),
-                place.partition,
-            ))
+        let is_corrupt = |place: &Place| {
+            let partition = Partition::new(self.topics.id(place.topic), place.partition);
+            corrupt.partitions.contains(&partition)
         };
         let left = self.sweep.as_ref().map(Sweep::left).unwrap_or_default();
-        if !left.is_empty() && left.iter().all(is_hurt) {
+        if !left.is_empty() && left.iter().all(is_corrupt) {
             self.sweep = None;
         }
         idle(self)

@@ -51,9 +51,8 @@ pub(crate) enum Found {
     /// Metadata is needed first.
     Unknown,
     Missing,
-    Known {
-        partitions: i32,
-    },
+    /// It has this many partitions.
+    Known(i32),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -136,9 +135,7 @@ impl Topics {
         let found = match &self.topic(number).state {
             TopicState::Missing { until } if now < *until => Found::Missing,
             TopicState::Unknown | TopicState::Missing { .. } => Found::Unknown,
-            TopicState::Known(epochs) => Found::Known {
-                partitions: epochs.len() as i32,
-            },
+            TopicState::Known(epochs) => Found::Known(epochs.len() as i32),
         };
         if found == Found::Unknown {
             self.wanted.insert(number);
@@ -216,8 +213,8 @@ impl Topics {
     }
 
     /// Applies a Metadata response, including topics that were not requested.
-    pub fn update(&mut self, now: Nanos, shown: &[TopicMetadata]) {
-        for topic in shown {
+    pub fn update(&mut self, now: Nanos, topics: &[TopicMetadata]) {
+        for topic in topics {
             let Some(number) = Place::topic_number(&topic.name) else {
                 continue;
             };

@@ -16,7 +16,7 @@ use super::{Client, is_retriable};
 use crate::history::batch::{self, Recipe};
 use crate::history::groups::{Commit, GroupResponse};
 use crate::history::transactions::{Of, TransactionRequest, TransactionResponse};
-use crate::history::{Named, Produced, Producer, Reply, Request, SentRequest};
+use crate::history::{Named, Produced, Producer, Reply, SentRequest};
 use crate::script::{Nanos, Operation, Place};
 
 /// The last versions before KIP-890. Older clients use at most these, and newer ones later ones.
@@ -166,13 +166,11 @@ impl Client {
         let known = self.transactor.known();
         let least = if known.is_some() { KNOWN_SINCE } else { 0 };
         let frame = self.frame_since(ApiKey::InitProducerId, least, task);
-        let bytes = frame.init_producer(Some(&spec.id), spec.timeout_ms, known);
-        let body = TransactionRequest::Init {
+        frame.transaction(TransactionRequest::Init {
             id: Arc::clone(&spec.id),
             known,
             timeout_ms: spec.timeout_ms,
-        };
-        frame.with(Request::Transaction(body), bytes)
+        })
     }
 
     fn coordinator_request(
@@ -190,24 +188,20 @@ impl Client {
             (_, false) => (ApiKey::EndTxn, OLDER_END + 1, i16::MAX),
         };
         let frame = self.frame_within(key, least..=most, task);
-        let (body, bytes) = match step {
+        frame.transaction(match step {
             Step::AddPartitions => {
                 let parts = self.topics.all_named(places, false);
-                let bytes = frame.add_partitions_to_txn(&of, &parts);
-                (TransactionRequest::AddPartitions { of, parts }, bytes)
+                TransactionRequest::AddPartitions { of, parts }
             }
             Step::AddOffsets => {
                 let group = spec.group();
-                let bytes = frame.add_offsets_to_txn(&of, &group);
-                (TransactionRequest::AddOffsets { of, group }, bytes)
+                TransactionRequest::AddOffsets { of, group }
             }
             _ => {
                 let commit = step == Step::End(true);
-                let bytes = frame.end_txn(&of, commit);
-                (TransactionRequest::End { of, commit }, bytes)
+                TransactionRequest::End { of, commit }
             }
-        };
-        frame.with(Request::Transaction(body), bytes)
+        })
     }
 
     fn write_request(&mut self, task: &mut Task, spec: &TxnSpec, at: usize) -> Outgoing {
@@ -280,16 +274,12 @@ impl Client {
         };
         let by_id = frame.version > OLDER_COMMIT + 1;
         let named = self.topics.all_named(places, by_id);
-        let parts: Vec<_> = named.into_iter().map(|it| (it, commit.clone())).collect();
-        let who = spec.member.clone();
-        let bytes = frame.txn_offset_commit(&of, &group, who.as_ref(), &parts);
-        let body = TransactionRequest::Commit {
+        frame.transaction(TransactionRequest::Commit {
             of,
             group,
-            who,
-            parts,
-        };
-        frame.with(Request::Transaction(body), bytes)
+            who: spec.member.clone(),
+            parts: named.into_iter().map(|it| (it, commit.clone())).collect(),
+        })
     }
 
     pub(super) fn on_transacted(&mut self, step: Step, sent: &SentRequest, reply: &Reply) {

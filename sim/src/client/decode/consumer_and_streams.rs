@@ -17,7 +17,7 @@ pub(super) fn response(
     request: &ModernRequest,
 ) -> Decoded<ModernResponse> {
     match request {
-        ModernRequest::Heartbeat(sent) if sent.protocol == Protocol::Consumer => {
+        ModernRequest::Heartbeat(it) if it.protocol == Protocol::Consumer => {
             let it = ConsumerGroupHeartbeatResponse::decode(reader, version)?;
             Ok(ModernResponse {
                 api: "ConsumerGroupHeartbeat",

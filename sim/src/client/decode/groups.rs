@@ -132,9 +132,6 @@ fn commit(
     Ok(GroupResponse::Commit { parts })
 }
 
-/// A partition in an OffsetFetch response: topic, id, index, offset, metadata, error.
-type OffsetEntry<'a> = (&'a str, [u8; 16], i32, i64, Option<&'a str>, i16);
-
 fn fetch(
     reader: &mut Reader<'_>,
     version: i16,
@@ -143,22 +140,24 @@ fn fetch(
 ) -> Decoded<GroupResponse> {
     let response = OffsetFetchResponse::decode(reader, version)?;
     let mut error = response.error_code;
-    let mut entries: Vec<OffsetEntry<'_>> = Vec::new();
+    let mut parts = Vec::new();
+    let mut expected = requested.map(|requested| Parts::new(requested.iter()));
+    let mut name = |topic: &str, id, index| match &mut expected {
+        Some(expected) => expected.take(topic, id, index).cloned(),
+        None => Ok(Named {
+            topic: Arc::from(topic),
+            id,
+            by_id: false,
+            index,
+        }),
+    };
     if version < 8 {
         for topic in &response.topics {
-            let parts = topic.partitions.iter();
-            entries.extend(parts.map(|part| {
-                let metadata = part.metadata.as_deref();
-                let (index, offset) = (part.partition_index, part.committed_offset);
-                (
-                    &*topic.name,
-                    [0; 16],
-                    index,
-                    offset,
-                    metadata,
-                    part.error_code,
-                )
-            }));
+            for it in &topic.partitions {
+                let named = name(&topic.name, [0; 16], it.partition_index)?;
+                let commit = Commit::new(it.committed_offset, it.metadata.as_deref());
+                parts.push((named, commit, it.error_code));
+            }
         }
     } else {
         let [of] = &response.groups[..] else {
@@ -169,29 +168,12 @@ fn fetch(
         }
         error = of.error_code;
         for topic in &of.topics {
-            let parts = topic.partitions.iter();
-            entries.extend(parts.map(|part| {
-                let metadata = part.metadata.as_deref();
-                let (index, offset) = (part.partition_index, part.committed_offset);
-                let id = topic.topic_id.0;
-                (&*topic.name, id, index, offset, metadata, part.error_code)
-            }));
+            for it in &topic.partitions {
+                let named = name(&topic.name, topic.topic_id.0, it.partition_index)?;
+                let commit = Commit::new(it.committed_offset, it.metadata.as_deref());
+                parts.push((named, commit, it.error_code));
+            }
         }
-    }
-    let mut parts = Vec::with_capacity(entries.len());
-    let mut expected = requested.map(|requested| Parts::new(requested.iter()));
-    for (topic, id, index, offset, metadata, rejected) in entries {
-        let named = match &mut expected {
-            Some(expected) => expected.take(topic, id, index)?.clone(),
-            None => Named {
-                topic: Arc::from(topic),
-                id,
-                by_id: false,
-                index,
-            },
-        };
-        let metadata = Arc::from(metadata.unwrap_or(""));
-        parts.push((named, Commit { offset, metadata }, rejected));
     }
     if let Some(expected) = expected.filter(|_| error == 0) {
         expected.all()?;

@@ -146,8 +146,8 @@ impl<'a> Parts<'a> {
         };
         let count = self.listed.len();
         // Responses usually keep the order of the request.
-        let found = (self.next..count).chain(0..self.next.min(count));
-        let found = found.into_iter().find(|at| is(self.listed[*at].0));
+        let mut found = (self.next..count).chain(0..self.next.min(count));
+        let found = found.find(|at| is(self.listed[*at].0));
         let Some(at) = found else {
             return invalid(format!("{name} {id:02x?}-{index} was not requested"));
         };
@@ -248,11 +248,8 @@ fn fetch(
     for topic in &response.responses {
         for entry in &topic.partitions {
             let named = requested.take(&topic.topic, topic.topic_id.0, entry.partition_index)?;
-            let bytes = match entry.records {
-                Some(Records::Bytes(bytes)) => bytes,
-                _ => &[],
-            };
-            let shown = batch::show(bytes);
+            let shown = batch::show(record_bytes(entry.records));
+            let aborted = entry.aborted_transactions.iter().flatten();
             let diverging = &entry.diverging_epoch;
             let fetched = Fetched {
                 error: entry.error_code,
@@ -263,10 +260,7 @@ fn fetch(
                     .then_some((diverging.epoch, diverging.end_offset)),
                 is_redirected: 0 <= entry.preferred_read_replica,
                 batches: shown.batches,
-                aborted: entry
-                    .aborted_transactions
-                    .iter()
-                    .flatten()
+                aborted: aborted
                     .map(|it| (it.producer_id, it.first_offset))
                     .collect(),
                 garbled: shown.garbled,
@@ -284,6 +278,14 @@ fn fetch(
         session: response.session_id,
         parts,
     })
+}
+
+/// The records of a partition in a response, which may be null.
+pub(super) fn record_bytes(records: Option<Records<'_>>) -> &[u8] {
+    match records {
+        Some(Records::Bytes(bytes)) => bytes,
+        _ => &[],
+    }
 }
 
 fn list_offsets(reader: &mut Reader<'_>, version: i16, mut requested: Parts<'_>) -> Decoded<Reply> {
@@ -402,44 +404,42 @@ fn describe_configs(
 
 /// Decodes an admin response to its first error.
 fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Decoded<Reply> {
-    let errors: Vec<i16> = match operation {
+    let error = match operation {
         Operation::Reassign { .. } => {
             let response = AlterPartitionReassignmentsResponse::decode(reader, version)?;
-            let partitions = response
-                .responses
-                .iter()
-                .flat_map(|topic| &topic.partitions);
-            [response.error_code]
-                .into_iter()
-                .chain(partitions.map(|it| it.error_code))
-                .collect()
+            let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+            first_error(response.error_code, partitions.map(|it| it.error_code))
         }
         Operation::AlterConfig { .. } => {
             let response = IncrementalAlterConfigsResponse::decode(reader, version)?;
-            response.responses.iter().map(|it| it.error_code).collect()
+            first_error(0, response.responses.iter().map(|it| it.error_code))
         }
         Operation::CreatePartitions { .. } => {
             let response = CreatePartitionsResponse::decode(reader, version)?;
-            response.results.iter().map(|it| it.error_code).collect()
+            first_error(0, response.results.iter().map(|it| it.error_code))
         }
         Operation::MoveReplica { .. } => {
             let response = AlterReplicaLogDirsResponse::decode(reader, version)?;
             let partitions = response.results.iter().flat_map(|topic| &topic.partitions);
-            partitions.map(|it| it.error_code).collect()
+            first_error(0, partitions.map(|it| it.error_code))
         }
         Operation::DescribeProducers { .. } => {
             let response = DescribeProducersResponse::decode(reader, version)?;
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.map(|it| it.error_code).collect()
+            first_error(0, partitions.map(|it| it.error_code))
         }
         Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
-            vec![UpdateFeaturesResponse::decode(reader, version)?.error_code]
+            UpdateFeaturesResponse::decode(reader, version)?.error_code
         }
-        _ => vec![ElectLeadersResponse::decode(reader, version)?.error_code],
+        _ => ElectLeadersResponse::decode(reader, version)?.error_code,
     };
-    Ok(Reply::Admin {
-        error: errors.into_iter().find(|error| *error != 0).unwrap_or(0),
-    })
+    Ok(Reply::Admin { error })
+}
+
+/// The top-level error, or else the first one of an entry.
+fn first_error(top: i16, entries: impl Iterator<Item = i16>) -> i16 {
+    let mut errors = std::iter::once(top).chain(entries);
+    errors.find(|error| *error != 0).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use ottla_protocol::messages::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
     ShareGroupHeartbeatResponse,
 };
-use ottla_protocol::{Reader, Records, Uuid};
+use ottla_protocol::{Reader, Uuid};
 
-use super::{Decoded, Parts, invalid};
+use super::{Decoded, Parts, first_error, invalid, record_bytes};
 use crate::history::batch;
 use crate::history::share::{
     Delivery, DescribedOffset, SessionRequest, ShareRequest, ShareResponse,
@@ -21,39 +21,35 @@ pub(super) fn response(
     version: i16,
     body: &ShareRequest,
 ) -> Decoded<ShareResponse> {
-    let errors: Vec<i16> = match body {
+    let error = match body {
         ShareRequest::Heartbeat { .. } => return heartbeat(reader, version),
         ShareRequest::Session(request) => return session(reader, version, request),
         ShareRequest::DescribeOffsets(parts) => return offsets(reader, version, parts),
         ShareRequest::AlterOffsets(_) => {
             let response = AlterShareGroupOffsetsResponse::decode(reader, version)?;
             let parts = response.responses.iter().flat_map(|it| &it.partitions);
-            let parts = parts.map(|it| it.error_code);
-            [response.error_code].into_iter().chain(parts).collect()
+            first_error(response.error_code, parts.map(|it| it.error_code))
         }
         ShareRequest::DeleteOffsets(_) => {
             let response = DeleteShareGroupOffsetsResponse::decode(reader, version)?;
             let topics = response.responses.iter().map(|it| it.error_code);
-            [response.error_code].into_iter().chain(topics).collect()
+            first_error(response.error_code, topics)
         }
         ShareRequest::DeleteGroup => {
             let response = DeleteGroupsResponse::decode(reader, version)?;
-            response.results.iter().map(|it| it.error_code).collect()
+            first_error(0, response.results.iter().map(|it| it.error_code))
         }
     };
-    let error = errors.into_iter().find(|it| *it != 0).unwrap_or(0);
     Ok(ShareResponse::Changed { error })
-}
-
-fn partition(Uuid(topic): Uuid, index: i32) -> Partition {
-    Partition { topic, index }
 }
 
 fn heartbeat(reader: &mut Reader<'_>, version: i16) -> Decoded<ShareResponse> {
     let response = ShareGroupHeartbeatResponse::decode(reader, version)?;
     let assignment = response.assignment.map(|it| {
-        let topics = it.topic_partitions.iter();
-        let all = topics.flat_map(|it| it.partitions.iter().map(|at| partition(it.topic_id, *at)));
+        let all = it.topic_partitions.iter().flat_map(|topic| {
+            let indexes = topic.partitions.iter();
+            indexes.map(|index| Partition::new(topic.topic_id.0, *index))
+        });
         all.collect()
     });
     Ok(ShareResponse::Heartbeat {
@@ -82,7 +78,7 @@ fn session(
         let response = ShareAcknowledgeResponse::decode(reader, version)?;
         for topic in &response.responses {
             parts.extend(topic.partitions.iter().map(|entry| Delivery {
-                partition: partition(topic.topic_id, entry.partition_index),
+                partition: Partition::new(topic.topic_id.0, entry.partition_index),
                 error: 0,
                 acknowledge_error: entry.error_code,
                 acquired: Vec::new(),
@@ -102,10 +98,7 @@ fn session(
 }
 
 fn delivery(topic: Uuid, entry: &PartitionData<'_>) -> Decoded<Delivery> {
-    let shown = batch::show(match entry.records {
-        Some(Records::Bytes(bytes)) => bytes,
-        _ => &[],
-    });
+    let shown = batch::show(record_bytes(entry.records));
     if shown.garbled.is_some() || shown.batches.iter().any(|it| !it.crc_is_valid) {
         return invalid(format!("a batch is corrupt: {:?}", shown.garbled));
     }
@@ -125,7 +118,7 @@ fn delivery(topic: Uuid, entry: &PartitionData<'_>) -> Decoded<Delivery> {
         return invalid("the records are out of order".to_owned());
     }
     Ok(Delivery {
-        partition: partition(topic, entry.partition_index),
+        partition: Partition::new(topic.0, entry.partition_index),
         error: entry.error_code,
         acknowledge_error: entry.acknowledge_error_code,
         acquired,
@@ -138,14 +131,15 @@ fn offsets(reader: &mut Reader<'_>, version: i16, named: &[Named]) -> Decoded<Sh
     let [group] = &response.groups[..] else {
         return invalid(format!("{} groups, expected 1", response.groups.len()));
     };
-    let (mut sent, mut parts) = (Parts::new(named.iter()), Vec::new());
+    let mut requested = Parts::new(named.iter());
+    let mut parts = Vec::new();
     for topic in &group.topics {
         for entry in &topic.partitions {
             if !named.is_empty() {
-                sent.take(&topic.topic_name, [0; 16], entry.partition_index)?;
+                requested.take(&topic.topic_name, [0; 16], entry.partition_index)?;
             }
             parts.push(DescribedOffset {
-                partition: partition(topic.topic_id, entry.partition_index),
+                partition: Partition::new(topic.topic_id.0, entry.partition_index),
                 error: entry.error_code,
                 start: entry.start_offset,
                 lag: entry.lag,
@@ -154,7 +148,7 @@ fn offsets(reader: &mut Reader<'_>, version: i16, named: &[Named]) -> Decoded<Sh
     }
     let error = group.error_code;
     if error == 0 {
-        sent.all()?;
+        requested.all()?;
     }
     Ok(ShareResponse::Offsets { error, parts })
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use ottla_protocol::Uuid;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, Endpoint, Subtopology, TaskIds, TopicInfo, Topology,
@@ -12,34 +12,35 @@ use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, StreamsGroupDescribeRequest,
     StreamsGroupHeartbeatRequest,
 };
-use ottla_protocol::{ApiKey, Uuid};
 
-use super::Frame;
-use crate::history::consumer_and_streams::{self, Heartbeat, Protocol, Units};
+use super::{Frame, Outgoing};
+use crate::history::Request;
+use crate::history::consumer_and_streams::{self, Heartbeat, ModernRequest, Protocol, Units};
 use crate::script::Subscribed;
 
 impl Frame {
-    pub fn modern_heartbeat(self, heartbeat: &Heartbeat) -> Bytes {
-        match heartbeat.protocol {
-            Protocol::Consumer => self.of(|w| consumer(heartbeat).encode(w, self.version)),
-            Protocol::Streams => self.of(|w| streams(heartbeat).encode(w, self.version)),
-        }
-    }
-
-    pub fn modern_describe(self, group: &str) -> Bytes {
-        let group_ids = vec![Cow::Borrowed(group)];
-        if self.key == ApiKey::ConsumerGroupDescribe {
-            let request = ConsumerGroupDescribeRequest {
-                group_ids,
-                ..Default::default()
-            };
-            return self.of(|w| request.encode(w, self.version));
-        }
-        let request = StreamsGroupDescribeRequest {
-            group_ids,
-            ..Default::default()
-        };
-        self.of(|w| request.encode(w, self.version))
+    pub fn modern(self, body: ModernRequest) -> Outgoing {
+        let bytes = self.of(|w| match &body {
+            ModernRequest::Heartbeat(heartbeat) => match heartbeat.protocol {
+                Protocol::Consumer => consumer(heartbeat).encode(w, self.version),
+                Protocol::Streams => streams(heartbeat).encode(w, self.version),
+            },
+            ModernRequest::Describe(Protocol::Consumer, group) => {
+                let request = ConsumerGroupDescribeRequest {
+                    group_ids: vec![Cow::Borrowed(group)],
+                    ..Default::default()
+                };
+                request.encode(w, self.version)
+            }
+            ModernRequest::Describe(Protocol::Streams, group) => {
+                let request = StreamsGroupDescribeRequest {
+                    group_ids: vec![Cow::Borrowed(group)],
+                    ..Default::default()
+                };
+                request.encode(w, self.version)
+            }
+        });
+        self.with(Request::Modern(body), bytes)
     }
 }
 

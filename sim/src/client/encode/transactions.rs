@@ -14,12 +14,62 @@ use ottla_protocol::messages::{
 };
 
 use super::groups::grouped;
-use super::{Frame, by_topic};
-use crate::history::Named;
+use super::{Frame, Outgoing, by_topic};
 use crate::history::groups::{Commit, NO_GENERATION, Who};
-use crate::history::transactions::{Epoch, Of};
+use crate::history::transactions::{Epoch, Of, TransactionRequest};
+use crate::history::{Named, Request};
 
 impl Frame {
+    pub fn transaction(self, body: TransactionRequest) -> Outgoing {
+        let bytes = match &body {
+            TransactionRequest::Init {
+                id,
+                known,
+                timeout_ms,
+            } => self.init_producer(Some(id), *timeout_ms, *known),
+            TransactionRequest::AddPartitions { of, parts } => {
+                let topics = grouped(parts).into_iter();
+                let topics = topics.map(|(named, partitions)| AddPartitionsToTxnTopic {
+                    name: Cow::Borrowed(&*named.topic),
+                    partitions,
+                });
+                let request = AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: Cow::Borrowed(&of.id),
+                    v3_and_below_producer_id: of.producer.0,
+                    v3_and_below_producer_epoch: of.producer.1,
+                    v3_and_below_topics: topics.collect(),
+                    ..AddPartitionsToTxnRequest::default()
+                };
+                self.of(|w| request.encode(w, self.version))
+            }
+            TransactionRequest::AddOffsets { of, group } => {
+                let request = AddOffsetsToTxnRequest {
+                    transactional_id: Cow::Borrowed(&of.id),
+                    producer_id: of.producer.0,
+                    producer_epoch: of.producer.1,
+                    group_id: Cow::Borrowed(group),
+                };
+                self.of(|w| request.encode(w, self.version))
+            }
+            TransactionRequest::Commit {
+                of,
+                group,
+                who,
+                parts,
+            } => self.txn_offset_commit(of, group, who.as_ref(), parts),
+            TransactionRequest::End { of, commit } => {
+                let request = EndTxnRequest {
+                    transactional_id: Cow::Borrowed(&of.id),
+                    producer_id: of.producer.0,
+                    producer_epoch: of.producer.1,
+                    committed: *commit,
+                };
+                self.of(|w| request.encode(w, self.version))
+            }
+        };
+        self.with(Request::Transaction(body), bytes)
+    }
+
     pub fn init_producer(self, id: Option<&str>, timeout_ms: i32, known: Option<Epoch>) -> Bytes {
         let (producer_id, producer_epoch) = known.unwrap_or((-1, -1));
         let request = InitProducerIdRequest {
@@ -32,33 +82,7 @@ impl Frame {
         self.of(|w| request.encode(w, self.version))
     }
 
-    pub fn add_partitions_to_txn(self, of: &Of, parts: &[Named]) -> Bytes {
-        let topics = grouped(parts).into_iter();
-        let topics = topics.map(|(named, partitions)| AddPartitionsToTxnTopic {
-            name: Cow::Borrowed(&*named.topic),
-            partitions,
-        });
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: Cow::Borrowed(&of.id),
-            v3_and_below_producer_id: of.producer.0,
-            v3_and_below_producer_epoch: of.producer.1,
-            v3_and_below_topics: topics.collect(),
-            ..AddPartitionsToTxnRequest::default()
-        };
-        self.of(|w| request.encode(w, self.version))
-    }
-
-    pub fn add_offsets_to_txn(self, of: &Of, group: &str) -> Bytes {
-        let request = AddOffsetsToTxnRequest {
-            transactional_id: Cow::Borrowed(&of.id),
-            producer_id: of.producer.0,
-            producer_epoch: of.producer.1,
-            group_id: Cow::Borrowed(group),
-        };
-        self.of(|w| request.encode(w, self.version))
-    }
-
-    pub fn txn_offset_commit(
+    fn txn_offset_commit(
         self,
         of: &Of,
         group: &str,
@@ -88,16 +112,6 @@ impl Frame {
             member_id: Cow::Borrowed(who.map_or("", |it| &it.member)),
             group_instance_id: who.and_then(|it| it.instance.as_deref()).map(Cow::Borrowed),
             topics: topics.collect(),
-        };
-        self.of(|w| request.encode(w, self.version))
-    }
-
-    pub fn end_txn(self, of: &Of, committed: bool) -> Bytes {
-        let request = EndTxnRequest {
-            transactional_id: Cow::Borrowed(&of.id),
-            producer_id: of.producer.0,
-            producer_epoch: of.producer.1,
-            committed,
         };
         self.of(|w| request.encode(w, self.version))
     }

@@ -102,10 +102,8 @@ impl Recorder {
                 }
             }
             ClientSocketEvent::HungUp(link) => {
-                let open = connection
-                    .in_flight
-                    .iter()
-                    .map(|(_, sent)| Arc::clone(sent));
+                let in_flight = connection.in_flight.iter();
+                let open = in_flight.map(|(_, sent)| Arc::clone(sent));
                 acts.push(Act::HungUp(connection.node, *link, open.collect()));
             }
             ClientSocketEvent::Gone(link) => return self.on_abandoned(*link),

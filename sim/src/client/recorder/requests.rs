@@ -68,10 +68,7 @@ macro_rules! commits {
         let mut parts = Vec::new();
         for topic in &$request.topics {
             for it in &topic.partitions {
-                let commit = Commit {
-                    offset: it.committed_offset,
-                    metadata: it.committed_metadata.as_deref().unwrap_or("").into(),
-                };
+                let commit = Commit::new(it.committed_offset, it.committed_metadata.as_deref());
                 let named = $self.named(&topic.name, topic.topic_id, it.partition_index);
                 parts.push((named, commit));
             }
@@ -260,11 +257,8 @@ impl Decoder<'_> {
             }
             ApiKey::SyncGroup => {
                 let it = decode!(self, SyncGroupRequest);
-                let who = self
-                    .sender
-                    .synced
-                    .insert(who!(it, it.generation_id))
-                    .clone();
+                let who = who!(it, it.generation_id);
+                self.sender.synced = Some(who.clone());
                 let all = it.assignments.iter();
                 let assignments = all.map(|it| entry(&it.member_id, &it.assignment)).collect();
                 GroupRequest::Sync { who, assignments }

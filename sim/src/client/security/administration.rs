@@ -77,10 +77,6 @@ pub(super) fn encode(action: &Action) -> Bytes {
     }
 }
 
-fn text(value: Option<&String>) -> Option<Cow<'_, str>> {
-    value.map(Into::into)
-}
-
 fn creation(rule: &Rule) -> create_acls_request::AclCreation<'_> {
     create_acls_request::AclCreation {
         resource_type: rule.kind as i8,
@@ -96,10 +92,10 @@ fn creation(rule: &Rule) -> create_acls_request::AclCreation<'_> {
 fn deletion(filter: &Filter) -> delete_acls_request::DeleteAclsFilter<'_> {
     delete_acls_request::DeleteAclsFilter {
         resource_type_filter: filter.kind as i8,
-        resource_name_filter: text(filter.name.as_ref()),
+        resource_name_filter: filter.name.as_ref().map(Cow::from),
         pattern_type_filter: filter.pattern as i8,
-        principal_filter: text(filter.principal.as_ref()),
-        host_filter: text(filter.host.as_ref()),
+        principal_filter: filter.principal.as_ref().map(Cow::from),
+        host_filter: filter.host.as_ref().map(Cow::from),
         operation: filter.operation as i8,
         permission_type: filter.permission as i8,
     }
@@ -154,7 +150,7 @@ fn quota_entry(change: &QuotaChange) -> alter_client_quotas_request::EntryData<'
     use alter_client_quotas_request::{EntityData, EntryData, OpData};
     let entity = change.entity.iter().map(|(kind, name)| EntityData {
         entity_type: kind.into(),
-        entity_name: text(name.as_ref()),
+        entity_name: name.as_ref().map(Cow::from),
     });
     let ops = change.values.iter().map(|(key, value)| OpData {
         key: key.into(),

@@ -14,6 +14,3 @@ pub mod login;
 pub mod tls;
 pub mod user;
 mod wire;
-
-pub use crate::history::security as request;
-pub use crate::script::accounts;

@@ -66,6 +66,7 @@ struct Attempt {
 }
 
 /// One user.
+#[derive(Default)]
 pub struct User {
     /// Its id on the network.
     pub client: u32,
@@ -93,16 +94,10 @@ impl User {
         User {
             client: accounts::client(script.id),
             steps: script.steps.iter().cloned().collect(),
-            awake: None,
             name: script.name.clone(),
             reauthenticates: script.reauthenticates,
             last_id: script.id * REQUESTS,
-            password: 0,
-            tokens: Vec::new(),
-            memory: Memory::default(),
-            salted: BTreeMap::new(),
-            connections: BTreeMap::new(),
-            attempt: None,
+            ..User::default()
         }
     }
 

@@ -8,6 +8,7 @@ use ottla_record::{Builder, BuilderSettings};
 
 use super::administration;
 use super::frames::{frame, message};
+use crate::client::decode::record_bytes;
 use crate::history::security::{CONFIG, Outcome, case, tag};
 use crate::script::accounts::CLIENT_ID;
 use crate::script::acls::ResourceKind;
@@ -76,11 +77,20 @@ fn subscribe(group: &str) -> Bytes {
     )
 }
 
+fn init_producer_id(id: Option<&str>) -> Bytes {
+    frame!(
+        InitProducerId,
+        4,
+        InitProducerIdRequest {
+            transactional_id: id.map(Into::into),
+            transaction_timeout_ms: id.map_or(0, |_| TIMEOUT_MS)
+        }
+    )
+}
+
 fn call(key: i16, version: i16) -> Bytes {
-    let (body, key) = (
-        case(key, version).body,
-        ApiKey::from_i16(key).expect("it has a case"),
-    );
+    let body = case(key, version).body;
+    let key = ApiKey::from_i16(key).expect("it has a case");
     let frame = ottla_protocol::request(key, version, 0, Some(CLIENT_ID), |writer| {
         writer.raw(&body);
         Ok(())
@@ -169,14 +179,8 @@ pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory
             }
         ),
         Action::JoinGroup(group) => join_group(group),
-        Action::InitProducerId(id) => frame!(
-            InitProducerId,
-            4,
-            InitProducerIdRequest {
-                transactional_id: Some(id.into()),
-                transaction_timeout_ms: TIMEOUT_MS
-            }
-        ),
+        Action::InitProducerId(id) => init_producer_id(Some(id)),
+        Action::InitIdempotence => init_producer_id(None),
         Action::Subscribe(group) => subscribe(group),
         Action::Call(key, version) => call(*key, *version),
         _ => encode_change(action, context),
@@ -228,13 +232,6 @@ fn encode_change(action: &Action, context: &Context<'_>) -> Bytes {
                 IncrementalAlterConfigsRequest { resources }
             )
         }
-        Action::InitIdempotence => frame!(
-            InitProducerId,
-            4,
-            InitProducerIdRequest {
-                transactional_id: None
-            }
-        ),
         _ => administration::encode(action),
     }
 }
@@ -393,10 +390,7 @@ fn fetched(response: &FetchResponse<'_>, memory: &mut Memory) -> Outcome {
     Outcome {
         error: error.unwrap_or(response.error_code),
         is_withheld: partition.is_none() && response.throttle_time_ms > 0,
-        records: match partition.and_then(|it| it.records) {
-            Some(Records::Bytes(bytes)) => bytes.len(),
-            _ => 0,
-        },
+        records: record_bytes(partition.and_then(|it| it.records)).len(),
         parts: Vec::new(),
     }
 }
