@@ -20,6 +20,8 @@ use crate::readers::on_disk;
 use crate::readers::share_log::Key;
 use crate::script::Nanos;
 
+const TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
+
 /// The origin of a dead letter, as its headers state it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin {
@@ -41,7 +43,7 @@ impl DeadLetters {
     pub fn watch(&mut self, scene: &Scene<'_>, group: &Arc<str>) {
         let creates = "errors.deadletterqueue.auto.create.topics.enable";
         let is_enabled = |image: &Image| {
-            let topic = sources::config(image, group, "errors.deadletterqueue.topic.name");
+            let topic = sources::config(image, group, TOPIC_CONFIG);
             let exists =
                 |it| scene.script.settings.contains_key(creates) || image.topic_named(it).is_some();
             image.feature("share.version") >= 2 && topic.is_some_and(exists)
@@ -95,15 +97,9 @@ impl DeadLetters {
         };
         let produced_at = source.records.get(&failed.offset).map(|it| it.committed_at);
         let failed_after = failed.archiving_since.or(produced_at);
-        let is_due = self
-            .enabled_at
-            .get(&key.0)
-            .is_some_and(|at| Some(*at) < failed_after);
-        let topic = sources::config(
-            scene.observer.image(),
-            &key.0,
-            "errors.deadletterqueue.topic.name",
-        );
+        let enabled_at = self.enabled_at.get(&key.0);
+        let is_due = enabled_at.is_some_and(|at| Some(*at) < failed_after);
+        let topic = sources::config(scene.observer.image(), &key.0, TOPIC_CONFIG);
         if !is_due
             || self.committed.contains(&origin)
             || !topic.is_some_and(|it| sources::is_observed(scene, it))

@@ -88,11 +88,8 @@ impl Groups {
 
     pub fn on_describe(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
         let newest = scene.observer.image().offset;
-        let mut brokers = scene
-            .script
-            .topology
-            .brokers()
-            .filter_map(|id| scene.view(id).broker);
+        let ids = scene.script.topology.brokers();
+        let mut brokers = ids.filter_map(|id| scene.view(id).broker);
         if brokers.all(|it| it.image().offset == newest) {
             let all = scene.observer.partitions.iter();
             let ends = all.map(|(partition, truth)| (*partition, truth.log.end()));
@@ -114,12 +111,8 @@ impl Groups {
             };
             let key = (Arc::clone(group), described.partition);
             let since = ends.as_ref().map_or(0, |_| sent.at);
-            let history = || {
-                partitions
-                    .get(&key)
-                    .unwrap_or(&unknown)
-                    .history_since(since)
-            };
+            let partition = partitions.get(&key).unwrap_or(&unknown);
+            let history = || partition.history_since(since);
             let is_current = truth.current_since.is_some_and(|at| at <= sent.at);
             let least = ends
                 .as_ref()

@@ -42,7 +42,6 @@ const DELIVERIES: &str = "share-deliveries";
 const ATTEMPTS: &str = "share-attempts";
 const LOCKS: &str = "share-locks";
 const GROUPS: &str = "share-groups";
-const REPLAY: &str = "share-replay";
 const DEAD_LETTERS: &str = "dead-letters";
 
 /// See the module documentation.
@@ -66,15 +65,6 @@ pub struct ShareGroups {
     groups: Groups,
     replay: Replay,
     dead_letters: DeadLetters,
-}
-
-/// Turns the result of a check into a verdict.
-fn judged(
-    oracle: &'static str,
-    about: impl FnOnce() -> String,
-    result: Result<(), String>,
-) -> Verdict {
-    result.or_else(|what| fired(oracle, format!("{}: {what}", about())))
 }
 
 impl Oracle for ShareGroups {
@@ -145,10 +135,9 @@ impl Oracle for ShareGroups {
             }
         }
         for it in replicas.iter().filter(|it| it.log_start > 0) {
-            if let Err(what) = self.replay.check_pruning(it.partition, it.log_start)
-                && sources::is_observed(scene, share_log::TOPIC)
-            {
-                return fired(REPLAY, what);
+            let verdict = self.replay.check_pruning(it.partition, it.log_start);
+            if verdict.is_err() && sources::is_observed(scene, share_log::TOPIC) {
+                return verdict;
             }
         }
         match self.replay.loading.iter().any(|it| it.0 == scene.node) {
@@ -162,8 +151,7 @@ impl Oracle for ShareGroups {
         if self.topics.is_empty() {
             return Ok(());
         }
-        let result = self.replay.compare(scene, &self.partitions);
-        result.or_else(|what| fired(REPLAY, what))
+        self.replay.compare(scene, &self.partitions)
     }
 
     fn rested(&mut self, scene: &Scene<'_>, rest: Rest) -> Verdict {
@@ -171,10 +159,7 @@ impl Oracle for ShareGroups {
             .script
             .setting("share.coordinator.state.topic.prune.interval.ms");
         match interval.is_some_and(|ms| 2 * ms * MS < rest.lasted) {
-            true => self
-                .replay
-                .check_deleted(scene)
-                .or_else(|what| fired(REPLAY, what)),
+            true => self.replay.check_deleted(scene),
             false => Ok(()),
         }
     }
@@ -208,6 +193,16 @@ impl ShareGroups {
         format!("{topic}-{} of {group}", partition.index)
     }
 
+    /// Turns the error of a check of this share partition into a violation.
+    fn reported<T>(
+        &self,
+        oracle: &'static str,
+        key: &Key,
+        result: Result<T, String>,
+    ) -> Result<T, Violation> {
+        result.map_err(|what| Violation::new(oracle, format!("{}: {what}", self.describe(key))))
+    }
+
     /// The start offset that a request gives a share partition, which is -1 for a deletion.
     fn effect(&self, (group, request): (&Arc<str>, &ShareRequest), key: &Key) -> Option<i64> {
         let topic = &self.sources.get(&key.1).filter(|_| key.0 == *group)?.topic;
@@ -228,9 +223,8 @@ impl ShareGroups {
         partition: Partition,
         batch: &StoredBatch,
     ) -> Verdict {
-        let (topic, bytes) = (Arc::clone(&self.source(partition).topic), || {
-            batch.bytes(scene.media)
-        });
+        let topic = Arc::clone(&self.source(partition).topic);
+        let bytes = || batch.bytes(scene.media);
         match &*topic {
             share_log::TOPIC => self.unchecked.push((partition, *batch)),
             group_log::TOPIC if !batch.header.is_control() => {
@@ -304,19 +298,17 @@ impl ShareGroups {
         partition.leader_epoch = partition.leader_epoch.max(leader_epoch);
         partition.may_start_late = self.may_start_late.contains(&key.0);
         let of = (&key, &*self.sources.entry(key.1).or_default());
-        let (oracle, result) = match partition.on_change(scene, of, change) {
-            Ok(failed) => (
-                DEAD_LETTERS,
-                failed
-                    .into_iter()
-                    .try_for_each(|it| self.dead_letters.check(scene, of, it)),
-            ),
-            Err(what) => (STATE, Err(what)),
-        };
+        let result = partition.on_change(scene, of, change);
         let failed = partition.unacknowledged.drain(..);
         let failed = failed.map(|(offset, count)| (scene.at, (key.clone(), offset, count)));
         self.attempts.failed.extend(failed);
-        judged(oracle, || self.describe(&key), result)
+        for archived in self.reported(STATE, &key, result)? {
+            let result = self
+                .dead_letters
+                .check(scene, (&key, &self.sources[&key.1]), archived);
+            self.reported(DEAD_LETTERS, &key, result)?;
+        }
+        Ok(())
     }
 
     fn on_request(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
@@ -338,7 +330,7 @@ impl ShareGroups {
                 for (partition, acks) in &request.parts {
                     let partition = self.partitions.entry((Arc::clone(group), *partition));
                     let partition = partition.or_default();
-                    partition.sent.extend(acks);
+                    partition.acknowledged.extend(acks);
                     if image.is_some_and(|it| 0 < sources::backoff_ms(it, group, 1)) {
                         partition.backoff_since.entry(sent.node).or_insert(scene.at);
                     }
@@ -347,9 +339,8 @@ impl ShareGroups {
             }
             ShareRequest::DescribeOffsets(_) => self.groups.on_describe(scene, sent),
             _ => {
-                _ = self
-                    .changes
-                    .insert(sent.number, (Arc::clone(group), request.clone()))
+                let change = (Arc::clone(group), request.clone());
+                self.changes.insert(sent.number, change);
             }
         }
     }
@@ -401,7 +392,7 @@ impl ShareGroups {
                 self.groups.check_change((sent, group, request), changed)
             }
         };
-        judged(GROUPS, || group.to_string(), result)
+        result.or_else(|what| fired!(GROUPS, "{group}: {what}"))
     }
 
     fn on_session_response(
@@ -424,17 +415,14 @@ impl ShareGroups {
             return fired!(DELIVERIES, "{fetch:?} acquires {records} records");
         }
         let is_alone = attempts::check_alone(scene, group, parts);
-        judged(ATTEMPTS, || group.to_string(), is_alone)?;
+        is_alone.or_else(|what| fired!(ATTEMPTS, "{group}: {what}"))?;
         for delivery in parts {
             let key = (Arc::clone(group), delivery.partition);
-            let acks = request
-                .parts
-                .iter()
-                .find(|it| it.0 == key.1)
-                .map_or(&[][..], |it| &it.1);
+            let acks = request.parts.iter().find(|it| it.0 == key.1);
+            let acks = acks.map_or(&[][..], |it| &it.1);
             let result =
                 deliveries::check_records(scene, self.source(key.1), delivery, reads_committed);
-            judged(DELIVERIES, || self.describe(&key), result)?;
+            self.reported(DELIVERIES, &key, result)?;
             let partition = &*self.partitions.entry(key.clone()).or_default();
             let locks =
                 self.locks
@@ -442,22 +430,15 @@ impl ShareGroups {
             if sources::truth(scene, key.1).is_some()
                 && sources::is_observed(scene, share_log::TOPIC)
             {
-                let confirmed = if delivery.acknowledge_error == 0 {
-                    acks
-                } else {
-                    &[]
-                };
-                let result =
-                    deliveries::check_confirmed(partition, sent, confirmed).and_then(|()| {
-                        deliveries::check_counts(
-                            scene,
-                            (group, partition, &self.sources[&key.1]),
-                            (sent, opened_at),
-                            delivery,
-                        )
-                    });
-                judged(DELIVERIES, || self.describe(&key), result)?;
-                judged(LOCKS, || self.describe(&key), locks)?;
+                let (partition, source) = (&self.partitions[&key], &self.sources[&key.1]);
+                if delivery.acknowledge_error == 0 {
+                    let result = deliveries::check_confirmed(partition, sent, acks);
+                    self.reported(DELIVERIES, &key, result)?;
+                }
+                let of = (&**group, partition, source);
+                let result = deliveries::check_counts(scene, of, (sent, opened_at), delivery);
+                self.reported(DELIVERIES, &key, result)?;
+                self.reported(LOCKS, &key, locks)?;
             }
         }
         Ok(())

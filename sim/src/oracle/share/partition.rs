@@ -39,7 +39,7 @@ pub(super) struct SharePartition {
     /// The numbers of those that have taken effect.
     applied: BTreeSet<u64>,
     /// The acknowledgements that consumers have sent.
-    pub sent: BTreeSet<(i64, Acknowledge)>,
+    pub acknowledged: BTreeSet<(i64, Acknowledge)>,
     /// Each start offset and number of complete records, with the time from which it applied.
     pub history: Vec<(Nanos, i64, i64)>,
     /// When each offset's mark last changed.
@@ -216,7 +216,7 @@ impl SharePartition {
         let mut failed = Vec::new();
         for (offset, mark) in passed.chain(marked.map(|(offset, mark)| (*offset, Some(*mark)))) {
             let (count, was) = before.mark(offset);
-            let is_sent = |kind| self.sent.contains(&(offset, kind));
+            let is_sent = |kind| self.acknowledged.contains(&(offset, kind));
             let is_void = source.may_be_void(scene, key, offset);
             let has_failed = is_sent(Acknowledge::Reject) || least <= count + 1;
             let is_justified = match (was, mark.map(|it| it.1)) {

@@ -13,8 +13,10 @@ use ottla_machine::NodeId;
 
 use super::partition::SharePartition;
 use crate::history::Partition;
-use crate::oracle::Scene;
+use crate::oracle::{Scene, Verdict, Violation, fired, require};
 use crate::readers::share_log::{Change, Key, State};
+
+const NAME: &str = "share-replay";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replay {
@@ -35,12 +37,10 @@ impl Replay {
     }
 
     /// Checks the log start offset of a replica of any partition.
-    pub fn check_pruning(&self, log: Partition, start: i64) -> Result<(), String> {
+    pub fn check_pruning(&self, log: Partition, start: i64) -> Verdict {
         let mut snapshots = self.snapshots.get(&log).into_iter().flatten();
         match snapshots.find(|it| *it.1 < start) {
-            Some(lost) => Err(format!(
-                "the log starts at {start}, after the last snapshot of {lost:?}"
-            )),
+            Some(lost) => fired!("the log starts at {start}, after the last snapshot of {lost:?}"),
             None => Ok(()),
         }
     }
@@ -50,7 +50,7 @@ impl Replay {
         &mut self,
         scene: &Scene<'_>,
         partitions: &BTreeMap<Key, SharePartition>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         for (id, states, end) in scene.broker.iter().flat_map(|it| it.share_states()) {
             let log = Partition::new(id.topic_id.0, id.index);
             if !scene.has_committed(log, end.0, scene.at) {
@@ -58,26 +58,26 @@ impl Replay {
             }
             self.loading.remove(&(scene.node, log));
             let loaded = states.all().map(|(key, state)| as_logged(key, state));
-            let loaded = loaded.collect::<Result<BTreeMap<Key, State>, String>>()?;
+            let loaded = loaded.collect::<Result<BTreeMap<Key, State>, String>>();
+            let loaded = loaded.map_err(|what| Violation::new(NAME, what))?;
             let logged = self.snapshots.entry(log).or_default();
             for key in loaded.keys().chain(logged.keys()) {
                 let logged = partitions.get(key).and_then(|it| it.state.as_ref());
-                if loaded.get(key) != logged {
-                    let loaded = loaded.get(key);
-                    return Err(format!(
-                        "memory has {loaded:?} for {key:?}, but the log has {logged:?}"
-                    ));
-                }
+                let loaded = loaded.get(key);
+                require!(
+                    loaded == logged,
+                    "memory has {loaded:?} for {key:?}, but the log has {logged:?}"
+                )?;
             }
         }
         Ok(())
     }
 
     /// Checks that no state is left of a deleted topic.
-    pub fn check_deleted(&self, scene: &Scene<'_>) -> Result<(), String> {
+    pub fn check_deleted(&self, scene: &Scene<'_>) -> Verdict {
         let mut keys = self.snapshots.values().flat_map(BTreeMap::keys);
         match keys.find(|key| !scene.observer.partitions.contains_key(&key.1)) {
-            Some(key) => Err(format!("the state of {key:?} outlasts its topic")),
+            Some(key) => fired!("the state of {key:?} outlasts its topic"),
             None => Ok(()),
         }
     }
