@@ -128,15 +128,9 @@ impl Enforcement {
         if let Some((_, acl)) = acls.iter().find(|(_, it)| !acls.contains(it)) {
             return fired!("the authorizer's index lacks {acl}");
         }
-        let before = self
-            .acls
-            .replace((acls.clone(), offset))
-            .map_or(offset, |(_, it)| it);
-        let changed: Facts = states
-            .at(before)
-            .symmetric_difference(committed)
-            .cloned()
-            .collect();
+        let before = self.acls.replace((acls.clone(), offset));
+        let before = states.at(before.map_or(offset, |(_, it)| it));
+        let changed: Facts = before ^ committed;
         let repeated = rules(&changed).flat_map(|it| [it; ACCESSES_PER_CHANGE]);
         // The values are keyed, so that the run's own choices stay the same.
         let entity = (offset as u64) << 32 | u64::from(scene.life);
@@ -215,33 +209,23 @@ fn compare_decisions(
              {operation:?} by {user} at {address:?} on {kind:?} {name:?}"
         )
     };
+    let decide = |what, actual: bool, expected: bool| compare(what, actual.into(), expected.into());
     let is_allowed = node.allows(requested, resource_type, name);
-    compare(
-        "a decision",
-        is_allowed.into(),
-        subject.has(operation, kind, name).into(),
-    )?;
+    decide("a decision", is_allowed, subject.has(operation, kind, name))?;
     match stream.below(8) {
-        0 => compare(
-            "all operations",
-            node.operations(resource_type, name),
-            subject.operations(kind, name),
-        ),
+        0 => {
+            let actual = node.operations(resource_type, name);
+            compare("all operations", actual, subject.operations(kind, name))
+        }
         1 | 2 => {
             let is_allowed = node.allows_topic_or_cluster(requested, name);
-            compare(
-                "a topic or the cluster",
-                is_allowed.into(),
-                subject.has_on_either(operation, name).into(),
-            )
+            let expected = subject.has_on_either(operation, name);
+            decide("a topic or the cluster", is_allowed, expected)
         }
         _ if kind == ResourceKind::Topic => {
             let is_allowed = node.allows_on_some_topic(requested);
-            compare(
-                "some topic",
-                is_allowed.into(),
-                subject.has_on_some_topic(operation).into(),
-            )
+            let expected = subject.has_on_some_topic(operation);
+            decide("some topic", is_allowed, expected)
         }
         _ => Ok(()),
     }

@@ -170,12 +170,17 @@ impl Oracle for Security {
         let (Some(broker), Some(_)) = (scene.broker, &scene.script.security) else {
             return Ok(());
         };
-        let states = &self.states;
-        let process = self
-            .processes
-            .entry(scene.life)
-            .or_insert_with(|| Enforcement::new(states));
-        process.check(scene, broker, states)
+        let process = self.processes.entry(scene.life);
+        let process = process.or_insert_with(|| Enforcement::new(&self.states));
+        process.check(scene, broker, &self.states)
+    }
+}
+
+/// The action of a request that is not a login.
+fn action_of(request: &UserRequest) -> Option<&Action> {
+    match &request.body {
+        Body::Action(action) => Some(action),
+        Body::Login(..) | Body::TokenLogin(_) => None,
     }
 }
 
@@ -197,15 +202,7 @@ impl Security {
         self.states.window(sent.offset).map(subject).collect()
     }
 
-    /// Whether some state of the request's window allows it, and whether all do.
-    fn permission(&self, scene: &Scene<'_>, sent: &Sent) -> (bool, bool) {
-        match &sent.request.body {
-            Body::Action(action) => self.permits(scene, sent, action),
-            Body::Login(..) | Body::TokenLogin(_) => (false, false),
-        }
-    }
-
-    /// As [`Security::permission`], for any action of the request's sender.
+    /// Whether some state of the request's window allows its sender an action, and whether all do.
     fn permits(&self, scene: &Scene<'_>, sent: &Sent, action: &Action) -> (bool, bool) {
         let subjects = self.subjects(scene, sent);
         let is_possible = subjects.iter().any(|it| it.may_start(action));
@@ -237,24 +234,15 @@ impl Security {
         let own = scene.broker.map_or(-1, |it| it.image().offset.0);
         let applied =
             |node: &NodeView<'_>| Some(node.broker?.committed_image().map_or(-1, |it| it.offset.0));
-        let is_forwarded = matches!(&request.body, Body::Action(it) if changes::is_forwarded(it));
-        let others = scene
-            .nodes
-            .iter()
-            .filter(|_| is_forwarded)
-            .filter_map(applied);
-        let session = self
-            .sessions
-            .get(&request.link)
-            .filter(|it| scene.at < it.end);
+        let action = action_of(request);
+        let is_forwarded = action.is_some_and(changes::is_forwarded);
+        let others = scene.nodes.iter().filter(|_| is_forwarded);
+        let session = self.sessions.get(&request.link);
         let sent = Sent {
             request: Arc::clone(request),
-            offset: others.fold(own, i64::min),
-            session: session.cloned(),
-            changes: match &request.body {
-                Body::Action(action) => changes::changes(action, request.id),
-                Body::Login(..) | Body::TokenLogin(_) => Vec::new(),
-            },
+            offset: others.filter_map(applied).fold(own, i64::min),
+            session: session.filter(|it| scene.at < it.end).cloned(),
+            changes: action.map_or(Vec::new(), |it| changes::changes(it, request.id)),
             is_denied: false,
         };
         self.requests.insert(request.id, sent);
@@ -344,17 +332,11 @@ impl Security {
         outcome: &Outcome,
     ) -> Verdict {
         let (request, error) = (&sent.request, ErrorCode::from_code(outcome.error));
-        let fail = |why: &str| {
-            let user = sent
-                .session
-                .as_ref()
-                .map_or("an unknown user", |it| &it.user);
-            fired!("{request:?} of {user} got {outcome:?}, but {why}")
-        };
         let Some(Session { user, .. }) = &sent.session else {
-            return fail("its connection has no valid session");
+            return fired!("{request:?} got {outcome:?}, but its connection has no valid session");
         };
-        let (is_possible, is_certain) = self.permission(scene, sent);
+        let fail = |why: &str| fired!("{request:?} of {user} got {outcome:?}, but {why}");
+        let (is_possible, is_certain) = self.permits(scene, sent, action);
         let is_denied = outcome.is_denial();
         if is_denied && is_certain {
             return fail("the ACLs allow it");
@@ -431,16 +413,15 @@ impl Security {
                 "no state has this result, and the latest has {latest:?}"
             ));
         }
-        let has_succeeded = |index: usize| {
+        let error = |index: usize| {
             outcome
                 .parts
                 .get(index)
                 .map_or(outcome.error, |it| it.error)
-                == 0
         };
         let is_done = |facts: &Facts| {
             let mut changes = sent.changes.iter().enumerate();
-            changes.all(|(index, it)| !has_succeeded(index) || it.is_done(facts))
+            changes.all(|(index, it)| error(index) != 0 || it.is_done(facts))
         };
         match states.any(is_done) {
             true => Ok(()),
@@ -470,11 +451,8 @@ impl Security {
         if !errors.iter().any(|it| it.code() == outcome.error) {
             return Err(format!("the model has {errors:?}"));
         }
-        if outcome.error == 0
-            && !subjects
-                .iter()
-                .any(|it| tokens::agrees(it, action, &outcome.parts[0]))
-        {
+        let agrees = |it| tokens::agrees(it, action, &outcome.parts[0]);
+        if outcome.error == 0 && !subjects.iter().any(agrees) {
             return Err("no committed state has such tokens".to_owned());
         }
         Ok(())
@@ -553,7 +531,9 @@ impl Security {
             return fired!("{effect} is committed, but was not requested");
         };
         ids.retain(|id| {
-            !self.requests[id].is_denied && self.permission(scene, &self.requests[id]).0
+            let sent = &self.requests[id];
+            !sent.is_denied
+                && action_of(&sent.request).is_some_and(|it| self.permits(scene, sent, it).0)
         });
         if ids.is_empty() {
             return fired!("{effect} is committed, but {last:?} is not allowed");

@@ -27,10 +27,8 @@ fn rig(facts: &[Fact]) -> Rig<Security> {
         it.sha_512 = false;
     }
     Arc::make_mut(&mut rig.script).security = security;
-    rig.oracle
-        .states
-        .0
-        .push((-1, facts.iter().cloned().collect()));
+    let facts = facts.iter().cloned().collect();
+    rig.oracle.states.0.push((-1, facts));
     rig
 }
 
@@ -120,9 +118,7 @@ fn metadata_changes_exactly_as_acknowledged() {
     let mut rig = rig(&[]);
     let commit = |rig: &mut Rig<Security>, offset, facts: &[Fact]| {
         let facts: super::Facts = facts.iter().cloned().collect();
-        rig.judge(None, |oracle, scene| {
-            oracle.on_facts(scene, offset, facts.clone())
-        })
+        rig.judge(None, |oracle, scene| oracle.on_facts(scene, offset, facts))
     };
     let create = || Body::Action(Action::CreateAcls(vec![allow()]));
     passes(log_in(&mut rig, "admin", 0));
