@@ -31,6 +31,11 @@ pub(super) fn setting(scene: &Scene<'_>, name: &str, otherwise: u64) -> u64 {
     scene.script.setting(name).unwrap_or(otherwise)
 }
 
+/// The duration of a timeout in a request.
+pub(super) fn timeout(ms: i32) -> Nanos {
+    u64::from(ms.unsigned_abs()) * MS
+}
+
 /// Whether the disk was wiped or the group's log corrupted since then. Both happen while the node
 /// is down, so its later responses are reliable.
 pub(super) fn group_corrupted_since(scene: &Scene<'_>, group: &str, since: Nanos) -> bool {
@@ -49,13 +54,13 @@ pub(super) fn has_replica_of(scene: &Scene<'_>, group: &str) -> bool {
 /// As [`group_corrupted_since`], for a partition of `__consumer_offsets`.
 pub(super) fn log_corrupted_since(scene: &Scene<'_>, index: i32, since: Nanos) -> bool {
     let dir = format!("{TOPIC}-{index}/");
-    let hurts = |entry: &Entry| match entry {
+    let corrupts = |entry: &Entry| match entry {
         Entry::Wiped => true,
         Entry::Damaged { path, .. } => path.starts_with(&dir),
         _ => false,
     };
     let mut entries = scene.fault_log.entries();
-    entries.any(|(at, entry)| at >= since && hurts(entry))
+    entries.any(|(at, entry)| at >= since && corrupts(entry))
 }
 
 /// Whether this event may end the tenure of a group coordinator, or start one.
@@ -86,22 +91,22 @@ pub(super) fn loses(scene: &Scene<'_>, how: &Death) -> bool {
 /// Whether a coordinator may have checked for expired offsets. It does so periodically, and when a
 /// topic is deleted.
 pub(super) fn may_have_checked_expiry(scene: &Scene<'_>) -> bool {
-    let often = setting(scene, "offsets.retention.check.interval.ms", CHECKS);
-    scene.at >= often * MS
+    let interval_ms = setting(scene, "offsets.retention.check.interval.ms", CHECKS);
+    scene.at >= interval_ms * MS
         || !scene.ledger.ambiguous.is_empty()
         || scene.script.deleted_by_users().next().is_some()
 }
 
 /// Whether a commit that was written between these times may have expired at `now`.
 pub(super) fn may_have_expired(scene: &Scene<'_>, from: Nanos, to: Nanos, now: Nanos) -> bool {
-    let kept = setting(scene, "offsets.retention.minutes", RETENTION) * 60_000;
-    scene.clock.aged(from, to, now) >= kept as i64
+    let retention_ms = setting(scene, "offsets.retention.minutes", RETENTION) * 60_000;
+    scene.clock.aged(from, to, now) >= retention_ms as i64
 }
 
 /// Whether a producer whose last batch has this timestamp may have expired by now.
 pub(super) fn may_have_expired_producer(scene: &Scene<'_>, timestamp: i64) -> bool {
-    let kept = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
-    scene.clock.latest(scene.at) - timestamp >= kept
+    let retention_ms = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
+    scene.clock.latest(scene.at) - timestamp >= retention_ms
 }
 
 /// Whether the partition may have expired a producer. The timestamps of its batches do not matter.
@@ -109,14 +114,14 @@ pub(super) fn may_have_expired_producer(scene: &Scene<'_>, timestamp: i64) -> bo
 ///
 /// `rehearsed` is the time that a copy of the node has run since now. Its clock is never frozen.
 pub(super) fn forgets(scene: &Scene<'_>, topic: &str, index: i32, rehearsed: Nanos) -> bool {
-    let kept = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
+    let retention_ms = setting(scene, "producer.id.expiration.ms", PRODUCERS) as i64;
     // A replica that starts again at its leader's log start offset has no earlier producer state.
     let mut partitions = scene.observer.partitions.iter();
     let restarted = scene.script.is_cluster()
         && partitions
             .any(|(id, it)| *it.topic == *topic && id.index == index && it.highest_start > 0);
     let aged = scene.clock.aged(0, scene.at, scene.at) + (rehearsed / MS) as i64;
-    aged >= kept || restarted
+    aged >= retention_ms || restarted
 }
 
 /// Tracks which requests may have to wait for an earlier one on their connection.
@@ -126,26 +131,40 @@ pub(super) struct Pipelines {
     links: BTreeMap<u64, u32>,
     /// The requests that were sent on an idle connection.
     alone: BTreeSet<u64>,
+    /// When a process last became ready.
+    pub ready_at: Nanos,
 }
 
 impl Pipelines {
-    pub(super) fn on_sent(&mut self, sent: &SentRequest) {
-        let open = self.links.entry(sent.link).or_default();
-        *open += 1;
-        if *open == 1 {
-            self.alone.insert(sent.number);
-        }
-    }
-
-    /// Records a response or a loss. Returns whether the request was sent on an idle connection.
-    pub(super) fn on_ended(&mut self, sent: &SentRequest) -> bool {
-        if let Some(open) = self.links.get_mut(&sent.link) {
-            *open -= 1;
-            if *open == 0 {
-                self.links.remove(&sent.link);
+    /// Records an event. If that ends a request that has waited neither for an earlier one nor for
+    /// a restart, returns the request.
+    pub(super) fn see<'a>(
+        &mut self,
+        scene: &Scene<'_>,
+        seen: &Seen<'a>,
+    ) -> Option<&'a SentRequest> {
+        match *seen {
+            Seen::Ready { .. } => self.ready_at = scene.at,
+            Seen::SentRequest(sent) => {
+                let open = self.links.entry(sent.link).or_default();
+                *open += 1;
+                if *open == 1 {
+                    self.alone.insert(sent.number);
+                }
             }
+            Seen::Lost(sent) | Seen::Responded(sent, _) => {
+                if let Some(open) = self.links.get_mut(&sent.link) {
+                    *open -= 1;
+                    if *open == 0 {
+                        self.links.remove(&sent.link);
+                    }
+                }
+                let spans_restart = sent.at < self.ready_at || scene.ledger.died_since(sent.at);
+                return (self.alone.remove(&sent.number) && !spans_restart).then_some(sent);
+            }
+            _ => {}
         }
-        self.alone.remove(&sent.number)
+        None
     }
 }
 
@@ -161,17 +180,15 @@ impl Loaded {
     pub(super) fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
             seen if is_failover(scene, seen) => self.since.clear(),
-            Seen::Responded(sent, Reply::Group(reply)) => {
+            Seen::Responded(sent, Reply::Group(reply))
                 if let Request::Group(body) = &sent.body
                     && let Some(group) = body.group()
-                    && !scene.ledger.died_since(sent.at)
-                {
-                    if is_loaded(reply) {
-                        let since = self.since.entry(Arc::clone(group));
-                        since.or_insert(scene.at);
-                    } else if is_loading(reply) {
-                        self.since.remove(group);
-                    }
+                    && !scene.ledger.died_since(sent.at) =>
+            {
+                if is_loaded(reply) {
+                    self.since.entry(Arc::clone(group)).or_insert(scene.at);
+                } else if is_loading(reply) {
+                    self.since.remove(group);
                 }
             }
             _ => {}
@@ -231,44 +248,35 @@ fn is_loading(reply: &GroupResponse) -> bool {
 }
 
 /// The longest session timeout and the longest rebalance timeout of a group's members.
-pub(super) fn longest(scene: &Scene<'_>, wanted: &str) -> (Nanos, Nanos) {
+pub(super) fn longest(scene: &Scene<'_>, name: &str) -> (Nanos, Nanos) {
     let times = scene.script.operations().filter_map(|op| match op {
         Operation::JoinGroup {
             group,
             session_ms,
             rebalance_ms,
             ..
-        } if *wanted == format!("g{group}") => Some((*session_ms, *rebalance_ms)),
+        } if *name == format!("g{group}") => Some((*session_ms, *rebalance_ms)),
         // The rebalance timeout of these members is at least their session timeout.
         Operation::JoinModern {
             group,
             rebalance_ms,
             ..
-        } if *wanted == format!("g{group}") => Some((*rebalance_ms, *rebalance_ms)),
-        Operation::Share(ShareOperation::Consume(it)) if *wanted == *share_group_name(it.group) => {
-            Some((
-                scene.script.setting("group.share.session.timeout.ms")? as i32,
-                0,
-            ))
+        } if *name == format!("g{group}") => Some((*rebalance_ms, *rebalance_ms)),
+        Operation::Share(ShareOperation::Consume(it)) if *name == *share_group_name(it.group) => {
+            let session_ms = scene.script.setting("group.share.session.timeout.ms")?;
+            Some((session_ms as i32, 0))
         }
         _ => None,
     });
     let members = scene.script.applications.iter();
-    let members = members.filter(|it| it.setting("group.id") == Some(wanted));
+    let members = members.filter(|it| it.setting("group.id") == Some(name));
     let times = times.chain(members.map(|it| {
-        let ms = |name, default| {
-            it.setting(name)
-                .map_or(Ok(default), str::parse)
-                .expect("it is valid")
-        };
-        (
-            ms("session.timeout.ms", 45_000),
-            ms("max.poll.interval.ms", 300_000),
-        )
+        let ms = |name| it.setting(name).map(|ms| ms.parse().expect("it is valid"));
+        let session_ms = ms("session.timeout.ms").unwrap_or(45_000);
+        (session_ms, ms("max.poll.interval.ms").unwrap_or(300_000))
     }));
-    let nanos = |ms: i32| u64::from(ms.unsigned_abs()) * MS;
     times.fold((0, 0), |(session, rebalance), (one, other)| {
-        (session.max(nanos(one)), rebalance.max(nanos(other)))
+        (session.max(timeout(one)), rebalance.max(timeout(other)))
     })
 }
 
@@ -283,8 +291,8 @@ pub(super) fn turns(scene: &Scene<'_>) -> Nanos {
 
 /// Whether a memory pool is so small that a request may wait for other clients.
 pub(super) fn has_small_memory_pool(scene: &Scene<'_>) -> bool {
-    let room = scene.script.setting("queued.max.request.bytes");
-    room.is_some_and(|room| room < AMPLE_QUEUE_BYTES || room < 2 * largest_request(scene))
+    let limit = scene.script.setting("queued.max.request.bytes");
+    limit.is_some_and(|limit| limit < AMPLE_QUEUE_BYTES || limit < 2 * largest_request(scene))
         || scene.script.setting("queued.max.response.bytes").is_some()
 }
 
@@ -351,7 +359,8 @@ mod tests {
     use super::super::Oracle;
     use super::super::rig::{self, Rig, topic};
     use super::*;
-    use crate::history::groups::Commit;
+    use crate::oracle::rig_groups::committed_offset;
+    use crate::script::Target;
 
     #[derive(Default)]
     struct NoRules;
@@ -361,11 +370,7 @@ mod tests {
     #[test]
     fn partition_error_shows_that_coordinator_is_loading() {
         let fetched = |error| {
-            let none = Commit {
-                offset: -1,
-                metadata: "".into(),
-            };
-            let parts = vec![(topic("t", 1), none, error)];
+            let parts = vec![(topic("t", 1), committed_offset(-1, ""), error)];
             GroupResponse::Fetch { error: 0, parts }
         };
         assert!(is_loaded(&fetched(0)) && !is_loading(&fetched(0)));
@@ -375,14 +380,13 @@ mod tests {
     #[test]
     fn disk_error_excuses_loss_only_in_its_process() {
         let mut rig = Rig::<NoRules>::with("log.flush.on.ack", "false");
-        let loses = |rig: &mut Rig<NoRules>, how: Death, wanted: bool| {
+        let loses = |rig: &mut Rig<NoRules>, how: Death, expected: bool| {
             rig.die(how.clone());
-            assert_eq!(rig.judge(None, |_, scene| loses(scene, &how)), wanted);
+            assert_eq!(rig.judge(None, |_, scene| loses(scene, &how)), expected);
             rig.start();
         };
         loses(&mut rig, Death::Kill, false);
-        let what = "a sync of t0-0".to_owned();
-        rig.fault_log.record(rig.at, Entry::Failed { what });
+        rig.fault_log.record(rig.at, rig::failed_sync());
         loses(&mut rig, Death::Kill, true);
         loses(&mut rig, Death::Kill, false);
         loses(&mut rig, Death::PowerCut, true);
@@ -391,27 +395,22 @@ mod tests {
     #[test]
     fn corruption_excuses_only_earlier_state_of_its_partition() {
         let mut rig = Rig::<NoRules>::with("offsets.topic.num.partitions", "2");
-        let hurt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos| {
+        let is_corrupt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos| {
             rig.judge(None, |_, scene| group_corrupted_since(scene, group, since))
         };
         let index = partition_of("g1", 2);
         assert_ne!(partition_of("g2", 2), index);
         rig.die(Death::Kill);
-        let damaged = Entry::Damaged {
-            damage: rig::SEGMENT_ROT,
-            path: format!("{TOPIC}-{index}/00000000000000000000.log"),
-            from: 0,
-            partition: None,
-            offset: None,
-        };
-        rig.fault_log.record(rig.at, damaged);
+        let path = format!("{TOPIC}-{index}/00000000000000000000.log");
+        rig.fault_log
+            .record(rig.at, rig::corruption(Target::Segment, &path, None, None));
         let then = rig.at;
         rig.start();
-        assert!(hurt(&mut rig, "g1", 0));
-        assert!(!hurt(&mut rig, "g1", then + 1));
-        assert!(!hurt(&mut rig, "g2", 0));
+        assert!(is_corrupt(&mut rig, "g1", 0));
+        assert!(!is_corrupt(&mut rig, "g1", then + 1));
+        assert!(!is_corrupt(&mut rig, "g2", 0));
         rig.fault_log.record(rig.at, Entry::Wiped);
-        assert!(hurt(&mut rig, "g2", 0));
+        assert!(is_corrupt(&mut rig, "g2", 0));
     }
 
     #[test]
@@ -420,8 +419,7 @@ mod tests {
             |rig: &mut Rig<NoRules>, since| rig.judge(None, |_, scene| undone_since(scene, since));
         let mut rig = Rig::<NoRules>::new();
         assert!(!undone(&mut rig, 0));
-        let what = "a sync of t0-0".to_owned();
-        rig.fault_log.record(5 * MS, Entry::Failed { what });
+        rig.fault_log.record(5 * MS, rig::failed_sync());
         rig.at = 9 * MS;
         assert!(undone(&mut rig, 8 * MS));
         rig.die(Death::Offline("a sync failed".to_owned()));

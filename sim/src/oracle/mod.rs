@@ -32,12 +32,12 @@ use crate::history::{Partition, Reply, Seen};
 use crate::readers::observer::{ClusterEvent, Guarantee, ReplicaState};
 use crate::script::{Nanos, Script};
 pub use node::step_budget::step_budget;
-use results::{LATEST, fetch_offset, fetches, lookups};
+use results::{Join, LATEST, fetch_offset, fetches, lookups};
 pub use scene::{Scene, Stage};
 pub use storage::disk_retries::DiskRetries;
 pub use storage::periodic_work::Rest;
 #[cfg(test)]
-pub(crate) use tests::{rig, rig_groups};
+pub(crate) use tests::{rig, rig_groups, rig_transactions};
 pub(crate) use transactions::read as read_committed;
 pub(crate) use verdict::{fired, require};
 

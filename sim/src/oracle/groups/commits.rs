@@ -20,7 +20,7 @@ use ottla_protocol::messages::GroupRecord;
 use crate::history::groups::{Commit, GroupRequest, GroupResponse, Who};
 use crate::history::{Named, Reply, Request, Seen, SentRequest};
 use crate::oracle::groups::forgotten::Forgotten;
-use crate::oracle::{Oracle, Rehearsal, Scene, Verdict, Violation, excuses, fired};
+use crate::oracle::{Oracle, Rehearsal, Scene, Verdict, Violation, excuses, fired, require};
 use crate::readers::group_log;
 use crate::readers::observer::{Guarantee, LogCursor};
 use crate::script::Nanos;
@@ -46,7 +46,7 @@ enum Outcome {
 struct SentCommit {
     number: u64,
     link: u64,
-    sent: Nanos,
+    sent_at: Nanos,
     member: Arc<str>,
     generation: i32,
     commit: Commit,
@@ -60,26 +60,28 @@ impl SentCommit {
             Outcome::Known(at) => at,
             Outcome::Open | Outcome::Rejected => scene.at,
         };
-        excuses::may_have_expired(scene, self.sent, to, now)
+        excuses::may_have_expired(scene, self.sent_at, to, now)
     }
 }
 
-/// When a deletion was requested, and when it was acknowledged.
-#[derive(Clone, Copy, Debug)]
-struct Deleted {
-    sent: Nanos,
-    done: Option<Nanos>,
+/// A DeleteGroups request, or one partition of an OffsetDelete request.
+#[derive(Clone, Debug)]
+struct Deletion {
+    number: u64,
+    /// `None` for the entire group.
+    key: Option<Key>,
+    sent_at: Nanos,
+    acknowledged_at: Option<Nanos>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Commits {
     /// The commits of each partition, by request number.
-    made: BTreeMap<Key, BTreeMap<u64, SentCommit>>,
-    /// The OffsetDelete requests. `ended` has the DeleteGroups requests.
-    deleted: BTreeMap<Key, BTreeMap<u64, Deleted>>,
-    ended: BTreeMap<Arc<str>, BTreeMap<u64, Deleted>>,
+    commits: BTreeMap<Key, BTreeMap<u64, SentCommit>>,
+    /// The deletions of each group.
+    deletions: BTreeMap<Arc<str>, Vec<Deletion>>,
     /// The topics that each member has subscribed to in all of its joins.
-    wants: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    subscriptions: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// Missing offsets that may have expired, by member: when that was seen, and the violation to
     /// report if the member turns out to be still in the group.
     missing: BTreeMap<Arc<str>, (Nanos, String)>,
@@ -112,15 +114,15 @@ impl Oracle for Commits {
     }
 
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
-        if self.made.is_empty() {
+        if self.commits.is_empty() {
             return Ok(());
         }
         // The disk belongs to the restarted node, which has finished recovery.
         let groups = group_log::groups(scene.media).map_err(|what| Violation::new(NAME, what))?;
         // Include every acknowledgement so far.
-        let sent = scene.at + 1;
+        let sent_at = scene.at + 1;
         let now = scene.at + rehearsal.lasted;
-        for key in self.made.keys() {
+        for key in self.commits.keys() {
             let (group, topic, index) = key;
             if excuses::group_corrupted_since(scene, group, 0)
                 || !excuses::has_replica_of(scene, group)
@@ -128,24 +130,19 @@ impl Oracle for Commits {
                 continue;
             }
             let of = (Arc::clone(topic), *index);
-            let shown = groups.get(group).and_then(|group| group.commits.get(&of));
-
-            let shown = shown.map(|it| Commit {
+            let returned = groups.get(group).and_then(|group| group.commits.get(&of));
+            let returned = returned.map(|it| Commit {
                 offset: it.offset,
                 metadata: Arc::from(&*it.metadata),
             });
-            let shown = shown.filter(|it| !self.is_initial(scene, key, sent, it));
-            if let Some(Err(what)) = shown
-                .as_ref()
-                .map(|it| self.check_offset(scene, key, sent, it))
+            let returned = returned.filter(|it| !self.is_initial(scene, key, sent_at, it));
+            if let Some(returned) = returned {
+                let result = self.check_offset(scene, key, sent_at, &returned);
+                result.or_else(|what| fired!("after a restart {what}"))?;
+            } else if let Some(attempt) = self.missing(scene, key, sent_at)
+                && !attempt.may_have_expired(scene, now)
             {
-                return fired!("after a restart {what}");
-            }
-            let missing = shown.is_none().then(|| self.missing(scene, key, sent));
-            if let Some(made) = missing.flatten()
-                && !made.may_have_expired(scene, now)
-            {
-                let what = format!("{} was acknowledged but is missing", made.number);
+                let what = format!("{} was acknowledged but is missing", attempt.number);
                 return fired!("after a restart commit #{what}");
             }
         }
@@ -183,58 +180,60 @@ fn is_pending(scene: &Scene<'_>, (group, topic, index): &Key, commit: &Commit) -
 impl Commits {
     /// Records that the acknowledged commits and deletions of these groups may be lost.
     fn forget(&mut self, which: impl Fn(&str) -> bool) {
-        let made = self.made.iter_mut().filter(|((group, ..), _)| which(group));
-        for made in made.flat_map(|(_, made)| made.values_mut()) {
-            if let Outcome::Known(_) = made.outcome {
-                made.outcome = Outcome::Open;
+        let commits = self.commits.iter_mut().filter(|(key, _)| which(&key.0));
+        for attempt in commits.flat_map(|(_, it)| it.values_mut()) {
+            if let Outcome::Known(_) = attempt.outcome {
+                attempt.outcome = Outcome::Open;
             }
         }
-        let of_groups = self.ended.iter_mut().filter(|(group, _)| which(group));
-        let of_groups = of_groups.flat_map(|(_, deleted)| deleted.values_mut());
-        let deleted = self.deleted.iter_mut();
-        let deleted = deleted.filter(|((group, ..), _)| which(group));
-        let deleted = deleted.flat_map(|(_, deleted)| deleted.values_mut());
-        for deleted in deleted.chain(of_groups) {
-            deleted.done = None;
+        let deletions = self.deletions.iter_mut().filter(|(group, _)| which(group));
+        for deletion in deletions.flat_map(|(_, it)| it) {
+            deletion.acknowledged_at = None;
         }
     }
 
+    /// The requested deletions of an offset or of its group.
+    fn deletions_of(&self, key: &Key) -> impl Iterator<Item = &Deletion> {
+        let of_group = self.deletions.get(&key.0).into_iter().flatten();
+        of_group.filter(move |it| it.key.as_ref().is_none_or(|it| it == key))
+    }
+
     fn on_request(&mut self, sent: &SentRequest, body: &GroupRequest) {
-        let deletion = Deleted {
-            sent: sent.at,
-            done: None,
+        let deletion = |key| Deletion {
+            number: sent.number,
+            key,
+            sent_at: sent.at,
+            acknowledged_at: None,
         };
         match body {
             GroupRequest::Commit { who, parts } => {
                 for (named, commit) in parts {
-                    let of = self.made.entry(key(&who.group, named)).or_default();
-                    let made = SentCommit {
+                    let of = self.commits.entry(key(&who.group, named)).or_default();
+                    let attempt = SentCommit {
                         number: sent.number,
                         link: sent.link,
-                        sent: sent.at,
+                        sent_at: sent.at,
                         member: Arc::clone(&who.member),
                         generation: who.generation,
                         commit: commit.clone(),
                         outcome: Outcome::Open,
                     };
-                    of.insert(sent.number, made);
+                    of.insert(sent.number, attempt);
                 }
             }
             GroupRequest::DeleteOffsets { group, parts } => {
-                for named in parts {
-                    let of = self.deleted.entry(key(group, named)).or_default();
-                    of.insert(sent.number, deletion);
-                }
+                let deletions = self.deletions.entry(Arc::clone(group)).or_default();
+                deletions.extend(parts.iter().map(|it| deletion(Some(key(group, it)))));
             }
             GroupRequest::Delete { group } => {
-                let of = self.ended.entry(Arc::clone(group)).or_default();
-                of.insert(sent.number, deletion);
+                let deletions = self.deletions.entry(Arc::clone(group)).or_default();
+                deletions.push(deletion(None));
             }
             GroupRequest::Join { who, topics, .. } if !who.member.is_empty() => {
                 let topics: BTreeSet<Arc<str>> = topics.iter().cloned().collect();
-                let wants = self.wants.entry(Arc::clone(&who.member));
-                let wants = wants.or_insert_with(|| topics.clone());
-                wants.retain(|topic| topics.contains(topic));
+                let subscriptions = self.subscriptions.entry(Arc::clone(&who.member));
+                let subscriptions = subscriptions.or_insert_with(|| topics.clone());
+                subscriptions.retain(|topic| topics.contains(topic));
             }
             _ => {}
         }
@@ -248,16 +247,11 @@ impl Commits {
         reply: &GroupResponse,
     ) -> Verdict {
         match (body, reply) {
-            (
-                GroupRequest::Commit { who, .. },
-                GroupResponse::Commit {
-                    parts: notifications,
-                },
-            ) => {
-                for (named, error) in notifications {
+            (GroupRequest::Commit { who, .. }, GroupResponse::Commit { parts }) => {
+                for (named, error) in parts {
                     self.decided(scene, &key(&who.group, named), sent.number, *error);
                 }
-                let succeeded = notifications.iter().any(|(_, error)| *error == 0);
+                let succeeded = parts.iter().any(|(_, error)| *error == 0);
                 self.check_member(sent, who, succeeded)
             }
             (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error }) => {
@@ -268,62 +262,61 @@ impl Commits {
                 GroupResponse::DeleteOffsets { error: 0, parts },
             ) => {
                 for (named, _) in parts.iter().filter(|(_, error)| *error == 0) {
-                    let of = self.deleted.entry(key(group, named)).or_default();
-                    if let Some(deleted) = of.get_mut(&sent.number) {
-                        deleted.done = Some(scene.at);
-                    }
+                    self.on_deleted(scene, group, sent.number, Some(key(group, named)));
                 }
                 Ok(())
             }
             (GroupRequest::Delete { group }, GroupResponse::Delete { error: 0 }) => {
-                let of = self.ended.entry(Arc::clone(group)).or_default();
-                if let Some(deleted) = of.get_mut(&sent.number) {
-                    deleted.done = Some(scene.at);
-                }
+                self.on_deleted(scene, group, sent.number, None);
                 Ok(())
             }
+            // The `transactions` oracle checks the other groups.
             (
                 GroupRequest::Fetch {
                     group, parts, who, ..
                 },
                 GroupResponse::Fetch {
-                    error: 0,
-                    parts: notifications,
+                    error,
+                    parts: results,
                 },
-            ) => self.shown(
-                scene,
-                sent,
-                group,
-                parts.as_deref(),
-                who.as_ref(),
-                notifications,
-            ),
+            ) if *error == 0 && !scene.ledger.is_transacted(group) => {
+                let absent = self.on_fetched(scene, sent, group, parts.is_none(), results)?;
+                let check = |key| self.absent(scene, sent, who.as_ref(), key);
+                absent.iter().try_for_each(check)
+            }
             _ => Ok(()),
         }
     }
 
+    fn on_deleted(&mut self, scene: &Scene<'_>, group: &str, number: u64, key: Option<Key>) {
+        let deletions = self.deletions.get_mut(group).into_iter().flatten();
+        for deletion in deletions.filter(|it| it.number == number && it.key == key) {
+            deletion.acknowledged_at = Some(scene.at);
+        }
+    }
+
     fn decided(&mut self, scene: &Scene<'_>, key: &Key, number: u64, error: i16) {
-        let of = self.made.get_mut(key);
-        let Some(made) = of.and_then(|of| of.get_mut(&number)) else {
+        let of = self.commits.get_mut(key);
+        let Some(attempt) = of.and_then(|of| of.get_mut(&number)) else {
             return;
         };
         let topic = matches!(error, UNKNOWN_TOPIC_OR_PARTITION | UNKNOWN_TOPIC_ID);
         let known = ottla_protocol::ErrorCode::from_code(error);
-        let perhaps = known.is_none_or(ottla_protocol::ErrorCode::is_retriable);
+        let may_be_stored = known.is_none_or(ottla_protocol::ErrorCode::is_retriable);
         // A crash since the request may have lost the commit.
-        let late = excuses::lossy_since(scene, made.sent);
-        made.outcome = match error {
-            0 if late => Outcome::Open,
+        let may_be_lost = excuses::lossy_since(scene, attempt.sent_at);
+        attempt.outcome = match error {
+            0 if may_be_lost => Outcome::Open,
             0 => Outcome::Known(scene.at),
-            _ if perhaps && !topic => made.outcome,
+            _ if may_be_stored && !topic => attempt.outcome,
             _ => Outcome::Rejected,
         };
     }
 
     /// Reports a missing offset if a later request shows that its member is still in the group.
     fn check_member(&mut self, sent: &SentRequest, who: &Who, succeeded: bool) -> Verdict {
-        let misses = self.missing.get(&who.member);
-        if misses.is_none_or(|(since, _)| sent.at < *since) {
+        let missing = self.missing.get(&who.member);
+        if missing.is_none_or(|(since, _)| sent.at < *since) {
             return Ok(());
         }
         match self.missing.remove(&who.member).filter(|_| succeeded) {
@@ -332,25 +325,21 @@ impl Commits {
         }
     }
 
-    fn shown(
+    /// Checks the offsets that OffsetFetch has returned. Returns the partitions that have none.
+    fn on_fetched(
         &mut self,
         scene: &Scene<'_>,
         sent: &SentRequest,
         group: &Arc<str>,
-        wanted: Option<&[Named]>,
-        who: Option<&Who>,
-        notifications: &[(Named, Commit, i16)],
-    ) -> Verdict {
-        // The `transactions` oracle checks these groups.
-        if scene.ledger.is_transacted(group) {
-            return Ok(());
-        }
+        fetches_all: bool,
+        results: &[(Named, Commit, i16)],
+    ) -> Result<BTreeSet<Key>, Violation> {
         let mut absent: BTreeSet<Key> = BTreeSet::new();
-        if wanted.is_none() {
-            let all = self.made.keys().filter(|(of, ..)| of == group);
+        if fetches_all {
+            let all = self.commits.keys().filter(|(of, ..)| of == group);
             absent.extend(all.cloned());
         }
-        for (named, commit, error) in notifications {
+        for (named, commit, error) in results {
             let key = key(group, named);
             if *error != 0 {
                 absent.remove(&key);
@@ -361,58 +350,45 @@ impl Commits {
                 continue;
             }
             absent.remove(&key);
-            if let Err(what) = self.check_offset(scene, &key, sent.at, commit) {
-                return fired!("#{}: {what}", sent.number);
-            }
-            let lossy = excuses::lossy_since(scene, sent.at);
-            let made = self
-                .made
-                .get_mut(&key)
-                .into_iter()
-                .flat_map(BTreeMap::values_mut);
-            let mut equal = made.filter(|made| made.commit == *commit);
-            let is_certain =
-                !excuses::is_initial_offset(scene, &named.topic, commit.offset, &commit.metadata);
-            let made = equal
-                .next()
-                .filter(|_| is_certain && equal.next().is_none());
-            if let Some(made) = made.filter(|made| made.outcome == Outcome::Open && !lossy) {
-                if !excuses::group_corrupted_since(scene, group, 0)
-                    && is_pending(scene, &key, commit)
-                {
-                    return fired!(
-                        "#{}: commit #{} is above the high watermark",
-                        sent.number,
-                        made.number
-                    );
-                }
-                made.outcome = Outcome::Known(scene.at);
+            let number = sent.number;
+            let result = self.check_offset(scene, &key, sent.at, commit);
+            result.or_else(|what| fired!("#{number}: {what}"))?;
+            let all = self.commits.get_mut(&key).into_iter().flatten();
+            let mut equal = all.filter(|(_, attempt)| attempt.commit == *commit);
+            if let (Some((only, attempt)), None) = (equal.next(), equal.next())
+                && attempt.outcome == Outcome::Open
+                && !excuses::lossy_since(scene, sent.at)
+                && !excuses::is_initial_offset(scene, &named.topic, commit.offset, &commit.metadata)
+            {
+                require!(
+                    excuses::group_corrupted_since(scene, group, 0)
+                        || !is_pending(scene, &key, commit),
+                    "#{number}: commit #{only} is above the high watermark"
+                )?;
+                attempt.outcome = Outcome::Known(scene.at);
             }
         }
-        for key in absent {
-            self.absent(scene, sent, who, &key)?;
-        }
-        Ok(())
+        Ok(absent)
     }
 
     /// Whether the coordinator may have written an offset, and no client's commit explains it.
-    fn is_initial(&self, scene: &Scene<'_>, key: &Key, sent: Nanos, shown: &Commit) -> bool {
-        excuses::is_initial_offset(scene, &key.1, shown.offset, &shown.metadata)
-            && self.check_offset(scene, key, sent, shown).is_err()
+    fn is_initial(&self, scene: &Scene<'_>, key: &Key, sent_at: Nanos, returned: &Commit) -> bool {
+        excuses::is_initial_offset(scene, &key.1, returned.offset, &returned.metadata)
+            && self.check_offset(scene, key, sent_at, returned).is_err()
     }
 
-    /// Checks an offset that was returned for a request sent at `sent`.
+    /// Checks an offset that was returned for a request sent at `sent_at`.
     fn check_offset(
         &self,
         scene: &Scene<'_>,
         key: &Key,
-        sent: Nanos,
-        shown: &Commit,
+        sent_at: Nanos,
+        returned: &Commit,
     ) -> Result<(), String> {
-        let mut result = Err(format!("{shown:?}, which was never committed"));
-        let all = self.made.get(key).into_iter().flat_map(BTreeMap::values);
-        for made in all.filter(|made| made.commit == *shown) {
-            result = result.or_else(|_| self.check_commit(scene, key, sent, made));
+        let mut result = Err(format!("{returned:?}, which was never committed"));
+        let all = self.commits.get(key).into_iter().flat_map(BTreeMap::values);
+        for attempt in all.filter(|attempt| attempt.commit == *returned) {
+            result = result.or_else(|_| self.check_commit(scene, key, sent_at, attempt));
         }
         let (group, topic, index) = key;
         result.map_err(|what| format!("for {topic}-{index}, {group} has {what}"))
@@ -423,53 +399,47 @@ impl Commits {
         &self,
         scene: &Scene<'_>,
         key @ (group, ..): &Key,
-        sent: Nanos,
-        made: &SentCommit,
+        sent_at: Nanos,
+        attempt: &SentCommit,
     ) -> Result<(), String> {
-        let of = self.made.get(key);
-        let notifications = format!("offset {} of commit #{}", made.commit.offset, made.number);
-        if made.outcome == Outcome::Rejected {
-            return Err(format!("{notifications}, which was rejected"));
+        let of = self.commits.get(key);
+        let (offset, number) = (attempt.commit.offset, attempt.number);
+        let what = format!("offset {offset} of commit #{number}");
+        if attempt.outcome == Outcome::Rejected {
+            return Err(format!("{what}, which was rejected"));
         }
-        let then = match made.outcome {
+        let then = match attempt.outcome {
             Outcome::Known(at) => at,
-            Outcome::Open | Outcome::Rejected => made.sent,
+            Outcome::Open | Outcome::Rejected => attempt.sent_at,
         };
-        let reset = self.ended.contains_key(group) || self.forgotten.since(scene, group, then);
+        let deletes_group = self.deletions_of(key).any(|it| it.key.is_none());
+        let reset = deletes_group || self.forgotten.since(scene, group, then);
         let newer = of.into_iter().flat_map(BTreeMap::values).find(|other| {
-            let known = matches!(other.outcome, Outcome::Known(since) if since < sent);
-            known && certainly_before(made, other, reset)
+            let known = matches!(other.outcome, Outcome::Known(since) if since < sent_at);
+            known && certainly_before(attempt, other, reset)
         });
         if let Some(newer) = newer {
-            let what = format!("{notifications}, but #{} came after it", newer.number);
-            return Err(what);
+            return Err(format!("{what}, but #{} came after it", newer.number));
         }
-        let Outcome::Known(known) = made.outcome else {
+        let Outcome::Known(known) = attempt.outcome else {
             return Ok(());
         };
-        let deletions = self.deleted.get(key).into_iter().flatten();
-        let of_group = self.ended.get(group).into_iter().flatten();
-        let deleted = deletions.chain(of_group).find(|(_, deleted)| {
-            known < deleted.sent && deleted.done.is_some_and(|done| done < sent)
-        });
-        match deleted {
-            Some((number, _)) => Err(format!("{notifications}, which #{number} has deleted")),
+        let is_done = |it: &&Deletion| it.acknowledged_at.is_some_and(|at| at < sent_at);
+        let mut done = self.deletions_of(key).filter(is_done);
+        match done.find(|it| known < it.sent_at) {
+            Some(it) => Err(format!("{what}, which #{} has deleted", it.number)),
             None => Ok(()),
         }
     }
 
-    /// The newest commit that must exist at `sent`, unless a deletion was requested.
-    fn missing(&self, scene: &Scene<'_>, key: &Key, sent: Nanos) -> Option<&SentCommit> {
-        let (group, topic, _) = key;
-        let may_be_deleted = self.deleted.contains_key(key)
-            || self.ended.contains_key(group)
-            || scene.ledger.ambiguous.contains(topic);
-        if may_be_deleted {
+    /// The newest commit that must exist at `sent_at`, unless a deletion was requested.
+    fn missing(&self, scene: &Scene<'_>, key: &Key, sent_at: Nanos) -> Option<&SentCommit> {
+        if self.deletions_of(key).next().is_some() || scene.ledger.ambiguous.contains(&key.1) {
             return None;
         }
-        let made = self.made.get(key)?.values();
-        let known = made.filter(|made| matches!(made.outcome, Outcome::Known(at) if at < sent));
-        known.max_by_key(|made| made.sent)
+        let all = self.commits.get(key)?.values();
+        let known = all.filter(|it| matches!(it.outcome, Outcome::Known(at) if at < sent_at));
+        known.max_by_key(|it| it.sent_at)
     }
 
     /// Checks a partition for which no offset was returned.
@@ -480,29 +450,24 @@ impl Commits {
         who: Option<&Who>,
         key: &Key,
     ) -> Verdict {
-        let Some(made) = self.missing(scene, key, sent.at) else {
+        let Some(attempt) = self.missing(scene, key, sent.at) else {
             return Ok(());
         };
         let (group, topic, index) = key;
         let what = format!(
             "#{}: {group} has nothing for {topic}-{index}, but commit #{} was acknowledged",
-            sent.number, made.number
+            sent.number, attempt.number
         );
-        if !(excuses::may_have_checked_expiry(scene) && made.may_have_expired(scene, scene.at)) {
+        if !(excuses::may_have_checked_expiry(scene) && attempt.may_have_expired(scene, scene.at)) {
             return fired(NAME, what);
         }
         // The member was in the group when it committed.
-        let of_member = who.filter(|who| {
-            made.member == who.member
-                && made.generation >= 0
-                && self
-                    .wants
-                    .get(&who.member)
-                    .is_some_and(|wants| wants.contains(topic))
-        });
-        if let Some(who) = of_member {
-            let misses = (scene.at, what);
-            self.missing.insert(Arc::clone(&who.member), misses);
+        if let Some(who) = who.filter(|who| attempt.member == who.member && attempt.generation >= 0)
+            && let Some(topics) = self.subscriptions.get(&who.member)
+            && topics.contains(topic)
+        {
+            self.missing
+                .insert(Arc::clone(&who.member), (scene.at, what));
         }
         Ok(())
     }
@@ -513,7 +478,7 @@ fn certainly_before(one: &SentCommit, other: &SentCommit, reset: bool) -> bool {
     if one.number == other.number {
         return false;
     }
-    let responded = matches!(one.outcome, Outcome::Known(at) if at < other.sent);
+    let responded = matches!(one.outcome, Outcome::Known(at) if at < other.sent_at);
     let in_a_row = one.link == other.link && one.number < other.number;
     let older = !reset && one.generation >= 0 && one.generation < other.generation;
     responded || in_a_row || older
@@ -524,37 +489,28 @@ mod tests {
     use super::*;
     use crate::history::Death;
     use crate::oracle::rig::{Rig, create, fires, node, passes, script};
-    use crate::oracle::rig_groups::{
-        commit, committed, heard, heartbeat, join, look, part, shows, who,
-    };
+    use crate::oracle::rig_groups::{commit, committed, join, part, who};
     use crate::script::MS;
-
-    fn none() -> Reply {
-        shows(-1, "")
-    }
-
-    impl Rig<Commits> {
-        fn fetch_offset(&mut self, offset: i64, metadata: &str) -> Verdict {
-            self.exchange(look(None), &shows(offset, metadata))
-        }
-    }
 
     /// Two acknowledged commits of one member.
     fn two() -> Rig<Commits> {
         let mut rig = Rig::new();
         let a = who("a", 3);
-        passes(rig.exchange(commit(&a, 5, "one"), &committed(0)));
-        passes(rig.exchange(commit(&a, 9, "two"), &committed(0)));
+        passes(rig.commit(&a, 5, "one", 0));
+        passes(rig.commit(&a, 9, "two", 0));
         rig
     }
 
     #[test]
     fn latest_acknowledged_commit_is_returned() {
-        passes(two().fetch_offset(9, "two"));
-        fires(two().fetch_offset(5, "one"), "came after it");
-        fires(two().exchange(look(None), &none()), "has nothing for t1-0");
-        fires(two().fetch_offset(5, "two"), "which was never committed");
-        fires(two().fetch_offset(9, "three"), "never committed");
+        passes(two().fetch_offset(None, 9, "two"));
+        fires(two().fetch_offset(None, 5, "one"), "came after it");
+        fires(two().fetch_offset(None, -1, ""), "has nothing for t1-0");
+        fires(
+            two().fetch_offset(None, 5, "two"),
+            "which was never committed",
+        );
+        fires(two().fetch_offset(None, 9, "three"), "never committed");
     }
 
     #[test]
@@ -563,7 +519,7 @@ mod tests {
             let mut rig = two();
             rig.fault_log.flush_on_ack = flush;
             rig.restart(Death::PowerCut);
-            rig.fetch_offset(5, "one")
+            rig.fetch_offset(None, 5, "one")
         };
         passes(after(false));
         fires(after(true), "came after it");
@@ -572,29 +528,29 @@ mod tests {
     #[test]
     fn rejected_commit_is_never_returned_and_returned_commit_stays() {
         let mut rig = two();
-        let body = commit(&who("a", 3), 11, "three");
-        passes(rig.exchange(body, &committed(22)));
-        fires(rig.fetch_offset(11, "three"), "was rejected");
+        passes(rig.commit(&who("a", 3), 11, "three", 22));
+        fires(rig.fetch_offset(None, 11, "three"), "was rejected");
         let mut rig = two();
         rig.send(commit(&who("b", 4), 11, "three"));
-        passes(rig.fetch_offset(9, "two"));
-        passes(rig.fetch_offset(11, "three"));
-        fires(rig.fetch_offset(9, "two"), "came after it");
+        passes(rig.fetch_offset(None, 9, "two"));
+        passes(rig.fetch_offset(None, 11, "three"));
+        fires(rig.fetch_offset(None, 9, "two"), "came after it");
     }
 
     #[test]
     fn zombie_commit_does_not_replace_a_newer_generations() {
         let late = |generation: i32| {
             let mut rig = Rig::<Commits>::new();
-            let lost = rig.send(commit(&who("a", 3), 5, "old"));
-            passes(rig.see(&Seen::Lost(&lost)));
+            passes(rig.lose(commit(&who("a", 3), 5, "old")));
             let sent = rig.send(commit(&who("b", generation), 9, "new"));
             let sent = SentRequest { link: 2, ..sent };
             passes(rig.respond(&sent, &committed(0)));
-            let of = rig.oracle.made.values_mut().flat_map(BTreeMap::values_mut);
-            let lost = of.into_iter().find(|made| made.commit.offset == 5);
+            let all = rig.oracle.commits.values_mut();
+            let lost = all
+                .flat_map(BTreeMap::values_mut)
+                .find(|it| it.commit.offset == 5);
             lost.expect("the commit is recorded").link = 7;
-            rig.fetch_offset(5, "old")
+            rig.fetch_offset(None, 5, "old")
         };
         passes(late(3));
         fires(late(4), "came after it");
@@ -609,9 +565,9 @@ mod tests {
         let parts = vec![(part(), 0)];
         let done = Reply::Group(GroupResponse::DeleteOffsets { error: 0, parts });
         passes(rig.exchange(body, &done));
-        passes(rig.exchange(look(None), &none()));
+        passes(rig.fetch_offset(None, -1, ""));
         rig.restart(Death::Kill);
-        fires(rig.fetch_offset(9, "two"), "has deleted");
+        fires(rig.fetch_offset(None, 9, "two"), "has deleted");
     }
 
     #[test]
@@ -621,26 +577,25 @@ mod tests {
         rig.set("offsets.retention.check.interval.ms", "1");
         let a = who("a", 3);
         rig.send(join(&a));
-        passes(rig.exchange(commit(&a, 5, "one"), &committed(0)));
+        passes(rig.commit(&a, 5, "one", 0));
         rig.at += 100_000 * MS;
-        passes(rig.exchange(look(None), &none()));
-        passes(rig.exchange(look(Some(&a)), &none()));
-        let mut other = rig;
-        passes(other.exchange(heartbeat(&a), &heard(25)));
-        passes(other.exchange(look(Some(&a)), &none()));
-        fires(other.exchange(heartbeat(&a), &heard(0)), "has nothing for");
+        passes(rig.fetch_offset(None, -1, ""));
+        passes(rig.fetch_offset(Some(&a), -1, ""));
+        passes(rig.heartbeat(&a, 25));
+        passes(rig.fetch_offset(Some(&a), -1, ""));
+        fires(rig.heartbeat(&a, 0), "has nothing for");
     }
 
     #[test]
     fn commits_are_checked_after_a_restart() {
         let (broker, left) = node(script(vec![create(1)]));
-        let shown = |commits: &[Option<(i64, &str)>]| {
+        let returned = |commits: &[Option<(i64, &str)>]| {
             let mut rig = two();
             group_log::made::commits(&mut rig.media, commits);
             rig.rehearsed(&broker, &left)
         };
-        passes(shown(&[Some((5, "one")), Some((9, "two"))]));
-        fires(shown(&[Some((5, "one"))]), "after a restart");
-        fires(shown(&[Some((9, "two")), None]), "is missing");
+        passes(returned(&[Some((5, "one")), Some((9, "two"))]));
+        fires(returned(&[Some((5, "one"))]), "after a restart");
+        fires(returned(&[Some((9, "two")), None]), "is missing");
     }
 }

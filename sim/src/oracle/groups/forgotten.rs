@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::history::groups::{GroupRequest, GroupResponse, Who};
+use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::{Reply, Request, Seen, SentRequest};
-use crate::oracle::{Scene, excuses};
-use crate::script::{MS, Nanos};
+use crate::oracle::{Join, Scene, excuses};
+use crate::script::Nanos;
 
 /// The members and offsets that are known to exist.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +65,16 @@ impl Forgotten {
     /// Records an event.
     pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) {
         match seen {
-            Seen::SentRequest(sent) => self.on_request(sent),
+            Seen::SentRequest(sent) if let Request::Group(body) = &sent.body => {
+                self.on_request(body)
+            }
+            seen if let Some(join) = Join::successful(seen)
+                && join.who.instance.is_none() =>
+            {
+                let lasts = excuses::timeout(join.session_ms.min(join.rebalance_ms));
+                let group = self.group(&join.who.group);
+                group.on_success(scene, join.sent, join.member, Some(lasts));
+            }
             Seen::Responded(sent, Reply::Group(reply)) => self.on_response(scene, sent, reply),
             _ => {}
         }
@@ -84,24 +93,20 @@ impl Forgotten {
         self.since(scene, group, since) || excuses::group_corrupted_since(scene, group, since)
     }
 
-    fn on_request(&mut self, sent: &SentRequest) {
-        match &sent.body {
-            Request::Group(GroupRequest::Leave { who }) => {
-                let group = self.groups.entry(Arc::clone(&who.group)).or_default();
-                let member = group.members.entry(Arc::clone(&who.member)).or_default();
-                member.leaves = true;
+    fn group(&mut self, name: &Arc<str>) -> &mut Group {
+        self.groups.entry(Arc::clone(name)).or_default()
+    }
+
+    fn on_request(&mut self, body: &GroupRequest) {
+        match body {
+            GroupRequest::Leave { who } => {
+                let members = &mut self.group(&who.group).members;
+                members.entry(Arc::clone(&who.member)).or_default().leaves = true;
             }
-            Request::Group(GroupRequest::Delete { group }) => {
-                self.groups
-                    .entry(Arc::clone(group))
-                    .or_default()
-                    .may_be_deleted = true;
-            }
-            Request::Group(GroupRequest::DeleteOffsets { group, parts }) => {
-                let group = self.groups.entry(Arc::clone(group)).or_default();
-                let parts = parts.iter();
-                let parts = parts.map(|named| (Arc::clone(&named.topic), named.index));
-                group.delete_requested.extend(parts);
+            GroupRequest::Delete { group } => self.group(group).may_be_deleted = true,
+            GroupRequest::DeleteOffsets { group, parts } => {
+                let parts = parts.iter().map(|it| (Arc::clone(&it.topic), it.index));
+                self.group(group).delete_requested.extend(parts);
             }
             _ => {}
         }
@@ -111,37 +116,18 @@ impl Forgotten {
         let Request::Group(body) = &sent.body else {
             return;
         };
-        let Some(group) = body.group() else {
-            return;
-        };
-        let group = self.groups.entry(Arc::clone(group)).or_default();
         match (body, reply) {
-            (
-                GroupRequest::Join {
-                    who,
-                    session_ms,
-                    rebalance_ms,
-                    ..
-                },
-                GroupResponse::Join {
-                    error: 0, member, ..
-                },
-            ) => {
-                let lasts = u64::from((*session_ms).min(*rebalance_ms).unsigned_abs()) * MS;
-                let who = Who {
-                    member: Arc::clone(member),
-                    ..who.clone()
-                };
-                group.is_in(scene, sent, &who, Some(lasts));
+            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error: 0, .. })
+                if who.instance.is_none() =>
+            {
+                let group = self.group(&who.group);
+                group.on_success(scene, sent, &who.member, None);
             }
-            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error: 0, .. }) => {
-                group.is_in(scene, sent, who, None);
-            }
-            (GroupRequest::Commit { parts, .. }, GroupResponse::Commit { parts: results }) => {
+            (GroupRequest::Commit { who, parts }, GroupResponse::Commit { parts: results }) => {
                 for (named, _) in results.iter().filter(|(_, error)| *error == 0) {
                     if parts.iter().any(|(of, _)| of == named) {
                         let of = (Arc::clone(&named.topic), named.index);
-                        group.committed(scene, sent, of);
+                        self.group(&who.group).committed(scene, sent, of);
                     }
                 }
             }
@@ -155,18 +141,21 @@ impl Group {
     fn committed(&mut self, scene: &Scene<'_>, sent: &SentRequest, of: (Arc<str>, i32)) {
         let (sent_at, at) = (sent.at, scene.at);
         let before = self.commits.get(&of);
-        let before = before.filter(|kept| !kept.may_have_expired(scene));
-        let since = before.map_or(at, |kept| kept.since);
+        let before = before.filter(|stored| !stored.may_have_expired(scene));
+        let since = before.map_or(at, |stored| stored.since);
         self.commits.insert(of, StoredOffset { since, sent_at, at });
     }
 
     /// Records a successful JoinGroup, which has the timeout `lasts`, or SyncGroup.
-    fn is_in(&mut self, scene: &Scene<'_>, sent: &SentRequest, who: &Who, lasts: Option<Nanos>) {
-        if who.instance.is_some() {
-            return;
-        }
+    fn on_success(
+        &mut self,
+        scene: &Scene<'_>,
+        sent: &SentRequest,
+        id: &Arc<str>,
+        lasts: Option<Nanos>,
+    ) {
         let was_in = self.members.values().any(|member| member.is_in(scene));
-        let member = self.members.entry(Arc::clone(&who.member)).or_default();
+        let member = self.members.entry(Arc::clone(id)).or_default();
         member.sent_at = sent.at;
         member.lasts = lasts.unwrap_or(member.lasts);
         member.stored = lasts.is_none() && !excuses::lossy_since(scene, sent.at);
@@ -188,11 +177,11 @@ impl Group {
             scene.ledger.ambiguous.contains(topic) || same.any(|known| known.delete_sent.is_some())
         };
         let mut commits = self.commits.iter();
-        let committed = commits.any(|(of, kept)| {
-            is_intact_since(kept.since)
+        let committed = commits.any(|(of, stored)| {
+            is_intact_since(stored.since)
                 && !self.delete_requested.contains(of)
                 && !may_be_deleted(&of.0)
-                && !kept.may_have_expired(scene)
+                && !stored.may_have_expired(scene)
         });
         let is_in = || self.members.values().any(|member| member.is_in(scene));
         committed || (self.since.is_some_and(is_intact_since) && is_in())
@@ -210,10 +199,9 @@ mod tests {
     use super::*;
     use crate::history::Death;
     use crate::oracle::rig::{Rig, passes};
-    use crate::oracle::rig_groups::{
-        commit, committed, join, joined, leave, left, part, plan, sync, synced, who,
-    };
+    use crate::oracle::rig_groups::{part, plan, who};
     use crate::oracle::{Oracle, Verdict};
+    use crate::script::MS;
 
     /// An oracle that only records events.
     #[derive(Default)]
@@ -242,7 +230,7 @@ mod tests {
     fn group_with_an_offset_is_not_removed() {
         let mut rig = rig();
         let standalone = who("", -1);
-        passes(rig.exchange(commit(&standalone, 7, "x"), &committed(0)));
+        passes(rig.commit(&standalone, 7, "x", 0));
         let then = rig.at;
         rig.at += 10_000 * MS;
         assert_may_be_removed(&mut rig, then, false);
@@ -259,7 +247,7 @@ mod tests {
     fn group_whose_offset_may_have_expired_may_be_removed() {
         let mut rig = rig();
         rig.set("offsets.retention.minutes", "1");
-        passes(rig.exchange(commit(&who("", -1), 7, "x"), &committed(0)));
+        passes(rig.commit(&who("", -1), 7, "x", 0));
         let then = rig.at;
         rig.at += 50_000 * MS;
         assert_may_be_removed(&mut rig, then, false);
@@ -271,10 +259,10 @@ mod tests {
     fn group_with_a_member_is_not_removed() {
         let mut rig = rig();
         let (a, all) = (who("a", 3), plan("1", &[("a", 0)]));
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+        passes(rig.join(&a, &["a"]));
         let then = rig.at;
         assert_may_be_removed(&mut rig, then, false);
-        passes(rig.exchange(sync(&a, &all), &synced(&all, "a")));
+        passes(rig.sync(&a, &all));
         // The next coordinator also knows the member.
         rig.restart(Death::Kill);
         rig.at += 500 * MS;
@@ -283,11 +271,11 @@ mod tests {
         rig.at += 1_000 * MS;
         assert_may_be_removed(&mut rig, then, true);
         // A member that joins after a gap does not cover the gap.
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+        passes(rig.join(&a, &["a"]));
         assert_may_be_removed(&mut rig, before, true);
         let again = rig.at;
         assert_may_be_removed(&mut rig, again, false);
-        passes(rig.exchange(leave(&a), &left()));
+        passes(rig.leave(&a));
         assert_may_be_removed(&mut rig, again, true);
     }
 }

@@ -11,11 +11,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::{MemberKey, member_key, static_key};
 use crate::history::groups::{GroupRequest, GroupResponse, Who};
 use crate::history::{Reply, Request, Seen, SentRequest};
 use crate::oracle::groups::forgotten::Forgotten;
-use crate::oracle::{Oracle, Scene, Verdict, excuses, fired};
-use crate::script::Nanos;
+use crate::oracle::{Join, Oracle, Scene, Verdict, excuses, fired, require};
+use crate::script::{MS, Nanos};
 
 #[derive(Clone, Debug, Default)]
 pub struct Generations {
@@ -23,10 +24,10 @@ pub struct Generations {
     loaded: excuses::Loaded,
     forgotten: Forgotten,
     /// The last generation that each member has led. `synced` has the last that it has synced.
-    leaders: BTreeMap<(Arc<str>, Arc<str>), i32>,
-    synced: BTreeMap<(Arc<str>, Arc<str>), (i32, Nanos)>,
+    leaders: BTreeMap<MemberKey, i32>,
+    synced: BTreeMap<MemberKey, (i32, Nanos)>,
     /// The last join of each static member, by group and instance id.
-    static_joins: BTreeMap<(Arc<str>, Arc<str>), StaticJoin>,
+    static_joins: BTreeMap<MemberKey, StaticJoin>,
     /// The last generation that a member has left, and when.
     left: BTreeMap<Arc<str>, (i32, Nanos)>,
 }
@@ -39,6 +40,13 @@ struct Reported {
     sent_at: Nanos,
     at: Nanos,
     durable: bool,
+}
+
+impl Reported {
+    /// Whether the coordinator still has it. An unsynced one may be lost and its number reused.
+    fn is_certain(&self, scene: &Scene<'_>) -> bool {
+        self.durable || !excuses::tenure_ended_since(scene, self.sent_at)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -55,9 +63,16 @@ impl Oracle for Generations {
         self.loaded.see(scene, seen);
         self.forgotten.see(scene, seen);
         match seen {
-            Seen::Responded(sent, Reply::Group(reply)) if let Request::Group(body) = &sent.body => {
-                self.check_static_topics(scene, sent, reply)?;
-                return self.on_response(scene, sent, body, reply);
+            seen if let Some(join) = Join::successful(seen) => {
+                self.check_static_topics(scene, &join)?;
+                self.check_leader_rejoin(scene, &join)?;
+                return self.on_success(scene, join.sent, join.who, join.generation);
+            }
+            Seen::Responded(sent, Reply::Group(reply))
+                if let Request::Group(body) = &sent.body
+                    && let Some(who) = body.who() =>
+            {
+                return self.on_response(scene, sent, who, reply);
             }
             Seen::Died { how, .. } if excuses::loses(scene, how) => {
                 for reported in self.reported.values_mut().flatten() {
@@ -75,80 +90,72 @@ impl Generations {
         &mut self,
         scene: &Scene<'_>,
         sent: &SentRequest,
-        body: &GroupRequest,
+        who: &Who,
         reply: &GroupResponse,
     ) -> Verdict {
-        let (who, generation) = match (body, reply) {
-            (
-                GroupRequest::Join { who, .. },
-                GroupResponse::Join {
-                    error: 0,
-                    generation,
-                    ..
-                },
-            ) => (who, *generation),
-            (GroupRequest::Sync { who, .. }, GroupResponse::Sync { error: 0, .. }) => {
-                (who, who.generation)
+        match reply {
+            GroupResponse::Sync { error: 0, .. } => {
+                let key = member_key(who, &who.member);
+                self.synced.insert(key, (who.generation, scene.at));
+                self.check_no_member_left(scene, sent, who)?;
             }
-            (GroupRequest::Heartbeat { who }, GroupResponse::Heartbeat { error: 0 })
+            GroupResponse::Heartbeat { error: 0 }
                 if self.loaded.checks_heartbeats(scene, &who.group, sent.at) =>
             {
-                (who, who.generation)
+                self.check_no_member_left(scene, sent, who)?;
             }
-            (GroupRequest::Commit { who, .. }, GroupResponse::Commit { parts })
-                if who.generation >= 0 && parts.iter().any(|(_, error)| *error == 0) =>
-            {
-                (who, who.generation)
-            }
-            (GroupRequest::Leave { who }, GroupResponse::Leave { error: 0 }) => {
-                if self.is_certain(scene, who) {
-                    self.left
-                        .insert(Arc::clone(&who.group), (who.generation, scene.at));
+            GroupResponse::Commit { parts }
+                if who.generation >= 0 && parts.iter().any(|(_, error)| *error == 0) => {}
+            GroupResponse::Leave { error: 0 } => {
+                let reported = self.reported.get(&who.group).into_iter().flatten();
+                let mut same = reported.filter(|it| it.generation == who.generation);
+                if same.all(|it| it.is_certain(scene)) {
+                    let group = Arc::clone(&who.group);
+                    self.left.insert(group, (who.generation, scene.at));
                 }
                 return Ok(());
             }
             _ => return Ok(()),
-        };
-        self.check_leader_rejoin(scene, sent, body, reply)?;
-        self.check_no_member_left(scene, sent, body, generation)?;
+        }
+        self.on_success(scene, sent, who, who.generation)
+    }
+
+    /// Checks that no newer generation was reported before the request, and records this one.
+    fn on_success(
+        &mut self,
+        scene: &Scene<'_>,
+        sent: &SentRequest,
+        who: &Who,
+        generation: i32,
+    ) -> Verdict {
         // After a crash, an unsynced generation falls back to the previous one.
-        let least = |reported: &Reported| match reported.durable
-            || !excuses::tenure_ended_since(scene, reported.sent_at)
-        {
+        let least = |reported: &Reported| match reported.is_certain(scene) {
             true => reported.generation,
             false if scene.fault_log.flush_on_ack => reported.generation - 1,
             false => i32::MIN,
         };
-        let reported = self.reported.get(&who.group).into_iter().flatten();
-        let mut earlier = reported.filter(|reported| reported.at < sent.at);
-        let newer = earlier.find(|reported| {
-            least(reported) > generation
-                && !self
-                    .forgotten
-                    .may_have_reset(scene, &who.group, reported.sent_at)
-        });
+        let may_have_reset = |since| self.forgotten.may_have_reset(scene, &who.group, since);
+        let reported = self.reported.entry(Arc::clone(&who.group)).or_default();
+        let mut earlier = reported.iter().filter(|it| it.at < sent.at);
+        let newer = earlier.find(|it| least(it) > generation && !may_have_reset(it.sent_at));
         if let Some(newer) = newer {
             return fired!(
                 "#{}: {} succeeds in generation {generation} of {}, {} ms after generation {} was reported",
                 sent.number,
                 who.member,
                 who.group,
-                (sent.at - newer.at) / crate::script::MS,
+                (sent.at - newer.at) / MS,
                 newer.generation
             );
         }
-        let reported = self.reported.entry(Arc::clone(&who.group)).or_default();
-        let known = reported.iter().any(|reported| {
-            reported.generation == generation
-                && !excuses::tenure_ended_since(scene, reported.sent_at)
-        });
-        if !known {
+        let mut same = reported.iter().filter(|it| it.generation == generation);
+        if same.all(|it| excuses::tenure_ended_since(scene, it.sent_at)) {
             let now = Reported {
                 generation,
                 sent_at: sent.at,
                 at: scene.at,
                 // The response may have been in flight during a power loss.
-                durable: matches!(reply, GroupResponse::Sync { .. })
+                durable: matches!(sent.body, Request::Group(GroupRequest::Sync { .. }))
                     && !excuses::lossy_since(scene, sent.at),
             };
             // Keep the first and the last report of each number, because a lost number may be
@@ -166,131 +173,65 @@ impl Generations {
     }
 
     /// Checks that a static member has one subscription per generation.
-    fn check_static_topics(
-        &mut self,
-        scene: &Scene<'_>,
-        sent: &SentRequest,
-        reply: &GroupResponse,
-    ) -> Verdict {
-        let (
-            Request::Group(GroupRequest::Join { who, topics, .. }),
-            GroupResponse::Join {
-                error: 0,
-                generation,
-                leader,
-                ..
-            },
-        ) = (&sent.body, reply)
-        else {
-            return Ok(());
-        };
+    fn check_static_topics(&mut self, scene: &Scene<'_>, join: &Join<'_>) -> Verdict {
         // In a consumer group, no member leads, and the generation is the member's own epoch.
-        let Some(instance) = who.instance.as_ref().filter(|_| !leader.is_empty()) else {
+        let Some(key) = static_key(join.who).filter(|_| !join.leader.is_empty()) else {
             return Ok(());
         };
-        let join = StaticJoin {
-            generation: *generation,
-            topics: topics.clone(),
-            sent_at: sent.at,
+        let (group, instance, generation) = (&key.0, &key.1, join.generation);
+        let now = StaticJoin {
+            generation,
+            topics: join.topics.to_vec(),
+            sent_at: join.sent.at,
         };
-        let key = (Arc::clone(&who.group), Arc::clone(instance));
-        let Some(before) = self.static_joins.insert(key, join) else {
+        let Some(before) = self.static_joins.insert(key.clone(), now) else {
             return Ok(());
         };
         let may_be_reused = excuses::tenure_ended_since(scene, before.sent_at)
-            || self
-                .forgotten
-                .may_have_reset(scene, &who.group, before.sent_at);
-        if before.generation == *generation && before.topics != *topics && !may_be_reused {
-            return fired!(
-                "#{}: {instance} returns to {} with other topics, but stays in generation {generation}",
-                sent.number,
-                who.group
-            );
-        }
-        Ok(())
+            || self.forgotten.may_have_reset(scene, group, before.sent_at);
+        require!(
+            before.generation != generation || before.topics == join.topics || may_be_reused,
+            "#{}: {instance} returns to {group} with other topics, but stays in generation {generation}",
+            join.sent.number
+        )
     }
 
     /// Checks that a leader that rejoins after syncing gets a new generation.
-    fn check_leader_rejoin(
-        &mut self,
-        scene: &Scene<'_>,
-        sent: &SentRequest,
-        body: &GroupRequest,
-        reply: &GroupResponse,
-    ) -> Verdict {
-        match (body, reply) {
-            (GroupRequest::Sync { who, .. }, _) => {
-                let of = (Arc::clone(&who.group), Arc::clone(&who.member));
-                self.synced.insert(of, (who.generation, scene.at));
-            }
-            (
-                GroupRequest::Join { who, .. },
-                GroupResponse::Join {
-                    generation,
-                    leader,
-                    member,
-                    ..
-                },
-            ) => {
-                let of = (Arc::clone(&who.group), Arc::clone(member));
-                let led = self.leaders.get(&of) == Some(generation);
-                let synced = self.synced.get(&of);
-                let synced = synced.is_some_and(|(of, at)| {
-                    of == generation
-                        && *at < sent.at
-                        && !self.forgotten.may_have_reset(scene, &who.group, *at)
-                });
-                if led && synced && who.member == *member && !excuses::lossy_since(scene, 0) {
-                    return fired!(
-                        "#{}: {member} leads {} in generation {generation}, but its rejoin starts no new one",
-                        sent.number,
-                        who.group
-                    );
-                }
-                if leader == member {
-                    self.leaders.insert(of, *generation);
-                } else {
-                    // A new coordinator may reuse an unsynced generation with another leader.
-                    self.leaders.remove(&of);
-                }
-            }
-            _ => {}
+    fn check_leader_rejoin(&mut self, scene: &Scene<'_>, join: &Join<'_>) -> Verdict {
+        let (group, member, generation) = (&join.who.group, join.member, join.generation);
+        let key = member_key(join.who, member);
+        let led = self.leaders.get(&key) == Some(&generation);
+        let synced = self.synced.get(&key).is_some_and(|(of, at)| {
+            *of == generation
+                && *at < join.sent.at
+                && !self.forgotten.may_have_reset(scene, group, *at)
+        });
+        if led && synced && join.who.member == *member && !excuses::lossy_since(scene, 0) {
+            return fired!(
+                "#{}: {member} leads {group} in generation {generation}, but its rejoin starts no new one",
+                join.sent.number
+            );
+        }
+        if join.leader == member {
+            self.leaders.insert(key, generation);
+        } else {
+            // A new coordinator may reuse an unsynced generation with another leader.
+            self.leaders.remove(&key);
         }
         Ok(())
     }
 
-    /// Whether the member's generation is certain. An unsynced one may be lost and its number
-    /// reused.
-    fn is_certain(&self, scene: &Scene<'_>, who: &Who) -> bool {
-        let reported = self.reported.get(&who.group).into_iter().flatten();
-        let mut same = reported.filter(|reported| reported.generation == who.generation);
-        same.all(|reported| {
-            reported.durable || !excuses::tenure_ended_since(scene, reported.sent_at)
-        })
-    }
-
-    /// Checks that no member has left this generation.
-    fn check_no_member_left(
-        &self,
-        scene: &Scene<'_>,
-        sent: &SentRequest,
-        body: &GroupRequest,
-        generation: i32,
-    ) -> Verdict {
-        let (GroupRequest::Sync { who, .. } | GroupRequest::Heartbeat { who }) = body else {
-            return Ok(());
-        };
-        let left = self.left.get(&who.group);
+    /// Checks that no member has left the generation of this one.
+    fn check_no_member_left(&self, scene: &Scene<'_>, sent: &SentRequest, who: &Who) -> Verdict {
+        let (member, group, generation) = (&who.member, &who.group, who.generation);
+        let left = self.left.get(group);
         let left = left.filter(|(of, at)| *of == generation && *at < sent.at);
-        let left = left.filter(|(_, at)| !self.forgotten.may_have_reset(scene, &who.group, *at));
+        let left = left.filter(|(_, at)| !self.forgotten.may_have_reset(scene, group, *at));
         match left.filter(|(_, at)| !excuses::tenure_ended_since(scene, *at)) {
             Some((_, at)) => fired!(
-                "#{}: {} succeeds in generation {generation} of {}, {} ms after another member has left it",
+                "#{}: {member} succeeds in generation {generation} of {group}, {} ms after another member has left it",
                 sent.number,
-                who.member,
-                who.group,
-                (sent.at - at) / crate::script::MS
+                (sent.at - at) / MS
             ),
             None => Ok(()),
         }
@@ -302,25 +243,17 @@ mod tests {
     use super::*;
     use crate::history::Death;
     use crate::oracle::rig::{Rig, fires, passes};
-    use crate::oracle::rig_groups::{
-        commit, committed, heard, heartbeat, join, joined, leave, left, plan, sync, synced, who,
-    };
+    use crate::oracle::rig_groups::{join, joined, plan, who};
 
     #[test]
     fn old_generation_is_rejected() {
         let mut rig = Rig::<Generations>::new();
         let (old, new) = (who("a", 3), who("b", 4));
-        passes(rig.exchange(heartbeat(&old), &heard(0)));
-        passes(rig.exchange(join(&new), &joined(&new, &["b"])));
-        passes(rig.exchange(heartbeat(&old), &heard(22)));
-        fires(
-            rig.exchange(heartbeat(&old), &heard(0)),
-            "succeeds in generation 3",
-        );
-        fires(
-            rig.exchange(commit(&old, 7, "x"), &committed(0)),
-            "succeeds in generation 3",
-        );
+        passes(rig.heartbeat(&old, 0));
+        passes(rig.join(&new, &["b"]));
+        passes(rig.heartbeat(&old, 22));
+        fires(rig.heartbeat(&old, 0), "succeeds in generation 3");
+        fires(rig.commit(&old, 7, "x", 0), "succeeds in generation 3");
     }
 
     #[test]
@@ -329,10 +262,10 @@ mod tests {
             let mut rig = Rig::<Generations>::new();
             rig.fault_log.flush_on_ack = flush;
             let a = who("a", 5);
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+            passes(rig.join(&a, &["a"]));
             rig.restart(Death::PowerCut);
             let again = who("a", generation);
-            rig.exchange(join(&again), &joined(&again, &["a"]))
+            rig.join(&again, &["a"])
         };
         passes(after(true, 4));
         passes(after(false, 3));
@@ -344,11 +277,9 @@ mod tests {
         let again = |generation: i32| {
             let mut rig = Rig::<Generations>::new();
             let a = who("a", 5);
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+            passes(rig.join(&a, &["a"]));
             // The leader has not synced yet.
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-            let all = plan("1", &[("a", 0)]);
-            passes(rig.exchange(sync(&a, &all), &synced(&all, "a")));
+            passes(rig.form(&a));
             rig.exchange(join(&a), &joined(&who("a", generation), &["a"]))
         };
         passes(again(6));
@@ -359,10 +290,10 @@ mod tests {
     fn leave_ends_the_generation() {
         let mut rig = Rig::<Generations>::new();
         let (a, b) = (who("a", 5), who("b", 5));
-        passes(rig.exchange(heartbeat(&a), &heard(0)));
-        passes(rig.exchange(leave(&b), &left()));
-        passes(rig.exchange(heartbeat(&a), &heard(27)));
-        fires(rig.exchange(heartbeat(&a), &heard(0)), "has left");
+        passes(rig.heartbeat(&a, 0));
+        passes(rig.leave(&b));
+        passes(rig.heartbeat(&a, 27));
+        fires(rig.heartbeat(&a, 0), "has left");
     }
 
     #[test]
@@ -370,14 +301,13 @@ mod tests {
         let after = |dies: bool| {
             let mut rig = Rig::<Generations>::new();
             let (a, b) = (who("a", 5), who("b", 5));
-            passes(rig.exchange(join(&b), &joined(&b, &["b"])));
+            passes(rig.join(&b, &["b"]));
             if dies {
                 rig.restart(Death::PowerCut);
             }
-            passes(rig.exchange(leave(&b), &left()));
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-            let all = plan("1", &[("a", 0)]);
-            rig.exchange(sync(&a, &all), &synced(&all, "a"))
+            passes(rig.leave(&b));
+            passes(rig.join(&a, &["a"]));
+            rig.sync(&a, &plan("1", &[("a", 0)]))
         };
         passes(after(true));
         fires(after(false), "has left");
@@ -387,10 +317,10 @@ mod tests {
     fn deleted_group_restarts_its_generations() {
         let mut rig = Rig::<Generations>::new();
         let a = who("a", 5);
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+        passes(rig.join(&a, &["a"]));
         let group = Arc::from("g1");
         rig.send(Request::Group(GroupRequest::Delete { group }));
         let again = who("a", 1);
-        passes(rig.exchange(join(&again), &joined(&again, &["a"])));
+        passes(rig.join(&again, &["a"]));
     }
 }

@@ -3,14 +3,16 @@
 //! receives the assignment of its predecessor.
 
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::{MemberKey, member_key};
 use crate::history::groups::{Assignment, GroupRequest, GroupResponse, Owned, Who};
 use crate::history::{Reply, Request, Seen};
 use crate::oracle::groups::forgotten::Forgotten;
-use crate::oracle::{Oracle, Scene, Verdict, fired};
+use crate::oracle::{Join, Oracle, Scene, Verdict, fired};
 use crate::script::Nanos;
 
 /// A group and a generation.
@@ -18,7 +20,7 @@ type GenerationKey = (Arc<str>, i32);
 /// The assignments of one SyncGroup request, by member id.
 type Plan = BTreeMap<Arc<str>, Bytes>;
 /// The static id of each member, by group and member id.
-type Instances = BTreeMap<(Arc<str>, Arc<str>), Arc<str>>;
+type Instances = BTreeMap<MemberKey, Arc<str>>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
@@ -50,13 +52,22 @@ impl Oracle for Ownership {
                 if let Request::Group(GroupRequest::Sync { who, assignments }) = &sent.body
                     && !assignments.is_empty() =>
             {
-                let plans = self.plans.entry((Arc::clone(&who.group), who.generation));
-                plans
-                    .or_default()
-                    .push(assignments.iter().cloned().collect());
+                let key = (Arc::clone(&who.group), who.generation);
+                let plan = assignments.iter().cloned().collect();
+                self.plans.entry(key).or_default().push(plan);
             }
-            Seen::Responded(sent, Reply::Group(reply)) if let Request::Group(body) = &sent.body => {
-                return self.on_response(scene, sent.number, body, reply);
+            Seen::Responded(sent, Reply::Group(GroupResponse::Sync { error, assignment }))
+                if let (Request::Group(GroupRequest::Sync { who, .. }), 0) =
+                    (&sent.body, error) =>
+            {
+                return self.synced(scene, sent.number, who, assignment);
+            }
+            seen if let Some(join) = Join::of(seen) => {
+                let others = join.members.iter().map(|it| (&it.member, &it.instance));
+                for (member, instance) in once((join.member, &join.who.instance)).chain(others) {
+                    let key = member_key(join.who, member);
+                    self.instances.extend(instance.clone().map(|it| (key, it)));
+                }
             }
             _ => {}
         }
@@ -65,77 +76,37 @@ impl Oracle for Ownership {
 }
 
 impl Ownership {
-    fn on_response(
-        &mut self,
-        scene: &Scene<'_>,
-        number: u64,
-        body: &GroupRequest,
-        reply: &GroupResponse,
-    ) -> Verdict {
-        match (body, reply) {
-            (
-                GroupRequest::Join { who, .. },
-                GroupResponse::Join {
-                    member, members, ..
-                },
-            ) => {
-                let others = members.iter().map(|it| (&it.member, &it.instance));
-                for (member, instance) in [(member, &who.instance)].into_iter().chain(others) {
-                    let of = (Arc::clone(&who.group), Arc::clone(member));
-                    self.instances.extend(instance.clone().map(|it| (of, it)));
-                }
-                Ok(())
-            }
-            (
-                GroupRequest::Sync { who, .. },
-                GroupResponse::Sync {
-                    error: 0,
-                    assignment,
-                },
-            ) => self.synced(scene, number, who, assignment),
-            _ => Ok(()),
-        }
-    }
-
-    fn synced(&mut self, scene: &Scene<'_>, number: u64, who: &Who, given: &Bytes) -> Verdict {
+    fn synced(&mut self, scene: &Scene<'_>, number: u64, who: &Who, bytes: &Bytes) -> Verdict {
         let of = (Arc::clone(&who.group), who.generation);
-        let wrong = |what: String| {
-            fired!(
-                "#{number}: {} of {} in generation {} {what}",
-                who.member,
-                who.group,
-                who.generation
-            )
-        };
+        let (member, group, generation) = (&who.member, &who.group, who.generation);
+        let wrong =
+            |what: &str| fired!("#{number}: {member} of {group} in generation {generation} {what}");
         let holder = who.instance.as_ref().unwrap_or(&who.member);
         let instances = &self.instances;
         // A generation that no leader has synced, stored after a lost one, keeps the earlier
         // assignments.
-        let own = self.plans.contains_key(&of);
-        let from = (Arc::clone(&who.group), if own { who.generation } else { 0 });
-        let plans = self
-            .plans
-            .range(from..=of.clone())
-            .flat_map(|(_, plans)| plans);
+        let is_synced = self.plans.contains_key(&of);
+        let from = (Arc::clone(group), if is_synced { generation } else { 0 });
+        let plans = self.plans.range(from..=of.clone()).flat_map(|(_, it)| it);
         let fits = |plan: &Plan| {
-            let mut meant = plan
+            let mut own = plan
                 .iter()
                 .filter(|(member, _)| is_own_id(instances, who, member))
                 .peekable();
-            match meant.peek() {
-                None => given.is_empty(),
-                Some(_) => meant.any(|(_, bytes)| bytes == given),
+            match own.peek() {
+                None => bytes.is_empty(),
+                Some(_) => own.any(|(_, part)| part == bytes),
             }
         };
         if !plans.clone().any(fits) {
             let plans = plans.count();
-            return wrong(format!(
+            return wrong(&format!(
                 "received {:?}, which is in none of the {plans} plans that leaders sent",
-                Assignment::read(given)
+                Assignment::read(bytes)
             ));
         }
-        let assignment = Assignment::read(given).unwrap_or_default();
-        if given.is_empty() {
+        let assignment = Assignment::read(bytes).unwrap_or_default();
+        if bytes.is_empty() {
             return Ok(());
         }
         let first = || Received {
@@ -146,24 +117,17 @@ impl Ownership {
         let received = self.received.entry(of).or_insert_with(first);
         received.plans.retain(fits);
         if received.plans.is_empty() {
-            let reset = self
-                .forgotten
-                .may_have_reset(scene, &who.group, received.at)
-                || !scene.fault_log.flush_on_ack;
-            if !reset {
-                let what = "received a different plan than the rest of its generation".to_owned();
-                return wrong(what);
+            let may_have_reset = self.forgotten.may_have_reset(scene, group, received.at);
+            if !may_have_reset && scene.fault_log.flush_on_ack {
+                return wrong("received a different plan than the rest of its generation");
             }
             *received = first();
         }
         for owned in assignment.owned {
-            let owner = received
-                .owners
-                .entry(owned.clone())
-                .or_insert_with(|| Arc::clone(holder));
+            let owner = received.owners.entry(owned.clone());
+            let owner = owner.or_insert_with(|| Arc::clone(holder));
             if owner != holder {
-                let what = format!("received {owned:?}, which is {owner}'s");
-                return wrong(what);
+                return wrong(&format!("received {owned:?}, which is {owner}'s"));
             }
         }
         Ok(())
@@ -172,7 +136,7 @@ impl Ownership {
 
 /// Whether a member id is that of `who`, or of a predecessor with its static id.
 fn is_own_id(instances: &Instances, who: &Who, member: &Arc<str>) -> bool {
-    let known = instances.get(&(Arc::clone(&who.group), Arc::clone(member)));
+    let known = instances.get(&member_key(who, member));
     let has =
         |instance: &Arc<str>| known.map_or_else(|| is_named(member, instance), |it| it == instance);
     *member == who.member || who.instance.as_ref().is_some_and(has)
@@ -188,7 +152,7 @@ fn is_named(member: &str, instance: &str) -> bool {
 mod tests {
     use super::*;
     use crate::oracle::rig::{Rig, fires, passes};
-    use crate::oracle::rig_groups::{Plan, fixed, plan, sync, synced, who};
+    use crate::oracle::rig_groups::{Plan, plan, static_member, sync, synced, who};
 
     impl Rig<Ownership> {
         /// Sends a follower's SyncGroup, and receives the part of the plan for `member`.
@@ -204,7 +168,7 @@ mod tests {
         let mut rig = Rig::<Ownership>::new();
         let (a, b) = (who("a", 3), who("b", 3));
         let both = plan("1", &[("a", 0), ("b", 1)]);
-        passes(rig.exchange(sync(&a, &both), &synced(&both, "a")));
+        passes(rig.sync(&a, &both));
         passes(rig.follow(&b, &both, "b"));
         fires(rig.follow(&b, &both, "a"), UNPLANNED);
     }
@@ -213,7 +177,7 @@ mod tests {
     fn earlier_generations_assignment_is_rejected() {
         let mut rig = Rig::<Ownership>::new();
         let old = plan("1", &[("a", 0), ("b", 1)]);
-        passes(rig.exchange(sync(&who("a", 3), &old), &synced(&old, "a")));
+        passes(rig.sync(&who("a", 3), &old));
         let new = plan("2", &[("a", 1), ("b", 0)]);
         rig.send(sync(&who("a", 4), &new));
         fires(rig.follow(&who("b", 4), &old, "b"), UNPLANNED);
@@ -225,10 +189,10 @@ mod tests {
         // The leader's version has no static ids, and the predecessor's JoinGroup response was
         // lost.
         let both = plan("1", &[("i0-x", 0), ("i01-y", 1)]);
-        passes(rig.exchange(sync(&who("i01-y", 3), &both), &synced(&both, "i01-y")));
-        let again = fixed(who("i0-z", 3), "i0");
+        passes(rig.sync(&who("i01-y", 3), &both));
+        let again = static_member(who("i0-z", 3), "i0");
         passes(rig.follow(&again, &both, "i0-x"));
-        let other = fixed(who("i1-z", 3), "i1");
+        let other = static_member(who("i1-z", 3), "i1");
         fires(rig.follow(&other, &both, "i0-x"), UNPLANNED);
         fires(rig.follow(&again, &both, "i01-y"), UNPLANNED);
     }
@@ -238,7 +202,7 @@ mod tests {
         let mut rig = Rig::<Ownership>::new();
         let one = plan("1", &[("a", 0), ("b", 1)]);
         let other = plan("2", &[("a", 1), ("b", 0)]);
-        passes(rig.exchange(sync(&who("a", 3), &one), &synced(&one, "a")));
+        passes(rig.sync(&who("a", 3), &one));
         rig.send(sync(&who("a", 3), &other));
         fires(rig.follow(&who("b", 3), &other, "b"), "a different plan");
     }
@@ -247,7 +211,7 @@ mod tests {
     fn partition_has_one_owner() {
         let mut rig = Rig::<Ownership>::new();
         let both = plan("1", &[("a", 0), ("b", 0)]);
-        passes(rig.exchange(sync(&who("a", 3), &both), &synced(&both, "a")));
+        passes(rig.sync(&who("a", 3), &both));
         fires(rig.follow(&who("b", 3), &both, "b"), "which is a's");
     }
 }

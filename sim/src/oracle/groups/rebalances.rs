@@ -10,10 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::history::groups::{GroupRequest, GroupResponse, MemberDescription};
-use crate::history::{Reply, Request, Seen, SentRequest};
-use crate::oracle::excuses::{Pipelines, has_small_memory_pool, turns};
-use crate::oracle::{Oracle, Scene, Verdict, excuses, fired, require};
+use super::{MemberKey, member_key, static_key};
+use crate::history::groups::GroupRequest;
+use crate::history::{Request, Seen, SentRequest};
+use crate::oracle::excuses::{Pipelines, has_small_memory_pool, timeout, turns};
+use crate::oracle::{Join, Oracle, Scene, Verdict, excuses, require};
 use crate::readers::on_disk;
 use crate::script::{MS, Nanos, Operation, SECOND};
 
@@ -28,16 +29,15 @@ const HEARTBEAT_THIRDS: u64 = 2;
 
 #[derive(Clone, Debug, Default)]
 pub struct Rebalances {
-    ready: Nanos,
     pipelines: Pipelines,
     /// The time of each group's first join, and the shortest rebalance timeout since.
     first: BTreeMap<Arc<str>, (Nanos, Nanos)>,
     /// The time of each static id's last join.
-    sent: BTreeMap<(Arc<str>, Arc<str>), Nanos>,
+    joined_at: BTreeMap<MemberKey, Nanos>,
     /// Each group's newest generation, and when it and its predecessor were first reported.
     reported: BTreeMap<Arc<str>, Generation>,
     /// The groups that have had a generation.
-    begun: BTreeSet<Arc<str>>,
+    started: BTreeSet<Arc<str>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,15 +51,31 @@ const NAME: &str = "rebalances";
 
 impl Oracle for Rebalances {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        match seen {
-            Seen::Ready { .. } => self.ready = scene.at,
-            Seen::SentRequest(sent) => self.on_request(scene, sent),
-            Seen::Lost(sent) => return self.ended(scene, sent),
-            Seen::Responded(sent, reply) => {
-                self.ended(scene, sent)?;
-                if let Reply::Group(reply) = reply {
-                    return self.on_response(scene, sent, reply);
-                }
+        let joins = |op: &Operation| matches!(op, Operation::JoinGroup { .. });
+        if let Seen::SentRequest(sent) = seen {
+            if !scene.script.operations().any(joins) && scene.script.applications.is_empty() {
+                return Ok(());
+            }
+            self.on_request(scene, sent);
+        }
+        if let Some(sent) = self.pipelines.see(scene, seen)
+            && let Request::Group(GroupRequest::Join { who, .. } | GroupRequest::Sync { who, .. }) =
+                &sent.body
+            && !has_small_memory_pool(scene)
+        {
+            self.check_duration(scene, sent, &who.group)?;
+        }
+        match Join::of(seen) {
+            Some(join) if join.error == 0 => {
+                self.check_members(scene, &join)?;
+                self.check_initial_delay(scene, &join)?;
+            }
+            // A rejected join does not count.
+            Some(join)
+                if join.error > 0
+                    && let Some(key) = static_key(join.who) =>
+            {
+                self.joined_at.remove(&key);
             }
             _ => {}
         }
@@ -67,54 +83,28 @@ impl Oracle for Rebalances {
     }
 }
 
-/// The group whose rebalance a request waits for.
-fn waits_for(sent: &SentRequest) -> Option<&Arc<str>> {
-    match &sent.body {
-        Request::Group(GroupRequest::Join { who, .. } | GroupRequest::Sync { who, .. }) => {
-            Some(&who.group)
-        }
-        _ => None,
-    }
-}
-
 impl Rebalances {
     fn on_request(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
-        let joins = |op: &Operation| matches!(op, Operation::JoinGroup { .. });
-        if !scene.script.operations().any(joins) && scene.script.applications.is_empty() {
-            return;
-        }
-        self.pipelines.on_sent(sent);
         if let Request::Group(GroupRequest::Join {
             who, rebalance_ms, ..
         }) = &sent.body
         {
-            let patience = u64::from(rebalance_ms.unsigned_abs()) * MS;
             let first = self.first.entry(Arc::clone(&who.group));
-            let (_, least) = first.or_insert((scene.at, patience));
-            *least = patience.min(*least);
-            if let Some(instance) = &who.instance {
-                let place = (Arc::clone(&who.group), Arc::clone(instance));
-                self.sent.insert(place, scene.at);
-            }
+            let (_, least) = first.or_insert((scene.at, Nanos::MAX));
+            *least = timeout(*rebalance_ms).min(*least);
+            self.joined_at.extend(static_key(who).zip(Some(scene.at)));
         }
     }
 
     /// Checks that a request has completed in time.
-    fn ended(&mut self, scene: &Scene<'_>, sent: &SentRequest) -> Verdict {
-        let alone = self.pipelines.on_ended(sent);
-        let Some(group) = waits_for(sent).filter(|_| alone) else {
-            return Ok(());
-        };
-        let other_life = sent.at < self.ready || scene.ledger.died_since(sent.at);
-        if other_life || has_small_memory_pool(scene) {
-            return Ok(());
-        }
+    fn check_duration(&self, scene: &Scene<'_>, sent: &SentRequest, group: &str) -> Verdict {
         let quiet = scene.fault_log.quiet_since();
         let delay = excuses::setting(scene, "group.initial.rebalance.delay.ms", 0) * MS;
         let (session, rebalance) = excuses::longest(scene, group);
         let longest = session.max(rebalance).max(delay);
         // Every live member learns of a rebalance with its next heartbeat.
-        let healed = scene.script.horizon.max(quiet).max(self.ready) + EXPIRY_TIMEOUTS * longest;
+        let ready_at = self.pipelines.ready_at;
+        let healed = scene.script.horizon.max(quiet).max(ready_at) + EXPIRY_TIMEOUTS * longest;
         let waits = if sent.at > healed {
             (session * HEARTBEAT_THIRDS / 3 + 2 * delay).min(longest)
         } else {
@@ -130,80 +120,48 @@ impl Rebalances {
         )
     }
 
-    fn on_response(
-        &mut self,
-        scene: &Scene<'_>,
-        sent: &SentRequest,
-        reply: &GroupResponse,
-    ) -> Verdict {
-        if let (
-            Request::Group(GroupRequest::Join { who, .. }),
-            GroupResponse::Join { error: 1.., .. },
-        ) = (&sent.body, reply)
-            && let Some(instance) = &who.instance
-        {
-            // A rejected join does not count.
-            let place = (Arc::clone(&who.group), Arc::clone(instance));
-            self.sent.remove(&place);
-        }
-        let (
-            Some(group),
-            GroupResponse::Join {
-                error: 0,
-                generation,
-                members,
-                ..
-            },
-        ) = (waits_for(sent), reply)
-        else {
-            return Ok(());
-        };
+    fn check_members(&mut self, scene: &Scene<'_>, join: &Join<'_>) -> Verdict {
+        let (number, group, members) = (join.sent.number, &join.who.group, join.members);
         let most = excuses::setting(scene, "group.max.size", u64::MAX);
         let reported = self.reported.entry(Arc::clone(group)).or_default();
-        if reported.generation != *generation {
+        if reported.generation != join.generation {
             *reported = Generation {
-                generation: *generation,
+                generation: join.generation,
                 at: scene.at,
                 before: reported.at,
             };
         }
-        let keeps_a_place = |member: &&MemberDescription| {
-            let place = member.instance.clone().map(|id| (Arc::clone(group), id));
-            place.is_some_and(|place| {
-                self.sent
-                    .get(&place)
-                    .is_none_or(|at| *at <= reported.before)
-            })
-        };
-        let kept = members.iter().filter(keeps_a_place).count();
-        if (members.len() - kept) as u64 > most {
-            let what = format!("#{}: {group} has {} members", sent.number, members.len());
-            return fired!("{what}, {most} are allowed");
-        }
+        let has_rejoined =
+            |id| self.joined_at.get(&member_key(join.who, id)) > Some(&reported.before);
+        let counted = members
+            .iter()
+            .filter(|it| it.instance.as_ref().is_none_or(has_rejoined));
+        require!(
+            counted.count() as u64 <= most,
+            "#{number}: {group} has {} members, {most} are allowed",
+            members.len()
+        )?;
         let instances = members.iter().filter_map(|member| member.instance.as_ref());
-        let many = instances.clone().count();
-        if instances.collect::<BTreeSet<_>>().len() < many {
-            return fired!(
-                "#{}: {group} has a static id twice: {members:?}",
-                sent.number
-            );
-        }
+        require!(
+            instances.clone().count() == instances.collect::<BTreeSet<_>>().len(),
+            "#{number}: {group} has a static id twice: {members:?}"
+        )
+    }
+
+    fn check_initial_delay(&mut self, scene: &Scene<'_>, join: &Join<'_>) -> Verdict {
+        let group = &join.who.group;
         let Some((first, least)) = self.first.get(group).copied() else {
             return Ok(());
         };
-        if !self.begun.insert(Arc::clone(group)) {
-            return Ok(());
-        }
+        let is_first = self.started.insert(Arc::clone(group));
         let delay = excuses::setting(scene, "group.initial.rebalance.delay.ms", 0) * MS;
-        if scene.at < first + delay.min(least) {
-            return fired!(
-                "#{}: {group} started {} ms after its first join, but the initial delay is {} ms",
-                sent.number,
-                (scene.at - first) / MS,
-                delay.min(least) / MS
-            );
-        }
-        Ok(())
+        require!(
+            !is_first || scene.at >= first + delay.min(least),
+            "#{}: {group} started {} ms after its first join, but the initial delay is {} ms",
+            join.sent.number,
+            (scene.at - first) / MS,
+            delay.min(least) / MS
+        )
     }
 }
 
@@ -227,17 +185,10 @@ fn slack(scene: &Scene<'_>) -> Nanos {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::rig::{Rig, fires, passes, script};
-    use crate::oracle::rig_groups::{fixed, join, joined, joining, required, who};
-
-    fn rig(settings: &[(&str, &str)]) -> Rig<Rebalances> {
-        let mut rig = Rig::new();
-        rig.script = Arc::new(script(vec![joining()]));
-        for (name, value) in settings {
-            rig.set(name, value);
-        }
-        rig
-    }
+    use crate::history::Reply;
+    use crate::history::groups::GroupResponse;
+    use crate::oracle::rig::{Rig, fires, passes};
+    use crate::oracle::rig_groups::{join, joined, joining, required, static_member, who};
 
     fn join_takes(rig: &mut Rig<Rebalances>, ms: u64) -> Verdict {
         let a = who("a", 1);
@@ -248,7 +199,7 @@ mod tests {
 
     #[test]
     fn join_completes_in_time() {
-        let after = |ms: u64| join_takes(&mut rig(&[]), ms);
+        let after = |ms: u64| join_takes(&mut Rig::new().running(joining()), ms);
         passes(after(2_900));
         fires(after(4_000), "waits 2000 ms at most");
     }
@@ -256,7 +207,7 @@ mod tests {
     #[test]
     fn rebalance_does_not_wait_for_expired_members() {
         let after = |healed: u64, ms: u64| {
-            let mut rig = rig(&[]);
+            let mut rig = Rig::new().running(joining());
             rig.at = rig.script.horizon + healed * MS;
             join_takes(&mut rig, ms)
         };
@@ -267,26 +218,23 @@ mod tests {
 
     #[test]
     fn group_respects_its_max_size() {
-        let mut rig = rig(&[("group.max.size", "2")]);
+        let mut rig = Rig::<Rebalances>::with("group.max.size", "2").running(joining());
         let a = who("a", 1);
-        passes(rig.exchange(join(&a), &joined(&a, &["a", "b"])));
-        fires(
-            rig.exchange(join(&a), &joined(&a, &["a", "b", "c"])),
-            "2 are allowed",
-        );
+        passes(rig.join(&a, &["a", "b"]));
+        fires(rig.join(&a, &["a", "b", "c"]), "2 are allowed");
     }
 
     #[test]
     fn absent_static_member_does_not_count() {
-        let third = |sends: bool, refused: bool| {
-            let mut rig = rig(&[("group.max.size", "2")]);
-            let (a, i) = (who("a", 1), fixed(who("i", 1), "i"));
+        let third = |sends: bool, is_rejected: bool| {
+            let mut rig = Rig::<Rebalances>::with("group.max.size", "2").running(joining());
+            let (a, i) = (who("a", 1), static_member(who("i", 1), "i"));
             rig.send(join(&i));
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+            passes(rig.join(&a, &["a"]));
             rig.at += MS;
             if sends {
                 let sent = rig.send(join(&i));
-                if refused {
+                if is_rejected {
                     passes(rig.respond(&sent, &required("i")));
                 }
             }
@@ -305,7 +253,8 @@ mod tests {
     #[test]
     fn first_rebalance_waits_for_the_initial_delay() {
         let after = |ms: u64| {
-            let mut rig = rig(&[("group.initial.rebalance.delay.ms", "500")]);
+            let mut rig = Rig::<Rebalances>::with("group.initial.rebalance.delay.ms", "500")
+                .running(joining());
             join_takes(&mut rig, ms)
         };
         passes(after(600));

@@ -23,16 +23,12 @@ const NAME: &str = "groups-replay";
 
 impl Oracle for GroupsReplay {
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
-        let (Some(broker), Some(topic)) = (
-            scene.broker,
-            scene.observer.image().topic_named(group_log::TOPIC),
-        ) else {
+        let topic = scene.observer.image().topic_named(group_log::TOPIC);
+        let (Some(broker), Some(topic)) = (scene.broker, topic) else {
             return Ok(());
         };
-        for replica in replicas
-            .iter()
-            .filter(|it| it.partition.topic == topic.id.0)
-        {
+        let is_group_log = |it: &&ReplicaState| it.partition.topic == topic.id.0;
+        for replica in replicas.iter().filter(is_group_log) {
             let index = replica.partition.index;
             match replica.leader_epoch {
                 Some(epoch) if self.checked.insert((scene.node, index, epoch)) => {
@@ -73,7 +69,7 @@ fn compare(scene: &Scene<'_>, selected: impl Fn(i32) -> bool) -> Verdict {
         match group_log::fold(scene.media, &dir, end.0, &mut replayed) {
             Err(what) => return fired(NAME, what),
             // The disk does not reach that offset yet, or has a gap.
-            Ok(there) if there < end.0 => continue,
+            Ok(reached) if reached < end.0 => continue,
             Ok(_) => {}
         }
         replayed.retain(|_, group| *group != Group::default());
@@ -82,27 +78,27 @@ fn compare(scene: &Scene<'_>, selected: impl Fn(i32) -> bool) -> Verdict {
     Ok(())
 }
 
-fn differs(dir: &str, held: &Groups, replayed: &BTreeMap<Arc<str>, Group>) -> Verdict {
-    let held: BTreeMap<Arc<str>, Group> = held
+fn differs(dir: &str, loaded: &Groups, replayed: &BTreeMap<Arc<str>, Group>) -> Verdict {
+    let loaded: BTreeMap<Arc<str>, Group> = loaded
         .groups()
         .iter()
-        .map(|(name, stored)| (Arc::clone(name), shown(stored)))
+        .map(|(name, stored)| (Arc::clone(name), as_logged(stored)))
         // A group without members outlives its offsets until the next expiration check.
         .filter(|(_, group)| *group != Group::default())
         .collect();
-    let names = held.keys().chain(replayed.keys());
-    let mut odd = names.filter(|name| held.get(*name) != replayed.get(*name));
-    match odd.next() {
+    let names = loaded.keys().chain(replayed.keys());
+    let mut differing = names.filter(|name| loaded.get(*name) != replayed.get(*name));
+    match differing.next() {
         Some(name) => fired!(
             "{dir}: {name} in memory is {:?}, but the log has {:?}",
-            held.get(name),
+            loaded.get(name),
             replayed.get(name)
         ),
         None => Ok(()),
     }
 }
 
-fn shown(stored: &StoredGroup) -> Group {
+fn as_logged(stored: &StoredGroup) -> Group {
     let formed = stored.metadata.as_deref().cloned();
     let mut commits = BTreeMap::new();
     for (topic, partitions) in &stored.topics {
@@ -166,10 +162,11 @@ mod tests {
         };
         let (mut rig, broker) = Rig::<GroupsReplay>::after(with(vec![member(), find(), commit(3)]));
         let (_, groups, _) = broker.groups().next().expect("one partition");
-        let shown: Vec<Group> = groups.groups().values().map(shown).collect();
-        assert_eq!(shown.len(), 2, "{shown:?}");
-        assert_eq!(shown[0].formed.as_ref().map(|it| it.members.len()), Some(1));
-        assert_eq!(shown[1].commits.len(), 1);
+        let loaded: Vec<Group> = groups.groups().values().map(as_logged).collect();
+        assert_eq!(loaded.len(), 2, "{loaded:?}");
+        let members = loaded[0].formed.as_ref().map(|it| it.members.len());
+        assert_eq!(members, Some(1));
+        assert_eq!(loaded[1].commits.len(), 1);
         passes(rig.sweep(Some(&broker)));
         // The same node with another run's disk.
         (_, rig.media) = node(with(vec![member(), find(), commit(4)]));

@@ -66,8 +66,8 @@ pub fn rest(script: &Script) -> Nanos {
     let busy = INTERVALS.iter().filter_map(set);
     let shortest = busy.clone().min().unwrap_or(u64::MAX);
     let longest = busy.chain(DELAYS.iter().filter_map(set)).max().unwrap_or(0);
-    let wanted = longest.saturating_mul(MIN_PERIODS);
-    let ms = wanted
+    let covering = longest.saturating_mul(MIN_PERIODS);
+    let ms = covering
         .min(shortest.saturating_mul(MAX_PERIODS))
         .min(LONGEST_MS);
     if script.is_cluster() {
@@ -96,7 +96,7 @@ pub fn stopping(segments: u64, sync: &Span) -> Nanos {
     STOPPING + segments * SIDECARS * SYNCS * (sync.least + sync.spread)
 }
 
-const ORACLE: &str = "liveness";
+const NAME: &str = "liveness";
 
 /// The violation for a phase that has exceeded its bound.
 pub fn late(phase: Phase, pending: &str) -> Violation {
@@ -107,12 +107,12 @@ pub fn late(phase: Phase, pending: &str) -> Violation {
         Phase::Stopping => "a node did not shut down in time",
         Phase::Faulty | Phase::Over => "a phase without a bound timed out",
     };
-    Violation::new(ORACLE, format!("{what}: {pending}"))
+    Violation::new(NAME, format!("{what}: {pending}"))
 }
 
 /// The violation for a run that has no events left.
 pub fn stuck(phase: Phase) -> Violation {
-    Violation::new(ORACLE, format!("no events are left in phase {phase:?}"))
+    Violation::new(NAME, format!("no events are left in phase {phase:?}"))
 }
 
 /// Checks that the final shutdown was clean, unless an earlier injected disk error has surfaced
@@ -134,7 +134,7 @@ pub fn may_stop(how: &Death, refuses: bool, fault_log: &FaultLog) -> Verdict {
 /// The violation for a final shutdown that was not clean.
 pub fn not_clean(how: &Death) -> Violation {
     let what = format!("the shutdown was not clean, and no fault excuses it: {how:?}");
-    Violation::new(ORACLE, what)
+    Violation::new(NAME, what)
 }
 
 /// Checks how a process ended. It may exit by itself only after a fault of its disk.
@@ -147,7 +147,6 @@ pub fn may_end(how: &Death, fault_log: &FaultLog) -> Verdict {
     };
     require!(
         excused,
-        ORACLE,
         "the node exited by itself, and no fault excuses it: {how:?}"
     )
 }
@@ -157,12 +156,8 @@ pub fn may_end(how: &Death, fault_log: &FaultLog) -> Verdict {
 pub fn last_clients(script: &Script, now: Nanos) -> Script {
     let mut script = script.clone();
     let applications = script.applications.iter().map(|it| it.id);
-    let id = script
-        .clients
-        .iter()
-        .map(|it| it.id)
-        .chain(applications)
-        .max();
+    let clients = script.clients.iter().map(|it| it.id);
+    let id = clients.chain(applications).max();
     let op = |number, what| TimedOp {
         at: now,
         number,
@@ -217,7 +212,8 @@ mod tests {
     use super::{Death, FaultLog, may_end, may_stop};
     use crate::history::Partition;
     use crate::history::fault_log::Entry;
-    use crate::oracle::rig::{self, fires, passes};
+    use crate::oracle::rig::{corruption, failed_sync, fires, passes};
+    use crate::script::Target;
 
     fn fault_log(entries: &[Entry]) -> FaultLog {
         let mut fault_log = FaultLog::new(true);
@@ -227,21 +223,6 @@ mod tests {
         fault_log
     }
 
-    fn failed() -> Entry {
-        let what = "a sync of t0-0".to_owned();
-        Entry::Failed { what }
-    }
-
-    fn damaged() -> Entry {
-        Entry::Damaged {
-            damage: rig::SEGMENT_ROT,
-            path: "t0-0/00000000000000000000.log".to_owned(),
-            from: 0,
-            partition: Some(Partition::new([1; 16], 0)),
-            offset: Some(0),
-        }
-    }
-
     #[test]
     fn node_exits_only_after_a_disk_fault() {
         let by_itself = "the node exited by itself";
@@ -249,14 +230,14 @@ mod tests {
         for how in [Death::Offline(why()), Death::Refused(why())] {
             fires(may_end(&how, &fault_log(&[])), by_itself);
             fires(may_end(&how, &fault_log(&[Entry::Wiped])), by_itself);
-            passes(may_end(&how, &fault_log(&[failed()])));
+            passes(may_end(&how, &fault_log(&[failed_sync()])));
             passes(may_end(&how, &fault_log(&[Entry::Full { until: 2 }])));
             // A fault in one process does not excuse the next.
             let ended = |life| Entry::Died {
                 life,
                 how: Death::Kill,
             };
-            let late = [failed(), ended(1), ended(2)];
+            let late = [failed_sync(), ended(1), ended(2)];
             fires(may_end(&how, &fault_log(&late)), by_itself);
         }
         for how in [
@@ -277,9 +258,11 @@ mod tests {
         let unclean = Death::Stopped { clean: false };
         fires(stop(&unclean, &[]), not_clean);
         fires(stop(&offline, &[]), not_clean);
-        passes(stop(&offline, &[failed()]));
+        passes(stop(&offline, &[failed_sync()]));
         // Corruption excuses an unclean shutdown only if the node has taken the log offline.
-        let damaged = fault_log(&[damaged()]);
+        let (path, partition) = ("t0-0/00000000000000000000.log", Partition::new([1; 16], 0));
+        let entry = corruption(Target::Segment, path, Some(partition), Some(0));
+        let damaged = fault_log(&[entry]);
         passes(may_stop(&unclean, true, &damaged));
         fires(may_stop(&unclean, false, &damaged), not_clean);
         fires(may_stop(&unclean, true, &fault_log(&[])), not_clean);

@@ -45,13 +45,14 @@ impl Oracle for Fencing {
                     self.open.insert(sent.number, requested);
                 }
             }
-            Seen::Lost(sent) => {
-                self.open.remove(&sent.number);
-            }
+            Seen::Lost(sent) => _ = self.open.remove(&sent.number),
             Seen::Responded(sent, reply) => {
                 for requested in self.open.remove(&sent.number).unwrap_or_default() {
-                    if scene.is_from_leader(sent, &requested.named) {
-                        self.check(scene, &requested, error(reply, &requested.named))?;
+                    if scene.is_from_leader(sent, &requested.named)
+                        && scene.ledger.unambiguous(&requested.named).is_some()
+                        && let Some(error) = error(reply, &requested.named)
+                    {
+                        self.check(scene, &requested, error)?;
                     }
                 }
                 self.learn(scene, sent, reply);
@@ -90,17 +91,9 @@ impl Fencing {
             .collect()
     }
 
-    fn check(
-        &mut self,
-        scene: &Scene<'_>,
-        requested: &RequestedEpoch,
-        error: Option<i16>,
-    ) -> Verdict {
-        let (Some(error), Some(_)) = (error, scene.ledger.unambiguous(&requested.named)) else {
-            return Ok(());
-        };
+    fn check(&mut self, scene: &Scene<'_>, requested: &RequestedEpoch, error: i16) -> Verdict {
         let (epoch, known) = (requested.epoch, requested.known);
-        let odd = match error {
+        let outcome = match error {
             0 if epoch < known => "served",
             UNKNOWN_LEADER_EPOCH if epoch <= known => "rejected as unknown",
             _ => {
@@ -111,45 +104,44 @@ impl Fencing {
             }
         };
         fired!(
-            "{}: a request with leader epoch {epoch} was {odd}, but the leader's was {known} before",
+            "{}: a request with leader epoch {epoch} was {outcome}, but the leader's was {known} before",
             scene.name(requested.partition)
         )
     }
 
+    /// Records the epochs that a response reports.
     fn learn(&mut self, scene: &Scene<'_>, sent: &SentRequest, reply: &Reply) {
-        let mut reported = Vec::new();
+        let mut record = |partition, epoch: i32| {
+            let known = self.reported.entry(partition).or_insert(epoch);
+            *known = epoch.max(*known);
+        };
         match reply {
             Reply::Metadata { topics } => {
                 for topic in topics.iter().filter(|topic| topic.id != [0; 16]) {
-                    let partitions = topic.partitions.iter();
-                    reported
-                        .extend(partitions.map(|(index, _, epoch, _)| {
-                            (Partition::new(topic.id, *index), *epoch)
-                        }));
+                    for (index, _, epoch, _) in &topic.partitions {
+                        record(Partition::new(topic.id, *index), *epoch);
+                    }
                 }
             }
             Reply::Fetch { parts, .. } => {
                 for (named, fetched) in parts {
-                    let newest = scene.intact(sent, named, fetched).last();
-                    let newest = newest.map(|batch| batch.leader_epoch);
-                    reported.extend(scene.ledger.unambiguous(named).zip(newest));
+                    if let Some(partition) = scene.ledger.unambiguous(named)
+                        && let Some(newest) = scene.intact(sent, named, fetched).last()
+                    {
+                        record(partition, newest.leader_epoch);
+                    }
                 }
             }
             Reply::ListOffsets { parts } => {
-                let intact = |named: &Named| scene.damaged(named).is_none();
-                for (named, listed) in parts.iter().filter(|(named, _)| intact(named)) {
-                    let partition = scene
-                        .ledger
-                        .unambiguous(named)
-                        .filter(|_| listed.error == 0);
-                    reported.extend(partition.map(|partition| (partition, listed.leader_epoch)));
+                for (named, listed) in parts.iter().filter(|(_, it)| it.error == 0) {
+                    if let Some(partition) = scene.ledger.unambiguous(named)
+                        && scene.damaged(named).is_none()
+                    {
+                        record(partition, listed.leader_epoch);
+                    }
                 }
             }
             _ => {}
-        }
-        for (partition, epoch) in reported {
-            let known = self.reported.entry(partition).or_insert(epoch);
-            *known = epoch.max(*known);
         }
     }
 
@@ -159,13 +151,13 @@ impl Fencing {
             let Some(last) = last.filter(|_| !scene.ledger.may_be_deleted(&partition.topic)) else {
                 continue;
             };
-            let odd = match *error {
+            let outcome = match *error {
                 0 if epoch > last => "served",
                 FENCED_LEADER_EPOCH if epoch >= last => "fenced",
                 _ => continue,
             };
             return fired!(
-                "{}: a request with leader epoch {epoch} was {odd}, but the leader's is {last} at the end",
+                "{}: a request with leader epoch {epoch} was {outcome}, but the leader's is {last} at the end",
                 scene.name(*partition)
             );
         }
@@ -197,13 +189,13 @@ mod tests {
 
     /// Reports this leader epoch for partition 0 in a Metadata response.
     fn led(rig: &mut Rig<Fencing>, topic: &Named, epoch: i32) {
-        let mut shown = rig::listed(topic);
-        shown.partitions[0].2 = epoch;
-        passes(rig.metadata(vec![shown]));
+        let mut listed = rig::listed(topic);
+        listed.partitions[0].2 = epoch;
+        passes(rig.metadata(vec![listed]));
     }
 
     /// Fetch, ListOffsets and OffsetForLeaderEpoch with this epoch, and their responses.
-    fn ways(topic: &Named, epoch: i32, error: i16) -> [(Request, Reply); 3] {
+    fn exchanges(topic: &Named, epoch: i32, error: i16) -> [(Request, Reply); 3] {
         let mut fetch = rig::fetch(topic, 0);
         if let Request::Fetch { epochs, .. } = &mut fetch {
             *epochs = vec![epoch];
@@ -231,10 +223,9 @@ mod tests {
     }
 
     /// Sends each of those in epoch 3, and ends the run in epoch 4.
-    fn history(epoch: i32, error: i16) -> Vec<Verdict> {
+    fn history(epoch: i32, error: i16) -> [Verdict; 3] {
         let topic = rig::topic("t0", 1);
-        let ways = ways(&topic, epoch, error).into_iter();
-        ways.map(|(body, reply)| {
+        exchanges(&topic, epoch, error).map(|(body, reply)| {
             let mut rig = Rig::new();
             led(&mut rig, &topic, 3);
             rig.exchange(body, &reply)?;
@@ -242,10 +233,9 @@ mod tests {
             led(&mut rig, &topic, 4);
             rig.over()
         })
-        .collect()
     }
 
-    fn all_fire(verdicts: Vec<Verdict>, words: &str) {
+    fn all_fire(verdicts: [Verdict; 3], words: &str) {
         verdicts.into_iter().for_each(|it| fires(it, words));
     }
 

@@ -10,8 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::SentRequest;
-use crate::history::{Reply, Request, Seen};
+use crate::history::{Reply, Request, Seen, SentRequest};
 use crate::oracle::{Oracle, Scene, Verdict, fired};
 use ottla_machine::NodeId;
 
@@ -46,10 +45,7 @@ impl Oracle for FetchSessions {
 
 impl FetchSessions {
     fn lost(&mut self, node: NodeId, (id, epoch): (i32, i32)) {
-        if epoch <= 0 {
-            // A full fetch may or may not have closed the session.
-            return;
-        }
+        // A full fetch, whose epoch is never the next, may or may not have closed the session.
         if let Some(next) = self.next.get_mut(&(node, id))
             && next.contains(&epoch)
             && !next.contains(&after(epoch))
@@ -63,7 +59,7 @@ impl FetchSessions {
         sent: &SentRequest,
         (id, epoch): (i32, i32),
         error: i16,
-        given: i32,
+        returned_id: i32,
     ) -> Verdict {
         let (number, node) = (sent.number, sent.node);
         let violation =
@@ -72,8 +68,8 @@ impl FetchSessions {
         match error {
             0 if epoch <= 0 => {
                 self.next.remove(&(node, id));
-                if epoch == 0 && given != 0 {
-                    self.next.insert((node, given), vec![1]);
+                if epoch == 0 && returned_id != 0 {
+                    self.next.insert((node, returned_id), vec![1]);
                 }
                 Ok(())
             }
@@ -81,7 +77,7 @@ impl FetchSessions {
             0 if !next.contains(&epoch) => violation(&format!("served, but {next:?} is next")),
             0 => {
                 self.next.remove(&(node, id));
-                if given == id {
+                if returned_id == id {
                     self.next.insert((node, id), vec![after(epoch)]);
                 }
                 Ok(())
@@ -150,13 +146,11 @@ mod tests {
     fn lost_fetch_may_have_advanced_the_epoch() {
         for next in [2, 3] {
             let mut rig = used();
-            let lost = rig.send(fetch((7, 2)));
-            passes(rig.see(&Seen::Lost(&lost)));
+            passes(rig.lose(fetch((7, 2))));
             passes(rig.session_fetch((7, next), 0, 7));
         }
         let mut rig = used();
-        let lost = rig.send(fetch((7, 2)));
-        passes(rig.see(&Seen::Lost(&lost)));
+        passes(rig.lose(fetch((7, 2))));
         fires(rig.session_fetch((7, 4), 0, 7), "is next");
     }
 

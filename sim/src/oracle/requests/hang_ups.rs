@@ -56,20 +56,14 @@ impl Oracle for HangUps {
             payload_bytes(sent) + overhead > limit
         };
         match seen {
-            Seen::SentRequest(sent) => {
-                if let Request::Produce { acks, .. } = &sent.body
-                    && (*acks == 0
-                        || sent.version < PRODUCE_SINCE
-                        || exceeds_limit(sent, PRODUCE_OVERHEAD))
-                {
+            Seen::SentRequest(sent) if let Request::Produce { acks, parts, .. } = &sent.body => {
+                let is_oversized = exceeds_limit(sent, PRODUCE_OVERHEAD);
+                if *acks == 0 || sent.version < PRODUCE_SINCE || is_oversized {
                     self.ended.insert(sent.link);
                 }
-                if let Request::Produce { acks: 0, parts, .. } = &sent.body
-                    && parts.iter().any(|(_, it)| it.wrong == Some(Wrong::Corrupt))
-                {
+                if *acks == 0 && parts.iter().any(|(_, it)| it.wrong == Some(Wrong::Corrupt)) {
                     self.last_requests.entry(sent.link).or_insert(sent.number);
                 }
-                Ok(())
             }
             Seen::Responded(sent, _) => {
                 self.served.insert(sent.link, scene.at);
@@ -83,7 +77,7 @@ impl Oracle for HangUps {
                     !matches!(sent.body, Request::Produce { .. }) || !exceeds_limit(sent, 0),
                     "request #{} exceeds socket.request.max.bytes, but got a response",
                     sent.number
-                )
+                )?;
             }
             Seen::Warned(text) if text.starts_with("closing client connections") => {
                 self.released_until.insert(scene.node, Nanos::MAX);
@@ -91,22 +85,18 @@ impl Oracle for HangUps {
                     has_broker_fault(scene),
                     "node {} sends its clients away, although no broker has a fault",
                     scene.node
-                )
+                )?;
             }
             Seen::Warned(text) if text.starts_with("serving clients again") => {
                 self.released_until.insert(scene.node, scene.at);
-                Ok(())
             }
-            Seen::Started { .. } => {
-                self.released_until.remove(&scene.node);
-                Ok(())
-            }
-            Seen::HungUp { open, .. } => match open.first() {
-                Some(oldest) => self.check(scene, oldest),
-                None => Ok(()),
-            },
-            _ => Ok(()),
+            Seen::Started { .. } => _ = self.released_until.remove(&scene.node),
+            Seen::HungUp {
+                open: [oldest, ..], ..
+            } => self.check(scene, oldest)?,
+            _ => {}
         }
+        Ok(())
     }
 }
 
@@ -118,17 +108,17 @@ impl HangUps {
         let has_older = scene.script.topology.nodes.iter().any(|node| node.older);
         let may_end =
             self.ended.contains(&sent.link) || has_older && matches!(sent.body, Request::Admin(_));
-        let journey = round_trip(scene, sent);
+        let latency = round_trip(scene, sent);
         // The request may have crossed an earlier close.
-        let before = sent.at.saturating_sub(journey);
+        let before = sent.at.saturating_sub(latency);
         let disturbed = scene.ledger.died_since(before)
             || scene.fault_log.of(sent.node).connected_since(sent.client) > before;
         let was_released = self.released_until.get(&sent.node) > Some(&before);
-        let cramped = has_small_memory_pool(scene);
+        let has_small_pool = has_small_memory_pool(scene);
         let age = scene.at - sent.at;
-        let crossed = age <= journey && scene.at - served + journey >= idle(scene);
+        let crossed = age <= latency && scene.at - served + latency >= idle(scene);
         require!(
-            may_end || disturbed || was_released || cramped || stuck(scene, age) || crossed,
+            may_end || disturbed || was_released || has_small_pool || stuck(scene, age) || crossed,
             "the connection of request #{} was closed by the node {} ms after it was sent, with no response",
             sent.number,
             age / MS
@@ -138,10 +128,7 @@ impl HangUps {
 
 /// Whether a fault may keep a broker from confirming its metadata. One of a controller cannot.
 fn has_broker_fault(scene: &Scene<'_>) -> bool {
-    let topology = &scene.script.topology;
-    let mut brokers = topology
-        .ids()
-        .filter(|id| topology.node(*id).role.is_broker());
+    let mut brokers = scene.script.topology.brokers();
     let is_recent = |id| {
         let fault_log = scene.fault_log.of(id);
         fault_log.entries().next().is_some() && scene.at <= fault_log.quiet_since()
@@ -183,11 +170,11 @@ pub(crate) fn payload_bytes(sent: &SentRequest) -> u64 {
 
 /// The approximate size of a group request, in bytes.
 fn group_request_bytes(body: &GroupRequest) -> usize {
-    let words =
-        |words: &[(Arc<str>, Bytes)]| words.iter().map(|(_, bytes)| 100 + bytes.len()).sum();
+    let size =
+        |entries: &[(Arc<str>, Bytes)]| entries.iter().map(|(_, bytes)| 100 + bytes.len()).sum();
     match body {
-        GroupRequest::Join { protocols, .. } => words(protocols),
-        GroupRequest::Sync { assignments, .. } => words(assignments),
+        GroupRequest::Join { protocols, .. } => size(protocols),
+        GroupRequest::Sync { assignments, .. } => size(assignments),
         GroupRequest::Commit { parts, .. } => commit_bytes(parts),
         _ => 0,
     }
@@ -207,16 +194,18 @@ mod tests {
     use crate::script::SECOND;
 
     fn close(rig: &mut Rig<HangUps>, open: &[Arc<SentRequest>]) -> Verdict {
-        rig.see(&Seen::HungUp {
-            link: open[0].link,
-            open,
-        })
+        rig.see(&Seen::HungUp { link: 1, open })
+    }
+
+    /// The rig after one response on its connection.
+    fn served(mut rig: Rig<HangUps>) -> Rig<HangUps> {
+        passes(rig.exchange(Request::ApiVersions, &rig::VERSIONS));
+        rig
     }
 
     /// Closes a connection whose fetch is `age` old, after `meanwhile`.
     fn hung_up(age: Nanos, meanwhile: impl FnOnce(&mut Rig<HangUps>)) -> Verdict {
-        let mut rig = Rig::new();
-        passes(rig.exchange(Request::ApiVersions, &rig::VERSIONS));
+        let mut rig = served(Rig::new());
         let sent = rig.send(rig::fetch(&rig::topic("t0", 1), 0));
         meanwhile(&mut rig);
         rig.at += age;
@@ -229,8 +218,7 @@ mod tests {
         fires(hung_up(MS, |_| {}), "closed by the node 1 ms");
         // The request may have crossed the close.
         passes(hung_up(MS, |rig| rig.set("connections.max.idle.ms", "50")));
-        let mut rig = Rig::<HangUps>::new();
-        passes(rig.exchange(Request::ApiVersions, &rig::VERSIONS));
+        let mut rig = served(Rig::new());
         rig.at += SECOND;
         passes(close(&mut rig, &[]));
     }
@@ -238,11 +226,8 @@ mod tests {
     #[test]
     fn only_an_oversized_request_closes_its_connection() {
         let (topic, batch) = (rig::topic("t0", 1), rig::batch(1, 2));
-        let limited = |limit: usize| {
-            let mut rig = Rig::<HangUps>::with("socket.request.max.bytes", &limit.to_string());
-            passes(rig.exchange(Request::ApiVersions, &rig::VERSIONS));
-            rig
-        };
+        let limited =
+            |limit: usize| served(Rig::with("socket.request.max.bytes", &limit.to_string()));
         let closed = |mut rig: Rig<HangUps>| {
             let sent = rig.send(rig::produce(&topic, &batch, -1));
             rig.at += SECOND;
@@ -256,13 +241,11 @@ mod tests {
 
     #[test]
     fn large_commit_may_cross_an_idle_close() {
-        let after = |words: usize| {
-            let mut rig = Rig::<HangUps>::new();
-            rig.set("connections.max.idle.ms", "1000");
+        let after = |bytes: usize| {
+            let mut rig = served(Rig::with("connections.max.idle.ms", "1000"));
             let weather = &mut Arc::make_mut(&mut rig.script).weather;
             (weather.latency.least, weather.socket) = (MS, 1_000);
-            passes(rig.exchange(Request::ApiVersions, &rig::VERSIONS));
-            let sent = rig.send(commit(&who("a", 1), 7, &"x".repeat(words)));
+            let sent = rig.send(commit(&who("a", 1), 7, &"x".repeat(bytes)));
             rig.at += SECOND;
             close(&mut rig, &[Arc::new(sent)])
         };

@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn only_a_concurrent_request_on_another_connection_may_lag() {
         let t = topic("t0", 1);
-        for link in [1, 2] {
+        let lags_on = |link| {
             let mut rig = Rig::<HighWatermarks>::new();
             let body = rig::list_offsets(&t, LATEST, false);
             let list = rig.send(body);
@@ -257,26 +257,22 @@ mod tests {
                 parts: vec![(t.clone(), latest(5))],
             };
             passes(rig.respond(&list, &reported));
-            let shown = rig::fetch_reply(&t, fetched(4, Vec::new()));
-            match link {
-                1 => fires(rig.respond(&fetch, &shown), "offset was 5"),
-                _ => passes(rig.respond(&fetch, &shown)),
-            }
-        }
+            rig.respond(&fetch, &rig::fetch_reply(&t, fetched(4, Vec::new())))
+        };
+        fires(lags_on(1), "offset was 5");
+        passes(lags_on(2));
     }
 
     #[test]
     fn latest_offset_survives_a_crash_with_flush_on_ack() {
         let t = topic("t0", 1);
-        for (flush, kept) in [("true", true), ("false", false)] {
+        let after_crash = |flush| {
             let mut rig = reported(flush);
             rig.restart(Death::PowerCut);
-            let verdict = rig.list(&t, LATEST, latest(4));
-            match kept {
-                true => fires(verdict, "offset was 5"),
-                false => passes(verdict),
-            }
-        }
+            rig.list(&t, LATEST, latest(4))
+        };
+        fires(after_crash("true"), "offset was 5");
+        passes(after_crash("false"));
     }
 
     #[test]

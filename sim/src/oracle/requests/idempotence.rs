@@ -23,10 +23,9 @@ const REMEMBERED: usize = 5;
 impl Oracle for Idempotence {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            Seen::Responded(sent, Reply::Produce { parts: responses }) => {
-                let Request::Produce { parts, acks, .. } = &sent.body else {
-                    return Ok(());
-                };
+            Seen::Responded(sent, Reply::Produce { parts: responses })
+                if let Request::Produce { parts, acks, .. } = &sent.body =>
+            {
                 for (named, produced) in responses {
                     let batch = requested(parts, named).expect("the decoder checks the partitions");
                     if produced.error == OUT_OF_ORDER && scene.is_from_leader(sent, named) {
@@ -152,12 +151,10 @@ fn first_unclean_election(scene: &Scene<'_>, partition: Partition) -> Option<Nan
 
 /// Checks the fetched batches for duplicates and sequence gaps.
 fn check_fetched(scene: &Scene<'_>) -> Verdict {
-    let books = scene.ledger.books.iter();
-    for (partition, book) in
-        books.filter(|(of, _)| !scene.fault_log.has_corrupt_producer_snapshot(**of))
-    {
+    for (partition, book) in &scene.ledger.books {
         // After an unclean election, the fetched batches belong to two different logs.
-        if first_unclean_election(scene, *partition).is_some_and(|at| at < scene.at) {
+        let is_mixed = first_unclean_election(scene, *partition).is_some_and(|at| at < scene.at);
+        if is_mixed || scene.fault_log.has_corrupt_producer_snapshot(*partition) {
             continue;
         }
         let mut copies: BTreeMap<(u32, u32, u16), u32> = BTreeMap::new();
@@ -194,8 +191,12 @@ fn check_fetched(scene: &Scene<'_>) -> Verdict {
             }
             if let Some(producer) = shown.batch.producer {
                 let records = (shown.batch.last_offset - base + 1) as i32;
-                in_sequence(scene, *partition, *base, last.get(&producer.id), producer)?;
-                last.insert(producer.id, (producer, records));
+                // A fault may have removed batches in between.
+                if let Some(before) = last.insert(producer.id, (producer, records))
+                    && book.struck.is_none()
+                {
+                    in_sequence(scene, *partition, *base, before, producer)?;
+                }
             }
         }
     }
@@ -206,23 +207,17 @@ fn in_sequence(
     scene: &Scene<'_>,
     partition: Partition,
     base: i64,
-    last: Option<&(Producer, i32)>,
+    (before, records): (Producer, i32),
     producer: Producer,
 ) -> Verdict {
-    let Some((before, records)) = last else {
-        return Ok(());
-    };
-    let next = ottla_record::sequence_after(before.sequence, *records);
+    let next = ottla_record::sequence_after(before.sequence, records);
     let fits = if before.epoch == producer.epoch {
         producer.sequence == next
     } else {
         producer.epoch > before.epoch && producer.sequence == 0
     };
-    // A fault may have removed batches in between.
-    let book = scene.ledger.books.get(&partition);
-    let struck = book.is_some_and(|book| book.struck.is_some());
     require!(
-        fits || struck || forgets(scene, partition),
+        fits || forgets(scene, partition),
         "{} at {base}: after sequence {} with {records} records of producer {} comes {}",
         scene.name(partition),
         before.sequence,
@@ -271,13 +266,11 @@ mod tests {
     #[test]
     fn invalid_batch_is_rejected() {
         let t = topic("t", 1);
-        let wrong = |how| {
-            let one = Arc::new(Batch {
-                wrong: how,
-                ..(*batch(1, 2)).clone()
-            });
-            Rig::<Idempotence>::new().produce(&t, &one, 0)
+        let with = |wrong, mut batch: Arc<Batch>| {
+            Arc::make_mut(&mut batch).wrong = wrong;
+            batch
         };
+        let wrong = |how| Rig::<Idempotence>::new().produce(&t, &with(how, batch(1, 2)), 0);
         passes(wrong(None));
         fires(wrong(Some(Wrong::Corrupt)), "invalid batch (Corrupt)");
         fires(wrong(Some(Wrong::Gap)), "invalid batch (Gap)");
@@ -285,17 +278,14 @@ mod tests {
         let mut rig = Rig::<Idempotence>::with("log.flush.on.ack", "false");
         passes(rig.produce(&t, &in_sequence(&batch(1, 2), 7, 0), 0));
         rig.restart(Death::PowerCut);
-        let gap = Arc::new(Batch {
-            wrong: Some(Wrong::Gap),
-            ..(*in_sequence(&batch(2, 2), 7, 90)).clone()
-        });
+        let gap = with(Some(Wrong::Gap), in_sequence(&batch(2, 2), 7, 90));
         passes(rig.produce(&t, &gap, 2));
     }
 
     #[test]
     fn five_latest_batches_are_recognized() {
         let t = topic("t", 1);
-        let refused = |since: u16, dies: bool| {
+        let rejected = |since: u16, dies: bool| {
             let one = in_sequence(&batch(1, 1), 7, 0);
             let mut rig = Rig::<Idempotence>::acked(&t, &[(&one, 0)]);
             for n in 1..=since {
@@ -307,16 +297,16 @@ mod tests {
             }
             rig.produce_with(&t, &one, -1, OUT_OF_ORDER)
         };
-        fires(refused(0, false), "rejected as out of order");
-        fires(refused(4, false), "rejected as out of order");
-        passes(refused(5, false));
-        passes(refused(4, true));
+        fires(rejected(0, false), "rejected as out of order");
+        fires(rejected(4, false), "rejected as out of order");
+        passes(rejected(5, false));
+        passes(rejected(4, true));
     }
 
     #[test]
     fn unacknowledged_batches_count_among_the_latest() {
         let t = topic("t", 1);
-        let refused = |unacked: u16| {
+        let rejected = |unacked: u16| {
             let one = in_sequence(&batch(1, 1), 7, 0);
             let mut rig = Rig::<Idempotence>::acked(&t, &[(&one, 0)]);
             for n in 1..=unacked {
@@ -325,8 +315,8 @@ mod tests {
             }
             rig.produce_with(&t, &one, -1, OUT_OF_ORDER)
         };
-        fires(refused(4), "rejected as out of order");
-        passes(refused(5));
+        fires(rejected(4), "rejected as out of order");
+        passes(rejected(5));
     }
 
     #[test]

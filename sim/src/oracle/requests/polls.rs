@@ -10,7 +10,7 @@
 use crate::history::ledger::same;
 use crate::history::{Fetched, Named, Reply, Request, Seen, SentRequest};
 use crate::oracle::excuses::{
-    Pipelines, has_small_memory_pool, is_throttled, setting, shortly, turns,
+    Pipelines, has_small_memory_pool, is_throttled, setting, shortly, timeout, turns,
 };
 use crate::oracle::{Oracle, Scene, Verdict, fired, require};
 use crate::readers::on_disk;
@@ -19,8 +19,6 @@ use crate::script::{MS, Nanos, Operation, SECOND};
 
 #[derive(Clone, Debug, Default)]
 pub struct Polls {
-    /// When a process last became ready.
-    ready: Nanos,
     pipelines: Pipelines,
 }
 
@@ -35,83 +33,71 @@ const MAX_BYTES: u64 = 57_671_680;
 
 impl Oracle for Polls {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        match seen {
-            Seen::Ready { .. } => self.ready = scene.at,
-            Seen::SentRequest(sent) => self.pipelines.on_sent(sent),
-            Seen::Lost(sent) => return self.ended(scene, sent, "was lost"),
-            Seen::Responded(sent, reply) => {
-                self.ended(scene, sent, "completed")?;
-                if let Reply::Fetch {
-                    error: 0, parts, ..
-                } = reply
-                    && !is_throttled(scene, sent.client)
-                {
-                    check_empty(scene, sent, parts)?;
-                    return check_omitted(scene, sent, parts);
-                }
-            }
-            _ => {}
+        if let Some(sent) = self.pipelines.see(scene, seen) {
+            let how = match seen {
+                Seen::Lost(_) => "was lost",
+                _ => "completed",
+            };
+            check_duration(scene, sent, how)?;
+        }
+        if let Seen::Responded(sent, Reply::Fetch { error, parts, .. }) = seen
+            && *error == 0
+            && !is_throttled(scene, sent.client)
+        {
+            check_empty(scene, sent, parts)?;
+            check_omitted(scene, sent, parts)?;
         }
         Ok(())
     }
 }
 
-impl Polls {
-    /// Checks that a fetch has completed in time.
-    fn ended(&mut self, scene: &Scene<'_>, sent: &SentRequest, how: &str) -> Verdict {
-        let alone = self.pipelines.on_ended(sent);
-        let Request::Fetch { max_wait_ms, .. } = &sent.body else {
-            return Ok(());
-        };
-        let other_life = sent.at < self.ready || scene.ledger.died_since(sent.at);
-        if !alone || other_life || has_small_memory_pool(scene) {
-            return Ok(());
-        }
-        let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;
-        let quiet = scene.fault_log.quiet_for(sent.client);
-        let due = sent.at.max(quiet) + wait + self.slack(scene, sent);
-        require!(
-            scene.at <= due || scene.at <= due + opening(scene, sent),
-            "fetch #{} with max_wait_ms={max_wait_ms} {how} after {} ms",
-            sent.number,
-            (scene.at - sent.at) / MS
-        )
+/// Checks that a fetch has completed in time.
+fn check_duration(scene: &Scene<'_>, sent: &SentRequest, how: &str) -> Verdict {
+    let Request::Fetch {
+        max_wait_ms,
+        max_bytes,
+        wanted,
+        ..
+    } = &sent.body
+    else {
+        return Ok(());
+    };
+    if has_small_memory_pool(scene) {
+        return Ok(());
     }
+    let wait = timeout(0.max(*max_wait_ms));
+    let quiet = scene.fault_log.quiet_for(sent.client);
+    let due = sent.at.max(quiet) + wait + slack(scene, wanted, *max_bytes);
+    require!(
+        scene.at <= due || scene.at <= due + opening(scene, wanted),
+        "fetch #{} with max_wait_ms={max_wait_ms} {how} after {} ms",
+        sent.number,
+        (scene.at - sent.at) / MS
+    )
+}
 
-    /// The worst-case duration of a fetch, apart from its wait.
-    fn slack(&self, scene: &Scene<'_>, sent: &SentRequest) -> Nanos {
-        let Request::Fetch {
-            wanted, max_bytes, ..
-        } = &sent.body
-        else {
-            return 0;
-        };
-        let largest = largest(scene);
-        let many = wanted.len() as u64;
-        let room = |bytes: i32| u64::from(bytes.max(0).unsigned_abs());
-        let parts = wanted.iter().map(|(_, _, bytes)| room(*bytes));
-        let bytes = parts.sum::<u64>().min(room(*max_bytes)).max(largest);
-        let weather = &scene.script.weather;
-        let logs = scene
-            .broker
-            .map_or(0, |broker| broker.logs().count() as u64);
-        SECOND
-            + weather.travel(200 + 100 * many)
-            + weather.travel(bytes + 200 * (many + 1))
-            + (8 + 4 * many) * weather.disk.most()
-            + 8 * (weather.sync.most() + weather.job.most())
-            // The log may be opened after all others, and each syncs its directory a few times.
-            + 4 * logs * weather.sync.most()
-            + turns(scene)
-    }
+/// The worst-case duration of a fetch, apart from its wait.
+fn slack(scene: &Scene<'_>, requested: &[(Named, i64, i32)], max_bytes: i32) -> Nanos {
+    let largest = largest(scene);
+    let count = requested.len() as u64;
+    let limit = |bytes: i32| u64::from(bytes.max(0).unsigned_abs());
+    let parts = requested.iter().map(|(_, _, bytes)| limit(*bytes));
+    let bytes = parts.sum::<u64>().min(limit(max_bytes)).max(largest);
+    let weather = &scene.script.weather;
+    let logs = scene.broker.map_or(0, |it| it.logs().count() as u64);
+    SECOND
+        + weather.travel(200 + 100 * count)
+        + weather.travel(bytes + 200 * (count + 1))
+        + (8 + 4 * count) * weather.disk.most()
+        + 8 * (weather.sync.most() + weather.job.most())
+        // The log may be opened after all others, and each syncs its directory a few times.
+        + 4 * logs * weather.sync.most()
+        + turns(scene)
 }
 
 /// The worst-case time to open the fetched logs, one segment after another.
-fn opening(scene: &Scene<'_>, sent: &SentRequest) -> Nanos {
-    let Request::Fetch { wanted, .. } = &sent.body else {
-        return 0;
-    };
-    let segments = wanted.iter().map(|(named, ..)| {
+fn opening(scene: &Scene<'_>, requested: &[(Named, i64, i32)]) -> Nanos {
+    let segments = requested.iter().map(|(named, ..)| {
         let dir = named.to_string();
         on_disk::segments(scene.media, &dir).len() as u64
     });
@@ -139,7 +125,7 @@ fn check_empty(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched)]
     else {
         return Ok(());
     };
-    let wait = u64::from(max_wait_ms.max(&0).unsigned_abs()) * MS;
+    let wait = timeout(0.max(*max_wait_ms));
     let waited = scene.at >= sent.at + wait && !scene.fault_log.stops_since(sent.at);
     if !waited
         || !(1..=MIN_BATCH_BYTES).contains(min_bytes)
@@ -167,12 +153,12 @@ fn check_omitted(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched
     else {
         return Ok(());
     };
-    let room = |bytes: &i32| u64::from(bytes.unsigned_abs());
-    let most = room(max_bytes).min(setting(scene, "fetch.max.bytes", MAX_BYTES));
+    let limit = |bytes: &i32| u64::from(bytes.unsigned_abs());
+    let most = limit(max_bytes).min(setting(scene, "fetch.max.bytes", MAX_BYTES));
     let most = scene.script.fetch_quotas(APP).fold(most, u64::min);
     let largest = largest(scene);
     // The first batch of a response is complete even if it exceeds the limit.
-    let takes = |bytes: &i32| room(bytes).max(largest);
+    let takes = |bytes: &i32| limit(bytes).max(largest);
     let all = wanted.iter().map(|(.., bytes)| takes(bytes)).sum::<u64>();
     if all > most || scene.fault_log.stops_since(sent.at) {
         return Ok(());
@@ -184,7 +170,7 @@ fn check_omitted(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched
             continue;
         }
         if let Some(what) = readable(scene, sent, named, *from, known)
-            && room(bytes) >= largest
+            && limit(bytes) >= largest
         {
             let number = sent.number;
             return fired!("fetch #{number} is empty, but {what}");
@@ -227,22 +213,20 @@ fn readable(
     }
     let (_, high) = book.offsets_seen_before(known);
     let mut acked = book.acked.range(from..);
-    let taken = acked.find(|(_, acked)| acked.acks == -1 && acked.at < known);
-    if high <= from && taken.is_none() {
+    let batch = acked.find(|(_, acked)| acked.acks == -1 && acked.at < known);
+    if high <= from && batch.is_none() {
         return None;
     }
-    let taken = taken.map(|(base, _)| format!(", batch acknowledged at {base}"));
+    let batch = batch.map(|(base, _)| format!(", batch acknowledged at {base}"));
     Some(format!(
         "{} was readable from {from}: high watermark {high}{}",
         scene.name(partition),
-        taken.unwrap_or_default()
+        batch.unwrap_or_default()
     ))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::history::Death;
     use crate::history::fault_log::Slow;
@@ -280,18 +264,16 @@ mod tests {
     #[test]
     fn fetch_may_wait_for_a_full_request_queue() {
         let topic = rig::topic("t0", 1);
-        let of = |room: u64| {
-            let mut rig = serving();
-            let produce = Operation::Produce {
+        let of = |limit: u64| {
+            let mut rig = serving().running(Operation::Produce {
                 places: vec![rig::PLACE; 18],
                 acks: 1,
                 records: 1,
                 bytes: 1 << 20,
                 codec: 0,
                 skew: 0,
-            };
-            rig.script = Arc::new(rig::script(vec![produce]));
-            rig.set("queued.max.request.bytes", &room.to_string());
+            });
+            rig.set("queued.max.request.bytes", &limit.to_string());
             let sent = rig.send(rig::fetch(&topic, 0));
             rig.at += 30 * SECOND;
             rig.respond(&sent, &empty(&topic))
@@ -331,7 +313,7 @@ mod tests {
     #[test]
     fn empty_fetch_must_not_miss_an_acknowledged_batch() {
         let topic = rig::topic("t0", 1);
-        let poll = |from: i64, min: i32, taken: Nanos| {
+        let poll = |from: i64, min: i32, delay: Nanos| {
             let mut body = rig::fetch(&topic, from);
             if let Request::Fetch { min_bytes, .. } = &mut body {
                 *min_bytes = min;
@@ -339,7 +321,7 @@ mod tests {
             let mut rig = serving();
             let sent = rig.send(body);
             let began = rig.at;
-            rig.at += taken;
+            rig.at += delay;
             passes(rig.produce(&topic, &rig::batch(1, 3), 0));
             rig.at = began + 500 * MS;
             rig.respond(&sent, &empty(&topic))
@@ -371,28 +353,27 @@ mod tests {
     #[test]
     fn fetch_omits_no_partition_that_fits() {
         let (one, two) = (rig::topic("t0", 1), rig::topic("t1", 2));
-        let given = |room: i32, written: bool, first: i32| {
+        let omits = |limit: i32, written: bool, first: i32| {
             let mut rig = serving();
             passes(rig.produce(&one, &rig::batch(1, 3), 0));
             if written {
                 passes(rig.produce(&two, &rig::batch(2, 3), 0));
             }
-            omit_second(&mut rig, room, [first, 1 << 20])
+            omit_second(&mut rig, limit, [first, 1 << 20])
         };
         let (all, most) = (2 << 20, 1 << 20);
-        fires(given(all, true, most), "t1-0 was readable from 0");
-        passes(given(most, true, most));
-        passes(given(all, false, most));
+        fires(omits(all, true, most), "t1-0 was readable from 0");
+        passes(omits(most, true, most));
+        passes(omits(all, false, most));
         // The first batch may exceed its partition's limit.
-        passes(given(most, true, 0));
+        passes(omits(most, true, 0));
     }
 
     #[test]
     fn fetch_may_omit_a_transactional_batch_above_its_partitions_limit() {
         let (one, two) = (rig::topic("t0", 1), rig::topic("t1", 2));
-        let given = |bytes: u32| {
-            let mut rig = serving();
-            rig.script = Arc::new(rig::script(vec![Operation::Transact {
+        let omits = |bytes: u32| {
+            let mut rig = serving().running(Operation::Transact {
                 id: 1,
                 older: false,
                 timeout_ms: 1_000,
@@ -403,29 +384,27 @@ mod tests {
                 pause: 0,
                 linger: 0,
                 end: Some(true),
-            }]));
+            });
             passes(rig.produce(&one, &rig::batch(1, 3), 0));
             passes(rig.produce(&two, &rig::batch(2, 3), 0));
             omit_second(&mut rig, 8 << 20, [1 << 20, 1_200])
         };
-        fires(given(10), "t1-0 was readable from 0");
-        passes(given(1_500));
+        fires(omits(10), "t1-0 was readable from 0");
+        passes(omits(1_500));
     }
 
     #[test]
     fn empty_fetch_must_not_miss_a_reported_high_watermark() {
         let topic = rig::topic("t0", 1);
-        for (high, odd) in [(3, true), (0, false)] {
+        let empty_after = |high| {
             let mut rig = serving();
             rig.know(&topic);
             passes(rig.fetch(&topic, 0, rig::fetched(high, Vec::new())));
             let sent = rig.send(rig::fetch(&topic, 0));
             rig.at += 500 * MS;
-            let verdict = rig.respond(&sent, &empty(&topic));
-            match odd {
-                true => fires(verdict, "high watermark 3"),
-                false => passes(verdict),
-            }
-        }
+            rig.respond(&sent, &empty(&topic))
+        };
+        fires(empty_after(3), "high watermark 3");
+        passes(empty_after(0));
     }
 }

@@ -50,21 +50,14 @@ fn times_out(reply: &Reply) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{ErrorCode, Replies, Reply, Seen, Verdict};
-    use crate::history::Produced;
-    use crate::oracle::rig::{Rig, batch, fires, passes, produce, taken, topic};
+    use super::{ErrorCode, Replies, Seen, Verdict};
+    use crate::oracle::rig::{Rig, batch, fires, passes, produce, produce_reply, topic};
 
     fn produced(acks: i16, offset: i64, error: ErrorCode) -> Verdict {
-        let (t, error) = (topic("t", 1), error.code());
+        let t = topic("t", 1);
         let body = produce(&t, &batch(1, 2), acks);
-        let parts = vec![(
-            t,
-            Produced {
-                error,
-                ..taken(offset)
-            },
-        )];
-        Rig::<Replies>::new().exchange(body, &Reply::Produce { parts })
+        let reply = produce_reply(&t, offset, error.code());
+        Rig::<Replies>::new().exchange(body, &reply)
     }
 
     #[test]

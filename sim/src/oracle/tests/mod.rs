@@ -2,3 +2,4 @@
 
 pub(crate) mod rig;
 pub(crate) mod rig_groups;
+pub(crate) mod rig_transactions;

@@ -15,7 +15,6 @@ use crate::environment::clock::Clock;
 use crate::environment::storage::Storage;
 use crate::history::fault_log::{Entry, FaultLog, Slow};
 use crate::history::ledger::Ledger;
-use crate::history::transactions::TransactionRequest;
 use crate::history::{
     Batch, Death, EpochEnd, Fetched, FetchedBatch, Key, Listed, Named, Partition, Produced,
     Producer, RecordId, Reply, Request, Seen, SentRequest, TopicMetadata,
@@ -38,11 +37,6 @@ pub(crate) const PLACE: Place = Place::new(0, 0);
 pub(crate) const VERSIONS: Reply = Reply::ApiVersions {
     error: 0,
     ranges: Vec::new(),
-};
-pub(crate) const SEGMENT_ROT: Damage = Damage {
-    target: Target::Segment,
-    place: 0,
-    kind: DamageKind::Rot,
 };
 
 /// An oracle and the state that it inspects.
@@ -102,6 +96,12 @@ impl<O: Oracle + Default> Rig<O> {
         rig
     }
 
+    /// The rig with this operation in its script.
+    pub fn running(mut self, operation: Operation) -> Rig<O> {
+        Arc::make_mut(&mut self.script).clients = script(vec![operation]).clients;
+        self
+    }
+
     /// Changes a broker setting.
     pub fn set(&mut self, name: &str, value: &str) {
         let settings = &mut Arc::make_mut(&mut self.script).settings;
@@ -150,6 +150,12 @@ impl<O: Oracle + Default> Rig<O> {
         self.respond(&sent, reply)
     }
 
+    /// Sends a request that is lost.
+    pub fn lose(&mut self, body: Request) -> Verdict {
+        let sent = self.send(body);
+        self.see(&Seen::Lost(&sent))
+    }
+
     /// Adds the topic to the ledger with a Metadata response.
     pub fn know(&mut self, named: &Named) {
         passes(self.metadata(vec![listed(named)]));
@@ -187,18 +193,22 @@ impl<O: Oracle + Default> Rig<O> {
         base: i64,
         error: i16,
     ) -> Verdict {
-        let produced = Produced {
-            error,
-            ..taken(base)
-        };
-        let parts = vec![(to.clone(), produced)];
-        self.exchange(produce(to, batch, -1), &Reply::Produce { parts })
+        self.exchange(produce(to, batch, -1), &produce_reply(to, base, error))
     }
 
     /// Fetches from `offset`, and receives `fetched`.
     pub fn fetch(&mut self, of: &Named, offset: i64, fetched: Fetched) -> Verdict {
         let reply = fetch_reply(of, fetched);
         self.exchange(fetch(of, offset), &reply)
+    }
+
+    /// Fetches from offset 0, with `read_committed` if `is_committed`, and receives `fetched`.
+    pub fn fetch_with(&mut self, of: &Named, is_committed: bool, fetched: Fetched) -> Verdict {
+        let mut body = fetch(of, 0);
+        if let Request::Fetch { committed, .. } = &mut body {
+            *committed = is_committed;
+        }
+        self.exchange(body, &fetch_reply(of, fetched))
     }
 
     /// Sends ListOffsets for this timestamp, and receives `listed`.
@@ -227,18 +237,7 @@ impl<O: Oracle + Default> Rig<O> {
     }
 
     fn corrupt(&mut self, of: &Named, target: Target, offset: Option<i64>) {
-        let damage = Damage {
-            target,
-            ..SEGMENT_ROT
-        };
-
-        let entry = Entry::Damaged {
-            damage,
-            path: String::new(),
-            from: 0,
-            partition: Some(partition(of)),
-            offset,
-        };
+        let entry = corruption(target, "", Some(partition(of)), offset);
         self.fault_log.record(self.at, entry);
     }
 
@@ -447,13 +446,15 @@ pub(crate) fn fetched(high_watermark: i64, batches: Vec<FetchedBatch>) -> Fetche
     }
 }
 
-/// An acknowledgement at `base`.
-pub(crate) fn taken(base: i64) -> Produced {
-    Produced {
-        error: 0,
-        base_offset: base,
+/// A Produce response for one batch.
+pub(crate) fn produce_reply(to: &Named, base_offset: i64, error: i16) -> Reply {
+    let produced = Produced {
+        error,
+        base_offset,
         log_start: 0,
-    }
+    };
+    let parts = vec![(to.clone(), produced)];
+    Reply::Produce { parts }
 }
 
 /// A ListOffsets result.
@@ -525,15 +526,6 @@ pub(crate) fn list_offsets(of: &Named, timestamp: i64, committed: bool) -> Reque
     }
 }
 
-/// An InitProducerId request for the id `x`, with a transaction timeout of one second.
-pub(crate) fn init_transactions() -> Request {
-    Request::Transaction(TransactionRequest::Init {
-        id: "x".into(),
-        known: None,
-        timeout_ms: 1_000,
-    })
-}
-
 /// A CreateTopics request with one partition.
 pub(crate) fn create_topic(of: &Named) -> Request {
     Request::CreateTopic {
@@ -545,6 +537,33 @@ pub(crate) fn create_topic(of: &Named) -> Request {
 
 pub(crate) fn partition(of: &Named) -> Partition {
     Partition::new(of.id, of.index)
+}
+
+/// The fault log's entry for a sync that has failed.
+pub(crate) fn failed_sync() -> Entry {
+    let what = "a sync of t0-0".to_owned();
+    Entry::Failed { what }
+}
+
+/// The fault log's entry for bit rot at the start of a file.
+pub(crate) fn corruption(
+    target: Target,
+    path: &str,
+    partition: Option<Partition>,
+    offset: Option<i64>,
+) -> Entry {
+    let damage = Damage {
+        target,
+        place: 0,
+        kind: DamageKind::Rot,
+    };
+    Entry::Damaged {
+        damage,
+        path: path.to_owned(),
+        from: 0,
+        partition,
+        offset,
+    }
 }
 
 /// A script without faults, in which one client performs one operation per second.

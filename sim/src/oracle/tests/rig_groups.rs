@@ -4,15 +4,67 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::rig::topic;
+use super::rig::{Rig, passes, topic};
 use crate::history::groups::{
     Assignment, Commit, GroupRequest, GroupResponse, MemberDescription, Who,
 };
 use crate::history::{Named, Reply, Request};
+use crate::oracle::{Oracle, Verdict};
 use crate::script::{Assignor, Operation};
 
 /// The assignment of each member.
 pub(crate) type Plan = Vec<(Arc<str>, Bytes)>;
+
+impl<O: Oracle + Default> Rig<O> {
+    /// Joins the member's generation. The response lists these members.
+    pub fn join(&mut self, who: &Who, members: &[&str]) -> Verdict {
+        self.exchange(join(who), &joined(who, members))
+    }
+
+    /// Sends a plan, and receives the member's own part of it.
+    pub fn sync(&mut self, who: &Who, plan: &Plan) -> Verdict {
+        self.exchange(sync(who, plan), &synced(plan, &who.member))
+    }
+
+    /// Sends SyncGroup without a plan, and receives this error and no assignment.
+    pub fn fail_sync(&mut self, who: &Who, error: i16) -> Verdict {
+        let assignment = Bytes::new();
+        let reply = GroupResponse::Sync { error, assignment };
+        self.exchange(sync(who, &[]), &Reply::Group(reply))
+    }
+
+    /// Joins and syncs as the only member.
+    pub fn form(&mut self, who: &Who) -> Verdict {
+        passes(self.join(who, &[&who.member]));
+        self.sync(who, &plan("1", &[(&who.member, 0)]))
+    }
+
+    pub fn heartbeat(&mut self, who: &Who, error: i16) -> Verdict {
+        let body = Request::Group(GroupRequest::Heartbeat { who: who.clone() });
+        self.exchange(body, &Reply::Group(GroupResponse::Heartbeat { error }))
+    }
+
+    pub fn leave(&mut self, who: &Who) -> Verdict {
+        self.exchange(leave(who), &Reply::Group(GroupResponse::Leave { error: 0 }))
+    }
+
+    pub fn commit(&mut self, who: &Who, offset: i64, metadata: &str, error: i16) -> Verdict {
+        self.exchange(commit(who, offset, metadata), &committed(error))
+    }
+
+    /// Sends OffsetFetch for [`part`], optionally as a member, and receives this offset.
+    pub fn fetch_offset(&mut self, who: Option<&Who>, offset: i64, metadata: &str) -> Verdict {
+        let body = GroupRequest::Fetch {
+            group: Arc::from("g1"),
+            parts: Some(vec![part()]),
+            who: who.cloned(),
+            stable: false,
+        };
+        let parts = vec![(part(), committed_offset(offset, metadata), 0)];
+        let reply = GroupResponse::Fetch { error: 0, parts };
+        self.exchange(Request::Group(body), &Reply::Group(reply))
+    }
+}
 
 /// Joins `g1` with a session timeout of one second and a rebalance timeout of two.
 pub(crate) fn joining() -> Operation {
@@ -38,7 +90,7 @@ pub(crate) fn who(member: &str, generation: i32) -> Who {
 }
 
 /// The member with a `group.instance.id`.
-pub(crate) fn fixed(who: Who, instance: &str) -> Who {
+pub(crate) fn static_member(who: Who, instance: &str) -> Who {
     Who {
         instance: Some(Arc::from(instance)),
         ..who
@@ -46,15 +98,15 @@ pub(crate) fn fixed(who: Who, instance: &str) -> Who {
 }
 
 /// Each member gets one partition of `t1`.
-pub(crate) fn plan(mark: &str, given: &[(&str, i32)]) -> Plan {
-    let given = given.iter().map(|(member, index)| {
+pub(crate) fn plan(mark: &str, parts: &[(&str, i32)]) -> Plan {
+    let parts = parts.iter().map(|(member, index)| {
         let assignment = Assignment {
             owned: vec![(Arc::from("t1"), *index)],
             mark: Bytes::copy_from_slice(mark.as_bytes()),
         };
         (Arc::from(*member), assignment.bytes())
     });
-    given.collect()
+    parts.collect()
 }
 
 pub(crate) fn join(who: &Who) -> Request {
@@ -111,27 +163,15 @@ pub(crate) fn sync(who: &Who, plan: &[(Arc<str>, Bytes)]) -> Request {
 
 /// A SyncGroup response with this member's part of the plan.
 pub(crate) fn synced(plan: &Plan, member: &str) -> Reply {
-    let given = plan.iter().find(|(of, _)| **of == *member);
+    let parts = plan.iter().find(|(of, _)| **of == *member);
     Reply::Group(GroupResponse::Sync {
         error: 0,
-        assignment: given.map(|(_, bytes)| bytes.clone()).unwrap_or_default(),
+        assignment: parts.map(|(_, bytes)| bytes.clone()).unwrap_or_default(),
     })
-}
-
-pub(crate) fn heartbeat(who: &Who) -> Request {
-    Request::Group(GroupRequest::Heartbeat { who: who.clone() })
-}
-
-pub(crate) fn heard(error: i16) -> Reply {
-    Reply::Group(GroupResponse::Heartbeat { error })
 }
 
 pub(crate) fn leave(who: &Who) -> Request {
     Request::Group(GroupRequest::Leave { who: who.clone() })
-}
-
-pub(crate) fn left() -> Reply {
-    Reply::Group(GroupResponse::Leave { error: 0 })
 }
 
 /// Partition 0 of `t1`.
@@ -139,7 +179,7 @@ pub(crate) fn part() -> Named {
     topic("t1", 1)
 }
 
-fn written(offset: i64, metadata: &str) -> Commit {
+pub(crate) fn committed_offset(offset: i64, metadata: &str) -> Commit {
     let metadata = Arc::from(metadata);
     Commit { offset, metadata }
 }
@@ -148,29 +188,12 @@ fn written(offset: i64, metadata: &str) -> Commit {
 pub(crate) fn commit(who: &Who, offset: i64, metadata: &str) -> Request {
     Request::Group(GroupRequest::Commit {
         who: who.clone(),
-        parts: vec![(part(), written(offset, metadata))],
+        parts: vec![(part(), committed_offset(offset, metadata))],
     })
 }
 
 pub(crate) fn committed(error: i16) -> Reply {
     Reply::Group(GroupResponse::Commit {
         parts: vec![(part(), error)],
-    })
-}
-
-/// An OffsetFetch request for [`part`], optionally from a member.
-pub(crate) fn look(who: Option<&Who>) -> Request {
-    Request::Group(GroupRequest::Fetch {
-        group: Arc::from("g1"),
-        parts: Some(vec![part()]),
-        who: who.cloned(),
-        stable: false,
-    })
-}
-
-pub(crate) fn shows(offset: i64, metadata: &str) -> Reply {
-    Reply::Group(GroupResponse::Fetch {
-        error: 0,
-        parts: vec![(part(), written(offset, metadata), 0)],
     })
 }

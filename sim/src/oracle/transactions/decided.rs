@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use ottla_machine::NodeId;
 
-use super::super::{Scene, Verdict, excuses, fired};
+use super::super::{Oracle, Scene, Verdict, excuses, fired};
 use super::log::{Log, Written};
 use super::{NAME, read};
 use crate::history::consumer_and_streams::is_modern;
@@ -40,20 +40,25 @@ struct ClientTransaction {
     commits: BTreeSet<u64>,
     /// Whether it was committed, and when the client received that response.
     reported: Option<(bool, Nanos)>,
-    /// The offsets that it commits. `sent` is the time of the first such request.
+    /// The offsets that it commits. `sent_at` is the time of the first such request.
     offsets: BTreeMap<Key, Commit>,
-    sent: Nanos,
+    sent_at: Nanos,
     /// Whether OffsetFetch has returned one of them.
-    counts: bool,
+    is_fetched: bool,
     /// When its offsets were acknowledged, and until when it certainly does not time out.
     open: Option<(Nanos, Nanos)>,
     id: Arc<str>,
 }
 
 impl ClientTransaction {
+    /// Whether the client had received its outcome before this time.
+    fn ended_before(&self, time: Nanos) -> bool {
+        self.reported.is_some_and(|(_, at)| at < time)
+    }
+
     fn may_commit(&self) -> bool {
         match self.reported {
-            Some((held, _)) => held,
+            Some((committed, _)) => committed,
             None => !self.commits.is_empty(),
         }
     }
@@ -61,14 +66,14 @@ impl ClientTransaction {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Decided {
-    made: BTreeMap<Name, ClientTransaction>,
+    transactions: BTreeMap<Name, ClientTransaction>,
     /// Whether `read_committed` consumers kept or discarded the batch at each offset.
     read: BTreeMap<(Partition, i64), bool>,
     /// The high watermark and last stable offset of each fetch, and the lowest offset at which a
     /// transaction must hold the latter back.
     stable: BTreeSet<(Partition, i64, i64, i64)>,
     /// The request that was assigned each producer id and epoch.
-    given: BTreeMap<Epoch, u64>,
+    assigned: BTreeMap<Epoch, u64>,
     /// The latest of those for each transactional id, and when it was returned.
     last: BTreeMap<Arc<str>, (Nanos, Epoch)>,
     /// When each transaction's first request was sent. `timeouts` has the timeout of each id.
@@ -79,8 +84,8 @@ pub(super) struct Decided {
     inits: BTreeMap<Arc<str>, BTreeMap<u64, (NodeId, Nanos)>>,
 }
 
-impl Decided {
-    pub fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
+impl Oracle for Decided {
+    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
             Seen::SentRequest(sent) => self.on_request(sent),
             Seen::Responded(sent, reply) => match (&sent.body, reply) {
@@ -114,7 +119,9 @@ impl Decided {
         }
         Ok(())
     }
+}
 
+impl Decided {
     fn on_request(&mut self, sent: &SentRequest) {
         if let Some(name) = begins(&sent.body) {
             self.begun.entry(name).or_insert(sent.at);
@@ -126,26 +133,26 @@ impl Decided {
                 let inits = self.inits.entry(Arc::clone(id)).or_default();
                 inits.insert(sent.number, (sent.node, Nanos::MAX));
                 // This aborts any open transaction of the id.
-                let of_id = self.made.values_mut().filter(|made| made.id == *id);
-                of_id.for_each(|made| made.open = None);
+                let of_id = self.transactions.values_mut().filter(|txn| txn.id == *id);
+                of_id.for_each(|txn| txn.open = None);
             }
             Request::Transaction(TransactionRequest::End { of, commit }) => {
-                let made = self.made.entry(of.name).or_default();
-                made.open = None;
+                let txn = self.transactions.entry(of.name).or_default();
+                txn.open = None;
                 if *commit {
-                    made.commits.insert(sent.number);
+                    txn.commits.insert(sent.number);
                 }
             }
             Request::Transaction(TransactionRequest::Commit {
                 of, group, parts, ..
             }) => {
-                let made = self.made.entry(of.name).or_default();
-                if made.offsets.is_empty() {
-                    made.sent = sent.at;
+                let txn = self.transactions.entry(of.name).or_default();
+                if txn.offsets.is_empty() {
+                    txn.sent_at = sent.at;
                 }
                 for (named, commit) in parts {
                     let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
-                    made.offsets.insert(key, commit.clone());
+                    txn.offsets.insert(key, commit.clone());
                 }
             }
             _ => {}
@@ -167,30 +174,30 @@ impl Decided {
             (
                 TransactionRequest::Init { id, .. },
                 TransactionResponse::Init { error: 0, producer },
-            ) => self.given(scene, sent, id, *producer),
+            ) => self.on_assigned(scene, sent, id, *producer),
             (TransactionRequest::Commit { of, .. }, TransactionResponse::Commit { parts }) => {
                 let begun = self.begun.get(&of.name).copied().unwrap_or(0);
                 let lasts = self.timeouts.get(&of.id).copied().unwrap_or(0);
-                let made = self.made.entry(of.name).or_default();
-                made.id = Arc::clone(&of.id);
-                let is_taken = parts.iter().all(|(_, error)| *error == 0);
+                let txn = self.transactions.entry(of.name).or_default();
+                txn.id = Arc::clone(&of.id);
+                let is_accepted = parts.iter().all(|(_, error)| *error == 0);
                 // An InitProducerId that overlaps the transaction may abort it at any time.
                 let mut inits = self.inits.get(&of.id).into_iter().flatten();
-                let is_open = is_taken && inits.all(|(_, (_, ended))| *ended <= begun);
+                let is_open = is_accepted && inits.all(|(_, (_, ended))| *ended <= begun);
                 // Use half of the timeout, because the coordinator has its own clock.
-                made.open = is_open.then_some((scene.at, begun + lasts / 2));
+                txn.open = is_open.then_some((scene.at, begun + lasts / 2));
                 Ok(())
             }
             (TransactionRequest::End { of, commit }, TransactionResponse::End { error, next }) => {
-                let made = self.made.entry(of.name).or_default();
-                let again = ottla_protocol::ErrorCode::from_code(*error);
+                let txn = self.transactions.entry(of.name).or_default();
+                let code = ottla_protocol::ErrorCode::from_code(*error);
                 if *error == 0 {
-                    made.reported = Some((*commit, scene.at));
-                } else if !again.is_some_and(ottla_protocol::ErrorCode::is_retriable) {
-                    made.commits.remove(&sent.number);
+                    txn.reported = Some((*commit, scene.at));
+                } else if !code.is_some_and(ottla_protocol::ErrorCode::is_retriable) {
+                    txn.commits.remove(&sent.number);
                 }
                 match next {
-                    Some(next) => self.given(scene, sent, &of.id, *next),
+                    Some(next) => self.on_assigned(scene, sent, &of.id, *next),
                     None => Ok(()),
                 }
             }
@@ -199,7 +206,7 @@ impl Decided {
     }
 
     /// Checks a newly assigned producer id and epoch.
-    fn given(
+    fn on_assigned(
         &mut self,
         scene: &Scene<'_>,
         sent: &SentRequest,
@@ -207,20 +214,19 @@ impl Decided {
         to: Epoch,
     ) -> Verdict {
         let (number, (producer, epoch)) = (sent.number, to);
-        if let Some(before) = self.given.insert(to, number) {
+        if let Some(before) = self.assigned.insert(to, number) {
             return fired!("#{before} and #{number} were both given {producer}/{epoch}");
         }
-        let last = self
-            .last
-            .get(id)
-            .filter(|(reported, _)| *reported < sent.at);
-        if let Some((_, last)) = last.filter(|(_, last)| last.0 == producer && last.1 > epoch) {
+        if let Some((reported_at, last)) = self.last.insert(Arc::clone(id), (scene.at, to))
+            && reported_at < sent.at
+            && last.0 == producer
+            && last.1 > epoch
+        {
             return fired!(
                 "{id} was at epoch {} of {producer}, and is at {epoch}",
                 last.1
             );
         }
-        self.last.insert(Arc::clone(id), (scene.at, to));
         Ok(())
     }
 
@@ -278,58 +284,44 @@ impl Decided {
         stable: bool,
     ) -> Verdict {
         let (group, topic, index) = key;
-        let wrong = |what: String| {
-            let number = sent.number;
-            fired!("#{number}: the offset of {group} for {topic}-{index} is {what}")
+        let number = sent.number;
+        let wrong = |what: &str| {
+            fired!("#{number}: the offset of {group} for {topic}-{index} is {commit:?}, {what}")
         };
-        let is_open = |made: &&ClientTransaction| {
-            let since = made.open.filter(|(_, until)| scene.at < *until);
-            since.is_some_and(|(since, _)| since < sent.at) && made.offsets.contains_key(key)
+        let is_open = |txn: &ClientTransaction| {
+            let since = txn.open.filter(|(_, until)| scene.at < *until);
+            since.is_some_and(|(since, _)| since < sent.at) && txn.offsets.contains_key(key)
         };
-        if stable && !excuses::clock_jumps(scene) && self.made.values().any(|made| is_open(&made)) {
-            return wrong(format!(
-                "{commit:?}, while an open transaction has a pending offset"
-            ));
+        if stable && !excuses::clock_jumps(scene) && self.transactions.values().any(is_open) {
+            return wrong("while an open transaction has a pending offset");
         }
         let is_initial = excuses::is_initial_offset(scene, topic, commit.offset, &commit.metadata);
         // The real client's transactions may commit equal values. The latest stands for all.
-        let has_it = |made: &ClientTransaction| made.offsets.get(key) == Some(commit);
-        let equal = self
-            .made
-            .iter()
-            .filter(|(_, made)| has_it(made) && made.may_commit());
-        let equal = Vec::from_iter(equal.map(|(name, made)| (made.sent, *name)));
+        let has_it = |txn: &ClientTransaction| txn.offsets.get(key) == Some(commit);
+        let equal = self.transactions.iter().filter(|(_, it)| has_it(it));
+        let equal = equal.filter(|(_, it)| it.may_commit());
+        let equal = Vec::from_iter(equal.map(|(name, txn)| (txn.sent_at, *name)));
         match equal[..] {
             _ if commit.offset < 0 || is_initial => {}
-            [] => {
-                return wrong(format!(
-                    "{commit:?}, which is not from a committed transaction"
-                ));
-            }
-            [(_, only)] => self.made.entry(only).or_default().counts = true,
+            [] => return wrong("which is not from a committed transaction"),
+            [(_, only)] => self.transactions.entry(only).or_default().is_fetched = true,
             _ => {}
         }
         let name = equal.iter().max().map(|(_, name)| *name);
-        let shown = name.and_then(|name| self.made.get(&name));
-        let is_later = |other: &Name, of: &ClientTransaction| match (name, shown) {
-            (Some(name), Some(shown)) => {
+        let is_later = |other: &Name, of: &ClientTransaction| match name {
+            Some(name) => {
                 let in_a_row = name.0 == other.0 && name.1 < other.1;
-                in_a_row
-                    || shown
-                        .reported
-                        .is_some_and(|(_, reported)| reported < of.sent)
+                in_a_row || self.transactions[&name].ended_before(of.sent_at)
             }
-            _ => !excuses::may_have_expired(scene, of.sent, scene.at, scene.at),
+            None => !excuses::may_have_expired(scene, of.sent_at, scene.at, scene.at),
         };
-        let newer = self.made.iter().find(|(other, of)| {
-            let held = of
-                .reported
-                .is_some_and(|(held, reported)| held && reported < sent.at);
-            stable && held && of.offsets.contains_key(key) && is_later(other, of)
+        let newer = self.transactions.iter().find(|(other, of)| {
+            let committed = of.ended_before(sent.at) && of.may_commit();
+            stable && committed && of.offsets.contains_key(key) && is_later(other, of)
         });
         match newer {
-            Some((newer, _)) if !scene.ledger.ambiguous.contains(topic) => wrong(format!(
-                "{commit:?}, but the later transaction {newer:?} was committed"
+            Some((newer, _)) if !scene.ledger.ambiguous.contains(topic) => wrong(&format!(
+                "but the later transaction {newer:?} was committed"
             )),
             _ => Ok(()),
         }
@@ -365,13 +357,13 @@ impl Decided {
             let has_outcome = |it: &Written| it.end.is_some() || start <= it.base;
             for written in log.written.into_iter().filter(has_outcome) {
                 let place = format!("{} at {}", scene.name(*partition), written.base);
-                let end = written.end.map(|(_, held)| held);
+                let end = written.end.map(|(_, committed)| committed);
                 ends.entry(written.name).or_default().push((end, place));
             }
         }
         for (name, ends) in &ends {
-            let made = self.made.get(name).cloned().unwrap_or_default();
-            check_outcome(*name, &made, ends)?;
+            let txn = self.transactions.get(name).cloned().unwrap_or_default();
+            check_outcome(*name, &txn, ends)?;
         }
         Ok(())
     }
@@ -385,9 +377,9 @@ impl Decided {
         start: i64,
     ) -> Verdict {
         for written in &log.written {
-            let shown = self.read.get(&(partition, written.base));
-            let held = written.end.map(|(_, held)| held);
-            let what = match (shown, held) {
+            let is_read = self.read.get(&(partition, written.base));
+            let committed = written.end.map(|(_, committed)| committed);
+            let what = match (is_read, committed) {
                 (Some(true), Some(false)) => "was read, but was aborted",
                 // Retention may have deleted the marker before any client has read it.
                 (Some(true), None) if start <= written.base => "was read, but is open",
@@ -449,21 +441,21 @@ fn begins(body: &Request) -> Option<Name> {
 }
 
 /// Checks that a transaction has ended, with the same allowed outcome everywhere.
-fn check_outcome(name: Name, made: &ClientTransaction, ends: &[(Option<bool>, String)]) -> Verdict {
-    let find = |wanted: Option<bool>| ends.iter().find(|(end, _)| *end == wanted);
+fn check_outcome(name: Name, txn: &ClientTransaction, ends: &[(Option<bool>, String)]) -> Verdict {
+    let find = |outcome: Option<bool>| ends.iter().find(|(end, _)| *end == outcome);
     let place = |end| find(end).map(|(_, place)| place);
     let what = match (place(None), place(Some(true)), place(Some(false))) {
         (Some(open), ..) => format!("is still open in {open}"),
-        (_, Some(held), Some(aborted)) => {
-            format!("was committed in {held} and aborted in {aborted}")
+        (_, Some(committed), Some(aborted)) => {
+            format!("was committed in {committed} and aborted in {aborted}")
         }
-        (_, Some(held), _) if !made.may_commit() => {
-            format!("was committed in {held}, but its client did not commit it")
+        (_, Some(committed), _) if !txn.may_commit() => {
+            format!("was committed in {committed}, but its client did not commit it")
         }
-        (.., Some(aborted)) if made.reported.is_some_and(|(held, _)| held) => {
+        (.., Some(aborted)) if txn.reported.is_some_and(|(committed, _)| committed) => {
             format!("was aborted in {aborted}, but its commit was acknowledged")
         }
-        (.., Some(aborted)) if made.counts => {
+        (.., Some(aborted)) if txn.is_fetched => {
             format!("was aborted in {aborted}, but OffsetFetch returned its offsets")
         }
         _ => return Ok(()),

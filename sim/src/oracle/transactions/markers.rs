@@ -91,12 +91,12 @@ fn grants_unusable_epoch(reply: &TransactionResponse) -> bool {
 /// Whether one record of a transactional id may follow another.
 fn may_follow(before: Option<&LoggedTransaction>, after: Option<&LoggedTransaction>) -> bool {
     let status = |it: Option<&LoggedTransaction>| it.map(|it| it.status);
-    let keeps_partitions = before.zip(after).is_some_and(|(before, after)| {
-        before.producer.0 == after.producer.0 && before.partitions.is_subset(&after.partitions)
-    });
-    let loses_epoch = before.zip(after).is_some_and(|(before, after)| {
-        before.producer.0 == after.producer.0 && before.producer.1 > after.producer.1
-    });
+    let same_id = before
+        .zip(after)
+        .filter(|(old, new)| old.producer.0 == new.producer.0);
+    let keeps_partitions =
+        same_id.is_some_and(|(old, new)| old.partitions.is_subset(&new.partitions));
+    let loses_epoch = same_id.is_some_and(|(old, new)| old.producer.1 > new.producer.1);
     !loses_epoch
         && match (status(before), status(after)) {
             (Some(ONGOING), Some(ONGOING | PREPARE_COMMIT | PREPARE_ABORT)) => keeps_partitions,
@@ -191,11 +191,10 @@ impl Markers {
     /// Whether the committed log has the epoch, the transaction or the outcome that a response reports.
     fn has_logged(&self, body: &Request, reply: &TransactionResponse) -> bool {
         match (body, reply) {
-            (_, TransactionResponse::Init { error: 0, producer }) => self
-                .logged
-                .range((*producer, i8::MIN)..=(*producer, i8::MAX))
-                .next()
-                .is_some(),
+            (_, TransactionResponse::Init { error: 0, producer }) => {
+                let any_status = (*producer, i8::MIN)..=(*producer, i8::MAX);
+                self.logged.range(any_status).next().is_some()
+            }
             (
                 Request::Transaction(TransactionRequest::End { of, commit }),
                 TransactionResponse::End { error: 0, next },

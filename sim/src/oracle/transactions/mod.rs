@@ -16,8 +16,6 @@ pub(super) mod replay;
 
 use std::collections::BTreeSet;
 
-use decided::Decided;
-
 use super::{LATEST, Oracle, Oracles, Scene, Scope, Verdict, fetches, fired, lookups, require};
 use crate::history::kafka_transactions::Transactions as Known;
 use crate::history::{Fetched, FetchedBatch, Named, Partition, Seen, SentRequest};
@@ -26,19 +24,17 @@ pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<markers::Markers>(Scope::Nodes);
     oracles.add::<index::TransactionIndex>(Scope::Nodes);
     oracles.add::<replay::TransactionsReplay>(Scope::Nodes);
+    oracles.add::<decided::Decided>(Scope::Clients);
     oracles.add::<Transactions>(Scope::Clients);
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Transactions {
-    decided: Decided,
-}
+pub struct Transactions;
 
 const NAME: &str = "transactions";
 
 impl Oracle for Transactions {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        self.decided.see(scene, seen)?;
         // A response from an earlier process may predate Kafka's writes.
         if matches!(seen, Seen::Responded(sent, _) if scene.ledger.died_since(sent.at)) {
             return Ok(());
@@ -174,37 +170,25 @@ pub(crate) fn read<'f>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::rig::{
-        self, Rig, batch, fetch, fetched, fires, offset, passes, shown, topic,
-    };
+    use super::super::rig::{self, Rig, batch, fetched, fires, offset, passes, topic};
+    use super::super::rig_transactions::{marker, records};
     use super::*;
-    use crate::history::{Appended, Producer, Reply, Request, What};
+    use crate::history::{Appended, Reply, What};
 
     const OF: i64 = 7;
 
     /// Fetches a log with two records at 0, their marker at 2, and an open transaction at 3.
-    fn given(commits: bool, change: impl FnOnce(&mut Fetched)) -> Verdict {
+    fn read_with(commits: bool, change: impl FnOnce(&mut Fetched)) -> Verdict {
         let t = topic("t", 1);
-        let mut rig = Rig::<Transactions>::new();
-        visited(&mut rig, &t, commits);
-        let mut first = shown(&batch(1, 2), 0);
-        let mut marker = shown(&batch(9, 1), 2);
-        for (shown, attributes) in [(&mut first, 1 << 4), (&mut marker, 3 << 4)] {
-            shown.attributes = attributes;
-            shown.producer = Some(Producer::new(OF, 0, 0));
-        }
-        marker.ends = Some(commits);
-        let mut given = fetched(5, vec![first, marker]);
-        given.last_stable = 3;
-        change(&mut given);
-        let mut body = fetch(&t, 0);
-        if let Request::Fetch { committed, .. } = &mut body {
-            *committed = true;
-        }
-        rig.exchange(body, &rig::fetch_reply(&t, given))
+        let mut rig = written_by_kafka(&t, commits);
+        let mut result = fetched(5, vec![records(OF, 1, 0), marker(OF, 2, commits)]);
+        result.last_stable = 3;
+        change(&mut result);
+        rig.fetch_with(&t, true, result)
     }
 
-    fn visited(rig: &mut Rig<Transactions>, t: &Named, committed: bool) {
+    fn written_by_kafka(t: &Named, committed: bool) -> Rig<Transactions> {
+        let mut rig = Rig::new();
         let appended = |base, producer, what| Appended {
             partition: rig::partition(t),
             topic: t.topic.clone(),
@@ -218,54 +202,44 @@ mod tests {
             appended(3, OF + 1, What::Batch(batch(2, 2))),
         ];
         passes(rig.see(&Seen::KafkaWrote { left: &left }));
+        rig
     }
 
-    fn list_aborted(given: &mut Fetched) {
-        given.aborted = vec![(OF, 0)];
+    fn list_aborted(result: &mut Fetched) {
+        result.aborted = vec![(OF, 0)];
     }
 
     #[test]
     fn only_committed_records_are_read() {
-        passes(given(true, |_| {}));
-        passes(given(false, list_aborted));
-        fires(given(true, list_aborted), "listed as aborted");
-        fires(given(false, |_| {}), "a transaction that was aborted");
+        passes(read_with(true, |_| {}));
+        passes(read_with(false, list_aborted));
+        fires(read_with(true, list_aborted), "listed as aborted");
+        fires(read_with(false, |_| {}), "a transaction that was aborted");
     }
 
     #[test]
     fn open_transaction_is_not_read() {
-        let open = |given: &mut Fetched| {
-            let mut more = shown(&batch(2, 2), 3);
-            more.attributes = 1 << 4;
-            more.producer = Some(Producer::new(OF, 0, 0));
-            given.batches.push(more);
-        };
-        fires(given(true, open), "a transaction that is open");
-        fires(
-            given(true, |given| given.last_stable = 5),
-            "is 3, but a fetch returned 5",
-        );
-        fires(
-            given(true, |given| given.last_stable = 2),
-            "is 3, but a fetch returned 2",
-        );
+        let open = |result: &mut Fetched| result.batches.push(records(OF, 2, 3));
+        fires(read_with(true, open), "a transaction that is open");
+        let stable_at = |offset| read_with(true, |it| it.last_stable = offset);
+        fires(stable_at(5), "is 3, but a fetch returned 5");
+        fires(stable_at(2), "is 3, but a fetch returned 2");
     }
 
     #[test]
     fn fetched_marker_must_have_been_written() {
-        let moved = |given: &mut Fetched| {
-            given.batches.remove(0);
-            given.batches[0].base_offset = 0;
+        let moved = |result: &mut Fetched| {
+            result.batches.remove(0);
+            result.batches[0].base_offset = 0;
         };
-        fires(given(true, moved), "a marker that was never written");
+        fires(read_with(true, moved), "a marker that was never written");
     }
 
     #[test]
     fn listed_offset_stops_at_an_open_transaction() {
         let listed = |reported| {
             let t = topic("t", 1);
-            let mut rig = Rig::<Transactions>::new();
-            visited(&mut rig, &t, true);
+            let mut rig = written_by_kafka(&t, true);
             let sent = rig.send(rig::list_offsets(&t, LATEST, true));
             let parts = vec![(t, offset(reported, -1))];
             rig.respond(&sent, &Reply::ListOffsets { parts })

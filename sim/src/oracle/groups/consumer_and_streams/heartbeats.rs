@@ -21,7 +21,7 @@ use crate::history::consumer_and_streams::{
 };
 use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::{Reply, Request, Seen, SentRequest};
-use crate::oracle::{Scene, Verdict, excuses, fired};
+use crate::oracle::{Join, Scene, Verdict, excuses, fired};
 use crate::script::{MS, Nanos};
 
 const NAME: &str = "heartbeats";
@@ -56,45 +56,54 @@ pub struct Heartbeats {
 
 impl Heartbeats {
     pub fn see(&mut self, scene: &Scene<'_>, history: &History, seen: &Seen<'_>) -> Verdict {
-        let (sent, checked) = match *seen {
-            Seen::SentRequest(sent) => {
-                if let Request::Modern(ModernRequest::Heartbeat(heartbeat)) = &sent.body {
-                    self.on_sent(scene, heartbeat);
-                }
-                return Ok(());
+        match seen {
+            Seen::SentRequest(sent)
+                if let Request::Modern(ModernRequest::Heartbeat(heartbeat)) = &sent.body =>
+            {
+                self.on_sent(scene, heartbeat);
             }
-            Seen::Responded(sent, Reply::Modern(response)) => match &sent.body {
-                _ if is_retried(response.error) => return Ok(()),
-                Request::Modern(ModernRequest::Heartbeat(heartbeat)) if response.error == 0 => (
-                    sent,
-                    self.on_accepted(scene, history, sent, heartbeat, response),
-                ),
-                Request::Modern(ModernRequest::Heartbeat(heartbeat)) => {
-                    (sent, check_error(scene, history, sent, heartbeat, response))
+            Seen::Responded(sent, reply) => {
+                let result = match Join::successful(seen) {
+                    Some(join) if join.leader.is_empty() => {
+                        check_classic_join(scene, history, &join)
+                    }
+                    _ => self.on_response(scene, history, sent, reply),
+                };
+                return result.or_else(|why| fired!("{} #{}: {why}", history.name, sent.number));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_response(
+        &mut self,
+        scene: &Scene<'_>,
+        history: &History,
+        sent: &SentRequest,
+        reply: &Reply,
+    ) -> Result<(), String> {
+        match (&sent.body, reply) {
+            (Request::Modern(request), Reply::Modern(response)) => match request {
+                _ if is_retried(response.error) => Ok(()),
+                ModernRequest::Heartbeat(heartbeat) => match response.error {
+                    0 => self.on_accepted(scene, history, sent, heartbeat, response),
+                    _ => check_error(scene, history, sent, heartbeat, response),
+                },
+                ModernRequest::Describe(protocol, _) => {
+                    check_description(scene, history, sent, *protocol, response)
                 }
-                Request::Modern(ModernRequest::Describe(protocol, _)) => {
-                    let checked = check_description(scene, history, sent, *protocol, response);
-                    (sent, checked)
-                }
-                _ => return Ok(()),
             },
-            Seen::Responded(sent, Reply::Group(GroupResponse::Sync { error: 0, .. })) => {
-                let is_outdated = matches!(&sent.body, Request::Group(GroupRequest::Sync { who, .. })
-                    if self.outdated == Some((who.member.clone(), who.generation)));
-                if !is_outdated || history.group.protocol.is_some() {
-                    return Ok(());
-                }
-                (
-                    sent,
-                    Err("the downgrade has ignored a new subscription".to_owned()),
-                )
+            (
+                Request::Group(GroupRequest::Sync { who, .. }),
+                Reply::Group(GroupResponse::Sync { error: 0, .. }),
+            ) if self.outdated == Some((who.member.clone(), who.generation))
+                && history.group.protocol.is_none() =>
+            {
+                Err("the downgrade has ignored a new subscription".to_owned())
             }
-            Seen::Responded(sent, Reply::Group(response)) => {
-                (sent, check_classic_join(scene, history, response))
-            }
-            _ => return Ok(()),
-        };
-        checked.or_else(|why| fired!("{} #{}: {why}", history.name, sent.number))
+            _ => Ok(()),
+        }
     }
 
     fn on_sent(&mut self, scene: &Scene<'_>, heartbeat: &Heartbeat) {
@@ -316,31 +325,13 @@ fn check_description(
 }
 
 /// Checks a JoinGroup response without a leader, which comes from a consumer group.
-fn check_classic_join(
-    scene: &Scene<'_>,
-    history: &History,
-    response: &GroupResponse,
-) -> Result<(), String> {
-    let GroupResponse::Join {
-        error: 0,
-        generation,
-        leader,
-        member,
-        ..
-    } = response
-    else {
-        return Ok(());
-    };
-    if !leader.is_empty() {
-        return Ok(());
-    }
+fn check_classic_join(scene: &Scene<'_>, history: &History, join: &Join<'_>) -> Result<(), String> {
     if !may_migrate(scene, "upgrade") && !may_migrate(scene, "downgrade") {
         return Err("a classic member has joined, although migration is disabled".into());
     }
-    match history
-        .assignments
-        .contains_key(&(member.clone(), *generation))
-    {
+    let (member, generation) = (join.member, join.generation);
+    let key = (member.clone(), generation);
+    match history.assignments.contains_key(&key) {
         true => Ok(()),
         false => Err(format!("epoch {generation} of {member} is not committed")),
     }

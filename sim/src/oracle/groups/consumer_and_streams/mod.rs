@@ -41,7 +41,8 @@ use history::History;
 #[derive(Default)]
 pub struct ModernGroups {
     groups: BTreeMap<Arc<str>, Checks>,
-    replay: replay::Replay,
+    /// The groups that have been compared with their replay since a partition last got a leader.
+    compared: BTreeSet<Arc<str>>,
     /// The groups that are no longer checked.
     excused: BTreeSet<Arc<str>>,
 }
@@ -89,7 +90,7 @@ impl Oracle for ModernGroups {
                 batches.iter().try_for_each(|it| self.on_batch(scene, it))
             }
             Seen::Cluster(ClusterEvent::LeaderEstablished(_)) => {
-                self.replay.on_new_leader();
+                self.compared.clear();
                 let excused = self
                     .groups
                     .extract_if(.., |_, it| it.history.may_be_resurrected(scene));
@@ -101,8 +102,12 @@ impl Oracle for ModernGroups {
     }
 
     fn settled(&mut self, scene: &Scene<'_>, _: &[ReplicaState]) -> Verdict {
-        let histories = self.groups.values().map(|it| &it.history);
-        self.replay.check_loaded(scene, histories)
+        for (name, it) in &self.groups {
+            if !self.compared.contains(name) && replay::compare(scene, &it.history)? {
+                self.compared.insert(name.clone());
+            }
+        }
+        Ok(())
     }
 
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {

@@ -3,7 +3,7 @@
 //!
 //! It is checked after each load and at each sweep.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_coordinator::{
@@ -17,29 +17,6 @@ use crate::history::consumer_and_streams::{Held, Unit, Units, tasks, topic_key};
 use crate::oracle::{Scene, Violation, require};
 
 const NAME: &str = "modern-replay";
-
-/// The groups that have been compared since a partition last got a leader.
-#[derive(Default)]
-pub struct Replay(BTreeSet<Arc<str>>);
-
-impl Replay {
-    pub fn on_new_leader(&mut self) {
-        self.0.clear();
-    }
-
-    pub fn check_loaded<'a>(
-        &mut self,
-        scene: &Scene<'_>,
-        histories: impl Iterator<Item = &'a History>,
-    ) -> Result<(), Violation> {
-        for history in histories {
-            if !self.0.contains(&history.name) && compare(scene, history)? {
-                self.0.insert(history.name.clone());
-            }
-        }
-        Ok(())
-    }
-}
 
 /// Compares a group, if the node coordinates it and has committed all of it. Returns whether it did.
 pub fn compare(scene: &Scene<'_>, history: &History) -> Result<bool, Violation> {

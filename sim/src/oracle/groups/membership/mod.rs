@@ -16,9 +16,11 @@ mod shown;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::{MemberKey, member_key, static_key};
 use crate::history::groups::{GroupRequest, GroupResponse, Who};
 use crate::history::{Reply, Request, Seen, SentRequest};
-use crate::oracle::{Oracle, Scene, Verdict, excuses, fired, require};
+use crate::oracle::excuses::timeout;
+use crate::oracle::{Join, Oracle, Scene, Verdict, excuses, fired, require};
 use crate::script::{MS, Nanos};
 use shown::Shown;
 
@@ -26,15 +28,12 @@ const UNKNOWN_MEMBER_ID: i16 = 25;
 const MEMBER_ID_REQUIRED: i16 = 79;
 const FENCED_INSTANCE_ID: i16 = 82;
 
-/// A group, and a member id or static id.
-type MemberKey = (Arc<str>, Arc<str>);
-
 #[derive(Clone, Debug, Default)]
 struct Member {
     session: Nanos,
     rebalance: Nanos,
     /// When it was removed, when the request that removed it was sent, and the reason.
-    out: Option<(Nanos, Nanos, &'static str)>,
+    removed: Option<(Nanos, Nanos, &'static str)>,
     /// Whether a request may have removed it.
     may_be_removed: bool,
     /// The generation that it has synced.
@@ -62,6 +61,11 @@ struct Joined {
 }
 
 impl Member {
+    /// Its first successful JoinGroup in this generation, if that is its newest.
+    fn joined(&self, generation: i32) -> Option<Joined> {
+        self.reported.filter(|it| it.generation == generation)
+    }
+
     /// Whether a session that started at `since` had expired when a request was sent at `sent_at`.
     fn is_silent(&self, scene: &Scene<'_>, since: Nanos, sent_at: Nanos) -> bool {
         let quiet = scene.fault_log.quiet_since();
@@ -71,10 +75,8 @@ impl Member {
 
     /// Whether it should have been removed for not sending SyncGroup.
     fn is_overdue(&self, scene: &Scene<'_>, who: &Who, sent_at: Nanos) -> bool {
-        let reported = self
-            .reported
-            .filter(|reported| reported.generation == who.generation);
-        let Some(reported) = reported.filter(|_| self.sync_sent_in != Some(who.generation)) else {
+        let is_unsynced = self.sync_sent_in != Some(who.generation);
+        let Some(reported) = self.joined(who.generation).filter(|_| is_unsynced) else {
             return false;
         };
         let quiet = scene.fault_log.quiet_since();
@@ -98,7 +100,7 @@ pub struct Membership {
     shown: BTreeMap<Arc<str>, Shown>,
     loaded: excuses::Loaded,
     /// The latest time at which each group's newest generation may have started.
-    begun: BTreeMap<Arc<str>, Nanos>,
+    started_at: BTreeMap<Arc<str>, Nanos>,
     /// The requests that were sent after their session had expired, and the length of the silence.
     silent: BTreeMap<u64, Nanos>,
 }
@@ -108,11 +110,16 @@ const NAME: &str = "membership";
 impl Oracle for Membership {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         self.loaded.see(scene, seen);
+        if let Some(join) = Join::of(seen) {
+            self.on_join(scene, &join);
+        }
         match seen {
-            Seen::SentRequest(sent) => self.on_request(scene, sent),
+            Seen::SentRequest(sent) if let Request::Group(body) = &sent.body => {
+                self.on_request(scene, sent, body);
+            }
             Seen::Lost(sent) => {
                 if let Request::Group(GroupRequest::Join { who, .. }) = &sent.body {
-                    self.begun.insert(Arc::clone(&who.group), scene.at);
+                    self.started_at.insert(Arc::clone(&who.group), scene.at);
                 }
                 if let Some(member) = self.of(sent) {
                     member.open = member.open.saturating_sub(1);
@@ -120,8 +127,8 @@ impl Oracle for Membership {
                 }
                 self.silent.remove(&sent.number);
             }
-            Seen::Responded(sent, Reply::Group(reply)) => {
-                return self.on_response(scene, sent, reply);
+            Seen::Responded(sent, Reply::Group(reply)) if let Request::Group(body) = &sent.body => {
+                return self.on_response(scene, sent, body, reply);
             }
             Seen::Died { how, .. } => {
                 // In a cluster, a delayed request may be on its way to another node.
@@ -145,43 +152,35 @@ fn sender(sent: &SentRequest) -> Option<&Who> {
     }
 }
 
-fn of(who: &Who) -> MemberKey {
-    (Arc::clone(&who.group), Arc::clone(&who.member))
-}
-
 impl Membership {
     fn of(&mut self, sent: &SentRequest) -> Option<&mut Member> {
-        self.members.get_mut(&of(sender(sent)?))
+        let who = sender(sent)?;
+        self.members.get_mut(&member_key(who, &who.member))
     }
 
-    fn on_request(&mut self, scene: &Scene<'_>, sent: &SentRequest) {
-        let Request::Group(body) = &sent.body else {
-            return;
-        };
+    fn on_request(&mut self, scene: &Scene<'_>, sent: &SentRequest, body: &GroupRequest) {
         if let GroupRequest::Join { who, .. } = body
-            && let Some(instance) = &who.instance
+            && let Some(static_id) = static_key(who)
         {
-            let static_id = (Arc::clone(&who.group), Arc::clone(instance));
             // This request may replace the current owner of the static id.
             let owner = self.owners.get(&static_id).map(|(owner, _)| owner);
             if let Some(owner) = owner.filter(|owner| **owner != who.member) {
-                let owner = (Arc::clone(&who.group), Arc::clone(owner));
-                self.members.entry(owner).or_default().may_be_removed = true;
+                let owner = self.members.entry(member_key(who, owner)).or_default();
+                owner.may_be_removed = true;
             }
-            self.pending_joins
-                .entry(static_id)
-                .or_default()
-                .insert(sent.number);
+            let pending = self.pending_joins.entry(static_id).or_default();
+            pending.insert(sent.number);
         }
         let Some(who) = sender(sent) else {
             return;
         };
         let loaded = self.loaded.since(&who.group);
-        let member = self.members.entry(of(who)).or_default();
-        let begun = self.begun.get(&who.group).copied();
-        let begun = begun.filter(|_| who.instance.is_some()).unwrap_or(0);
+        let key = member_key(who, &who.member);
+        let member = self.members.entry(key).or_default();
+        let started_at = self.started_at.get(&who.group).copied();
+        let started_at = started_at.filter(|_| who.instance.is_some()).unwrap_or(0);
         let silent = |loaded| {
-            let since = member.ended.max(loaded).max(begun);
+            let since = member.ended.max(loaded).max(started_at);
             member.is_silent(scene, since, sent.at)
         };
         if loaded.is_some_and(silent) {
@@ -195,8 +194,8 @@ impl Membership {
                 rebalance_ms,
                 ..
             } => {
-                member.session = u64::from(session_ms.unsigned_abs()) * MS;
-                member.rebalance = u64::from(rebalance_ms.unsigned_abs()) * MS;
+                member.session = timeout(*session_ms);
+                member.rebalance = timeout(*rebalance_ms);
                 member.last_success = None;
                 if let Some(reported) = &mut member.reported {
                     reported.sent_at = None;
@@ -211,41 +210,13 @@ impl Membership {
         &mut self,
         scene: &Scene<'_>,
         sent: &SentRequest,
+        body: &GroupRequest,
         reply: &GroupResponse,
     ) -> Verdict {
-        let Request::Group(body) = &sent.body else {
-            return Ok(());
-        };
         let silent = self.silent.remove(&sent.number);
         if let Some(member) = self.of(sent) {
             member.open = member.open.saturating_sub(1);
             member.ended = scene.at;
-        }
-        if let (
-            GroupRequest::Join {
-                who,
-                session_ms,
-                rebalance_ms,
-                ..
-            },
-            GroupResponse::Join { error, member, .. },
-        ) = (body, reply)
-        {
-            if let Some(instance) = &who.instance {
-                let static_id = (Arc::clone(&who.group), Arc::clone(instance));
-                if *error != 0 {
-                    self.failed_joins.insert(static_id.clone(), scene.at);
-                }
-                self.pending_joins
-                    .entry(static_id)
-                    .or_default()
-                    .remove(&sent.number);
-            }
-            if *error == 0 {
-                self.begun.insert(Arc::clone(&who.group), scene.at);
-                self.joined(scene, sent.at, who, member, *session_ms, *rebalance_ms);
-            }
-            self.shown(scene, sent, &who.group, reply);
         }
         let Some(who) = sender(sent) else {
             return Ok(());
@@ -273,35 +244,31 @@ impl Membership {
         }
     }
 
-    fn joined(
-        &mut self,
-        scene: &Scene<'_>,
-        sent_at: Nanos,
-        who: &Who,
-        id: &Arc<str>,
-        session_ms: i32,
-        rebalance_ms: i32,
-    ) {
-        let group = &who.group;
-        let member = self
-            .members
-            .entry((Arc::clone(group), Arc::clone(id)))
-            .or_default();
-        member.session = u64::from(session_ms.unsigned_abs()) * MS;
-        member.rebalance = u64::from(rebalance_ms.unsigned_abs()) * MS;
-        member.ended = scene.at;
-        let Some(instance) = &who.instance else {
-            return;
-        };
-        let static_id = (Arc::clone(group), Arc::clone(instance));
+    fn on_join(&mut self, scene: &Scene<'_>, join: &Join<'_>) {
+        if let Some(static_id) = static_key(join.who) {
+            let pending = self.pending_joins.entry(static_id.clone()).or_default();
+            pending.remove(&join.sent.number);
+            match join.error {
+                0 => self.take_static_id(scene, join, static_id),
+                _ => _ = self.failed_joins.insert(static_id, scene.at),
+            }
+        }
+        if join.error == 0 {
+            self.on_joined(scene, join);
+        } else if join.error == MEMBER_ID_REQUIRED
+            && let Some(shown) = self.shown.get_mut(&join.who.group)
+        {
+            shown.on_member_id(scene, join.sent);
+        }
+    }
+
+    /// Makes a member that has joined the owner of its static id.
+    fn take_static_id(&mut self, scene: &Scene<'_>, join: &Join<'_>, static_id: MemberKey) {
+        let (who, id, sent_at) = (join.who, join.member, join.sent.at);
+        let member = self.members.entry(member_key(who, id)).or_default();
         // A competing request may be handled later.
-        let pending_joins = self.pending_joins.get(&static_id);
-        member.may_be_removed |=
-            pending_joins.is_some_and(|pending_joins| !pending_joins.is_empty());
-        member.may_be_removed |= self
-            .failed_joins
-            .get(&static_id)
-            .is_some_and(|at| sent_at < *at);
+        member.may_be_removed |= !self.pending_joins[&static_id].is_empty();
+        member.may_be_removed |= self.failed_joins.get(&static_id) > Some(&sent_at);
         let owner = (Arc::clone(id), scene.at);
         let Some((before, since)) = self.owners.insert(static_id, owner) else {
             return;
@@ -311,82 +278,46 @@ impl Membership {
         }
         // Two concurrent requests may have been handled in either order.
         let ordered = since < sent_at;
-        if !ordered {
-            member.may_be_removed = true;
-        }
-        let before = self.members.entry((Arc::clone(group), before)).or_default();
+        member.may_be_removed |= !ordered;
+        let before = self.members.entry(member_key(who, &before)).or_default();
         before.may_be_removed = true;
         if ordered {
-            before
-                .out
-                .get_or_insert((scene.at, sent_at, "another member has its static id"));
+            let why = "another member has its static id";
+            before.removed.get_or_insert((scene.at, sent_at, why));
         }
     }
 
-    /// Records the generation in a JoinGroup response.
-    fn shown(
-        &mut self,
-        scene: &Scene<'_>,
-        sent: &SentRequest,
-        group: &Arc<str>,
-        reply: &GroupResponse,
-    ) {
-        let GroupResponse::Join {
-            error,
-            generation,
-            member,
-            members,
-            ..
-        } = reply
-        else {
-            return;
-        };
-        if *error == MEMBER_ID_REQUIRED
-            && let Some(shown) = self.shown.get_mut(group)
-        {
-            shown.on_member_id(scene, sent);
-        }
-        if *error != 0 {
-            return;
-        }
-        let of = (Arc::clone(group), Arc::clone(member));
-        let of = self.members.entry(of).or_default();
-        if of
-            .reported
-            .is_none_or(|reported| reported.generation != *generation)
-        {
-            of.reported = Some(Joined {
-                generation: *generation,
-                sent_at: Some(sent.at),
+    /// Records the member and the generation of a successful JoinGroup.
+    fn on_joined(&mut self, scene: &Scene<'_>, join: &Join<'_>) {
+        let (who, group) = (join.who, &join.who.group);
+        self.started_at.insert(Arc::clone(group), scene.at);
+        let key = member_key(who, join.member);
+        let member = self.members.entry(key).or_default();
+        member.session = timeout(join.session_ms);
+        member.rebalance = timeout(join.rebalance_ms);
+        member.ended = scene.at;
+        if member.joined(join.generation).is_none() {
+            member.reported = Some(Joined {
+                generation: join.generation,
+                sent_at: Some(join.sent.at),
                 at: scene.at,
             });
         }
-        if !members.is_empty() {
-            let shown = Shown::new(*generation, sent.at, scene.at, members);
-            self.shown.insert(Arc::clone(group), shown);
+        if !join.members.is_empty() {
+            self.shown
+                .insert(Arc::clone(group), Shown::new(join, scene.at));
         } else if let Some(shown) = self.shown.get_mut(group) {
             shown.joined();
         }
     }
 
     /// Checks that the generation in which a request has succeeded may still exist.
-    fn check_generation(
-        &mut self,
-        scene: &Scene<'_>,
-        sent: &SentRequest,
-        who: &Who,
-        synced: bool,
-    ) -> Verdict {
+    fn check_generation(&mut self, scene: &Scene<'_>, sent: &SentRequest, who: &Who) -> Verdict {
         let loaded = self.loaded.since(&who.group);
-        let shown = self.shown.get_mut(&who.group);
-        let Some(shown) = shown.filter(|shown| shown.is_of(who.generation)) else {
-            return Ok(());
-        };
-        if synced {
-            shown.synced(&who.member);
+        match self.shown.get_mut(&who.group) {
+            Some(shown) => shown.on_success(scene, sent, who, &self.members, loaded),
+            None => Ok(()),
         }
-        let result = shown.check(scene, sent, &of(who), &self.members, loaded);
-        result.or_else(|why| fired(NAME, why))
     }
 
     /// Checks a successful request, and records it.
@@ -398,15 +329,9 @@ impl Membership {
         silent: Option<Nanos>,
         body: &GroupRequest,
     ) -> Verdict {
-        let member = self.members.entry(of(who)).or_default();
-        let wrong = |why: String| {
-            let number = sent.number;
-            fired!(
-                "#{number}: {} of {} succeeds, but {why}",
-                who.member,
-                who.group
-            )
-        };
+        let (number, id, group) = (sent.number, &who.member, &who.group);
+        let member = self.members.entry(member_key(who, id)).or_default();
+        let wrong = |why: &str| fired!("#{number}: {id} of {group} succeeds, but {why}");
         if let Some(silent) = silent
             && !scene.ledger.died_since(sent.at)
             && !matches!(body, GroupRequest::Leave { .. })
@@ -415,18 +340,18 @@ impl Membership {
             let silent = silent / MS;
             let why =
                 format!("it was silent for {silent} ms with a session timeout of {session} ms");
-            return wrong(why);
+            return wrong(&why);
         }
-        if let Some((since, left, why)) = member.out
+        if let Some((since, left, why)) = member.removed
             && sent.at > since
             && !excuses::tenure_ended_since(scene, left)
         {
-            return wrong(why.to_owned());
+            return wrong(why);
         }
         match body {
             GroupRequest::Leave { .. } => {
                 let why = "it has left";
-                member.out.get_or_insert((scene.at, sent.at, why));
+                member.removed.get_or_insert((scene.at, sent.at, why));
             }
             // A crash since the request may have lost the generation.
             GroupRequest::Sync { .. } if !excuses::lossy_since(scene, sent.at) => {
@@ -437,14 +362,14 @@ impl Membership {
                 member.last_success = member.last_success.max(Some(sent.at));
             }
             GroupRequest::Heartbeat { .. } if member.is_overdue(scene, who, sent.at) => {
-                let why = "it never sent SyncGroup";
-                return wrong(why.to_owned());
+                return wrong("it never sent SyncGroup");
             }
             _ => {}
         }
         match body {
-            GroupRequest::Sync { .. } => self.check_generation(scene, sent, who, true),
-            GroupRequest::Heartbeat { .. } => self.check_generation(scene, sent, who, false),
+            GroupRequest::Sync { .. } | GroupRequest::Heartbeat { .. } => {
+                self.check_generation(scene, sent, who)
+            }
             _ => Ok(()),
         }
     }
@@ -457,24 +382,20 @@ impl Membership {
         who: &Who,
         error: i16,
     ) -> Verdict {
-        let Some(member) = self.members.get(&of(who)).filter(|it| !it.may_be_removed) else {
+        let member = self.members.get(&member_key(who, &who.member));
+        let Some(member) = member.filter(|it| !it.may_be_removed) else {
             return Ok(());
         };
-        let reported = member.reported.filter(|reported| {
-            reported.generation == who.generation
-                && !member.has_lost_request
-                && !excuses::tenure_ended_since(scene, reported.sent_at.unwrap_or(0))
-        });
-        let Some(success) = member
-            .last_success
-            .max(reported.and_then(|reported| reported.sent_at))
-        else {
+        let joined_at = member.joined(who.generation).and_then(|it| it.sent_at);
+        let joined_at = joined_at
+            .filter(|at| !member.has_lost_request && !excuses::tenure_ended_since(scene, *at));
+        let Some(success) = member.last_success.max(joined_at) else {
             return Ok(());
         };
         let lasts = member.session.min(member.rebalance);
-        let hurt = excuses::group_corrupted_since(scene, &who.group, success);
+        let is_corrupt = excuses::group_corrupted_since(scene, &who.group, success);
         require!(
-            scene.at >= success + lasts || hurt || sent.at < success,
+            scene.at >= success + lasts || is_corrupt || sent.at < success,
             "#{}: {} of {} gets error {error}, {} ms after a successful request, with a session timeout of {} ms",
             sent.number,
             who.member,
@@ -499,21 +420,13 @@ impl Membership {
 mod tests {
     use super::*;
     use crate::history::Death;
-    use crate::oracle::rig::{Rig, fires, passes, script};
-    use crate::oracle::rig_groups::{
-        Plan, fixed, heard, heartbeat, join, joined, joining, leave, left, plan, sync, synced, who,
-    };
-
-    fn all() -> Plan {
-        plan("1", &[("a", 0)])
-    }
+    use crate::oracle::rig::{Rig, fires, passes};
+    use crate::oracle::rig_groups::{join, joined, joining, leave, plan, static_member, sync, who};
 
     /// A group in which `a` has joined and synced.
     fn in_group() -> Rig<Membership> {
         let mut rig = Rig::new();
-        let a = who("a", 3);
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-        passes(rig.exchange(sync(&a, &all()), &synced(&all(), "a")));
+        passes(rig.form(&who("a", 3)));
         rig
     }
 
@@ -521,8 +434,8 @@ mod tests {
     fn member_that_left_is_rejected() {
         let mut rig = in_group();
         let a = who("a", 3);
-        passes(rig.exchange(leave(&a), &left()));
-        fires(rig.exchange(heartbeat(&a), &heard(0)), "it has left");
+        passes(rig.leave(&a));
+        fires(rig.heartbeat(&a, 0), "it has left");
     }
 
     #[test]
@@ -530,15 +443,14 @@ mod tests {
         let after = |instance: bool| {
             let mut rig = Rig::<Membership>::new();
             let id = |who| match instance {
-                true => fixed(who, "i"),
+                true => static_member(who, "i"),
                 false => who,
             };
             let a = id(who("a", 3));
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-            passes(rig.exchange(sync(&a, &all()), &synced(&all(), "a")));
+            passes(rig.form(&a));
             rig.at += 900 * MS;
             let b = who("b", 4);
-            passes(rig.exchange(join(&b), &joined(&b, &["a", "b"])));
+            passes(rig.join(&b, &["a", "b"]));
             rig.at += 900 * MS;
             rig.exchange(join(&a), &joined(&id(who("a", 5)), &["a", "b"]))
         };
@@ -551,7 +463,7 @@ mod tests {
         let after = |ms: u64| {
             let mut rig = in_group();
             rig.at += ms * MS;
-            rig.exchange(heartbeat(&who("a", 3)), &heard(0))
+            rig.heartbeat(&who("a", 3), 0)
         };
         passes(after(900));
         fires(after(2_000), "was silent for 200");
@@ -560,11 +472,11 @@ mod tests {
     #[test]
     fn static_id_has_one_owner() {
         let mut rig = Rig::<Membership>::new();
-        let (a, b) = (fixed(who("a", 3), "i0"), fixed(who("b", 3), "i0"));
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-        passes(rig.exchange(join(&b), &joined(&b, &["b"])));
-        fires(rig.exchange(heartbeat(&a), &heard(0)), "static id");
-        passes(rig.exchange(heartbeat(&b), &heard(0)));
+        let [a, b] = ["a", "b"].map(|id| static_member(who(id, 3), "i0"));
+        passes(rig.join(&a, &["a"]));
+        passes(rig.join(&b, &["b"]));
+        fires(rig.heartbeat(&a, 0), "static id");
+        passes(rig.heartbeat(&b, 0));
     }
 
     #[test]
@@ -575,70 +487,57 @@ mod tests {
                 rig.restart(Death::PowerCut);
             }
             rig.at += ms * MS;
-            rig.exchange(heartbeat(&who("a", 3)), &heard(25))
+            rig.heartbeat(&who("a", 3), 25)
         };
         fires(after(100, false), "gets error 25");
         fires(after(100, true), "gets error 25");
         passes(after(1_000, false));
         let mut rig = in_group();
         rig.send(leave(&who("a", 3)));
-        passes(rig.exchange(heartbeat(&who("a", 3)), &heard(25)));
+        passes(rig.heartbeat(&who("a", 3), 25));
     }
 
     #[test]
     fn joined_member_stays_for_its_session() {
-        let reported = || {
-            let mut rig = Rig::<Membership>::new();
-            let a = fixed(who("a", 3), "i0");
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-            rig
-        };
-        let a = fixed(who("a", 3), "i0");
-        let unknown = Reply::Group(GroupResponse::Sync {
-            error: 25,
-            assignment: bytes::Bytes::new(),
-        });
-        fires(
-            reported().exchange(sync(&a, &all()), &unknown),
-            "gets error 25",
-        );
+        let a = static_member(who("a", 3), "i0");
+        let rejected_after =
+            |mut rig: Rig<Membership>, meanwhile: &dyn Fn(&mut Rig<Membership>)| {
+                passes(rig.join(&a, &["a"]));
+                meanwhile(&mut rig);
+                rig.fail_sync(&a, UNKNOWN_MEMBER_ID)
+            };
+        fires(rejected_after(Rig::new(), &|_| {}), "gets error 25");
         // A new coordinator does not know the unsynced generation.
-        let mut rig = reported();
-        rig.restart(Death::Kill);
-        passes(rig.exchange(sync(&a, &all()), &unknown));
+        passes(rejected_after(Rig::new(), &|rig| rig.restart(Death::Kill)));
         // The session has expired.
-        let mut rig = reported();
-        rig.at += 1_000 * MS;
-        passes(rig.exchange(sync(&a, &all()), &unknown));
+        passes(rejected_after(Rig::new(), &|rig| rig.at += 1_000 * MS));
         // The generation is not new, so the session may have started long ago.
-        let mut rig = reported();
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-        passes(rig.exchange(sync(&a, &all()), &unknown));
+        passes(rejected_after(Rig::new(), &|rig| {
+            passes(rig.join(&a, &["a"]))
+        }));
         // A competing request may have taken the static id.
-        let mut rig = Rig::<Membership>::new();
-        rig.send(join(&fixed(who("", -1), "i0")));
-        passes(rig.exchange(join(&a), &joined(&a, &["a"])));
-        passes(rig.exchange(sync(&a, &all()), &unknown));
+        let mut rig = Rig::new();
+        rig.send(join(&static_member(who("", -1), "i0")));
+        passes(rejected_after(rig, &|_| {}));
     }
 
     #[test]
     fn member_that_never_syncs_is_removed() {
         let after = |ms: u64, sends: bool, dies: bool| {
-            let mut rig = Rig::<Membership>::new();
-            rig.script = Arc::new(script(vec![joining()]));
+            let mut rig = Rig::<Membership>::new().running(joining());
             let a = who("a", 3);
-            passes(rig.exchange(join(&a), &joined(&a, &["a"])));
+            passes(rig.join(&a, &["a"]));
             if sends {
-                rig.send(sync(&a, &all()));
+                rig.send(sync(&a, &plan("1", &[("a", 0)])));
             }
             if dies {
                 rig.restart(Death::Kill);
             }
             for _ in 0..ms / 500 {
                 rig.at += 500 * MS;
-                passes(rig.exchange(heartbeat(&a), &heard(22)));
+                passes(rig.heartbeat(&a, 22));
             }
-            rig.exchange(heartbeat(&a), &heard(0))
+            rig.heartbeat(&a, 0)
         };
         passes(after(1_500, false, false));
         passes(after(3_000, true, false));

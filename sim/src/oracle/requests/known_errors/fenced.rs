@@ -10,7 +10,7 @@ use ottla_record::sequence_after;
 
 use crate::history::ledger::requested;
 use crate::history::transactions::{self, Epoch, TransactionRequest, TransactionResponse};
-use crate::history::{Batch, Named, Partition, Reply, Request, Seen, SentRequest};
+use crate::history::{Batch, Named, Partition, Producer, Reply, Request, Seen, SentRequest};
 use crate::oracle::{Scene, excuses};
 use crate::script::{MS, Nanos};
 
@@ -71,11 +71,8 @@ impl Producers {
         if let Request::Transaction(TransactionRequest::Init { id, timeout_ms, .. }) = &sent.body {
             return self.on_init(scene.at, seen, sent, id, *timeout_ms);
         }
-        let Some(session) = self
-            .sessions
-            .get_mut(&sent.client)
-            .filter(|_| is_transactional(&sent.body))
-        else {
+        let session = self.sessions.get_mut(&sent.client);
+        let Some(session) = session.filter(|_| is_transactional(&sent.body)) else {
             return;
         };
         match seen {
@@ -101,18 +98,12 @@ impl Producers {
             Seen::Responded(_, Reply::Produce { parts }) => {
                 for (named, _) in parts.iter().filter(|(_, it)| it.error == 0) {
                     session.is_registered = true;
-                    if let Some((batch, of)) =
-                        batch_for(sent, named).and_then(|it| Some((it, it.producer?)))
+                    if let Some(batch) = batch_for(sent, named)
+                        && let Some(of) = batch.producer
                     {
-                        let acked = self.acked.entry((
-                            (of.id, of.epoch),
-                            Arc::clone(&named.topic),
-                            named.index,
-                        ));
-                        acked.or_default().insert(
-                            of.sequence,
-                            sequence_after(of.sequence, batch.records.len() as i32),
-                        );
+                        let next = sequence_after(of.sequence, batch.records.len() as i32);
+                        let acked = self.acked.entry(key(of, named)).or_default();
+                        acked.insert(of.sequence, next);
                     }
                 }
             }
@@ -147,7 +138,7 @@ impl Producers {
             let session = Session {
                 id: Arc::clone(id),
                 init: (sent.number, sent.at),
-                timeout: u64::from(timeout_ms.unsigned_abs()) * MS,
+                timeout: excuses::timeout(timeout_ms),
                 ..Session::default()
             };
             self.sessions.insert(sent.client, session);
@@ -218,9 +209,7 @@ impl Producers {
         let Some(of) = batch_for(sent, named).and_then(|batch| batch.producer) else {
             return false;
         };
-        let acked = self
-            .acked
-            .get(&((of.id, of.epoch), Arc::clone(&named.topic), named.index));
+        let acked = self.acked.get(&key(of, named));
         let next = std::iter::successors(Some(0), |sequence| acked?.get(sequence).copied()).last();
         // A later batch may be stored although its request has timed out.
         let earlier = scene.ledger.sent.values();
@@ -236,6 +225,10 @@ impl Producers {
     }
 }
 
+fn key(of: Producer, named: &Named) -> (Epoch, Arc<str>, i32) {
+    ((of.id, of.epoch), Arc::clone(&named.topic), named.index)
+}
+
 /// Whether a deposed coordinator may have validated the request. As in Kafka, it rejects requests
 /// from its outdated state until it learns of its successor.
 fn may_be_stale(scene: &Scene<'_>, sent: &SentRequest, id: &str) -> bool {
@@ -243,18 +236,13 @@ fn may_be_stale(scene: &Scene<'_>, sent: &SentRequest, id: &str) -> bool {
         return false;
     };
     let index = partition_of(id, topic.partitions.len() as i32);
-    let (current, partition) = (
-        &topic.partitions[index as usize],
-        Partition::new(topic.id.0, index),
-    );
-    let known = scene
-        .broker
-        .and_then(|it| it.image().partition(topic.id, index));
+    let leader = topic.partitions[index as usize].leader;
+    let partition = Partition::new(topic.id.0, index);
+    let image = scene.broker.map(|it| it.image());
+    let known = image.and_then(|it| it.partition(topic.id, index));
     scene.script.is_cluster()
-        && (known.is_none_or(|it| it.leader != current.leader)
-            || !scene
-                .observer
-                .has_led_since(current.leader, partition, sent.at))
+        && (known.is_none_or(|it| it.leader != leader)
+            || !scene.observer.has_led_since(leader, partition, sent.at))
 }
 
 /// Whether the request's node coordinates this id, in the committed metadata or in its own image.
@@ -293,10 +281,10 @@ fn batch_for<'a>(sent: &'a SentRequest, named: &Named) -> Option<&'a Batch> {
 mod tests {
     use super::*;
     use crate::history::Death;
-    use crate::history::transactions::Of;
     use crate::oracle::Verdict;
     use crate::oracle::requests::known_errors::KnownErrors;
-    use crate::oracle::rig::{self, Rig, fires, init_transactions, passes};
+    use crate::oracle::rig::{self, Rig, fires, passes};
+    use crate::oracle::rig_transactions::{end_transaction, init_transactions};
     use crate::script::{Fault, SECOND, TimedFault};
 
     type TestRig = Rig<KnownErrors>;
@@ -304,9 +292,7 @@ mod tests {
     /// A producer with a transaction timeout of one second.
     fn initialized() -> TestRig {
         let mut rig = Rig::new();
-        let (error, producer) = (0, (7, 0));
-        let reply = TransactionResponse::Init { error, producer };
-        passes(rig.exchange(init_transactions(), &Reply::Transaction(reply)));
+        passes(rig.init_transactions(0, (7, 0)));
         rig
     }
 
@@ -317,15 +303,8 @@ mod tests {
         rig.produce_with(&rig::topic("t", 1), &batch, sequence.into(), error.code())
     }
 
-    fn end(commit: bool) -> Request {
-        let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
-        let of = Of { id, producer, name };
-        Request::Transaction(TransactionRequest::End { of, commit })
-    }
-
-    fn ended(error: ErrorCode) -> Reply {
-        let (error, next) = (error.code(), None);
-        Reply::Transaction(TransactionResponse::End { error, next })
+    fn end(rig: &mut TestRig, commit: bool, error: ErrorCode) -> Verdict {
+        rig.end_transaction(commit, error.code(), None)
     }
 
     #[test]
@@ -334,15 +313,12 @@ mod tests {
             let mut rig = initialized();
             passes(produce(&mut rig, 0, ErrorCode::None));
             cause(&mut rig);
-            rig.exchange(end(true), &ended(ErrorCode::ProducerFenced))
+            end(&mut rig, true, ErrorCode::ProducerFenced)
         };
         fires(fenced(|rig| rig.at += SECOND / 2), "ProducerFenced");
         passes(fenced(|rig| rig.at += SECOND));
         passes(fenced(|rig| drop(rig.send(init_transactions()))));
-        passes(fenced(|rig| {
-            let lost = rig.send(end(false));
-            passes(rig.see(&Seen::Lost(&lost)));
-        }));
+        passes(fenced(|rig| passes(rig.lose(end_transaction(false)))));
         passes(fenced(|rig| {
             let jump = TimedFault::new(0, Fault::WallJump { ms: 5_000 });
             Arc::make_mut(&mut rig.script).faults.push(jump);
@@ -351,11 +327,11 @@ mod tests {
 
     #[test]
     fn only_the_abort_of_an_empty_transaction_may_be_invalid() {
-        let (mut rig, invalid) = (initialized(), ended(ErrorCode::InvalidTxnState));
-        passes(rig.exchange(end(false), &invalid));
-        fires(rig.exchange(end(true), &invalid), "InvalidTxnState");
+        let (mut rig, invalid) = (initialized(), ErrorCode::InvalidTxnState);
+        passes(end(&mut rig, false, invalid));
+        fires(end(&mut rig, true, invalid), "InvalidTxnState");
         passes(produce(&mut rig, 0, ErrorCode::None));
-        fires(rig.exchange(end(false), &invalid), "InvalidTxnState");
+        fires(end(&mut rig, false, invalid), "InvalidTxnState");
     }
 
     #[test]
@@ -363,8 +339,8 @@ mod tests {
         let abort_after = |error: ErrorCode| {
             let mut rig = initialized();
             passes(produce(&mut rig, 0, ErrorCode::None));
-            passes(rig.exchange(end(true), &ended(error)));
-            rig.exchange(end(false), &ended(ErrorCode::InvalidTxnState))
+            passes(end(&mut rig, true, error));
+            end(&mut rig, false, ErrorCode::InvalidTxnState)
         };
         passes(abort_after(ErrorCode::NotCoordinator));
         // Unlike Kafka, Ottla returns this error only before it appends.
@@ -376,12 +352,11 @@ mod tests {
     fn init_is_fenced_after_an_unknown_commit_only_if_the_coordinator_reloaded() {
         let mut rig = initialized();
         passes(produce(&mut rig, 0, ErrorCode::None));
-        passes(rig.exchange(end(true), &ended(ErrorCode::NotCoordinator)));
-        let (error, producer) = (ErrorCode::ProducerFenced.code(), (-1, -1));
-        let fenced = Reply::Transaction(TransactionResponse::Init { error, producer });
-        fires(rig.exchange(init_transactions(), &fenced), "ProducerFenced");
+        passes(end(&mut rig, true, ErrorCode::NotCoordinator));
+        let fenced = ErrorCode::ProducerFenced.code();
+        fires(rig.init_transactions(fenced, (-1, -1)), "ProducerFenced");
         rig.die(Death::Kill);
-        passes(rig.exchange(init_transactions(), &fenced));
+        passes(rig.init_transactions(fenced, (-1, -1)));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use ottla_protocol::ErrorCode;
 use crate::history::fault_log::Entry;
 use crate::history::groups::{GroupRequest, GroupResponse};
 use crate::history::transactions::{TransactionRequest, TransactionResponse};
-use crate::history::{Named, Reply, Request, Seen, SentRequest};
+use crate::history::{Reply, Request, Seen, SentRequest};
 use crate::oracle::{Oracle, Scene, Verdict, fired};
 use crate::readers::observer::ClusterEvent;
 use crate::script::{Nanos, Operation, SECOND};
@@ -54,7 +54,7 @@ impl Oracle for KnownErrors {
         let Seen::Responded(sent, reply) = seen else {
             return Ok(());
         };
-        let oversized = requests::oversized_generation(scene, &sent.body, reply);
+        let oversized = requests::oversized_generation(scene, seen);
         self.oversized.extend(oversized);
         if let (Request::Share(_, body), Reply::Share(reply)) = (&sent.body, reply)
             && let Some(code) = share::fatal(scene.script, body, reply)
@@ -64,7 +64,11 @@ impl Oracle for KnownErrors {
                 ErrorCode::from_code(code)
             );
         }
-        for (named, code) in errors(reply).into_iter().filter(|(_, code)| *code != 0) {
+        for (position, code) in errors(reply).into_iter().enumerate().filter(|it| it.1 != 0) {
+            let named = match reply {
+                Reply::Produce { parts } => Some(&parts[position].0),
+                _ => None,
+            };
             let error = ErrorCode::from_code(code);
             if !error.is_some_and(|error| {
                 is_handled(scene, sent, error)
@@ -109,25 +113,22 @@ fn lacks_brokers(scene: &Scene<'_>, image: &Image) -> bool {
         || !image.brokers().any(|it| it.is_active())
 }
 
-/// The error codes of a response, each with its partition if it has one.
-fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
+/// The error codes of a response, starting with those of its partitions.
+fn errors(reply: &Reply) -> Vec<i16> {
     match reply {
-        Reply::Produce { parts } => parts
-            .iter()
-            .map(|(named, it)| (Some(named), it.error))
-            .collect(),
+        Reply::Produce { parts } => parts.iter().map(|(_, it)| it.error).collect(),
         Reply::Fetch { error, parts, .. } => parts
             .iter()
-            .map(|(_, it)| (None, it.error))
-            .chain([(None, *error)])
+            .map(|(_, it)| it.error)
+            .chain([*error])
             .collect(),
-        Reply::ListOffsets { parts } => parts.iter().map(|(_, it)| (None, it.error)).collect(),
-        Reply::EpochEnd { parts } => parts.iter().map(|(_, it)| (None, it.error)).collect(),
-        Reply::DeleteRecords { parts } => parts.iter().map(|(.., error)| (None, *error)).collect(),
-        Reply::Metadata { topics } => topics.iter().map(|it| (None, it.error)).collect(),
+        Reply::ListOffsets { parts } => parts.iter().map(|(_, it)| it.error).collect(),
+        Reply::EpochEnd { parts } => parts.iter().map(|(_, it)| it.error).collect(),
+        Reply::DeleteRecords { parts } => parts.iter().map(|(.., error)| *error).collect(),
+        Reply::Metadata { topics } => topics.iter().map(|it| it.error).collect(),
         Reply::Transaction(
             TransactionResponse::AddPartitions { parts } | TransactionResponse::Commit { parts },
-        ) => parts.iter().map(|(_, error)| (None, *error)).collect(),
+        ) => parts.iter().map(|(_, error)| *error).collect(),
         Reply::Transaction(
             TransactionResponse::Init { error, .. }
             | TransactionResponse::AddOffsets { error }
@@ -137,11 +138,8 @@ fn errors(reply: &Reply) -> Vec<(Option<&Named>, i16)> {
         | Reply::CreateTopic { error, .. }
         | Reply::DeleteTopic { error }
         | Reply::Admin { error }
-        | Reply::DescribeConfigs { error, .. } => vec![(None, *error)],
-        Reply::Group(reply) => group_errors(reply)
-            .into_iter()
-            .map(|it| (None, it))
-            .collect(),
+        | Reply::DescribeConfigs { error, .. } => vec![*error],
+        Reply::Group(reply) => group_errors(reply),
         Reply::ApiVersions { .. } | Reply::Modern(_) | Reply::Share(_) => Vec::new(),
     }
 }
@@ -254,43 +252,25 @@ fn is_handled_for_group(body: &GroupRequest, error: ErrorCode) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::transactions::Of;
     use crate::oracle::rig::{self, Rig, fires, passes};
     use crate::oracle::rig_groups as groups;
 
     #[test]
     fn group_apis_return_only_codes_that_consumers_handle() {
-        let who = groups::who("m", 1);
-        let sync = |error: ErrorCode| {
-            let reply = Reply::Group(GroupResponse::Sync {
-                error: error.code(),
-                assignment: bytes::Bytes::new(),
-            });
-            Rig::<KnownErrors>::new().exchange(groups::sync(&who, &[]), &reply)
-        };
+        let (who, rig) = (groups::who("m", 1), Rig::<KnownErrors>::new);
+        let loading = ErrorCode::CoordinatorLoadInProgress;
+        let sync = |error: ErrorCode| rig().fail_sync(&who, error.code());
         passes(sync(ErrorCode::None));
         passes(sync(ErrorCode::RebalanceInProgress));
-        fires(
-            sync(ErrorCode::CoordinatorLoadInProgress),
-            "CoordinatorLoadInProgress",
-        );
-        let commit = |error: ErrorCode| {
-            let body = groups::commit(&who, 7, "");
-            Rig::<KnownErrors>::new().exchange(body, &groups::committed(error.code()))
-        };
-        passes(commit(ErrorCode::CoordinatorLoadInProgress));
+        fires(sync(loading), "CoordinatorLoadInProgress");
+        let commit = |error: ErrorCode| rig().commit(&who, 7, "", error.code());
+        passes(commit(loading));
         fires(commit(ErrorCode::KafkaStorageError), "KafkaStorageError");
         fires(commit(ErrorCode::OffsetMetadataTooLarge), "is fatal");
         fires(commit(ErrorCode::FencedInstanceId), "is fatal");
-        let heartbeat = |error: ErrorCode| {
-            let body = groups::heartbeat(&who);
-            Rig::<KnownErrors>::new().exchange(body, &groups::heard(error.code()))
-        };
+        let heartbeat = |error: ErrorCode| rig().heartbeat(&who, error.code());
         passes(heartbeat(ErrorCode::IllegalGeneration));
-        fires(
-            heartbeat(ErrorCode::CoordinatorLoadInProgress),
-            "CoordinatorLoadInProgress",
-        );
+        fires(heartbeat(loading), "CoordinatorLoadInProgress");
     }
 
     #[test]
@@ -312,21 +292,9 @@ mod tests {
     #[test]
     fn txn_offset_commit_returns_only_codes_that_its_version_retries() {
         let commit = |version, error: ErrorCode| {
-            let (id, producer, name) = ("x".into(), (7, 0), (1, 1));
-            let (of, group, parts) = (Of { id, producer, name }, "g1".into(), Vec::new());
-            let body = Request::Transaction(TransactionRequest::Commit {
-                of,
-                group,
-                who: None,
-                parts,
-            });
-            let parts = vec![(groups::part(), error.code())];
             let mut rig = Rig::<KnownErrors>::new();
             rig.version = version;
-            rig.exchange(
-                body,
-                &Reply::Transaction(TransactionResponse::Commit { parts }),
-            )
+            rig.commit_in_transaction(1, groups::committed_offset(7, ""), error.code())
         };
         passes(commit(4, ErrorCode::NotCoordinator));
         passes(commit(5, ErrorCode::ConcurrentTransactions));

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use ottla_protocol::ErrorCode as E;
 
 use crate::history::consumer_and_streams;
-use crate::history::groups::{Commit, GroupRequest, GroupResponse};
+use crate::history::groups::{Commit, GroupRequest};
 use crate::history::transactions::TransactionRequest;
-use crate::history::{Batch, Named, Reply, Request, SentRequest};
-use crate::oracle::Scene;
+use crate::history::{Batch, Named, Request, Seen, SentRequest};
 use crate::oracle::excuses::setting;
+use crate::oracle::{Join, Scene};
 use crate::script::Place;
 
 /// The default of `message.max.bytes`.
@@ -62,25 +62,14 @@ pub(super) fn deserves(
 }
 
 /// The group and generation of a leader's JoinGroup response whose subscriptions exceed a batch.
-pub(super) fn oversized_generation(
-    scene: &Scene<'_>,
-    body: &Request,
-    reply: &Reply,
-) -> Option<(Arc<str>, i32)> {
-    let (
-        Request::Group(GroupRequest::Join { who, .. }),
-        Reply::Group(GroupResponse::Join {
-            generation,
-            members,
-            ..
-        }),
-    ) = (body, reply)
-    else {
-        return None;
-    };
-    let sizes = members.iter().map(|it| it.bytes.len() + RECORD_OVERHEAD);
+pub(super) fn oversized_generation(scene: &Scene<'_>, seen: &Seen<'_>) -> Option<(Arc<str>, i32)> {
+    let join = Join::of(seen)?;
+    let sizes = join
+        .members
+        .iter()
+        .map(|it| it.bytes.len() + RECORD_OVERHEAD);
     let limit = setting(scene, "message.max.bytes", MAX_BATCH_BYTES);
-    (sizes.sum::<usize>() as u64 > limit).then(|| (who.group.clone(), *generation))
+    (sizes.sum::<usize>() as u64 > limit).then(|| (join.who.group.clone(), join.generation))
 }
 
 /// The values that a topic's config may have. A recreated topic may have another.
