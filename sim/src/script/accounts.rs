@@ -97,14 +97,8 @@ pub(crate) fn salted_password(mechanism: i8, number: u8) -> &'static [u8] {
         [(PBKDF2_HMAC_SHA256, 32), (PBKDF2_HMAC_SHA512, 64)].map(|(algorithm, bytes)| {
             [0, 1].map(|number| {
                 let mut salted = vec![0; bytes];
-                let text = password(number);
-                derive(
-                    algorithm,
-                    rounds,
-                    &salt(number),
-                    text.as_bytes(),
-                    &mut salted,
-                );
+                let text = password(number).into_bytes();
+                derive(algorithm, rounds, &salt(number), &text, &mut salted);
                 salted
             })
         })

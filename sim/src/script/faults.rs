@@ -81,11 +81,16 @@ fn is_zero(number: &u32) -> bool {
 impl TimedFault {
     /// A fault of the first node at a fixed time.
     pub fn new(at: Nanos, what: Fault) -> TimedFault {
+        TimedFault::aimed(at, Aim::default(), what)
+    }
+
+    /// A fault of these nodes at a fixed time.
+    pub fn aimed(at: Nanos, aim: Aim, what: Fault) -> TimedFault {
         TimedFault {
             at,
             after: None,
             repeats: 0,
-            aim: Aim::default(),
+            aim,
             down: 0,
             what,
         }
@@ -405,6 +410,26 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Partitions a node from these peers. Clients still reach it.
+    pub fn isolate(peers: u8, direction: Direction, lasts: Nanos) -> Fault {
+        Fault::Isolate {
+            peers,
+            direction,
+            clients: false,
+            lasts,
+        }
+    }
+
+    /// Partitions a node from all others, and optionally from the clients.
+    pub fn unplug(clients: bool, lasts: Nanos) -> Fault {
+        Fault::Isolate {
+            peers: u8::MAX,
+            direction: Direction::Both,
+            clients,
+            lasts,
+        }
+    }
+
     /// Whether it changes the files of one replica, which the cluster must repair.
     pub fn edits_replica(&self) -> bool {
         matches!(

@@ -38,7 +38,7 @@ pub use store::StoreScript;
 pub const FLUSH_ON_ACK: &str = "flush.on.ack";
 
 /// Everything that is decided before a run.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub struct Script {
     /// The seed for the random choices made during the run.
@@ -95,6 +95,21 @@ impl Script {
     /// The value of an integer setting that all nodes share.
     pub fn setting(&self, name: &str) -> Option<u64> {
         self.settings.get(name)?.parse().ok()
+    }
+
+    /// Sets a setting that all nodes share.
+    pub fn set(&mut self, name: &str, value: impl ToString) {
+        self.settings.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Appends a fault that occurs at a fixed time.
+    pub fn add_fault(&mut self, at: Nanos, aim: Aim, what: Fault) -> &mut TimedFault {
+        self.faults.push_mut(TimedFault::aimed(at, aim, what))
+    }
+
+    /// The highest id of a client, or 0 without clients.
+    pub fn last_client_id(&self) -> u32 {
+        self.clients.iter().map(|it| it.id).max().unwrap_or(0)
     }
 
     /// The number and the settings of each topic that a client creates.
@@ -221,9 +236,10 @@ impl Script {
 }
 
 /// The kind of host that drives a broker.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Arm {
     /// A model of the driver contract that uses every behavior the contract allows.
+    #[default]
     Contract,
     /// `ottla-driver`, over system calls that are short, interrupted and reordered.
     #[serde(alias = "Desk")] // Its name in older scripts.
@@ -262,7 +278,7 @@ impl Span {
 }
 
 /// Latencies and capacities in the absence of faults.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct Weather {
     /// The one-way latency of a network segment.
     pub latency: Span,

@@ -9,7 +9,7 @@ use super::share::ShareOperation;
 use crate::nanos::Nanos;
 
 /// A client's configuration and operations.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct ClientScript {
     /// Its id, starting at 1.
     pub id: u32,
@@ -54,22 +54,19 @@ impl ClientScript {
             id,
             idempotent: true,
             in_flight: 1,
-            versions: Versions::Newest,
-            sessions: false,
-            committed: false,
             retries,
             patience,
-            listener: 0,
-            padding: 0,
             ops,
+            ..ClientScript::default()
         }
     }
 }
 
 /// How a client chooses API versions.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Versions {
     /// The newest version that both sides support.
+    #[default]
     Newest,
     /// A random version that the broker advertises, for each request.
     Drawn,
@@ -433,4 +430,48 @@ pub enum Operation {
     ProduceEverywhere,
     /// Reads every partition from start to end, and retries until it succeeds.
     ReadEverything,
+}
+
+impl Operation {
+    /// Creates a topic with the brokers' defaults.
+    pub fn create_topic(topic: u32, partitions: i32) -> Operation {
+        Operation::CreateTopic {
+            topic,
+            partitions,
+            replicas: 0,
+            settings: Vec::new(),
+        }
+    }
+
+    /// Sets or deletes a dynamic config.
+    pub fn alter_config(resource: ConfigResource, name: &str, value: Option<String>) -> Operation {
+        Operation::AlterConfig {
+            resource,
+            name: name.to_owned(),
+            value,
+        }
+    }
+
+    /// Produces uncompressed batches with the current time.
+    pub fn produce(places: Vec<Place>, acks: i16, records: u32, bytes: u32) -> Operation {
+        Operation::Produce {
+            places,
+            acks,
+            records,
+            bytes,
+            codec: 0,
+            skew: 0,
+        }
+    }
+
+    /// Fetches up to a megabyte, and waits only for the first byte.
+    pub fn fetch(places: Vec<Place>, max_wait_ms: i32, partition_max_bytes: i32) -> Operation {
+        Operation::Fetch {
+            places,
+            max_wait_ms,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            partition_max_bytes,
+        }
+    }
 }

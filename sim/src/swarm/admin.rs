@@ -35,12 +35,8 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     if stream.one_in(4) {
         // By default, the controller's own elections are five minutes apart.
         let seconds = stream.size(1, 8);
-        for (name, value) in [
-            ("leader.imbalance.check.interval.seconds", seconds),
-            ("unclean.leader.election.interval.ms", seconds * 1_000),
-        ] {
-            script.settings.insert(name.to_owned(), value.to_string());
-        }
+        script.set("leader.imbalance.check.interval.seconds", seconds);
+        script.set("unclean.leader.election.interval.ms", seconds * 1_000);
     }
     let others: Vec<_> = script.faults.iter().map(|it| it.at).collect();
     for what in actions {
@@ -50,9 +46,6 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         };
         let aim = Aim::Node(stream.within(1, script.topology.nodes.len() as u64) as i32);
         let at = at.min(script.horizon - MS);
-        script.faults.push(TimedFault {
-            aim,
-            ..TimedFault::new(at, what)
-        });
+        script.add_fault(at, aim, what);
     }
 }

@@ -126,11 +126,9 @@ pub(super) fn steps(
         }
     }
     let mut keys = vec![ApiKey::Metadata];
-    keys.extend(
-        PRODUCER_KEYS
-            .iter()
-            .filter(|_| application.program == Program::Producer),
-    );
+    if application.program == Program::Producer {
+        keys.extend(PRODUCER_KEYS);
+    }
     keys.extend(TRANSACTION_KEYS.iter().filter(|_| is_transactional));
     match application.program {
         Program::Worker { .. } => keys.extend(SHARE_KEYS),
@@ -216,10 +214,7 @@ impl Api {
     /// send to the topics in `writable`.
     fn topics(self, script: &Script, it: &Application, writable: &[Topic]) -> Option<Vec<Topic>> {
         let program = &it.program;
-        let created = match program {
-            Program::Operator(topics) => &topics[..],
-            _ => &[],
-        };
+        let created = it.created_topics();
         let is_processor = matches!(program, Program::Processor { .. });
         let is_worker = matches!(program, Program::Worker { .. });
         let consumes = created.is_empty() && *program != Program::Producer;

@@ -10,7 +10,7 @@ use crate::draw::{Domain, Draw, Stream};
 use crate::script::applications::{
     Action, Application, DELIVERY_LIMIT, Offered, Pool, Program, SHARE_GROUP, Topic, TopicScript,
 };
-use crate::script::{Aim, Chance, Direction, Fault, MS, SECOND, Script, TimedFault, Trigger, US};
+use crate::script::{Aim, Chance, Fault, MS, SECOND, Script, Trigger, US};
 
 /// The prefixes of the broker settings that are kept. The others delete or reject records, or only
 /// cost CPU time.
@@ -87,11 +87,8 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
     let mut script = base(*stream.pick(&[Profile::Single, Profile::Cluster]));
     script.clients.clear();
     script.topology.exceeds_tolerance = false;
-    script.truncate_at(
-        script
-            .horizon
-            .clamp(6 * SECOND, stream.within(8, 16) * SECOND),
-    );
+    let longest = stream.within(8, 16) * SECOND;
+    script.truncate_at(script.horizon.clamp(6 * SECOND, longest));
     cluster::speed_up(&mut script.weather);
     configure(stream, &mut script);
     let topics = topics(stream);
@@ -111,11 +108,7 @@ pub(super) fn script(seed: u64, base: impl FnOnce(Profile) -> Script) -> Script 
     }
     // Without the coordinator's help, the client must find new partitions itself, as with Kafka.
     let is_helped = Draw::new(seed).stream(Domain::Script, 105).coin();
-    set(
-        &mut script.settings,
-        "group.new.partitions.from.start",
-        is_helped,
-    );
+    script.set("group.new.partitions.from.start", is_helped);
     allow_deletions(&mut script);
     script
 }
@@ -131,6 +124,29 @@ fn allow_deletions(script: &mut Script) {
             set(&mut it.settings, "auto.offset.reset", "earliest");
         }
     }
+}
+
+/// Adds an application with its steps. It may send to `topics`.
+fn add(
+    stream: &mut Stream,
+    script: &mut Script,
+    (program, settings): (Program, Settings),
+    offered: Offered,
+    is_late: bool,
+    topics: &[Topic],
+) {
+    let period = if is_late { script.horizon } else { SECOND };
+    let mut application = Application {
+        id: script.applications.len() as u32 + 1,
+        start: stream.below(period / 2),
+        program,
+        settings,
+        offered,
+        is_probed: stream.coin(),
+        steps: Vec::new(),
+    };
+    application.steps = application_steps::steps(stream, script, &application, topics);
+    script.applications.push(application);
 }
 
 /// Adds a group whose members process records concurrently.
@@ -150,28 +166,16 @@ fn add_pools(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]) 
             listens: stream.coin(),
             work: stream.size(10 * MS, 800 * MS),
         };
-        let mut application = Application {
-            id: script.applications.len() as u32 + 1,
-            start: stream.below(script.horizon / 2),
-            program: Program::Pool(pool),
-            settings,
-            offered: script.applications[0].offered,
-            is_probed: stream.coin(),
-            steps: Vec::new(),
-        };
-        application.steps = application_steps::steps(stream, script, &application, &[]);
-        script.applications.push(application);
+        let offered = script.applications[0].offered;
+        let member = (Program::Pool(pool), settings);
+        add(stream, script, member, offered, true, &[]);
     }
 }
 
 /// Adds the members of a share group.
 fn add_workers(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]) {
     share::set_timers_and_limits(stream, script);
-    set(
-        &mut script.settings,
-        "group.share.delivery.count.limit",
-        DELIVERY_LIMIT,
-    );
+    script.set("group.share.delivery.count.limit", DELIVERY_LIMIT);
     let topics = scripts.iter().map(|it| it.topic);
     let topics: Vec<Topic> = topics.filter(|it| *it != Topic::Recreated).collect();
     for _ in 0..stream.within(1, 3) {
@@ -187,39 +191,26 @@ fn add_workers(stream: &mut Stream, script: &mut Script, scripts: &[TopicScript]
             }
         }
         let (topics, work) = (topics.clone(), stream.size(US, 400 * MS));
-        let mut application = Application {
-            id: script.applications.len() as u32 + 1,
-            start: stream.below(script.horizon / 2),
-            program: Program::Worker { topics, work },
-            settings,
-            offered: Offered::Newest,
-            is_probed: stream.coin(),
-            steps: Vec::new(),
-        };
-        application.steps = application_steps::steps(stream, script, &application, &[]);
-        script.applications.push(application);
+        let worker = (Program::Worker { topics, work }, settings);
+        add(stream, script, worker, Offered::Newest, true, &[]);
     }
 }
 
 fn configure(stream: &mut Stream, script: &mut Script) {
     let settings = &mut script.settings;
     settings.retain(|name, _| KEPT.iter().any(|prefix| name.starts_with(prefix)));
-    set(settings, "log.flush.on.ack", true);
-    set(settings, "log.cleaner.backoff.ms", stream.size(200, 2_000));
-    set(settings, "group.min.session.timeout.ms", 10);
+    script.set("log.flush.on.ack", true);
+    script.set("log.cleaner.backoff.ms", stream.size(200, 2_000));
+    script.set("group.min.session.timeout.ms", 10);
     let delay = stream.size(1, 1_000);
-    set(settings, "group.initial.rebalance.delay.ms", delay);
-    set(
-        settings,
-        "offsets.topic.num.partitions",
-        stream.within(1, 2),
-    );
-    set(settings, "transaction.state.log.num.partitions", 1);
+    script.set("group.initial.rebalance.delay.ms", delay);
+    script.set("offsets.topic.num.partitions", stream.within(1, 2));
+    script.set("transaction.state.log.num.partitions", 1);
     let cleanup = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
-    set(settings, cleanup, stream.size(200, 2_000));
+    script.set(cleanup, stream.size(200, 2_000));
     if stream.one_in(3) {
         let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-        set(settings, "replica.selector.class", selector);
+        script.set("replica.selector.class", selector);
     }
 }
 
@@ -261,11 +252,8 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
     if topics.contains(&Topic::Output) {
         for number in 0..stream.within(1, 3) {
             let mut settings = Settings::new();
-            set(
-                &mut settings,
-                "transactional.id",
-                format!("processor-{number}"),
-            );
+            let id = format!("processor-{number}");
+            set(&mut settings, "transactional.id", id);
             join(stream, &mut settings, "processors", number);
             let work = stream.size(US, 100 * MS);
             let is_explicit = stream.one_in(3);
@@ -284,21 +272,8 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
     for (id, (program, mut settings)) in (1..).zip(programs) {
         tune(stream, &mut settings);
         let is_late = 1 < id && stream.one_in(3);
-        let mut application = Application {
-            id,
-            start: stream.below(if is_late {
-                script.horizon / 2
-            } else {
-                SECOND / 2
-            }),
-            program,
-            settings,
-            offered,
-            is_probed: stream.coin(),
-            steps: Vec::new(),
-        };
-        application.steps = application_steps::steps(stream, script, &application, &topics);
-        script.applications.push(application);
+        let application = (program, settings);
+        add(stream, script, application, offered, is_late, &topics);
     }
 }
 
@@ -360,12 +335,8 @@ fn producer(stream: &mut Stream, transactional_id: Option<String>) -> Settings {
         set(&mut settings, "sticky.partitioning.linger.ms", 0);
     }
     if stream.coin() {
-        let propagation = stream.size(10, 2_000);
-        set(
-            &mut settings,
-            "topic.metadata.propagation.max.ms",
-            propagation,
-        );
+        let ms = stream.size(10, 2_000);
+        set(&mut settings, "topic.metadata.propagation.max.ms", ms);
     }
     settings
 }
@@ -390,11 +361,7 @@ fn use_consumer_protocol(stream: &mut Stream, script: &mut Script) {
         ("heartbeat.interval.ms", stream.size(100, 500)),
         ("assignment.interval.ms", *stream.pick(&[0, 200, 1_000])),
     ] {
-        set(
-            &mut script.settings,
-            &format!("group.consumer.{name}"),
-            value,
-        );
+        script.set(&format!("group.consumer.{name}"), value);
     }
     for application in &mut script.applications {
         let settings = &mut application.settings;
@@ -477,19 +444,12 @@ fn adapt_faults(stream: &mut Stream, script: &mut Script) {
                 patience: lasts,
                 power: false,
             },
-            _ => Fault::Isolate {
-                peers: u8::MAX,
-                direction: *stream.pick(&[Direction::Both, Direction::In, Direction::Out]),
-                clients: false,
-                lasts,
-            },
+            _ => Fault::isolate(u8::MAX, faults::direction(stream), lasts),
         };
         let trigger = Trigger::Request(stream.pick(&TRIGGERS).code());
-        script.faults.push(TimedFault {
-            after: Some((trigger, stream.size(10 * US, 20 * MS))),
-            aim: Aim::Target,
-            ..TimedFault::new(stream.within(SECOND, script.horizon), what)
-        });
+        let delay = stream.size(10 * US, 20 * MS);
+        let at = stream.within(SECOND, script.horizon);
+        script.add_fault(at, Aim::Target, what).after = Some((trigger, delay));
     }
     if is_cluster && stream.coin() {
         add_handovers(stream, script);
@@ -502,15 +462,10 @@ fn add_handovers(stream: &mut Stream, script: &mut Script) {
     for _ in 0..stream.within(1, 3) {
         let (at, lasts) = (stream.within(2 * SECOND, script.horizon), SECOND);
         let (patience, power) = (5 * SECOND, false);
-        script.faults.push(TimedFault {
-            aim: Aim::Follower(stream.below(100) as u32),
-            ..TimedFault::new(at, Fault::DiskStall { lasts })
-        });
-        script.faults.push(TimedFault {
-            after: Some((Trigger::Request(ApiKey::Produce.code()), 30 * MS)),
-            aim: Aim::Target,
-            down: 100 * MS,
-            ..TimedFault::new(at, Fault::Stop { patience, power })
-        });
+        let follower = Aim::Follower(stream.below(100) as u32);
+        script.add_fault(at, follower, Fault::DiskStall { lasts });
+        let stop = script.add_fault(at, Aim::Target, Fault::Stop { patience, power });
+        stop.after = Some((Trigger::Request(ApiKey::Produce.code()), 30 * MS));
+        stop.down = 100 * MS;
     }
 }

@@ -138,10 +138,8 @@ pub(super) fn topology(stream: &mut Stream, size: Profile) -> Topology {
             ..NodeScript::default()
         };
         if racks > 0 {
-            node.settings.insert(
-                "broker.rack".to_owned(),
-                format!("r{}", stream.below(racks)),
-            );
+            let rack = format!("r{}", stream.below(racks));
+            node.settings.insert("broker.rack".to_owned(), rack);
         }
         for (name, least, most) in PER_NODE {
             if stream.one_in(8) {
@@ -219,11 +217,9 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         settings.push(("transaction.state.log.num.partitions", 1));
     }
     add_chores(stream, focus, &script.topology, &mut settings);
-    script.settings.extend(
-        settings
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), value.to_string())),
-    );
+    for (name, value) in settings {
+        script.set(name, value);
+    }
     if session == 9_000 || script.seed.is_multiple_of(4) {
         // Silent brokers are fenced early only with the default session.
         script.settings.remove("broker.session.timeout.ms");
@@ -231,23 +227,18 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
     }
     for (name, values) in UNUSUAL {
         if stream.coin() {
-            script
-                .settings
-                .insert(name.to_owned(), (*stream.pick(values)).to_owned());
+            script.set(name, stream.pick(values));
         }
     }
     // Only a configured id lets two histories share it.
     if stream.one_in(3) || script.topology.exceeds_tolerance && stream.one_in(3) {
-        script
-            .settings
-            .insert("cluster.id".to_owned(), "b3R0bGEtc2ltdWxhdGlvbg".to_owned());
+        script.set("cluster.id", "b3R0bGEtc2ltdWxhdGlvbg");
     }
     for client in &mut script.clients {
         client.patience = client.patience.min(stream.within(2, 12) * SECOND);
-        client
-            .ops
-            .iter_mut()
-            .for_each(|op| op.at += STARTUP / 2 + STARTUP / 2 * u64::from(op.at > 0));
+        for op in &mut client.ops {
+            op.at += STARTUP / 2 + STARTUP / 2 * u64::from(op.at > 0);
+        }
     }
     script.horizon += STARTUP;
 }
@@ -283,27 +274,12 @@ fn add_chores(
 pub(super) fn add_steady_writer(script: &mut Script, during: Range<Nanos>, interval: Nanos) {
     const TOPIC: u32 = 95;
     let partitions = 4;
-    let create = Operation::CreateTopic {
-        topic: TOPIC,
-        partitions,
-        replicas: 0,
-        settings: Vec::new(),
-    };
+    let create = Operation::create_topic(TOPIC, partitions);
     let is_new = script.created_topics().all(|(topic, _)| topic != TOPIC);
     let mut ops = Vec::from_iter(is_new.then_some((STARTUP / 2, create)));
     ops.extend(during.step_by(interval as usize).zip(0..).map(|(at, nth)| {
         let places = vec![Place::new(TOPIC, nth % partitions)];
-        (
-            at,
-            Operation::Produce {
-                places,
-                acks: -1,
-                records: 1,
-                bytes: 100,
-                codec: 0,
-                skew: 0,
-            },
-        )
+        (at, Operation::produce(places, -1, 1, 100))
     }));
     // A write that waits for a stalled leader must not delay the others.
     let client = add_client(script, false, ops);
@@ -316,8 +292,7 @@ pub(super) fn add_client(
     idempotent: bool,
     ops: Vec<(Nanos, Operation)>,
 ) -> &mut ClientScript {
-    let last_id = script.clients.iter().map(|client| client.id).max();
-    let id = last_id.unwrap_or(0) + 1;
+    let id = script.last_client_id() + 1;
     script.clients.push_mut(ClientScript {
         idempotent,
         in_flight: 3,

@@ -159,31 +159,16 @@ fn spread(stream: &mut Stream, script: &mut Script) {
         fault.at += STARTUP;
         fault.aim = Aim::Node(stream.within(1, nodes) as i32);
     }
-    let is_benign = |chance: &Chance| {
-        matches!(
-            chance,
-            Chance::ShortRead | Chance::ShortWrite | Chance::Interrupted
-        )
-    };
     let keeps_all = stream.one_in(4);
-    script
-        .chances
-        .rates
-        .retain(|chance, _| is_benign(chance) || keeps_all);
+    let rates = &mut script.chances.rates;
+    rates.retain(|chance, _| faults::is_benign(*chance) || keeps_all);
     // A cluster makes several times as many calls.
-    script
-        .chances
-        .rates
-        .values_mut()
-        .for_each(|rate| *rate *= 4);
+    rates.values_mut().for_each(|rate| *rate *= 4);
 }
 
 /// Without syncs, keeps only the crashes that can be skipped when the cluster cannot tolerate them.
 fn keep_guarded(script: &mut Script) {
-    script
-        .chances
-        .rates
-        .retain(|chance, _| !faults::is_disk_fault(*chance));
+    faults::remove_disk_chances(script);
     script.faults.retain_mut(|fault| match &mut fault.what {
         Fault::Kill { effects } | Fault::PowerCut { effects } => {
             *effects = None;
@@ -209,12 +194,17 @@ fn keep_guarded(script: &mut Script) {
 
 /// Partitions a node from these peers. Clients still reach it.
 pub(super) fn cut_off(peers: u8, lasts: Nanos) -> Fault {
-    Fault::Isolate {
-        peers,
-        direction: Direction::Both,
-        clients: false,
-        lasts,
-    }
+    Fault::isolate(peers, Direction::Both, lasts)
+}
+
+/// The event that replaces this leader, and how long the other nodes take to notice its failure.
+fn election_of(leader: Aim, script: &Script) -> (Trigger, Nanos) {
+    let (election, timeout) = match leader {
+        Aim::Controller => (Trigger::Election, "controller.quorum.fetch.timeout.ms"),
+        _ => (Trigger::LeaderChange, "broker.session.timeout.ms"),
+    };
+    let failover = script.setting(timeout).map_or(2 * SECOND, |ms| ms * MS);
+    (election, failover)
 }
 
 struct Generator<'a> {
@@ -435,11 +425,7 @@ impl Generator<'_> {
             Focus::Replication => Aim::Leader(nth),
             _ => *self.stream.pick(&[Aim::Leader(nth), Aim::Coordinator(nth)]),
         };
-        let (election, timeout) = match leader {
-            Aim::Controller => (Trigger::Election, "controller.quorum.fetch.timeout.ms"),
-            _ => (Trigger::LeaderChange, "broker.session.timeout.ms"),
-        };
-        let failover = script.setting(timeout).map_or(2 * SECOND, |ms| ms * MS);
+        let (election, failover) = election_of(leader, script);
         let mut at = self.stream.within(STARTUP, script.horizon / 2);
         for round in 0..self.stream.within(3, 12) {
             // An outage may extend the horizon, and needs that time without other faults.
@@ -472,27 +458,12 @@ impl Generator<'_> {
     /// records of its own epoch that few or none of the others have.
     fn succession(&mut self, profile: Profile, script: &mut Script) {
         let nth = self.stream.below(1_000) as u32;
-        let (first, election, timeout, longest_tenure) = match self.focus {
-            Focus::Metadata => (
-                Aim::Controller,
-                Trigger::Election,
-                "controller.quorum.fetch.timeout.ms",
-                20 * MS,
-            ),
-            Focus::Replication => (
-                Aim::Leader(nth),
-                Trigger::LeaderChange,
-                "broker.session.timeout.ms",
-                SECOND,
-            ),
-            _ => (
-                Aim::Coordinator(nth),
-                Trigger::LeaderChange,
-                "broker.session.timeout.ms",
-                SECOND,
-            ),
+        let (first, longest_tenure) = match self.focus {
+            Focus::Metadata => (Aim::Controller, 20 * MS),
+            Focus::Replication => (Aim::Leader(nth), SECOND),
+            _ => (Aim::Coordinator(nth), SECOND),
         };
-        let failover = script.setting(timeout).map_or(2 * SECOND, |ms| ms * MS);
+        let (election, failover) = election_of(first, script);
         let lasts = self.stream.within(failover, 2 * failover);
         let what = match (profile, self.stream.below(4)) {
             (Profile::Crashes, _) | (Profile::Mixed, 0) => Fault::Kill { effects: None },
@@ -502,10 +473,8 @@ impl Generator<'_> {
         };
         let at = self.stream.within(STARTUP, script.horizon / 2);
         self.add(at, first, what.clone()).down = lasts;
-        let (tenure, repeats) = (
-            self.stream.size(longest_tenure / 20, longest_tenure),
-            self.stream.within(2, 10) as u32,
-        );
+        let tenure = self.stream.size(longest_tenure / 20, longest_tenure);
+        let repeats = self.stream.within(2, 10) as u32;
         let fault = self.add(at, Aim::Source, what);
         (fault.after, fault.repeats, fault.down) = (Some((election, tenure)), repeats, lasts);
         let end = at + (u64::from(repeats) * lasts).min(20 * SECOND);
@@ -541,12 +510,7 @@ impl Generator<'_> {
         }
         let timeout = script.setting("controller.quorum.fetch.timeout.ms");
         let lasts = 3 * timeout.map_or(SECOND, |ms| ms * MS);
-        let cut = Fault::Isolate {
-            peers: u8::MAX,
-            direction: Direction::Out,
-            clients: false,
-            lasts,
-        };
+        let cut = Fault::isolate(u8::MAX, Direction::Out, lasts);
         self.add(at, Aim::Controller, Fault::ChangeVoter);
         // The controller appends the removal once the remaining voters have fetched.
         let fetch = Trigger::Request(ApiKey::Fetch.code());
@@ -568,13 +532,11 @@ impl Generator<'_> {
     fn lose_quorum(&mut self, script: &Script) {
         let horizon = script.horizon;
         let at = self.stream.size(STARTUP, horizon / 2);
-        let kind = *self.stream.pick(&[
-            Kind::Wipe,
-            Kind::Wipe,
-            Kind::Wipe,
-            Kind::Unmount,
-            Kind::Restore,
-        ]);
+        let kind = match self.stream.below(5) {
+            0..3 => Kind::Wipe,
+            3 => Kind::Unmount,
+            _ => Kind::Restore,
+        };
         let (what, backup) = (self.fault(kind), self.stream.below(at));
         self.add(backup, Aim::Voters, Fault::Backup);
         self.add(at, Aim::Voters, what);
@@ -591,10 +553,7 @@ impl Generator<'_> {
     }
 
     fn add(&mut self, at: Nanos, aim: Aim, what: Fault) -> &mut TimedFault {
-        self.faults.push_mut(TimedFault {
-            aim,
-            ..TimedFault::new(at, what)
-        })
+        self.faults.push_mut(TimedFault::aimed(at, aim, what))
     }
 
     fn push(&mut self, kind: Kind, at: Nanos, after: Option<(Trigger, Nanos)>) -> &mut TimedFault {
@@ -604,14 +563,9 @@ impl Generator<'_> {
             1 => self.stream.size(10 * MS, 500 * MS),
             _ => self.lasts(),
         };
-        self.faults.push_mut(TimedFault {
-            at,
-            after,
-            repeats: 0,
-            aim,
-            down,
-            what,
-        })
+        let fault = self.add(at, aim, what);
+        (fault.after, fault.down) = (after, down);
+        fault
     }
 
     /// The API key of a request between nodes, usually one of the subsystem in focus.
@@ -639,12 +593,10 @@ impl Generator<'_> {
         let is_half_alive = self.stream.coin();
         if is_half_alive {
             let name = "replica.lag.time.max.ms";
-            script.settings.insert(name.to_owned(), LAG_MS.to_string());
-            script
-                .topology
-                .nodes
-                .iter_mut()
-                .for_each(|it| _ = it.settings.remove(name));
+            script.set(name, LAG_MS);
+            for node in &mut script.topology.nodes {
+                node.settings.remove(name);
+            }
             lasts += 2 * LAG_MS * MS;
         }
         // These leave no entry in the fault log, so nothing is checked while they can occur.
@@ -675,12 +627,7 @@ impl Generator<'_> {
             1 => Fault::PowerCut { effects: None },
             2 => Fault::Pause { lasts },
             3 => Fault::DiskStall { lasts },
-            _ => Fault::Isolate {
-                peers: u8::MAX,
-                direction: Direction::Both,
-                clients: self.stream.coin(),
-                lasts,
-            },
+            _ => Fault::unplug(self.stream.coin(), lasts),
         }
     }
 
@@ -695,12 +642,7 @@ impl Generator<'_> {
             2 => of_disk(DirFault::Slows(self.stream.size(50 * MS, SECOND))),
             3 => cut_off(1 << self.stream.below(self.nodes), lasts),
             4 => Fault::Firewall { lasts },
-            _ => Fault::Isolate {
-                peers: u8::MAX,
-                direction,
-                clients: false,
-                lasts,
-            },
+            _ => Fault::isolate(u8::MAX, direction, lasts),
         }
     }
 
@@ -738,23 +680,12 @@ impl Generator<'_> {
             },
             Kind::Pause => Fault::Pause { lasts },
             Kind::DiskStall => Fault::DiskStall { lasts },
-            Kind::Isolate => Fault::Isolate {
-                peers: u8::MAX,
-                direction: Direction::Both,
-                clients: stream.coin(),
-                lasts,
-            },
-            Kind::Partition => Fault::Isolate {
-                peers: stream.bits() as u8,
-                direction: *stream.pick(&[
-                    Direction::Both,
-                    Direction::Both,
-                    Direction::In,
-                    Direction::Out,
-                ]),
-                clients: false,
-                lasts,
-            },
+            Kind::Isolate => Fault::unplug(stream.coin(), lasts),
+            Kind::Partition => {
+                use Direction::{Both, In, Out};
+                let peers = stream.bits() as u8;
+                Fault::isolate(peers, *stream.pick(&[Both, Both, In, Out]), lasts)
+            }
             Kind::StallPeers => Fault::StallPeers {
                 lasts: stream.size(5 * SECOND, 40 * SECOND),
             },

@@ -101,42 +101,36 @@ fn settings(stream: &mut Stream, script: &mut Script) -> u64 {
     script.settings.remove("max.connections");
     let least = 2 * members::shortest_session_ms(script);
     let session = stream.size(least.max(600), (2 * least).max(3_000));
-    let mut set = |name: &str, value: &dyn ToString| {
-        script.settings.insert(name.to_owned(), value.to_string());
-    };
-    set("group.min.session.timeout.ms", &10);
-    set("offsets.topic.num.partitions", &stream.within(1, 2));
+    script.set("group.min.session.timeout.ms", 10);
+    script.set("offsets.topic.num.partitions", stream.within(1, 2));
     for protocol in ["consumer", "streams"] {
-        let mut set = |name: &str, value: u64| set(&format!("group.{protocol}.{name}"), &value);
+        let mut set =
+            |name: &str, value: u64| script.set(&format!("group.{protocol}.{name}"), value);
         set("min.session.timeout.ms", 10);
         set("max.session.timeout.ms", session.max(60_000));
         set("session.timeout.ms", session);
         set("min.heartbeat.interval.ms", 10);
-        set(
-            "heartbeat.interval.ms",
-            (session / stream.within(3, 6)).min(15_000),
-        );
+        let interval = session / stream.within(3, 6);
+        set("heartbeat.interval.ms", interval.min(15_000));
         set("assignment.interval.ms", *stream.pick(&[0, 0, 200, 1_000]));
         if stream.one_in(8) {
             set("max.size", stream.within(2, 4));
         }
     }
-    set("group.streams.num.standby.replicas", &stream.below(3));
+    script.set("group.streams.num.standby.replicas", stream.below(3));
     let delay = stream.pick(&[0, 100, 1_000]);
-    set("group.streams.initial.rebalance.delay.ms", delay);
+    script.set("group.streams.initial.rebalance.delay.ms", delay);
     if stream.coin() {
-        set("group.initial.rebalance.delay.ms", &stream.size(1, 500));
+        script.set("group.initial.rebalance.delay.ms", stream.size(1, 500));
     }
     if stream.one_in(4) {
         let policy = stream.pick(&["disabled", "upgrade", "downgrade"]);
-        set("group.consumer.migration.policy", policy);
+        script.set("group.consumer.migration.policy", policy);
     }
     if stream.one_in(4) {
-        set("offsets.retention.minutes", &1);
-        set(
-            "offsets.retention.check.interval.ms",
-            &stream.size(200, 5_000),
-        );
+        script.set("offsets.retention.minutes", 1);
+        let interval = stream.size(200, 5_000);
+        script.set("offsets.retention.check.interval.ms", interval);
     }
     session
 }
@@ -247,12 +241,8 @@ fn member_ops(
         let soon = at + stream.size(20 * MS, 2 * group.session_ms * MS);
         let what = match stream.below(20) {
             0 | 1 if group.varies => {
-                ops.push((
-                    at,
-                    Operation::Subscribe {
-                        topics: topics(stream, 1),
-                    },
-                ));
+                let topics = topics(stream, 1);
+                ops.push((at, Operation::Subscribe { topics }));
                 Operation::SubscribeModern(subscription(stream, group.regexes))
             }
             2 if group.freezes => {
@@ -316,22 +306,15 @@ fn commit(stream: &mut Stream, group: &Group, nth: u32) -> Operation {
 }
 
 fn place(stream: &mut Stream) -> Place {
-    let (topic, partition) = (topic(stream), 0);
-    Place { topic, partition }
+    Place::new(topic(stream), 0)
 }
 
 /// Generates the creation of the topics, and later changes to topics and groups.
 fn operator_ops(stream: &mut Stream, groups: &[Group], horizon: Nanos) -> Vec<(Nanos, Operation)> {
     let usual = stream.within(2, 5);
-    let create = |stream: &mut Stream, topic| Operation::CreateTopic {
-        topic,
-        partitions: if stream.one_in(3) {
-            stream.within(1, 5)
-        } else {
-            usual
-        } as i32,
-        replicas: 0,
-        settings: Vec::new(),
+    let create = |stream: &mut Stream, topic| {
+        let own = stream.one_in(3).then(|| stream.within(1, 5));
+        Operation::create_topic(topic, own.unwrap_or(usual) as i32)
     };
     let mut ops = Vec::new();
     for topic in OWN_TOPICS {
@@ -352,9 +335,8 @@ fn operator_ops(stream: &mut Stream, groups: &[Group], horizon: Nanos) -> Vec<(N
                 Operation::DeleteTopic { topic, by_id }
             }
             3 if deletes => {
-                let topic = *stream.pick(&consumer_and_streams::internal_topics(&format!(
-                    "g{number}"
-                )));
+                let internal = consumer_and_streams::internal_topics(&format!("g{number}"));
+                let topic = *stream.pick(&internal);
                 Operation::DeleteTopic { topic, by_id }
             }
             4 => Operation::DeleteGroup { group: number },

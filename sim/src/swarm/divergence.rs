@@ -5,10 +5,9 @@
 //! up between two elections.
 
 use super::cluster::{STARTUP, add_client};
+use super::cluster_faults::cut_off;
 use crate::draw::Stream;
-use crate::script::{
-    Aim, Direction, Fault, MS, Nanos, Operation, Place, SECOND, Script, TimedFault,
-};
+use crate::script::{Aim, Fault, MS, Nanos, Operation, Place, SECOND, Script};
 
 /// The topics, with their `min.insync.replicas`. Both brokers stay eligible to lead the first one.
 /// The second one keeps its leader, unless it allows unclean elections.
@@ -26,18 +25,9 @@ pub(super) fn add(stream: &mut Stream, allows_unclean: bool, script: &mut Script
     let (start, turns) = (script.horizon + SECOND, stream.within(4, 5));
     let end = start + turns * TURN;
     let mut inject = |at, node, what| {
-        script.faults.push(TimedFault {
-            aim: Aim::Node(node),
-            down: 100 * MS,
-            ..TimedFault::new(at, what)
-        });
+        script.add_fault(at, Aim::Node(node), what).down = 100 * MS;
     };
-    let cut = Fault::Isolate {
-        peers: 1 << (pair[1] - 1),
-        direction: Direction::Both,
-        clients: false,
-        lasts: end - start + CUT_AHEAD,
-    };
+    let cut = cut_off(1 << (pair[1] - 1), end - start + CUT_AHEAD);
     inject(start - CUT_AHEAD, pair[0], cut);
     for turn in 0..turns {
         // The only in-sync replica would wait for its follower.
@@ -95,15 +85,8 @@ fn add_writer(
         (start - SECOND, reassign),
         (start - SECOND / 2, Operation::ElectLeaders),
     ];
-    let write = Operation::Produce {
-        places: vec![place],
-        // A leader without its follower may reject `acks=all`.
-        acks: 1,
-        records: 1,
-        bytes: 100,
-        codec: 0,
-        skew: 0,
-    };
+    // A leader without its follower may reject `acks=all`.
+    let write = Operation::produce(vec![place], 1, 1, 100);
     // The first turn is short, so that the second leader's log grows beyond the first one's.
     let times = (start + TURN / 2..end).step_by(SECOND as usize / 3);
     ops.extend(times.chain([start - SECOND]).map(|at| (at, write.clone())));

@@ -4,7 +4,7 @@ use super::cluster::add_client;
 use super::topics::{Topics, flush_on_ack};
 use crate::draw::Stream;
 use crate::script::{
-    Aim, ConfigResource, FLUSH_ON_ACK, Fault, MS, Nanos, Operation, SECOND, Script, TimedFault, US,
+    Aim, ConfigResource, FLUSH_ON_ACK, Fault, MS, Nanos, Operation, SECOND, Script, US,
 };
 
 /// Adds the changes. This must precede the faults, which depend on [`Script::is_lossy`].
@@ -15,11 +15,8 @@ pub(super) fn add_changes(stream: &mut Stream, topics: &Topics, script: &mut Scr
     let mut changes = Vec::new();
     for topic in topics {
         for _ in 0..stream.size(1, 8) {
-            let change = Operation::AlterConfig {
-                resource: ConfigResource::Topic(topic),
-                name: FLUSH_ON_ACK.to_owned(),
-                value: flush_on_ack(stream),
-            };
+            let resource = ConfigResource::Topic(topic);
+            let change = Operation::alter_config(resource, FLUSH_ON_ACK, flush_on_ack(stream));
             changes.push((stream.within(script.horizon / 8, script.horizon), change));
         }
     }
@@ -39,11 +36,9 @@ pub(super) fn add_power_cuts(stream: &mut Stream, script: &mut Script) {
     for changed_at in times {
         let at = changed_at.saturating_sub(MS) + stream.size(100 * US, 200 * MS);
         if stream.one_in(3) && at < script.horizon {
-            script.faults.push(TimedFault {
-                aim: Aim::Node(stream.pick(&brokers).0),
-                down: stream.size(MS, SECOND),
-                ..TimedFault::new(at, Fault::PowerCut { effects: None })
-            });
+            let aim = Aim::Node(stream.pick(&brokers).0);
+            let cut = script.add_fault(at, aim, Fault::PowerCut { effects: None });
+            cut.down = stream.size(MS, SECOND);
         }
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::Profile;
 use crate::draw::Stream;
 use crate::script::{
-    BreakHow, Chance, Chances, Damage, DamageKind, Fault, MS, Nanos, SECOND, Script, Target,
-    TimedFault,
+    BreakHow, Chance, Chances, Damage, DamageKind, Direction, Fault, MS, Nanos, SECOND, Script,
+    Target, TimedFault,
 };
 
 /// Generates the rates of per-call faults.
@@ -15,10 +15,7 @@ pub fn chances(stream: &mut Stream, profile: Profile) -> Chances {
     for (chance, ..) in Chance::ALL {
         let (enabled, many) = (stream.coin(), stream.size(least(chance), 20_000));
         let fits = match profile {
-            Profile::Calm => matches!(
-                chance,
-                Chance::ShortRead | Chance::ShortWrite | Chance::Interrupted
-            ),
+            Profile::Calm => is_benign(chance),
             Profile::Network => !is_disk_fault(chance),
             Profile::Idle => !is_disk_fault(chance) || stream.one_in(4),
             _ => true,
@@ -33,63 +30,93 @@ pub fn chances(stream: &mut Stream, profile: Profile) -> Chances {
 /// The minimum mean distance in calls. Faults that take a log directory offline must be rare.
 fn least(chance: Chance) -> u64 {
     match chance {
-        Chance::ShortWrite | Chance::ShortRead | Chance::Interrupted => 3,
+        _ if is_benign(chance) => 3,
         Chance::SegmentBreaks | Chance::AcceptRefused | Chance::Busy | Chance::Full => 30,
         _ => 300,
     }
 }
 
-pub(super) fn is_disk_fault(chance: Chance) -> bool {
-    !matches!(
+/// Whether a fault only changes the number of system calls.
+pub(super) fn is_benign(chance: Chance) -> bool {
+    matches!(
         chance,
-        Chance::ShortWrite
-            | Chance::ShortRead
-            | Chance::Interrupted
-            | Chance::SegmentBreaks
-            | Chance::AcceptRefused
+        Chance::ShortWrite | Chance::ShortRead | Chance::Interrupted
     )
 }
 
-/// A class of faults. Half of the seeds disable each class.
+fn is_disk_fault(chance: Chance) -> bool {
+    !is_benign(chance) && !matches!(chance, Chance::SegmentBreaks | Chance::AcceptRefused)
+}
+
+pub(super) fn remove_disk_chances(script: &mut Script) {
+    script.chances.rates.retain(|it, _| !is_disk_fault(*it));
+}
+
+/// Decides which seeds may have a kind of fault, and how many of it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
-    Kill,
-    PowerCut,
-    Stop,
+    Machine,
     Pause,
-    RestartLoop,
-    WallJump,
-    WallFreeze,
-    DiskStall,
-    DiskFull,
-    Break,
-    Cut,
-    SlowReader,
+    Network,
     Damage,
     Wipe,
 }
 
-const CLASSES: [Class; 14] = [
-    Class::Kill,
-    Class::PowerCut,
-    Class::Stop,
-    Class::Pause,
-    Class::RestartLoop,
-    Class::WallJump,
-    Class::WallFreeze,
-    Class::DiskStall,
-    Class::DiskFull,
-    Class::Break,
-    Class::Cut,
-    Class::SlowReader,
-    Class::Damage,
-    Class::Wipe,
+type Generate = fn(&mut Stream, &Script) -> Fault;
+
+/// The kinds of scheduled fault. Half of the seeds disable each.
+const KINDS: [(Class, Generate); 14] = [
+    (Class::Machine, |stream, _| Fault::Kill {
+        effects: effects(stream),
+    }),
+    (Class::Machine, |stream, _| Fault::PowerCut {
+        effects: effects(stream),
+    }),
+    (Class::Machine, |stream, _| Fault::Stop {
+        patience: stream.size(MS, 30 * SECOND),
+        power: stream.coin(),
+    }),
+    (Class::Pause, |stream, _| Fault::Pause {
+        lasts: lasts(stream),
+    }),
+    (Class::Machine, |stream, _| Fault::RestartLoop {
+        times: stream.within(1, 5) as u32,
+        power: stream.coin(),
+    }),
+    (Class::Machine, |stream, _| {
+        let distance = stream.size(1, 86_400_000) as i64;
+        let ms = if stream.coin() { distance } else { -distance };
+        Fault::WallJump { ms }
+    }),
+    (Class::Machine, |stream, _| Fault::WallFreeze {
+        lasts: lasts(stream),
+    }),
+    (Class::Machine, |stream, _| Fault::DiskStall {
+        lasts: lasts(stream),
+    }),
+    (Class::Machine, |stream, _| Fault::DiskFull {
+        lasts: lasts(stream),
+    }),
+    (Class::Network, |stream, script| Fault::Break {
+        client: some_client(stream, script),
+        how: break_how(stream),
+    }),
+    (Class::Network, |stream, script| Fault::Cut {
+        client: some_client(stream, script),
+        lasts: lasts(stream),
+    }),
+    (Class::Network, |stream, script| Fault::SlowReader {
+        client: some_client(stream, script).unwrap_or(1),
+        lasts: lasts(stream),
+    }),
+    (Class::Damage, |stream, _| Fault::Damage(damage(stream))),
+    (Class::Wipe, |_, _| Fault::Wipe),
 ];
 
 /// Generates scheduled faults at random times.
 pub fn faults(stream: &mut Stream, profile: Profile, script: &Script) -> Vec<TimedFault> {
     let mut faults = Vec::new();
-    for class in CLASSES {
+    for (class, generate) in KINDS {
         let (enabled, many) = (stream.coin(), stream.size(1, 8));
         // Producer ids restart on an empty disk, so old producers would collide with new ones.
         let fits_clients =
@@ -104,8 +131,7 @@ pub fn faults(stream: &mut Stream, profile: Profile, script: &Script) -> Vec<Tim
         };
         for _ in 0..many {
             let at = stream.below(script.horizon);
-            let what = fault(class, stream, script);
-            faults.push(TimedFault::new(at, what));
+            faults.push(TimedFault::new(at, generate(stream, script)));
         }
     }
     faults.sort_by_key(|fault| fault.at);
@@ -113,7 +139,7 @@ pub fn faults(stream: &mut Stream, profile: Profile, script: &Script) -> Vec<Tim
 }
 
 fn fits(class: Class, profile: Profile, stream: &mut Stream) -> bool {
-    let network = matches!(class, Class::Break | Class::Cut | Class::SlowReader);
+    let network = class == Class::Network;
     let rare = matches!(class, Class::Wipe | Class::Damage);
     match profile {
         Profile::Calm => false,
@@ -123,60 +149,17 @@ fn fits(class: Class, profile: Profile, stream: &mut Stream) -> bool {
     }
 }
 
-fn fault(class: Class, stream: &mut Stream, script: &Script) -> Fault {
-    let lasts = |stream: &mut Stream| stream.size(MS, 10 * SECOND);
-    let effects = |stream: &mut Stream| {
-        let number = stream.size(1, 40) as u32 - 1;
-        stream.coin().then_some(number)
-    };
-    match class {
-        Class::Kill => Fault::Kill {
-            effects: effects(stream),
-        },
-        Class::PowerCut => Fault::PowerCut {
-            effects: effects(stream),
-        },
-        Class::Stop => Fault::Stop {
-            patience: stream.size(MS, 30 * SECOND),
-            power: stream.coin(),
-        },
-        Class::Pause => Fault::Pause {
-            lasts: lasts(stream),
-        },
-        Class::RestartLoop => Fault::RestartLoop {
-            times: stream.within(1, 5) as u32,
-            power: stream.coin(),
-        },
-        Class::WallJump => {
-            let ms = stream.size(1, 86_400_000) as i64;
-            Fault::WallJump {
-                ms: if stream.coin() { ms } else { -ms },
-            }
-        }
-        Class::WallFreeze => Fault::WallFreeze {
-            lasts: lasts(stream),
-        },
-        Class::DiskStall => Fault::DiskStall {
-            lasts: lasts(stream),
-        },
-        Class::DiskFull => Fault::DiskFull {
-            lasts: lasts(stream),
-        },
-        Class::Break => Fault::Break {
-            client: some_client(stream, script),
-            how: break_how(stream),
-        },
-        Class::Cut => Fault::Cut {
-            client: some_client(stream, script),
-            lasts: lasts(stream),
-        },
-        Class::SlowReader => Fault::SlowReader {
-            client: some_client(stream, script).unwrap_or(1),
-            lasts: lasts(stream),
-        },
-        Class::Damage => Fault::Damage(damage(stream)),
-        Class::Wipe => Fault::Wipe,
-    }
+fn lasts(stream: &mut Stream) -> Nanos {
+    stream.size(MS, 10 * SECOND)
+}
+
+fn effects(stream: &mut Stream) -> Option<u32> {
+    let number = stream.size(1, 40) as u32 - 1;
+    stream.coin().then_some(number)
+}
+
+pub(super) fn direction(stream: &mut Stream) -> Direction {
+    *stream.pick(&[Direction::Both, Direction::In, Direction::Out])
 }
 
 fn some_client(stream: &mut Stream, script: &Script) -> Option<u32> {

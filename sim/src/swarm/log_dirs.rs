@@ -6,8 +6,7 @@ use super::cluster::{STARTUP, add_client, partitions};
 use crate::draw::Stream;
 use crate::environment::storage::MAX_DIRS;
 use crate::script::{
-    Aim, DirFault, Fault, MS, Nanos, Operation, Place, SECOND, Script, Site, TimedFault, Trigger,
-    US,
+    Aim, DirFault, Fault, MS, Nanos, Operation, Place, SECOND, Script, Site, Trigger, US,
 };
 
 pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
@@ -21,16 +20,11 @@ pub(super) fn add(stream: &mut Stream, profile: Profile, script: &mut Script) {
         .retain(|it| !matches!(it.what, Fault::Visit { .. }));
     if script.is_lossy() {
         // Without syncs, a failed disk loses data although the node keeps running.
-        script
-            .chances
-            .rates
-            .retain(|it, _| !super::faults::is_disk_fault(*it));
+        super::faults::remove_disk_chances(script);
     }
     if stream.one_in(4) {
-        let name = "replica.alter.log.dirs.io.max.bytes.per.second".to_owned();
-        script
-            .settings
-            .insert(name, stream.size(1 << 20, 10 << 20).to_string());
+        let name = "replica.alter.log.dirs.io.max.bytes.per.second";
+        script.set(name, stream.size(1 << 20, 10 << 20));
     }
     let moves = moves(stream, script);
     if !matches!(profile, Profile::Calm | Profile::Network) {
@@ -56,14 +50,8 @@ fn moves(stream: &mut Stream, script: &Script) -> Vec<(Nanos, Operation)> {
         // A further request may arrive while the replica is still moving.
         for _ in 0..*stream.pick(&[1, 1, 1, 2]) {
             let dir = stream.below(topology.node(broker).log_dirs() as u64) as usize;
-            moves.push((
-                at,
-                Operation::MoveReplica {
-                    place,
-                    broker: broker.0,
-                    dir,
-                },
-            ));
+            let broker = broker.0;
+            moves.push((at, Operation::MoveReplica { place, broker, dir }));
             at += stream.size(100 * US, 200 * MS);
         }
     }
@@ -110,17 +98,9 @@ fn add_faults(stream: &mut Stream, moves: &[(Nanos, Operation)], script: &mut Sc
         };
         let trigger = Trigger::Site(*stream.pick(&[MOVE_START, MOVE_END, MOVE_END]));
         let after = stream.coin().then(|| (trigger, stream.below(4 * sync)));
-        let aim = if after.is_some() {
-            Aim::Source
-        } else {
-            Aim::Node(broker)
-        };
+        let aim = after.map_or(Aim::Node(broker), |_| Aim::Source);
         if at < script.horizon {
-            script.faults.push(TimedFault {
-                after,
-                aim,
-                ..TimedFault::new(at, what)
-            });
+            script.add_fault(at, aim, what).after = after;
         }
     }
 }

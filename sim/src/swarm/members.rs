@@ -83,40 +83,30 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     let groups: Vec<Group> = (1..=stream.within(1, 3) as u32)
         .map(|number| group(stream, &features, script, number))
         .collect();
-    let mut id = script.clients.iter().map(|client| client.id).max();
-    let mut next = || {
-        id = Some(id.unwrap_or(0) + 1);
-        id.unwrap_or(1)
+    let horizon = script.horizon;
+    let mut add = |stream: &mut Stream, ops: &dyn Fn(&mut Stream) -> Vec<(Nanos, Operation)>| {
+        let mut client = client(stream, &features, script.last_client_id() + 1);
+        client.ops = TimedOp::numbered(ops(stream));
+        script.clients.push(client);
     };
     for group in &groups {
         for nth in 0..stream.within(1, 4) as u32 {
-            let mut member = client(stream, &features, next());
-            member.ops =
-                TimedOp::numbered(member_ops(stream, &features, group, nth, script.horizon));
-            script.clients.push(member);
+            add(stream, &|it| member_ops(it, &features, group, nth, horizon));
         }
     }
     if features.unused_ids {
-        let mut other = client(stream, &features, next());
-        other.ops = TimedOp::numbered(unused_ids(stream, &groups, script.horizon));
-        script.clients.push(other);
+        add(stream, &|it| unused_ids(it, &groups, horizon));
     }
     if features.polls {
-        let mut other = client(stream, &features, next());
-        let group = stream.pick(&groups).number;
-        other.ops = TimedOp::numbered(polls(group, script.horizon));
-        script.clients.push(other);
+        add(stream, &|it| polls(it.pick(&groups).number, horizon));
     }
     if features.queries || features.standalone || features.deletes {
-        let mut other = client(stream, &features, next());
-        let ops = non_member_ops(stream, &features, &groups, script.horizon);
-        other.ops = TimedOp::numbered(ops);
-        script.clients.push(other);
+        add(stream, &|it| {
+            non_member_ops(it, &features, &groups, horizon)
+        });
     }
     if stream.one_in(3) {
-        let mut operator = client(stream, &features, next());
-        operator.ops = TimedOp::numbered(growth(stream, script.horizon));
-        script.clients.push(operator);
+        add(stream, &|it| growth(it, horizon));
     }
 }
 
@@ -135,23 +125,20 @@ fn growth(stream: &mut Stream, horizon: Nanos) -> Vec<(Nanos, Operation)> {
 /// Shortens the group timers. Lifts the connection limit, because members keep their connections.
 fn settings(stream: &mut Stream, script: &mut Script) {
     script.settings.remove("max.connections");
-    let mut set = |name: &str, value: u64| {
-        script.settings.insert(name.to_owned(), value.to_string());
-    };
-    set("group.min.session.timeout.ms", 10);
-    set("offsets.topic.num.partitions", stream.within(1, 3));
+    script.set("group.min.session.timeout.ms", 10);
+    script.set("offsets.topic.num.partitions", stream.within(1, 3));
     if stream.coin() {
-        set("group.initial.rebalance.delay.ms", stream.size(1, 3_000));
+        script.set("group.initial.rebalance.delay.ms", stream.size(1, 3_000));
     }
     if stream.one_in(4) {
-        set("group.max.size", stream.within(1, 3));
+        script.set("group.max.size", stream.within(1, 3));
     }
     // Expiry removes state that oracles could check, so most seeds leave it out.
     if stream.one_in(3) {
         let interval = stream.size(50, 5_000);
-        set("offsets.retention.check.interval.ms", interval);
+        script.set("offsets.retention.check.interval.ms", interval);
         if stream.coin() {
-            set("offsets.retention.minutes", 1);
+            script.set("offsets.retention.minutes", 1);
         }
     }
 }
@@ -197,14 +184,12 @@ fn group(stream: &mut Stream, features: &Features, script: &Script, number: u32)
 fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
     ClientScript {
         id,
-        idempotent: false,
         in_flight: stream.within(1, 4) as u32,
         versions: match features.random_versions {
             true => Versions::Drawn,
             false => Versions::Newest,
         },
         sessions: stream.coin(),
-        committed: false,
         retries: stream.within(1, 10) as u32,
         patience: if features.short_timeout {
             stream.size(SECOND, 8 * SECOND)
@@ -212,8 +197,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
             stream.within(8, 30) * SECOND
         },
         listener: stream.below(2) as u16,
-        padding: 0,
-        ops: Vec::new(),
+        ..ClientScript::default()
     }
 }
 
@@ -292,13 +276,9 @@ fn member_ops(
                 let closes = stream.coin();
                 Operation::Vanish { closes }
             }
-            4 | 5 if features.reads => Operation::Fetch {
-                places: Vec::new(),
-                max_wait_ms: stream.size(1, 500) as i32,
-                min_bytes: 1,
-                max_bytes: 1 << 20,
-                partition_max_bytes: 1 << 16,
-            },
+            4 | 5 if features.reads => {
+                Operation::fetch(Vec::new(), stream.size(1, 500) as i32, 1 << 16)
+            }
             6 => Operation::FetchOffsets {
                 group: group.number,
                 places: (!stream.one_in(4)).then(|| places(stream)),

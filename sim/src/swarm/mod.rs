@@ -34,8 +34,7 @@ mod wrong_clocks;
 use serde::Deserialize;
 
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{Arm, MS, Nanos, Operation, SECOND, Script, Span, US, Weather};
-use crate::script::{Fault, TimedFault};
+use crate::script::{Aim, Arm, Fault, MS, Nanos, Operation, SECOND, Script, Span, US, Weather};
 use cluster::Focus;
 use topics::{Context, Topics};
 
@@ -325,10 +324,6 @@ fn without_workload(seed: u64, size: Profile, profile: Profile, seconds: u64) ->
     let stream = |of: u64| Draw::new(seed).stream(Domain::Script, of);
     Script {
         seed,
-        planted: None,
-        applications: Vec::new(),
-        security: None,
-        store: None,
         limits: stream(8).coin().then_some(seed),
         aged: stream(14).one_in(4),
         topology: cluster::topology(&mut stream(15), size),
@@ -341,8 +336,7 @@ fn without_workload(seed: u64, size: Profile, profile: Profile, seconds: u64) ->
         settings: settings::settings(&mut stream(4)),
         weather: weather(&mut stream(5)),
         chances: faults::chances(&mut stream(6), profile),
-        faults: Vec::new(),
-        clients: Vec::new(),
+        ..Script::default()
     }
 }
 
@@ -413,20 +407,16 @@ fn age_offsets(script: &mut Script) {
     } else {
         (SECOND, 2 * SECOND)
     };
-    let ops = script.clients.iter_mut().flat_map(|client| &mut client.ops);
-    ops.filter(|op| {
-        op.at > cluster::STARTUP / 2 || !matches!(op.what, Operation::CreateTopic { .. })
-    })
-    .for_each(|op| op.at += delay);
-    script
-        .clients
-        .iter_mut()
-        .for_each(|client| client.ops.sort_by_key(|op| op.at));
+    for client in &mut script.clients {
+        for op in &mut client.ops {
+            if op.at > cluster::STARTUP / 2 || !matches!(op.what, Operation::CreateTopic { .. }) {
+                op.at += delay;
+            }
+        }
+        client.ops.sort_by_key(|op| op.at);
+    }
     script.faults.iter_mut().for_each(|fault| fault.at += delay);
-    script.faults.push(TimedFault {
-        down: MS,
-        ..TimedFault::new(at, Fault::Age)
-    });
+    script.add_fault(at, Aim::default(), Fault::Age).down = MS;
     script.horizon += delay;
 }
 
@@ -460,7 +450,7 @@ fn weather(stream: &mut Stream) -> Weather {
     let mut latency = span(stream, US, 20 * MS);
     let tiny = stream.one_in(4);
     if tiny {
-        // A network of single bytes must be quick, or no answer is ever whole.
+        // A network of single bytes must be quick, or no response ever completes.
         latency.least = latency.least.min(20 * US);
         latency.spread = latency.spread.min(20 * US);
         latency.rare = 0;

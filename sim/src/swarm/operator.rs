@@ -202,11 +202,7 @@ fn alter_config(stream: &mut Stream, script: &Script, places: &[Place]) -> Opera
         .filter(|_| stream.one_in(4));
     if let Some(usual) = usual.filter(|_| !matches!(resource, ConfigResource::Broker(_))) {
         let value = Some(stream.within(usual, usual + 1).to_string());
-        return Operation::AlterConfig {
-            resource,
-            name: "min.insync.replicas".to_owned(),
-            value,
-        };
+        return Operation::alter_config(resource, "min.insync.replicas", value);
     }
     let value = match stream.below(8) {
         0 => None,
@@ -214,11 +210,7 @@ fn alter_config(stream: &mut Stream, script: &Script, places: &[Place]) -> Opera
         1 => Some(format!(" {}", stream.size(least, most))),
         _ => Some(stream.size(least, most).to_string()),
     };
-    Operation::AlterConfig {
-        resource,
-        name: name.to_owned(),
-        value,
-    }
+    Operation::alter_config(resource, name, value)
 }
 
 /// Moves a partition to the first `fixed` brokers and some others, or cancels its move.
@@ -287,29 +279,14 @@ fn add_load(
     }
     if stream.one_in(3) {
         let list = |&(at, place)| {
-            (
-                at,
-                Operation::ListOffsets {
-                    places: vec![place],
-                    timestamp: -1,
-                },
-            )
+            let (places, timestamp) = (vec![place], -1);
+            (at, Operation::ListOffsets { places, timestamp })
         };
         add_client(script, false, writes.iter().map(list).collect());
     }
     let produce = |(at, place)| {
-        let (places, bytes) = (vec![place], stream.size(100, 400) as u32);
-        (
-            at,
-            Operation::Produce {
-                places,
-                acks: -1,
-                records: 5,
-                bytes,
-                codec: 0,
-                skew: 0,
-            },
-        )
+        let bytes = stream.size(100, 400) as u32;
+        (at, Operation::produce(vec![place], -1, 5, bytes))
     };
     let load = writes.into_iter().map(produce).collect();
     add_client(script, stream.coin(), load);

@@ -37,21 +37,16 @@ pub(super) fn after_workload(script: &mut Script) {
     let settings = &mut script.settings;
     settings.retain(|name, _| !BROKER_CHORES.contains(&&**name));
     for name in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
-        raise(settings.get_mut(name), 1_000);
+        if script.setting(name).is_some_and(|ms| ms < 1_000) {
+            script.set(name, 1_000);
+        }
     }
 }
 
 /// Lets idle nodes exchange few requests. Most of a run's time passes without a workload.
 pub(super) fn after_settings(stream: &mut Stream, script: &mut Script) {
-    let settings = &mut script.settings;
-    settings.insert("replica.fetch.wait.max.ms".to_owned(), "1000".to_owned());
+    script.set("replica.fetch.wait.max.ms", 1_000);
     if !stream.one_in(4) {
-        settings.remove("num.replica.fetchers");
-    }
-}
-
-fn raise(setting: Option<&mut String>, least: u64) {
-    if let Some(value) = setting.filter(|it| it.parse().is_ok_and(|it: u64| it < least)) {
-        *value = least.to_string();
+        script.settings.remove("num.replica.fetchers");
     }
 }

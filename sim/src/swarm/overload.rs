@@ -3,17 +3,12 @@
 use ottla_protocol::ApiKey;
 
 use crate::draw::Stream;
-use crate::script::{Aim, Fault, Hog, Script, TimedFault};
+use crate::script::{Aim, Fault, Hog, Script};
 
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
     let pool = stream.size(4_096, 256 << 10);
-    let limits = [
-        ("queued.max.request.bytes", pool),
-        ("queued.max.response.bytes", stream.size(2_048, 256 << 10)),
-    ];
-    for (name, bytes) in limits {
-        script.settings.insert(name.to_owned(), bytes.to_string());
-    }
+    script.set("queued.max.request.bytes", pool);
+    script.set("queued.max.response.bytes", stream.size(2_048, 256 << 10));
     // Such clients keep their connections.
     script.settings.remove("max.connections");
     let brokers: Vec<_> = script.topology.brokers().collect();
@@ -28,9 +23,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             },
             false => Hog::NeverReads((script.weather.socket / 10_000 + 8) as u32),
         };
-        script.faults.push(TimedFault {
-            aim: Aim::Node(stream.pick(&brokers).0),
-            ..TimedFault::new(stream.below(script.horizon), Fault::Hog(hog))
-        });
+        let aim = Aim::Node(stream.pick(&brokers).0);
+        script.add_fault(stream.below(script.horizon), aim, Fault::Hog(hog));
     }
 }

@@ -32,13 +32,7 @@ pub(super) fn add_steady(script: &mut Script) {
     if places.is_empty() {
         return;
     }
-    let fetch = Operation::Fetch {
-        places: places.clone(),
-        max_wait_ms: 0,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        partition_max_bytes: 1 << 20,
-    };
+    let fetch = Operation::fetch(places.clone(), 0, 1 << 20);
     let mut ops = Vec::new();
     for at in (STARTUP..script.horizon).step_by(500 * MS as usize) {
         for place in places.iter().copied() {

@@ -7,17 +7,8 @@ use super::Profile;
 use crate::draw::Stream;
 use crate::script::{Damage, DamageKind, Fault, MS, Nanos, SECOND, Target, TimedFault};
 
-/// A sequence of faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scenario {
-    /// Data from a clean shutdown is corrupted, and the next process crashes.
-    DamageAfterStop,
-    /// A simulated Apache Kafka broker leaves transactions in the logs.
-    Visit,
-}
-
-/// Each scenario, and `n` if one seed in `n` has it.
-const SCENARIOS: [(Scenario, u64); 2] = [(Scenario::DamageAfterStop, 12), (Scenario::Visit, 6)];
+/// Generates a sequence of faults, each with its delay after the previous one.
+type Scenario = fn(&mut Stream) -> Vec<(Nanos, Fault)>;
 
 /// Generates the faults of a seed's scenarios.
 pub fn faults(
@@ -28,12 +19,10 @@ pub fn faults(
 ) -> Vec<TimedFault> {
     let mut faults = Vec::new();
     let fits = matches!(profile, Profile::Crashes | Profile::Mixed);
-    for (scenario, one_in) in SCENARIOS {
-        // Few seeds have compaction, so use many of those that do.
-        let one_in = match scenario {
-            Scenario::Visit if has_compaction => 2,
-            _ => one_in,
-        };
+    // Few seeds have compaction, so use many of those that do.
+    let visit_odds = if has_compaction { 2 } else { 6 };
+    let scenarios: [(Scenario, u64); 2] = [(damage_after_stop, 12), (visit, visit_odds)];
+    for (scenario, one_in) in scenarios {
         let enabled = stream.one_in(one_in);
         let times = stream.within(1, 3);
         if !enabled || !fits {
@@ -41,7 +30,7 @@ pub fn faults(
         }
         for _ in 0..times {
             let mut at = stream.below(horizon);
-            for (later, what) in sequence(scenario, stream) {
+            for (later, what) in scenario(stream) {
                 at += later;
                 faults.push(TimedFault::new(at, what));
             }
@@ -51,26 +40,24 @@ pub fn faults(
     faults
 }
 
-/// A scenario's faults, each with its delay after the previous one.
-fn sequence(scenario: Scenario, stream: &mut Stream) -> Vec<(Nanos, Fault)> {
+/// Data from a clean shutdown is corrupted, and the next process crashes.
+fn damage_after_stop(stream: &mut Stream) -> Vec<(Nanos, Fault)> {
+    let (patience, power) = (30 * SECOND, stream.coin());
+    let damage = Damage {
+        target: Target::Segment,
+        place: stream.bits(),
+        kind: *stream.pick(&[DamageKind::Rot, DamageKind::Misdirected]),
+    };
+    vec![
+        (0, Fault::Stop { patience, power }),
+        (stream.size(100 * MS, 6 * SECOND), Fault::Damage(damage)),
+    ]
+}
+
+/// A simulated Apache Kafka broker leaves transactions in the logs.
+fn visit(_: &mut Stream) -> Vec<(Nanos, Fault)> {
     let patience = 30 * SECOND;
-    match scenario {
-        Scenario::DamageAfterStop => {
-            let kinds = [DamageKind::Rot, DamageKind::Misdirected];
-            let power = stream.coin();
-            let stop = Fault::Stop { patience, power };
-            let damage = Damage {
-                target: Target::Segment,
-                place: stream.bits(),
-                kind: *stream.pick(&kinds),
-            };
-            vec![
-                (0, stop),
-                (stream.size(100 * MS, 6 * SECOND), Fault::Damage(damage)),
-            ]
-        }
-        Scenario::Visit => vec![(0, Fault::Visit { patience })],
-    }
+    vec![(0, Fault::Visit { patience })]
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::script::security::{
     Action, FETCH_RATE, FetchKind, Login, Mechanism, PRODUCE_RATE, PasswordChange, QuotaChange,
     QuotaValue, Security, Step, UserScript,
 };
-use crate::script::{Aim, Direction, Fault, MS, Nanos, Operation, SECOND, Script, TimedFault};
+use crate::script::{Aim, Fault, MS, Nanos, Operation, SECOND, Script};
 
 /// The topics, groups and transactional ids.
 const NAMES: [&str; 3] = ["sa", "sab", "sb"];
@@ -38,10 +38,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         "offsets.topic.num.partitions",
         "transaction.state.log.num.partitions",
     ] {
-        script
-            .settings
-            .entry(name.to_owned())
-            .or_insert("1".to_owned());
+        script.settings.entry(name.into()).or_insert("1".into());
     }
     if !script.is_cluster() {
         // The model clients would lose their ACLs.
@@ -77,11 +74,9 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         has_tokens,
     };
     let mut users = vec![generator.administrator(limits_workload)];
-    users.extend(
-        (2..)
-            .zip(RESTRICTED)
-            .map(|(id, name)| generator.restricted(id, name)),
-    );
+    for (id, name) in (2..).zip(RESTRICTED) {
+        users.push(generator.restricted(id, name));
+    }
     script.security = Some(Security {
         brokers: *stream.pick(&[Mechanism::Plain, Mechanism::Scram, Mechanism::Tls]),
         controllers: *stream.pick(&[Mechanism::Plain, Mechanism::Tls]),
@@ -102,29 +97,21 @@ fn has_new_groups(script: &Script) -> bool {
 
 /// Cuts a node off while the others trim the metadata log, so that it has to load a snapshot.
 fn let_node_fall_behind(stream: &mut Stream, script: &mut Script) {
-    let bytes = stream.size(1_000, 3_000).to_string();
+    let bytes = stream.size(1_000, 3_000);
     for name in [
         "internal.metadata.log.segment.bytes",
         "metadata.log.max.record.bytes.between.snapshots",
     ] {
-        script.settings.insert(name.to_owned(), bytes.clone());
+        script.set(name, bytes);
         for node in &mut script.topology.nodes {
             node.settings.remove(name);
         }
     }
     let earliest = strikes::earliest(script).max(STARTUP);
     let at = earliest + stream.below(2 * SECOND);
-    let isolation = Fault::Isolate {
-        peers: u8::MAX,
-        direction: Direction::Both,
-        clients: false,
-        lasts: stream.within(1_500 * MS, 3 * SECOND),
-    };
+    let isolation = Fault::unplug(false, stream.within(1_500 * MS, 3 * SECOND));
     let node = stream.within(1, script.topology.nodes.len() as u64);
-    script.faults.push(TimedFault {
-        aim: Aim::Node(node as i32),
-        ..TimedFault::new(at, isolation)
-    });
+    script.add_fault(at, Aim::Node(node as i32), isolation);
 }
 
 /// A request that sets a byte rate of a user.
@@ -291,12 +278,11 @@ impl Generator<'_> {
 }
 
 fn step(at: Nanos, action: Action) -> Step {
-    let (number, times, login) = (0, 1, Login::Own);
     Step {
         at,
-        number,
-        times,
-        login,
+        number: 0,
+        times: 1,
+        login: Login::Own,
         action,
     }
 }

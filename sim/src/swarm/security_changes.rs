@@ -87,12 +87,16 @@ impl Changes<'_> {
 
     /// The entries of a request.
     fn several<T>(&mut self, entry: fn(&mut Self) -> T) -> Vec<T> {
-        let count = *self.stream.pick(&[1, 1, 2, 3]);
+        let count = self.pick(&[1, 1, 2, 3]);
         (0..count).map(|_| entry(self)).collect()
     }
 
+    fn pick<T: Copy>(&mut self, from: &[T]) -> T {
+        *self.stream.pick(from)
+    }
+
     fn text(&mut self, from: &[&str]) -> String {
-        (*self.stream.pick(from)).to_owned()
+        self.pick(from).to_owned()
     }
 
     /// Up to two of these, which may be equal.
@@ -131,7 +135,7 @@ impl Changes<'_> {
         let kind = match self.stream.below(8) {
             0..3 => ResourceKind::Topic,
             3 => ResourceKind::Cluster,
-            _ => *self.stream.pick(ResourceKind::SPECIFIC),
+            _ => self.pick(ResourceKind::SPECIFIC),
         };
         Rule {
             permission: if self.stream.one_in(5) {
@@ -151,14 +155,12 @@ impl Changes<'_> {
             },
             operation: match self.stream.below(6) {
                 0 | 1 => AclOperation::All,
-                2 => *self.stream.pick(AclOperation::SPECIFIC),
-                _ => *self.stream.pick(kind.operations()),
+                2 => self.pick(AclOperation::SPECIFIC),
+                _ => self.pick(kind.operations()),
             },
             kind,
             name: self.name(kind),
-            pattern: *self
-                .stream
-                .pick(&[Pattern::Literal, Pattern::Literal, Pattern::Prefixed]),
+            pattern: self.pick(&[Pattern::Literal, Pattern::Literal, Pattern::Prefixed]),
         }
     }
 
@@ -179,22 +181,10 @@ impl Changes<'_> {
     /// Makes one field invalid.
     fn spoil(&mut self, rule: &mut Rule) {
         match self.stream.below(10) {
-            0 => {
-                rule.kind = *self
-                    .stream
-                    .pick(&[ResourceKind::Unknown, ResourceKind::Any])
-            }
-            1 => {
-                rule.pattern = *self
-                    .stream
-                    .pick(&[Pattern::Unknown, Pattern::Any, Pattern::Match])
-            }
-            2 => {
-                rule.operation = *self
-                    .stream
-                    .pick(&[AclOperation::Unknown, AclOperation::Any])
-            }
-            3 => rule.permission = *self.stream.pick(&[Permission::Unknown, Permission::Any]),
+            0 => rule.kind = self.pick(&[ResourceKind::Unknown, ResourceKind::Any]),
+            1 => rule.pattern = self.pick(&[Pattern::Unknown, Pattern::Any, Pattern::Match]),
+            2 => rule.operation = self.pick(&[AclOperation::Unknown, AclOperation::Any]),
+            3 => rule.permission = self.pick(&[Permission::Unknown, Permission::Any]),
             4 => rule.principal = self.text(&["alice", "*", ""]),
             5 => rule.name.clear(),
             6 => {
@@ -210,29 +200,13 @@ impl Changes<'_> {
         let rule = self.stream.pick(self.rules).clone();
         let mut is_exact = || !self.stream.one_in(odds);
         let mut filter = Filter {
-            permission: if is_exact() {
-                rule.permission
-            } else {
-                Permission::Any
-            },
+            permission: exact_or_any(is_exact(), rule.permission, Permission::Any),
             principal: is_exact().then_some(rule.principal),
             host: is_exact().then_some(rule.host),
-            operation: if is_exact() {
-                rule.operation
-            } else {
-                AclOperation::Any
-            },
-            kind: if is_exact() {
-                rule.kind
-            } else {
-                ResourceKind::Any
-            },
+            operation: exact_or_any(is_exact(), rule.operation, AclOperation::Any),
+            kind: exact_or_any(is_exact(), rule.kind, ResourceKind::Any),
             name: is_exact().then_some(rule.name),
-            pattern: if is_exact() {
-                rule.pattern
-            } else {
-                Pattern::Any
-            },
+            pattern: exact_or_any(is_exact(), rule.pattern, Pattern::Any),
         };
         match self.stream.below(28) {
             0 => filter.permission = Permission::Unknown,
@@ -262,14 +236,14 @@ impl Changes<'_> {
         // The salted passwords are valid only for the usual iteration count.
         let iterations = match accounts::uses_scram(&user) {
             true => ITERATIONS,
-            false => *self.stream.pick(&[-1, 4_095, 4_096, 8_192, 16_384, 16_385]),
+            false => self.pick(&[-1, 4_095, 4_096, 8_192, 16_384, 16_385]),
         };
         let number = self.stream.below(2) as u8;
         PasswordChange {
             user,
             mechanism: match self.stream.one_in(10) {
-                true => *self.stream.pick(&[0, 3]),
-                false => *self.stream.pick(&[SHA_256, SHA_512]),
+                true => self.pick(&[0, 3]),
+                false => self.pick(&[SHA_256, SHA_512]),
             },
             password: (!self.stream.one_in(5)).then_some((number, iterations)),
         }
@@ -328,10 +302,10 @@ impl Changes<'_> {
             };
             let may_limit = is_restricted && key.ends_with("byte_rate");
             let value = match self.stream.below(16) {
-                0 => *self.stream.pick(&INVALID_QUOTAS),
-                1 if may_limit => *self.stream.pick(&[1e-7, 0.5, 2_000.5]),
+                0 => self.pick(&INVALID_QUOTAS),
+                1 if may_limit => self.pick(&[1e-7, 0.5, 2_000.5]),
                 4.. if may_limit => self.stream.size(2_000, 20_000) as f64,
-                _ => *self.stream.pick(&HIGH_QUOTAS),
+                _ => self.pick(&HIGH_QUOTAS),
             };
             values.push((key, (!self.stream.one_in(4)).then_some(QuotaValue(value))));
         }
@@ -350,7 +324,7 @@ impl Changes<'_> {
 
     /// A request about delegation tokens.
     pub fn token_action(&mut self) -> Action {
-        let period_ms = *self.stream.pick(&[-1, -1, 0, 300, 1_000, 2_000, i64::MAX]);
+        let period_ms = self.pick(&[-1, -1, 0, 300, 1_000, 2_000, i64::MAX]);
         match self.stream.below(8) {
             0 | 1 => {
                 let user = principal(&self.text(&USERS));
@@ -373,4 +347,8 @@ impl Changes<'_> {
             }),
         }
     }
+}
+
+fn exact_or_any<T>(is_exact: bool, exact: T, any: T) -> T {
+    if is_exact { exact } else { any }
 }

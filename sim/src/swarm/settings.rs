@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::topics::Settings;
 use crate::draw::Stream;
 
 /// Numeric settings and their ranges. Each keeps its default in half of the seeds.
@@ -39,52 +40,45 @@ const NUMBERS: [(&str, u64, u64); 25] = [
 
 /// Generates settings, by their Kafka names.
 pub fn settings(stream: &mut Stream) -> BTreeMap<String, String> {
-    let mut settings = BTreeMap::new();
-    let flush = !stream.one_in(4);
-    settings.insert("log.flush.on.ack".to_owned(), flush.to_string());
+    let mut settings = Settings::default();
+    settings.set("log.flush.on.ack", !stream.one_in(4));
     // Retention removes records that oracles could check, so most seeds leave it out.
     let retains = stream.one_in(4);
     for (name, least, most) in NUMBERS {
         let (enabled, value) = (stream.coin(), stream.size(least, most));
         if enabled && (retains || !matches!(name, "log.retention.ms" | "log.retention.bytes")) {
-            settings.insert(name.to_owned(), value.to_string());
+            settings.set(name, value);
         }
     }
     // The default of five minutes never elapses in a run of seconds.
     if !stream.one_in(4) {
         let name = "log.retention.check.interval.ms".to_owned();
         let interval = stream.size(50, 10_000).to_string();
-        settings.entry(name).or_insert(interval);
+        settings.0.entry(name).or_insert(interval);
     }
     // The default of 15 seconds rarely elapses in a run.
-    let name = "log.cleaner.backoff.ms".to_owned();
-    settings.insert(name, stream.size(20, 5_000).to_string());
+    settings.set("log.cleaner.backoff.ms", stream.size(20, 5_000));
     if stream.one_in(8) {
-        settings.insert("log.cleaner.enable".to_owned(), "false".to_owned());
+        settings.set("log.cleaner.enable", "false");
     }
     if stream.one_in(4) {
-        settings.insert("log.preallocate".to_owned(), "true".to_owned());
+        settings.set("log.preallocate", "true");
     }
     if stream.one_in(4) {
-        settings.insert(
-            "log.message.timestamp.type".to_owned(),
-            "LogAppendTime".to_owned(),
-        );
+        settings.set("log.message.timestamp.type", "LogAppendTime");
     }
     if stream.one_in(4) {
-        settings.insert("produce.batch.validation".to_owned(), "strict".to_owned());
+        settings.set("produce.batch.validation", "strict");
     }
     if stream.one_in(8) {
-        settings.insert("auto.create.topics.enable".to_owned(), "false".to_owned());
+        settings.set("auto.create.topics.enable", "false");
     }
     // The default of one day elapses only if the wall clock jumps.
     if stream.one_in(4) {
-        let name = "log.cleaner.delete.retention.ms".to_owned();
-        settings.insert(name, stream.size(1, 10_000).to_string());
+        settings.set("log.cleaner.delete.retention.ms", stream.size(1, 10_000));
     }
     if stream.one_in(8) {
-        let name = "queued.max.response.bytes".to_owned();
-        settings.insert(name, stream.size(2_048, 1 << 20).to_string());
+        settings.set("queued.max.response.bytes", stream.size(2_048, 1 << 20));
     }
-    settings
+    settings.0
 }

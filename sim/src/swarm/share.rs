@@ -77,10 +77,7 @@ pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
     }
     if script.is_cluster() && !generator.stream.one_in(4) {
         for topic in [Place::SHARE_STATE, Place::SHARE_STATE, Place::OFFSETS] {
-            places.push(Place {
-                topic,
-                partition: 0,
-            });
+            places.push(Place::new(topic, 0));
         }
         for at in generator.times(2, 30) {
             let fixed = usize::from(generator.stream.coin());
@@ -96,57 +93,31 @@ pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
 /// Makes the brokers' timers and limits for share groups small enough for a run.
 pub(super) fn set_timers_and_limits(stream: &mut Stream, script: &mut Script) {
     for (name, least, most) in SETTINGS {
-        let value = stream.size(least, most).to_string();
-        script.settings.insert(name.to_owned(), value);
+        script.set(name, stream.size(least, most));
     }
 }
 
 fn configure(stream: &mut Stream, script: &mut Script) {
     set_timers_and_limits(stream, script);
-    let mut set = |name: &str, value: String| script.settings.insert(name.to_owned(), value);
-    set(
-        "offsets.topic.num.partitions",
-        stream.within(1, 2).to_string(),
-    );
-    set(
-        "group.share.initialize.retry.interval.ms",
-        stream.size(500, 8_000).to_string(),
-    );
+    script.set("offsets.topic.num.partitions", stream.within(1, 2));
+    let interval = stream.size(500, 8_000);
+    script.set("group.share.initialize.retry.interval.ms", interval);
     if stream.one_in(4) {
-        set(
-            "share.coordinator.state.topic.compression.codec",
-            stream.within(1, 4).to_string(),
-        );
+        let codec = stream.within(1, 4);
+        script.set("share.coordinator.state.topic.compression.codec", codec);
     }
     // A fault may keep the operator from creating the topic, and its group would then never finish.
-    set(
-        "errors.deadletterqueue.auto.create.topics.enable",
-        true.to_string(),
-    );
+    script.set("errors.deadletterqueue.auto.create.topics.enable", true);
     for name in ["max.connections", "message.max.bytes"] {
         script.settings.remove(name);
     }
     if !script.is_cluster() {
         // A share partition would be ahead of a log that has lost records, and never have no lag.
-        script
-            .settings
-            .insert("log.flush.on.ack".to_owned(), true.to_string());
+        script.set("log.flush.on.ack", true);
         script.faults.retain(|fault| match &fault.what {
             Fault::Damage(it) => !matches!(it.target, Target::Segment | Target::LeaderEpochs),
             what => !matches!(what, Fault::Visit { .. } | Fault::Wipe),
         });
-    }
-}
-
-fn create(topic: u32, partitions: i32, settings: &[(&str, String)]) -> Operation {
-    let settings = settings
-        .iter()
-        .map(|(name, value)| ((*name).to_owned(), value.clone()));
-    Operation::CreateTopic {
-        topic,
-        partitions,
-        replicas: 0,
-        settings: settings.collect(),
     }
 }
 
@@ -180,10 +151,8 @@ impl Generator<'_> {
     }
 
     fn load(&mut self, places: &[Place]) -> Ops {
-        let (most, codecs) = (
-            *self.stream.pick(&[2, 8, 8, 30, 150]),
-            self.stream.within(1, 5),
-        );
+        let most = *self.stream.pick(&[2, 8, 8, 30, 150]);
+        let codecs = self.stream.within(1, 5);
         let times = self.times(30, (3_000 / most).clamp(30, 150));
         let produce = |at| {
             let records = self.stream.size(1, most) as u32;
@@ -231,19 +200,16 @@ impl Generator<'_> {
             }
             for &(at, lasts) in &pauses {
                 let (from, stop) = match freezes_for.filter(|it| self.start + it < at) {
-                    Some(timeout) => (
-                        at - timeout,
-                        Operation::Freeze {
-                            lasts: timeout + lasts,
-                        },
-                    ),
+                    Some(timeout) => {
+                        let lasts = timeout + lasts;
+                        (at - timeout, Operation::Freeze { lasts })
+                    }
                     None => (at, Operation::Share(ShareOperation::Close)),
                 };
                 ops.retain(|it| !(from..at + lasts).contains(&it.0));
                 ops.extend([(from, stop), (at + lasts, consume(self))]);
             }
-            add_client(script, false, ops);
-            let client = script.clients.last_mut().expect("it was just added");
+            let client = add_client(script, false, ops);
             (client.in_flight, client.patience) = (5, self.stream.size(SECOND, 15 * SECOND));
             client.versions = *self.stream.pick(&[Versions::Newest, Versions::Drawn]);
         }
@@ -255,67 +221,62 @@ impl Generator<'_> {
         let limit = script.setting("group.share.delivery.count.limit");
         let (limit, topic) = (limit.unwrap_or(5) + 2, Place::DEAD_LETTERS + group);
         let has_dead_letters = self.stream.coin();
-        let configs = [
-            (
-                "share.auto.offset.reset",
-                "earliest".to_owned(),
-                !self.stream.one_in(4),
-            ),
-            (
-                "share.isolation.level",
-                "read_committed".to_owned(),
-                !self.stream.one_in(3),
-            ),
-            (
-                "share.delivery.count.limit",
-                limit.to_string(),
-                self.stream.one_in(6),
-            ),
-            (
-                "errors.deadletterqueue.topic.name",
-                Place::topic_name(topic).into(),
-                has_dead_letters,
-            ),
-            (
-                "errors.deadletterqueue.copy.record.enable",
-                true.to_string(),
-                self.stream.coin(),
-            ),
-        ];
-        let configs = configs.into_iter().chain(self.backoff());
+        let configs = self.group_configs(limit, has_dead_letters.then_some(topic));
         if has_dead_letters && !self.stream.one_in(4) {
-            let settings = [
-                ("errors.deadletterqueue.group.enable", true.to_string()),
-                ("max.message.bytes", (2 << 20).to_string()),
+            let settings = vec![
+                ("errors.deadletterqueue.group.enable".into(), "true".into()),
+                ("max.message.bytes".into(), (2 << 20).to_string()),
             ];
-            self.operator.push((
-                self.setup,
-                create(topic, self.stream.within(1, 2) as i32, &settings),
-            ));
+            let create = Operation::CreateTopic {
+                topic,
+                partitions: self.stream.within(1, 2) as i32,
+                replicas: 0,
+                settings,
+            };
+            self.operator.push((self.setup, create));
         }
         let at = (self.setup + self.start) / 2;
         self.operator
             .extend(has_dead_letters.then_some((at, Operation::EnableDeadLetters)));
-        for (name, value, _) in configs.filter(|it| it.2) {
-            let alter = Operation::AlterConfig {
-                resource: ConfigResource::ShareGroup(group),
-                name: name.to_owned(),
-                value: Some(value),
-            };
+        for (name, value) in configs {
+            let resource = ConfigResource::ShareGroup(group);
+            let alter = Operation::alter_config(resource, name, Some(value));
             self.operator.push((at, alter));
         }
     }
 
-    /// The configs of the retry backoff, and whether to set each. The maximum comes first, because
-    /// its default would outlast the run.
-    fn backoff(&mut self) -> [(&'static str, String, bool); 2] {
-        let is_set = self.stream.coin();
+    /// The configs that the operator sets for a group, in order.
+    fn group_configs(
+        &mut self,
+        limit: u64,
+        dead_letters: Option<u32>,
+    ) -> Vec<(&'static str, String)> {
+        let mut configs = Vec::new();
+        let mut set = |name, value: &dyn ToString| configs.push((name, value.to_string()));
+        if !self.stream.one_in(4) {
+            set("share.auto.offset.reset", &"earliest");
+        }
+        if !self.stream.one_in(3) {
+            set("share.isolation.level", &"read_committed");
+        }
+        if self.stream.one_in(6) {
+            set("share.delivery.count.limit", &limit);
+        }
+        if let Some(topic) = dead_letters.map(Place::topic_name) {
+            set("errors.deadletterqueue.topic.name", &topic);
+        }
+        if self.stream.coin() {
+            set("errors.deadletterqueue.copy.record.enable", &true);
+        }
+        let has_backoff = self.stream.coin();
         let first_ms = self.stream.size(10, 300);
         let max_ms = self.stream.size(10, 600);
-        [
-            ("share.retry.backoff.max.ms", max_ms.to_string(), is_set),
-            ("share.retry.backoff.ms", first_ms.to_string(), is_set),
-        ]
+        if has_backoff {
+            // The maximum comes first, because its default would outlast the run.
+            set("share.retry.backoff.max.ms", &max_ms);
+            set("share.retry.backoff.ms", &first_ms);
+        }
+        configs
     }
 
     fn consumer(&mut self, group: u32, poison: u32) -> ShareConsumerScript {
@@ -350,21 +311,16 @@ impl Generator<'_> {
             };
             ops.push((at, ShareOperation::DescribeOffsets { group, topics }));
         }
-        let mut times = if self.stream.coin() {
-            self.times(1, 3)
-        } else {
-            Vec::new()
-        };
-        times.extend(
-            pauses
-                .iter()
-                .map(|(at, lasts)| at + self.stream.within(lasts / 4, *lasts)),
-        );
+        let mut times = Vec::new();
+        if self.stream.coin() {
+            times = self.times(1, 3);
+        }
+        for (at, lasts) in pauses {
+            times.push(at + self.stream.within(lasts / 4, *lasts));
+        }
         for at in times {
-            let (topic, back) = (
-                *self.stream.pick(topics),
-                self.stream.size(1, 200) as u32 - 1,
-            );
+            let topic = *self.stream.pick(topics);
+            let back = self.stream.size(1, 200) as u32 - 1;
             let change = match self.stream.below(4) {
                 0 => ShareOperation::DeleteGroup { group },
                 1 => ShareOperation::DeleteOffsets { group, topic },

@@ -5,7 +5,7 @@ use super::cluster::STARTUP;
 use super::cluster_faults::cut_off;
 use crate::draw::Stream;
 use crate::script::topology::index;
-use crate::script::{Aim, Fault, SECOND, Script, TimedFault};
+use crate::script::{Aim, Fault, SECOND, Script};
 
 /// Changes a script that has all its other faults, if its brokers can be fenced early.
 pub(super) fn add(stream: &mut Stream, script: &mut Script) {
@@ -33,13 +33,9 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         1 => cut_off(u8::MAX, lasts),
         _ => {
             // With a shorter timeout, the broker itself may request its fencing.
-            let name = "log.dir.stall.timeout.ms".to_owned();
-            script.settings.insert(name, "6500".to_owned());
+            script.set("log.dir.stall.timeout.ms", 6_500);
             Fault::DiskStall { lasts }
         }
     };
-    script.faults.push(TimedFault {
-        aim: Aim::Node(broker.0),
-        ..TimedFault::new(at, what)
-    });
+    script.add_fault(at, Aim::Node(broker.0), what);
 }

@@ -29,9 +29,7 @@ pub(super) fn enlarge(stream: &mut Stream, focus: Focus, script: &mut Script) {
     ] {
         script.settings.remove(name);
     }
-    script
-        .settings
-        .insert("offset.metadata.max.bytes".to_owned(), "32767".to_owned());
+    script.set("offset.metadata.max.bytes", 32_767);
     let rate = stream.size(3, 30);
     // Coordinators that keep reloading should find records of all sizes in their logs.
     let has_long_ids = stream.coin() || focus == Focus::Coordinators;
@@ -103,12 +101,7 @@ fn enlarge_member(stream: &mut Stream, script: &mut Script) {
 /// Adds commits for many partitions, on both sides of the batch limit.
 fn add_wide_commits(stream: &mut Stream, script: &mut Script) {
     let (topic, partitions, group) = WIDE;
-    let create = Operation::CreateTopic {
-        topic,
-        partitions,
-        replicas: 0,
-        settings: Vec::new(),
-    };
+    let create = Operation::create_topic(topic, partitions);
     let mut ops = vec![(STARTUP / 2, create)];
     for _ in 0..stream.within(1, 4) {
         let commit = Operation::CommitAlone {
@@ -133,17 +126,10 @@ fn add_wide_commits(stream: &mut Stream, script: &mut Script) {
 /// Adds Produce requests on both sides of the request limit.
 fn add_largest_requests(stream: &mut Stream, script: &mut Script) {
     let place = Place::new(1, 0);
-    let limit = REQUEST_LIMIT.to_string();
-    (script.settings).insert("socket.request.max.bytes".to_owned(), limit);
+    script.set("socket.request.max.bytes", REQUEST_LIMIT);
     let mut produce = |bytes: u64| {
-        let produce = Operation::Produce {
-            places: vec![place],
-            acks: -1,
-            records: 1,
-            bytes: (bytes + stream.below(100)) as u32,
-            codec: 0,
-            skew: 0,
-        };
+        let bytes = (bytes + stream.below(100)) as u32;
+        let produce = Operation::produce(vec![place], -1, 1, bytes);
         (stream.within(STARTUP / 2, script.horizon), produce)
     };
     let ops = vec![produce(REQUEST_LIMIT - 200), produce(REQUEST_LIMIT - 50)];

@@ -6,9 +6,7 @@
 use super::cluster::STARTUP;
 use super::{Profile, faults};
 use crate::draw::Stream;
-use crate::script::{
-    Aim, Direction, Fault, MS, Nanos, Operation, SECOND, Script, TimedFault, Trigger, US,
-};
+use crate::script::{Aim, Fault, MS, Nanos, Operation, SECOND, Script, TimedFault, Trigger, US};
 
 /// Adds strikes that each wait for one of a few random sites. Many of them wait in vain.
 pub(super) fn add(stream: &mut Stream, kind: Profile, script: &mut Script) {
@@ -104,16 +102,10 @@ fn of_network(stream: &mut Stream, script: &Script) -> Vec<Fault> {
     let how = faults::break_how(stream);
     let mut faults = vec![Fault::Break { client: None, how }];
     if script.is_cluster() {
-        let isolate = |peers, direction| Fault::Isolate {
-            peers,
-            direction,
-            clients: false,
-            lasts,
-        };
-        let direction = *stream.pick(&[Direction::Both, Direction::In, Direction::Out]);
+        let direction = faults::direction(stream);
         faults.extend([
-            isolate(u8::MAX, Direction::Both),
-            isolate(stream.bits() as u8, direction),
+            Fault::unplug(false, lasts),
+            Fault::isolate(stream.bits() as u8, direction, lasts),
             Fault::StallPeers { lasts },
             Fault::BreakPeers { how },
         ]);

@@ -12,6 +12,15 @@ use crate::script::{
 /// The numbers of the topics that belong to sequences of faults.
 const OF_SEQUENCES: Range<u32> = 95..100;
 
+/// Broker settings and their ranges.
+const BROKER_SETTINGS: [(&str, u64, u64); 5] = [
+    ("remote.log.manager.task.interval.ms", 30, 300),
+    ("remote.log.manager.task.retry.backoff.ms", 10, 100),
+    ("remote.log.manager.task.retry.backoff.max.ms", 100, 300),
+    ("remote.log.manager.copier.thread.pool.size", 1, 10),
+    ("log.retention.check.interval.ms", 50, 500),
+];
+
 /// Adds the object store to a script that has all its other faults.
 pub(super) fn add(stream: &mut Stream, is_faulty: bool, topics: &Topics, script: &mut Script) {
     configure_brokers(stream, script);
@@ -45,49 +54,23 @@ pub(super) fn add(stream: &mut Stream, is_faulty: bool, topics: &Topics, script:
 }
 
 fn configure_brokers(stream: &mut Stream, script: &mut Script) {
-    let interval = stream.size(30, 300);
-    let settings = [
-        ("remote.log.manager.task.interval.ms", interval),
-        (
-            "remote.log.manager.task.retry.backoff.ms",
-            stream.size(10, 100),
-        ),
-        (
-            "remote.log.manager.task.retry.backoff.max.ms",
-            stream.size(100, 300),
-        ),
-        (
-            "remote.log.manager.copier.thread.pool.size",
-            stream.size(1, 10),
-        ),
-        ("log.retention.check.interval.ms", stream.size(50, 500)),
-    ];
-    script
-        .settings
-        .extend(settings.map(|(name, value)| (name.to_owned(), value.to_string())));
-    script
-        .settings
-        .insert("remote.log.storage.system.enable".into(), "true".into());
+    for (name, least, most) in BROKER_SETTINGS {
+        script.set(name, stream.size(least, most));
+    }
+    script.set("remote.log.storage.system.enable", true);
     if stream.one_in(3) {
-        let bytes = stream.size(8 << 10, 256 << 10).to_string();
-        script
-            .settings
-            .insert("remote.log.reader.cache.bytes".into(), bytes);
+        let bytes = stream.size(8 << 10, 256 << 10);
+        script.set("remote.log.reader.cache.bytes", bytes);
     }
     if stream.one_in(4) {
-        let name = "follower.fetch.last.tiered.offset.enable";
-        script.settings.insert(name.into(), "true".into());
+        script.set("follower.fetch.last.tiered.offset.enable", true);
     }
     if stream.one_in(3) {
-        let downloads = stream.within(1, 2).to_string();
-        script
-            .settings
-            .insert("remote.log.reader.threads".into(), downloads);
+        script.set("remote.log.reader.threads", stream.within(1, 2));
     }
     if stream.one_in(4) {
-        let name = "remote.log.manager.fetch.max.bytes.per.second";
-        let rate = stream.size(200_000, 2_000_000).to_string();
-        script.settings.insert(name.into(), rate);
+        let rate = stream.size(200_000, 2_000_000);
+        script.set("remote.log.manager.fetch.max.bytes.per.second", rate);
     }
 }
 

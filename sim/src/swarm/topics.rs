@@ -37,7 +37,7 @@ const CHOICES: [(&str, &[&str]); 3] = [
     ("preallocate", &["true", "false"]),
 ];
 
-/// A topic's configs, by name.
+/// Configs of a topic or of the brokers, by name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Settings(pub(super) BTreeMap<String, String>);
 
@@ -350,15 +350,12 @@ impl Topics {
         if self.context.is_idle || stream.one_in(8) {
             return;
         }
-        let settings = &mut script.settings;
         if self.features.compaction {
-            let backoff = stream.size(100, 1_000).to_string();
-            settings.insert("log.cleaner.backoff.ms".to_owned(), backoff);
-            settings.remove("log.cleaner.enable");
+            script.set("log.cleaner.backoff.ms", stream.size(100, 1_000));
+            script.settings.remove("log.cleaner.enable");
         }
         if self.features.retention {
-            let interval = stream.size(200, 2_000).to_string();
-            settings.insert("log.retention.check.interval.ms".to_owned(), interval);
+            script.set("log.retention.check.interval.ms", stream.size(200, 2_000));
         }
     }
 }

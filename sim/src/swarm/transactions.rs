@@ -78,10 +78,8 @@ impl Features {
 
 /// Adds transactional producers and a consumer to a script.
 pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
-    let features = Features::draw(
-        stream,
-        script.weather.latency.least + script.weather.latency.spread,
-    );
+    let latency = script.weather.latency;
+    let features = Features::draw(stream, latency.least + latency.spread);
     // A cluster costs more to start, so it gets more work.
     let is_cluster = script.is_cluster();
     let scale = 1 + u64::from(is_cluster);
@@ -93,24 +91,18 @@ pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
     places.sort_by_key(|it| it.partition);
     places.truncate(PARTITIONS);
     let horizon = script.horizon;
-    let last = script.clients.iter().map(|client| client.id).max();
-    let mut ids = last.unwrap_or(0) + 1..;
     let mut add = |stream: &mut Stream, ops: Vec<(Nanos, Operation)>| {
-        let mut client = client(stream, &features, ids.next().unwrap_or(1));
+        let mut client = client(stream, &features, script.last_client_id() + 1);
         client.ops = TimedOp::numbered(ops);
         script.clients.push(client);
     };
     for id in 1..=stream.within(1, 2 + scale) as u32 {
-        let many = if features.zombies && (id == 1 || stream.one_in(3)) {
-            2
-        } else {
-            1
-        };
+        let has_zombie = features.zombies && (id == 1 || stream.one_in(3));
         let timeout_ms = match features.pauses {
             true => stream.size(50, 5_000),
             false => stream.size(2_000, 20_000),
         };
-        for _ in 0..many {
+        for _ in 0..1 + u32::from(has_zombie) {
             let older = stream.below(4) < features.older;
             let mut ops = Vec::new();
             let changes_id = features.lifetime == Lifetime::Mixed && stream.coin();
@@ -119,14 +111,11 @@ pub(super) fn add(stream: &mut Stream, topics: &Topics, script: &mut Script) {
             times.extend((is_cluster || is_long_lived).then_some(0));
             times.sort_unstable();
             for at in times {
-                id += 10
-                    * u32::from(
-                        features.lifetime == Lifetime::Short || changes_id && stream.coin(),
-                    );
-                ops.push((
-                    at,
-                    transact(stream, &features, id, older, timeout_ms, &places),
-                ));
+                if features.lifetime == Lifetime::Short || changes_id && stream.coin() {
+                    id += 10;
+                }
+                let transaction = transact(stream, &features, id, older, timeout_ms, &places);
+                ops.push((at, transaction));
                 // This arrives while the markers of the previous transaction are pending.
                 if features.aborts && !older && stream.one_in(16) {
                     ops.push((at, empty_abort(id, timeout_ms)));
@@ -157,27 +146,20 @@ pub(super) fn remove_edits(script: &mut Script) {
 
 pub(super) fn settings(stream: &mut Stream, script: &mut Script) {
     script.settings.remove("max.connections");
-    let mut set = |name: &str, value: String| {
-        script.settings.insert(name.to_owned(), value);
-    };
     // A transaction would never end if a power loss erased it from the coordinator's log.
-    set("log.flush.on.ack", true.to_string());
-    let few = stream.within(1, 3).to_string();
-    set("transaction.state.log.num.partitions", few);
-    let few = stream.within(1, 3).to_string();
-    set("offsets.topic.num.partitions", few);
+    script.set("log.flush.on.ack", true);
+    script.set("transaction.state.log.num.partitions", stream.within(1, 3));
+    script.set("offsets.topic.num.partitions", stream.within(1, 3));
     if stream.one_in(6) {
-        let name = "transactional.id.expiration.ms";
-        set(name, stream.size(200, 60_000).to_string());
+        script.set("transactional.id.expiration.ms", stream.size(200, 60_000));
         let name = "transaction.remove.expired.transaction.cleanup.interval.ms";
-        set(name, stream.size(20, 5_000).to_string());
+        script.set(name, stream.size(20, 5_000));
     }
 }
 
 fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
     ClientScript {
         id,
-        idempotent: false,
         in_flight: match features.pipelined {
             true => stream.within(2, 5) as u32,
             false => 1,
@@ -194,8 +176,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
             false => stream.within(8, 30) * SECOND,
         },
         listener: stream.below(2) as u16,
-        padding: 0,
-        ops: Vec::new(),
+        ..ClientScript::default()
     }
 }
 
@@ -228,17 +209,14 @@ fn transact(
     timeout_ms: u64,
     places: &[Place],
 ) -> Operation {
+    let is_short_lived = features.lifetime == Lifetime::Short;
     // The batches of one key follow each other on one connection.
-    let has_one_key = stream.one_in(if features.lifetime == Lifetime::Short {
-        2
-    } else {
-        8
-    });
+    let has_one_key = stream.one_in(if is_short_lived { 2 } else { 8 });
     let targets = match has_one_key {
         true => std::slice::from_ref(stream.pick(places)),
         false => places,
     };
-    let least = 1 + u64::from(features.lifetime == Lifetime::Short);
+    let least = 1 + u64::from(is_short_lived);
     let writes = (0..stream.size(least, 6)).map(|_| some(stream, targets));
     let writes: Vec<Vec<Place>> = writes.collect();
     let offsets = features.offsets && stream.coin();
@@ -289,14 +267,7 @@ fn empty_abort(id: u32, timeout_ms: u64) -> Operation {
 /// Generates a read of the transactions' results, or a non-transactional write.
 fn read_or_write(stream: &mut Stream, features: &Features, places: &[Place]) -> Operation {
     match stream.below(10) {
-        0 | 1 if features.mixed => Operation::Produce {
-            places: some(stream, places),
-            acks: -1,
-            records: 2,
-            bytes: 300,
-            codec: 0,
-            skew: 0,
-        },
+        0 | 1 if features.mixed => Operation::produce(some(stream, places), -1, 2, 300),
         2 | 3 if features.offsets => Operation::FetchOffsets {
             group: FIRST + stream.below(2) as u32,
             places: Some(some(stream, places)),
@@ -309,12 +280,10 @@ fn read_or_write(stream: &mut Stream, features: &Features, places: &[Place]) -> 
             places: places.to_vec(),
             timestamp: -1,
         },
-        _ => Operation::Fetch {
-            places: some(stream, places),
-            max_wait_ms: stream.size(1, 500) as i32,
-            min_bytes: 1,
-            max_bytes: 1 << 20,
-            partition_max_bytes: stream.size(1_000, 1 << 20) as i32,
-        },
+        _ => Operation::fetch(
+            some(stream, places),
+            stream.size(1, 500) as i32,
+            stream.size(1_000, 1 << 20) as i32,
+        ),
     }
 }

@@ -2,7 +2,7 @@
 //! The oracles excuse no loss for these.
 
 use crate::draw::Stream;
-use crate::script::{Aim, Fault, Script, TimedFault};
+use crate::script::{Aim, Fault, Script};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -22,10 +22,7 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
             };
             let size = stream.within(DAY_MS, 40 * DAY_MS) as i64;
             let ms = *stream.pick(&[size, size, -size, 0]);
-            script.faults.push(TimedFault {
-                aim: Aim::Node(node.0),
-                ..TimedFault::new(at, Fault::WrongClock { ms })
-            });
+            script.add_fault(at, Aim::Node(node.0), Fault::WrongClock { ms });
         }
     }
 }

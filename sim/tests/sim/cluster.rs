@@ -23,27 +23,22 @@ pub fn script(seed: u64, ms: u64) -> Script {
 /// Adds an operation that starts at `ms`.
 pub fn push(ops: &mut Vec<TimedOp>, ms: u64, what: Operation) {
     let (at, number) = (ms * MS, ops.len() as u32 + 1);
-    ops.insert(
-        ops.partition_point(|op| op.at <= at),
-        TimedOp { at, number, what },
-    );
+    let position = ops.partition_point(|op| op.at <= at);
+    ops.insert(position, TimedOp { at, number, what });
 }
 
 /// Overrides settings on all nodes.
 pub fn set(script: &mut Script, settings: &[(&str, &str)]) {
-    script.settings.extend(
-        settings
-            .iter()
-            .map(|&(name, value)| (name.into(), value.into())),
-    );
+    for (name, value) in settings {
+        script.set(name, value);
+    }
 }
 
 /// A fault at `ms`. If it ends a process, the node stays down for `down_ms`.
 pub fn fault(ms: u64, aim: Aim, what: Fault, down_ms: u64) -> TimedFault {
     TimedFault {
-        aim,
         down: down_ms * MS,
-        ..TimedFault::new(ms * MS, what)
+        ..TimedFault::aimed(ms * MS, aim, what)
     }
 }
 
@@ -65,11 +60,8 @@ pub fn brokers(world: &World) -> impl Iterator<Item = &Broker> {
 pub fn reach(world: &mut World, ms: u64, condition: impl Fn(&World) -> bool) {
     world.run_until(|world| world.now() >= ms * MS || condition(world));
     assert_eq!(world.failure(), None);
-    assert!(
-        condition(world),
-        "the condition is still false at {} ms",
-        world.now() / MS
-    );
+    let now = world.now() / MS;
+    assert!(condition(world), "the condition is still false at {now} ms");
 }
 
 /// Runs until `ms`. The condition must hold after every event.
@@ -77,11 +69,8 @@ pub fn reach(world: &mut World, ms: u64, condition: impl Fn(&World) -> bool) {
 pub fn hold(world: &mut World, ms: u64, condition: impl Fn(&World) -> bool) {
     world.run_until(|world| world.now() >= ms * MS || !condition(world));
     assert_eq!(world.failure(), None);
-    assert!(
-        world.now() >= ms * MS,
-        "the condition is false at {} ms",
-        world.now() / MS
-    );
+    let now = world.now() / MS;
+    assert!(now >= ms, "the condition is false at {now} ms");
 }
 
 #[track_caller]

@@ -1,7 +1,7 @@
 //! Fast failover for lost and frozen machines, with default timeouts.
 
 use ottla_machine::NodeId;
-use ottla_sim::script::{Aim, Direction, Fault, MS, Operation, Role, SECOND, Script};
+use ottla_sim::script::{Aim, Fault, MS, Operation, Role, SECOND, Script};
 use ottla_sim::world::World;
 
 use crate::cluster::{fault, hold, push, reach, run_to, script, set, start};
@@ -23,12 +23,7 @@ fn has_fenced(world: &World) -> bool {
 
 #[test]
 fn lost_or_frozen_machine_is_replaced_in_about_two_seconds() {
-    let unplug = Fault::Isolate {
-        peers: u8::MAX,
-        direction: Direction::Both,
-        clients: true,
-        lasts: 4 * SECOND,
-    };
+    let unplug = Fault::unplug(true, 4 * SECOND);
     let aims = [Aim::Controller, Aim::Standby(0), Aim::Node(4)];
     for seed in 0..24 {
         let mut script = with_defaults(seed, 11_000);
@@ -53,19 +48,13 @@ fn lost_or_frozen_machine_is_replaced_in_about_two_seconds() {
 #[test]
 fn false_alarm_loses_nothing_and_does_not_repeat() {
     let mut script = with_defaults(1, 24_000);
+    let (patience, power) = (5 * SECOND, false);
+    let stop = Fault::Stop { patience, power };
     // The second and third pauses meet the same controller and its successor.
     script.faults = vec![
         fault(6_000, Aim::Node(4), pause(3_000), 0),
         fault(11_000, Aim::Node(4), pause(3_000), 0),
-        fault(
-            15_000,
-            Aim::Controller,
-            Fault::Stop {
-                patience: 5 * SECOND,
-                power: false,
-            },
-            100,
-        ),
+        fault(15_000, Aim::Controller, stop, 100),
         fault(20_000, Aim::Node(4), pause(3_000), 0),
     ];
     let is_fenced = |world: &World| {

@@ -43,12 +43,7 @@ fn inject(script: &mut Script, id: NodeId, what: Fault) {
 }
 
 fn cut(peers: u8, direction: Direction, seconds: u64) -> Fault {
-    Fault::Isolate {
-        peers,
-        direction,
-        clients: false,
-        lasts: seconds * SECOND,
-    }
+    Fault::isolate(peers, direction, seconds * SECOND)
 }
 
 fn bit(id: NodeId) -> u8 {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use ottla_sim::script::{Aim, Direction, Fault, SECOND, Script};
+use ottla_sim::script::{Aim, Fault, SECOND, Script};
 use ottla_sim::swarm::{self, Profile};
 
 use crate::cluster::{fault, script, start};
@@ -25,12 +25,7 @@ fn assert_verdict(name: &str, script: Script, code: i32) {
 /// The leader is cut off from the other nodes, but not from the producer.
 fn with_isolated_leader() -> Script {
     let mut script = script(1, 15_000);
-    let isolate = Fault::Isolate {
-        peers: u8::MAX,
-        direction: Direction::Both,
-        clients: false,
-        lasts: 8 * SECOND,
-    };
+    let isolate = Fault::unplug(false, 8 * SECOND);
     script.faults = vec![fault(5_100, Aim::Leader(0), isolate, 0)];
     script
 }

@@ -14,16 +14,9 @@ fn with_moves(ms: u64) -> Script {
     set(&mut script, &[("log.dir.stall.timeout.ms", "1500")]);
     for id in NODES {
         script.topology.nodes[id.0 as usize - 1].extra_dirs = 1;
-        let (place, broker) = (Place::new(1, 0), id.0);
-        push(
-            &mut script.clients[0].ops,
-            5_000,
-            Operation::MoveReplica {
-                place,
-                broker,
-                dir: 1,
-            },
-        );
+        let (place, broker, dir) = (Place::new(1, 0), id.0, 1);
+        let moves = Operation::MoveReplica { place, broker, dir };
+        push(&mut script.clients[0].ops, 5_000, moves);
     }
     script
 }
@@ -50,12 +43,8 @@ fn leader_with_a_stalled_or_failed_disk_is_replaced_and_keeps_running() {
     for what in [DirFault::Stalls, DirFault::Fails] {
         let mut script = with_moves(14_000);
         let (dir, lasts) = (1, 6 * SECOND);
-        script.faults = vec![fault(
-            7_000,
-            Aim::Leader(0),
-            Fault::LogDir { dir, what, lasts },
-            0,
-        )];
+        let disk_fault = Fault::LogDir { dir, what, lasts };
+        script.faults = vec![fault(7_000, Aim::Leader(0), disk_fault, 0)];
         let mut world = start(script);
         run_to(&mut world, 6_900);
         let first = leader(&world);

@@ -87,14 +87,8 @@ fn wiped_voter_does_not_elect_a_stale_one() {
 fn empty_majority_waits_for_its_volumes() {
     let mut script = with_stale_voter(16_000);
     script.topology.exceeds_tolerance = true;
-    let unmount = |id| {
-        fault(
-            10_000,
-            Aim::Node(id),
-            Fault::Unmount { lasts: 13 * SECOND },
-            100,
-        )
-    };
+    let lasts = 13 * SECOND;
+    let unmount = |id| fault(10_000, Aim::Node(id), Fault::Unmount { lasts }, 100);
     script.faults.extend([1, 2].map(unmount));
     let mut world = start(script);
     run_to(&mut world, 10_500);
@@ -112,25 +106,17 @@ fn replace_history(loss: Fault, restarts: bool, settings: &[(&str, &str)]) -> St
     let mut script = script(1, 5_000);
     set(&mut script, settings);
     (script.horizon, script.topology.exceeds_tolerance) = (70 * SECOND, true);
-    let away = match restarts {
-        true => Fault::PowerCut { effects: None },
-        false => Fault::Pause { lasts: 30 * SECOND },
+    let (away, down_ms) = match restarts {
+        true => (Fault::PowerCut { effects: None }, 30_000),
+        false => (Fault::Pause { lasts: 30 * SECOND }, 0),
     };
-    script.faults = vec![fault(2_900, Aim::All, Fault::Backup, 0)];
-    script
-        .faults
-        .extend((1..=3).map(|id| fault(6_000, Aim::Node(id), loss.clone(), 100)));
-    script.faults.push(fault(
-        6_001,
-        Aim::Node(BROKER.0),
-        away,
-        if restarts { 30_000 } else { 0 },
-    ));
+    let faults = &mut script.faults;
+    faults.push(fault(2_900, Aim::All, Fault::Backup, 0));
+    faults.extend((1..=3).map(|id| fault(6_000, Aim::Node(id), loss.clone(), 100)));
+    faults.push(fault(6_001, Aim::Node(BROKER.0), away, down_ms));
     // Every start adds registrations to the log.
     for ms in (10_000..=30_000).step_by(4_000) {
-        script
-            .faults
-            .extend((1..=3).map(|id| kill(ms, Aim::Node(id), 10)));
+        faults.extend((1..=3).map(|id| kill(ms, Aim::Node(id), 10)));
     }
     let mut world = start(script);
     run_to(&mut world, 35_500);
@@ -192,10 +178,7 @@ fn corrupt_or_lost_replica_is_fetched_again() {
         for aim in [Aim::Leader(0), Aim::Follower(0)] {
             let mut script = script(1, 8_000);
             // A crash cannot explain corruption below the recovery point.
-            set(
-                &mut script,
-                &[("log.flush.offset.checkpoint.interval.ms", "50")],
-            );
+            script.set("log.flush.offset.checkpoint.interval.ms", 50);
             script.faults = vec![
                 fault(4_500, Aim::All, Fault::Backup, 0),
                 fault(6_100, aim, loss.clone(), 500),

@@ -155,8 +155,7 @@ fn client(stream: &mut Stream, features: &Features, id: u32) -> ClientScript {
         },
         patience,
         listener: stream.below(2) as u16,
-        padding: 0,
-        ops: Vec::new(),
+        ..ClientScript::default()
     }
 }
 

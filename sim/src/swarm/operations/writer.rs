@@ -51,16 +51,9 @@ impl Writer<'_> {
         stream.pick(self.topics)
     }
 
-    fn place_in(stream: &mut Stream, topic: &Topic) -> Place {
-        Place {
-            topic: topic.number,
-            partition: stream.below(topic.partitions as u64) as i32,
-        }
-    }
-
     fn place(&self, stream: &mut Stream) -> Place {
         let topic = self.topic(stream);
-        Writer::place_in(stream, topic)
+        Place::new(topic.number, stream.below(topic.partitions as u64) as i32)
     }
 
     /// Chooses a few partitions, or all partitions of a topic.
@@ -98,14 +91,13 @@ impl Writer<'_> {
         let number = places.first().map_or(1, |place| place.topic);
         let topic = &self.topics[number as usize - 1];
         let largest = topic.batch_limit();
-        let records = stream.size(1, if self.features.lookups { 4 } else { 20 }) as u32;
+        let mut records = stream.size(1, if self.features.lookups { 4 } else { 20 }) as u32;
         let (least, most) = match self.features.laggards && stream.coin() {
             true => LARGE_BATCH_BYTES,
             false => (100, 2_500),
         };
         let mut bytes = stream.size(least, most).min(largest);
         let mut codec = 0;
-        let mut records_of = records;
         let is_at_limit = match topic.own_batch_limit() {
             Some(_) => stream.one_in(6),
             None => self.features.large && stream.one_in(200),
@@ -113,14 +105,14 @@ impl Writer<'_> {
         if is_at_limit {
             // Exactly the size limit, or one byte more.
             bytes = largest + stream.below(2);
-            records_of = records.min(4);
+            records = records.min(4);
         } else if self.features.compressed && stream.coin() {
             codec = stream.below(5) as u8;
         }
         Operation::Produce {
             places,
             acks: self.acks(stream),
-            records: records_of,
+            records,
             bytes: bytes as u32,
             codec,
             skew: self.skew(stream),
@@ -152,12 +144,7 @@ impl Writer<'_> {
     pub(super) fn fetch(&self, stream: &mut Stream) -> Operation {
         let places = match stream.below(8) {
             0 => self.places(stream, 8),
-            1 => self
-                .reads
-                .iter()
-                .filter(|_| stream.coin())
-                .copied()
-                .collect(),
+            1 => Vec::from_iter(self.reads.iter().copied().filter(|_| stream.coin())),
             _ => self.reads.clone(),
         };
         Operation::Fetch {
