@@ -1,7 +1,6 @@
 //! The event queue, ordered by virtual time. The seed breaks ties.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 
 use ottla_machine::{CloseReason, NodeId};
 
@@ -9,7 +8,7 @@ use crate::draw::{Domain, Draw, mix};
 use crate::script::Nanos;
 
 /// A connection id: the client, and its count of connections from 1. Never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Link(pub u64);
 
 impl Link {
@@ -159,40 +158,12 @@ pub enum FaultEnd {
     HoleCheck,
 }
 
-#[derive(Clone, Debug)]
-struct Entry {
-    at: Nanos,
-    tie: u64,
-    number: u64,
-    what: ScheduledEvent,
-}
-
-impl PartialEq for Entry {
-    fn eq(&self, other: &Entry) -> bool {
-        self.number == other.number
-    }
-}
-
-impl Eq for Entry {}
-
-impl PartialOrd for Entry {
-    fn partial_cmp(&self, other: &Entry) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Entry {
-    fn cmp(&self, other: &Entry) -> std::cmp::Ordering {
-        let place = |entry: &Entry| (entry.at, entry.tie, entry.number);
-        place(self).cmp(&place(other))
-    }
-}
-
 /// The event queue.
 #[derive(Clone, Debug)]
 pub struct Agenda {
     draw: Draw,
-    heap: BinaryHeap<Reverse<Entry>>,
+    /// By time, a random key, and the order of scheduling.
+    events: BTreeMap<(Nanos, u64, u64), ScheduledEvent>,
     number: u64,
 }
 
@@ -201,7 +172,7 @@ impl Agenda {
     pub fn new(draw: Draw) -> Agenda {
         Agenda {
             draw,
-            heap: BinaryHeap::new(),
+            events: BTreeMap::new(),
             number: 0,
         }
     }
@@ -210,22 +181,17 @@ impl Agenda {
     pub fn at(&mut self, at: Nanos, what: ScheduledEvent) {
         self.number += 1;
         let tie = self.draw.at(Domain::Tie, what.place(), at);
-        self.heap.push(Reverse(Entry {
-            at,
-            tie,
-            number: self.number,
-            what,
-        }));
+        self.events.insert((at, tie, self.number), what);
     }
 
     /// Takes the next event and its time.
     pub fn take(&mut self) -> Option<(Nanos, ScheduledEvent)> {
-        self.heap.pop().map(|Reverse(entry)| (entry.at, entry.what))
+        self.events.pop_first().map(|((at, ..), what)| (at, what))
     }
 
     /// The time of the next event.
     pub fn next_at(&self) -> Option<Nanos> {
-        self.heap.peek().map(|Reverse(entry)| entry.at)
+        self.events.first_key_value().map(|((at, ..), _)| *at)
     }
 }
 

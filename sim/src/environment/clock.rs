@@ -12,7 +12,7 @@ use ottla_machine::NodeId;
 const ADOPTION_ERROR_MS: i64 = ottla_broker::limits::CLOCK_TOLERANCE_MS;
 
 /// The clocks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Clock {
     begins: i64,
     drift: i64,
@@ -47,14 +47,7 @@ impl Clock {
         Clock {
             begins: weather.wall,
             drift: weather.drift,
-            jumped: 0,
-            frozen: None,
-            changes: Vec::new(),
-            skews: [0; MAX_NODES],
-            extremes: (0, 0),
-            errors: [0; MAX_NODES],
-            least_error: 0,
-            may_adopt: false,
+            ..Clock::default()
         }
     }
 

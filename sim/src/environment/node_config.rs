@@ -26,17 +26,10 @@ pub fn settings(script: &Script, node: NodeId) -> StaticConfig {
         Role::Controller => "controller",
     };
     let id = node.0.to_string();
-    let secured: Vec<_> = script
-        .security
-        .iter()
-        .flat_map(accounts::settings)
-        .collect();
-    let given = script
-        .settings
-        .iter()
-        .chain(&own.settings)
-        .chain(secured.iter().map(|(name, value)| (name, value)))
-        .map(|(name, value)| (&**name, &**value));
+    let secured = Vec::from_iter(script.security.iter().flat_map(accounts::settings));
+    let secured = secured.iter().map(|(name, value)| (name, value));
+    let given = script.settings.iter().chain(&own.settings).chain(secured);
+    let given = given.map(|(name, value)| (&**name, &**value));
     let mut settings = StaticConfig::new();
     // With the default of two weeks, the scrubber would verify each log only once in a run.
     let given = [("log.scrub.interval.ms", "0")].into_iter().chain(given);

@@ -77,11 +77,8 @@ impl Wire {
     fn client_observation(&mut self) -> Option<Observation> {
         while let Some(notification) = self.rig.client_events.get(self.reported) {
             self.reported += 1;
-            let (ClientSocketEvent::Connected(link)
-            | ClientSocketEvent::HungUp(link)
-            | ClientSocketEvent::Received(link, _)
-            | ClientSocketEvent::Gone(link)) = notification;
-            let known = self.callers.iter().position(|caller| caller.link == *link);
+            let link = notification.link();
+            let known = self.callers.iter().position(|caller| caller.link == link);
             let peer = known.expect("the link belongs to a caller");
             match notification {
                 ClientSocketEvent::Received(_, bytes) => {
@@ -218,7 +215,7 @@ fn short_and_interrupted_calls_are_not_recorded_as_failures() {
     for (_, act) in DISK_CHECKS {
         for (_, mut rig) in harmless() {
             act(&mut rig);
-            assert!(rig.env.nodes[0].failed.is_empty());
+            assert!(rig.failed().is_empty());
             fired += rig.env.nodes[0].dice.fired().len();
         }
     }
@@ -226,7 +223,7 @@ fn short_and_interrupted_calls_are_not_recorded_as_failures() {
         for (_, rig) in harmless() {
             let mut wire = Wire::new(rig);
             play.on(&mut wire);
-            assert!(wire.rig.env.nodes[0].failed.is_empty());
+            assert!(wire.rig.failed().is_empty());
             on_wires += wire.rig.env.nodes[0].dice.fired().len();
         }
     }

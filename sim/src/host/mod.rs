@@ -13,8 +13,8 @@ mod rig;
 
 use bytes::Bytes;
 use ottla_broker::Broker;
-use ottla_machine::{Effect, Endpoint, Event, NodeId};
-use ottla_media::{Media, Node};
+use ottla_machine::{DirEntry, Effect, Endpoint, Event, Kind, Name, NodeId};
+use ottla_media::{Media, MediaError, Node, Status};
 
 use crate::draw::Draw;
 pub use crate::environment::agenda::HostEvent;
@@ -115,6 +115,28 @@ impl Outside<'_> {
         bytes
     }
 
+    /// At most `most` entries of a directory, after the name `after`.
+    fn list(
+        &self,
+        path: &str,
+        after: Option<&Name>,
+        most: u32,
+    ) -> Result<Vec<DirEntry>, MediaError> {
+        let listed = storage::list_raw(self.media, path, after.map(Name::as_str), most as usize)?;
+        let entry = |(name, status): (String, Status)| DirEntry {
+            name: Name::new(&name).expect("names on the disk are valid"),
+            kind: kind(status),
+            len: status.len,
+        };
+        Ok(listed.into_iter().map(entry).collect())
+    }
+
+    /// The free and the total bytes of the disk of this path.
+    fn space(&self, path: &str) -> (u64, u64) {
+        let (free, total) = self.media.space();
+        (if self.is_full(path) { 0 } else { free }, total)
+    }
+
     /// Schedules an event for this host.
     fn schedule(&mut self, at: Nanos, event: HostEvent) {
         self.agenda.at(at, ScheduledEvent::Host(self.life, event));
@@ -138,6 +160,10 @@ impl Outside<'_> {
         };
         (self.net, air)
     }
+}
+
+fn kind(status: Status) -> Kind {
+    if status.is_dir { Kind::Dir } else { Kind::File }
 }
 
 /// The parts of a node that outlive its processes.

@@ -1,9 +1,12 @@
 //! The random choices of one disk call. They depend on its path, the incarnation and its number, so
 //! calls on other paths do not affect them.
 
-use ottla_media::{Fate, SECTOR};
+use std::collections::BTreeMap;
 
-use crate::draw::{Domain, Draw, mix};
+use ottla_machine::Mode;
+use ottla_media::{Failed, Fate, Opening, SECTOR};
+
+use crate::draw::{Domain, Draw, entity, mix};
 use crate::host::Outside;
 use crate::script::{Chance, Nanos, SECOND};
 
@@ -16,6 +19,21 @@ pub(super) struct Place {
     pub n: u64,
     /// Its random bits.
     pub bits: u64,
+}
+
+/// The number of calls on each path, by its hash.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PathCalls(BTreeMap<u64, u64>);
+
+impl PathCalls {
+    /// Identifies the next call on this path.
+    pub(super) fn next(&mut self, path: &str, outside: &Outside<'_>) -> Place {
+        let entity = entity(path);
+        let calls = self.0.entry(entity).or_default();
+        *calls += 1;
+        let n = u64::from(outside.life) << 44 | *calls << 22;
+        Place::new(entity, n, outside.draw)
+    }
 }
 
 impl Place {
@@ -45,6 +63,40 @@ impl Place {
             outside.failed.push(format!("{} {path}", chance.name()));
         }
         fails
+    }
+
+    /// Whether this call finds no space on the disk.
+    pub(super) fn is_full(&self, path: &str, outside: &mut Outside<'_>) -> bool {
+        outside.is_full(path) || self.fails(Chance::Full, path, outside)
+    }
+
+    /// How this sync fails, if it does.
+    pub(super) fn sync_failure(&self, path: &str, outside: &mut Outside<'_>) -> Option<Failed> {
+        if self.fails(Chance::SyncFailsKeeps, path, outside) {
+            return Some(Failed::Keeps);
+        }
+        let reverts = self.fails(Chance::SyncFailsReverts, path, outside);
+        reverts.then_some(Failed::Reverts)
+    }
+
+    /// Lets an open call that has failed create its file all the same, half of the time.
+    pub(super) fn may_create(&self, path: &str, how: Opening, outside: &mut Outside<'_>) {
+        if how.create
+            && self.bits(20, 1) == 0
+            && let Ok(status) = outside.media.open(path, how)
+        {
+            outside.media.close(status.node);
+        }
+    }
+
+    /// How long this call takes without faults. One in eight takes no time at all.
+    pub(super) fn latency(&self, is_sync: bool, outside: &Outside<'_>) -> Nanos {
+        let weather = outside.weather;
+        let span = if is_sync { weather.sync } else { weather.disk };
+        match self.bits(0, 3) {
+            0 => 0,
+            _ => span.draw(outside.draw, Domain::DiskLatency, self.entity, self.n),
+        }
     }
 
     /// How long this call stalls, given 16 random bits. Records the stall for the fault log.
@@ -82,6 +134,14 @@ impl Place {
                 }
             }
         }
+    }
+}
+
+/// The flags of an open call.
+pub(super) fn opening(mode: Mode) -> Opening {
+    Opening {
+        create: matches!(mode, Mode::Create | Mode::Fresh),
+        truncate: mode == Mode::Fresh,
     }
 }
 

@@ -9,7 +9,7 @@ pub(super) use ottla_conformance::{
     write,
 };
 use ottla_machine::{
-    Conn, DiskOp, Effect, Effects, Emit, Event, File, Mode, Op, Output, Owner, Switch,
+    Conn, DiskOp, Effect, Effects, Emit, Event, Fault, File, Mode, Op, Output, Owner, Switch,
 };
 use ottla_media::Fate;
 
@@ -240,8 +240,8 @@ impl Rig {
         true
     }
 
-    pub(super) fn deliver(&mut self, tells: Vec<Notification>) {
-        for notification in tells {
+    pub(super) fn deliver(&mut self, notifications: Vec<Notification>) {
+        for notification in notifications {
             match notification {
                 Notification::Node(_, notification) => {
                     self.on_host(|host, outside| host.net(notification, outside))
@@ -296,6 +296,11 @@ impl Rig {
         self.begins();
     }
 
+    /// The disk failures that were injected.
+    pub(super) fn failed(&self) -> &[String] {
+        &self.env.nodes[0].failed
+    }
+
     /// The content of a file.
     pub(super) fn bytes(&self, path: &str) -> Option<Bytes> {
         crate::readers::on_disk::file(&self.env.nodes[0].media, path)
@@ -345,4 +350,13 @@ pub(super) fn one_of_each(rig: &mut Rig) -> Vec<(&'static str, DiskResult)> {
     ops.into_iter()
         .map(|(what, op)| (what, rig.run(op)))
         .collect()
+}
+
+/// The operations of [`one_of_each`] that ended with this fault.
+pub(super) fn failed_with(
+    results: &[(&'static str, DiskResult)],
+    fault: Fault,
+) -> Vec<&'static str> {
+    let failed = results.iter().filter(|(_, result)| *result == Err(fault));
+    failed.map(|(what, _)| *what).collect()
 }

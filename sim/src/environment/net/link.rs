@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ottla_machine::CloseReason;
 
-use super::pipe::{Item, Packet, Pipe};
+use super::pipe::{Item, Packet, Pipe, take_front};
 use super::{
     ClientSocketEvent, Got, Link, NetContext, NetEvent, NodeId, Notification, Side, SocketEvent,
     Took,
@@ -151,17 +151,12 @@ impl State {
         if !self.is_alive(Side::Node) {
             return Got::Broken;
         }
-        let Some(front) = self.unread.front_mut() else {
+        let Some(bytes) = take_front(&mut self.unread, most) else {
             return match (self.node_end, self.finished) {
                 (NodeEnd::Broken(_), _) => Got::Broken,
                 (_, true) => Got::Finished,
                 (_, false) => Got::Nothing,
             };
-        };
-        let bytes = if front.len() > most {
-            front.split_to(most)
-        } else {
-            self.unread.pop_front().expect("the queue is not empty")
         };
         self.up.inside -= bytes.len();
         match self.node_end {
@@ -244,10 +239,8 @@ impl State {
 
     /// A timeout of one to five times `least`.
     fn timeout(&self, least: Nanos, place: u64, air: &NetContext<'_>) -> Nanos {
-        least
-            + air
-                .draw
-                .below(Domain::Accept, self.link.0, place, 4 * least)
+        let link = self.link.0;
+        least + air.draw.below(Domain::Accept, link, place, 4 * least)
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -284,10 +277,8 @@ impl State {
         air: &mut NetContext<'_>,
     ) {
         let trip = self.trip(air);
-        let keepalive = air
-            .draw
-            .below(Domain::Accept, self.link.0, self.counted + (1 << 32), 4)
-            == 0;
+        let n = self.counted + (1 << 32);
+        let keepalive = air.draw.one_in(Domain::Accept, self.link.0, n, 4);
         let late = match keepalive {
             true => self.timeout(KEEPALIVE / 6, place::KEEPALIVE, air),
             false => trip,

@@ -165,21 +165,11 @@ struct Host {
     cut_until: Nanos,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Peer {
     connections: u64,
     cut_until: Nanos,
-    reads: bool,
-}
-
-impl Default for Peer {
-    fn default() -> Peer {
-        Peer {
-            connections: 0,
-            cut_until: 0,
-            reads: true,
-        }
-    }
+    has_stopped_reading: bool,
 }
 
 /// The network.
@@ -231,12 +221,13 @@ impl Net {
                 (cut, accepts)
             }
         };
+        let reads = !peer.has_stopped_reading;
         let reported = out.len();
         match event {
             NetEvent::Arrive(..) if !state.is_due(side, air.now) => return,
             NetEvent::Arrive(..) if cut > air.now => state.held_up(side, cut, air, out),
             NetEvent::Arrive(..) if state.stalled_until > air.now => state.stall(side, air),
-            NetEvent::Arrive(..) => state.arrive(side, (listening, peer.reads), air, out),
+            NetEvent::Arrive(..) => state.arrive(side, (listening, reads), air, out),
             NetEvent::End(_, _, why) if cut > air.now && why != CloseReason::TimedOut => {
                 state.learns_later(side, cut, why, air);
             }
@@ -279,7 +270,7 @@ impl Net {
 
     /// Stops or resumes a client's reading.
     pub fn reading(&mut self, client: u32, reads: bool, air: &mut NetContext<'_>) {
-        self.peers.entry(client).or_default().reads = reads;
+        self.peers.entry(client).or_default().has_stopped_reading = !reads;
         let links = self.links.values_mut();
         for state in links.filter(|state| reads && state.client == client) {
             state.reads_again(air);
@@ -389,7 +380,7 @@ impl Net {
         self.between_nodes.heal();
         for peer in self.peers.values_mut() {
             peer.cut_until = 0;
-            peer.reads = true;
+            peer.has_stopped_reading = false;
         }
         for host in self.hosts.values_mut() {
             host.cut_until = 0;

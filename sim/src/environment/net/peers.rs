@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ottla_machine::{CloseReason, Endpoint};
 
 use super::link::State;
+use super::pipe::take_front;
 use super::tap::{Rpc, Tap, older_registration};
 use super::{
     ClientSocketEvent, Got, Link, Net, NetContext, NodeId, Notification, SocketEvent, Took,
@@ -98,9 +99,8 @@ impl Peers {
         let Some(end) = self.dialed.get_mut(&link) else {
             return Got::Broken;
         };
-        match end.unread.front_mut() {
-            Some(front) if front.len() > most => Got::Bytes(front.split_to(most)),
-            Some(_) => end.unread.pop_front().map_or(Got::Nothing, Got::Bytes),
+        match take_front(&mut end.unread, most) {
+            Some(bytes) => Got::Bytes(bytes),
             None if end.finished => Got::Finished,
             None => Got::Nothing,
         }

@@ -30,6 +30,14 @@ pub(super) struct Item {
     pub(super) what: Packet,
 }
 
+/// Takes the first buffer of a queue, or only its first `most` bytes.
+pub(super) fn take_front(queue: &mut VecDeque<Bytes>, most: usize) -> Option<Bytes> {
+    match queue.front_mut()? {
+        front if front.len() > most => Some(front.split_to(most)),
+        _ => queue.pop_front(),
+    }
+}
+
 /// One direction.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pipe {
@@ -131,13 +139,8 @@ impl Pipe {
     pub(super) fn refill(&mut self, air: &mut NetContext<'_>) {
         let mut room = self.room(air);
         while room > 0
-            && let Some(front) = self.waiting.front_mut()
+            && let Some(bytes) = take_front(&mut self.waiting, room)
         {
-            let bytes = if front.len() > room {
-                front.split_to(room)
-            } else {
-                self.waiting.pop_front().expect("the queue is not empty")
-            };
             room -= bytes.len();
             self.put(bytes, air);
         }

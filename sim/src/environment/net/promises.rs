@@ -130,12 +130,10 @@ fn written_markers(
         assert_eq!(marker.producer_id, result.producer_id);
         let producer = (marker.producer_id, marker.producer_epoch);
         for topic in &result.topics {
-            let written = topic.partitions.iter().filter(|it| it.error_code == 0);
-            promises.extend(
-                written.map(|it| {
-                    Promise::Marker(producer, topic.name.to_string(), it.partition_index)
-                }),
-            );
+            for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+                let name = topic.name.to_string();
+                promises.push(Promise::Marker(producer, name, it.partition_index));
+            }
         }
     }
     Ok(promises)

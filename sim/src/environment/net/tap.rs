@@ -220,21 +220,16 @@ impl Tap {
             bytes.advance(taken);
             if frame_size(&self.response) == Some(self.response.len()) {
                 let frame = self.response.split().freeze();
-                unread.push_back(
-                    self.on_response(frame, out)
-                        .expect("a node sends well-formed responses"),
-                );
+                let frame = self.on_response(frame, out);
+                unread.push_back(frame.expect("a node sends well-formed responses"));
             }
         }
     }
 
     /// The sender has closed or lost the connection.
     pub(super) fn closed(&self, out: &mut Vec<Rpc>) {
-        if self
-            .pending
-            .iter()
-            .any(|it| it.key == ApiKey::WriteTxnMarkers)
-        {
+        let mut pending = self.pending.iter();
+        if pending.any(|it| it.key == ApiKey::WriteTxnMarkers) {
             self.report(RpcEvent::MarkersEnded, out);
         }
     }

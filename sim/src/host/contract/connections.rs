@@ -58,8 +58,9 @@ struct PinnedRange {
     end: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
+    #[default]
     Open,
     Draining,
     Closing,
@@ -77,7 +78,7 @@ struct Reading {
     joined: BytesMut,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct State {
     link: Link,
     /// The key of its random choices: the hash of the peer's address, or an outbound link's id.
@@ -167,18 +168,7 @@ impl State {
             link,
             entity,
             connecting: link.dialed().is_some(),
-            phase: Phase::Open,
-            reading: None,
-            queue: VecDeque::new(),
-            full: false,
-            later: false,
-            queued: 0,
-            sent: 0,
-            reported: 0,
-            counted: false,
-            pinned: VecDeque::new(),
-            line: Line::default(),
-            draws: 0,
+            ..State::default()
         }
     }
 
@@ -358,7 +348,7 @@ impl Connections {
     }
 
     /// Handles a notification from the network.
-    pub(super) fn on_tell(&mut self, notification: SocketEvent, cx: &mut Context<'_, '_>) {
+    pub(super) fn on_socket_event(&mut self, notification: SocketEvent, cx: &mut Context<'_, '_>) {
         let link = match notification {
             SocketEvent::Incoming {
                 link,
@@ -389,13 +379,8 @@ impl Connections {
                 if let Some(state) = self.states.get_mut(&conn) {
                     state.connecting = false;
                     let bits = state.bits(cx.outside);
-                    let opened = Coming::Opened(
-                        conn,
-                        Peer {
-                            listener: 0,
-                            address,
-                        },
-                    );
+                    let listener = 0;
+                    let opened = Coming::Opened(conn, Peer { listener, address });
                     cx.ready.push_in(&mut state.line, bits, opened);
                 }
                 self.poll(conn, cx);
@@ -433,12 +418,10 @@ impl Connections {
 
     /// Performs a `Send`.
     pub(super) fn send(&mut self, conn: Conn, parts: Parts, cx: &mut Context<'_, '_>) {
-        let Some(state) = self.states.get_mut(&conn) else {
+        let state = self.states.get_mut(&conn);
+        let Some(state) = state.filter(|it| it.phase == Phase::Open) else {
             return;
         };
-        if state.phase != Phase::Open {
-            return;
-        }
         let bits = state.bits(cx.outside);
         for (nth, part) in parts.0.into_iter().enumerate() {
             if part.is_empty() {
@@ -493,11 +476,8 @@ impl Connections {
         let mut stale = Vec::new();
         for (conn, state) in &mut self.states {
             let files = cx.disk.files();
-            if state
-                .pinned
-                .iter()
-                .any(|it| len < it.end && files.at(it.slot).node == node)
-            {
+            let mut pinned = state.pinned.iter();
+            if pinned.any(|it| len < it.end && files.at(it.slot).node == node) {
                 state.unpin(u64::MAX, cx.disk, cx.outside);
                 stale.push(*conn);
             }
@@ -508,7 +488,7 @@ impl Connections {
     }
 
     /// Performs a deferred poll.
-    pub(super) fn on_look(&mut self, conn: u64, cx: &mut Context<'_, '_>) {
+    pub(super) fn on_poll(&mut self, conn: u64, cx: &mut Context<'_, '_>) {
         let conn = Conn(conn);
         if let Some(state) = self.states.get_mut(&conn) {
             state.later = false;
@@ -541,7 +521,7 @@ impl Connections {
     }
 
     /// Delivers a `Sent`, and returns its count.
-    pub(super) fn tells_sent(
+    pub(super) fn deliver_sent(
         &mut self,
         conn: Conn,
         disk: &mut Disk,
@@ -557,7 +537,12 @@ impl Connections {
     }
 
     /// Delivers a `Closed`.
-    pub(super) fn tells_closed(&mut self, conn: Conn, disk: &mut Disk, outside: &mut Outside<'_>) {
+    pub(super) fn deliver_closed(
+        &mut self,
+        conn: Conn,
+        disk: &mut Disk,
+        outside: &mut Outside<'_>,
+    ) {
         if let Some(mut state) = self.states.remove(&conn) {
             state.unpin(u64::MAX, disk, outside);
         }

@@ -10,11 +10,9 @@
 //!
 //! Random choices depend only on the path, the incarnation and the path's count of operations.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Op};
-use ottla_media::{Covered, Failed};
+use ottla_media::Covered;
 
 use super::dirs::Dirs;
 use super::files::{DiskResult, Files};
@@ -22,9 +20,8 @@ use super::names::{self, Names};
 use super::ready::{Coming, Ready};
 use super::slots::Slots;
 use super::task::{Ending, Stage, Task, done, ends_with, fault};
-use crate::draw::entity;
 use crate::environment::storage::split;
-use crate::host::place::Place;
+use crate::host::place::{PathCalls, Place};
 use crate::host::{HostEvent, Outside};
 use crate::script::{Chance, MS, Nanos};
 
@@ -34,8 +31,7 @@ pub(super) struct Disk {
     tasks: Slots<Task>,
     files: Files,
     dirs: Dirs,
-    /// How many operations were issued for each path.
-    issued: BTreeMap<u64, u64>,
+    issued: PathCalls,
 }
 
 /// The file that an operation concerns.
@@ -59,12 +55,12 @@ impl Disk {
             tasks: Slots::default(),
             files: Files::default(),
             dirs: Dirs::new(root),
-            issued: BTreeMap::new(),
+            issued: PathCalls::default(),
         }
     }
 
     /// The number of operations in flight.
-    pub(super) fn under_way(&self) -> usize {
+    pub(super) fn in_flight(&self) -> usize {
         self.tasks.len()
     }
 
@@ -83,12 +79,12 @@ impl Disk {
     ) {
         let Some(file) = file_of(&what) else {
             let path = names::path_of(&self.dirs, &what);
-            let place = self.place(&path, outside);
+            let place = self.issued.next(&path, outside);
             let task = Task::new(op, what, None, (place, split(&path).0), outside);
             return self.issue(task, outside, ready);
         };
         let Some(slot) = self.files.find(file) else {
-            let place = self.place("", outside);
+            let place = self.issued.next("", outside);
             return ready.push(place.bits, Coming::Done(op, Err(Fault::Gone)));
         };
         let open = self.files.at(slot);
@@ -99,15 +95,6 @@ impl Disk {
             self.files.forget(file, outside.media);
         }
         self.issue(task, outside, ready);
-    }
-
-    /// The random choices of the next operation on this path.
-    fn place(&mut self, path: &str, outside: &Outside<'_>) -> Place {
-        let entity = entity(path);
-        let issued = self.issued.entry(entity).or_default();
-        *issued += 1;
-        let n = u64::from(outside.life) << 44 | *issued << 22;
-        Place::new(entity, n, outside.draw)
     }
 
     /// Schedules the start of an operation, or starts it now.
@@ -145,22 +132,13 @@ impl Disk {
     pub(super) fn on_stage(&mut self, number: u64, outside: &mut Outside<'_>, ready: &mut Ready) {
         let number = number as u32;
         let task = self.tasks.at(number);
-        let next = match &task.stage {
-            Stage::Begins => match task.slot {
-                Some(slot) => self.files.begin(task, slot, outside),
-                None => {
-                    let (files, dirs) = (&mut self.files, &mut self.dirs);
-                    Names { files, dirs }.begin(task, outside)
-                }
-            },
-            Stage::Rest => match task.slot {
-                Some(slot) => self.files.write_rest(task, slot, outside),
-                None => {
-                    let (files, dirs) = (&mut self.files, &mut self.dirs);
-                    Names { files, dirs }.remove_rest(task, outside)
-                }
-            },
-            Stage::Ends(_) => return self.end(number, outside, ready),
+        let (files, dirs) = (&mut self.files, &mut self.dirs);
+        let next = match (&task.stage, task.slot) {
+            (Stage::Begins, Some(slot)) => files.begin(task, slot, outside),
+            (Stage::Begins, None) => Names { files, dirs }.begin(task, outside),
+            (Stage::Rest, Some(slot)) => files.write_rest(task, slot, outside),
+            (Stage::Rest, None) => Names { files, dirs }.remove_rest(task, outside),
+            (Stage::Ends(_), _) => return self.end(number, outside, ready),
         };
         let at = match (&next, task.half_until) {
             (Stage::Rest, Some(at)) => at,
@@ -231,6 +209,14 @@ fn schedule(at: Nanos, number: u32, outside: &mut Outside<'_>) {
     outside.schedule(at, HostEvent::Stage(number.into()));
 }
 
+/// The position and the bytes of a write.
+fn written(task: &Task) -> (u64, &[Bytes]) {
+    match &task.what {
+        DiskOp::Write { at, bytes, .. } => (*at, bytes),
+        _ => unreachable!("not a write"),
+    }
+}
+
 pub(super) fn length(bytes: &[Bytes]) -> u64 {
     bytes.iter().map(|bytes| bytes.len() as u64).sum()
 }
@@ -258,8 +244,7 @@ impl Files {
             DiskOp::Write { .. } => self.write(task, slot, outside),
             DiskOp::Allocate { to, .. } => {
                 let more = *to > open.granted;
-                let full =
-                    outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside);
+                let full = place.is_full(&open.path, outside);
                 if more && full {
                     return ends_with(Err(Fault::Full));
                 }
@@ -305,13 +290,10 @@ impl Files {
 
     fn write(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) -> Stage {
         let open = self.at(slot);
-        let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("not a write");
-        };
+        let (at, bytes) = written(task);
         let (place, node) = (task.place, open.node);
         let end = at + length(bytes);
-        let full = end > open.granted
-            && (outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside));
+        let full = end > open.granted && place.is_full(&open.path, outside);
         if full || outside.media.allocate(node, end).is_err() {
             return self.reject_write(Fault::Full, task, slot, outside);
         }
@@ -336,9 +318,7 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Stage {
         let node = self.at(slot).node;
-        let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("not a write");
-        };
+        let (at, bytes) = written(task);
         if outside.media.allocate(node, at + length(bytes)).is_ok() {
             self.write_some(task, slot, outside);
         }
@@ -347,32 +327,28 @@ impl Files {
 
     /// Stores some sectors of a write.
     fn write_some(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) {
-        let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("not a write");
-        };
+        let (at, bytes) = written(task);
         let node = self.at(slot).node;
-        let span = (*at, at + length(bytes));
-        let mut from = *at;
+        let span = (at, at + length(bytes));
+        let mut from = at;
         for bytes in bytes {
             let fate = task.place.some_sectors(outside.draw, span);
-            let written = outside.media.write_some(node, from, bytes, fate);
-            written.expect("the space is allocated");
+            let stored = outside.media.write_some(node, from, bytes, fate);
+            stored.expect("the space is allocated");
             from += bytes.len() as u64;
         }
     }
 
     fn write_rest(&mut self, task: &Task, slot: u32, outside: &mut Outside<'_>) -> Stage {
-        let DiskOp::Write { at, bytes, .. } = &task.what else {
-            unreachable!("not a write");
-        };
+        let (at, bytes) = written(task);
         let node = self.at(slot).node;
-        let mut from = *at;
+        let mut from = at;
         for bytes in bytes {
-            let written = outside.media.write(node, from, bytes);
-            written.expect("the space is allocated");
+            let stored = outside.media.write(node, from, bytes);
+            stored.expect("the space is allocated");
             from += bytes.len() as u64;
         }
-        outside.flaws.clear(node, *at..from);
+        outside.flaws.clear(node, at..from);
         done()
     }
 
@@ -387,11 +363,7 @@ impl Files {
         if open.sync_ends() {
             return Err(Fault::Broken);
         }
-        let how = if place.fails(Chance::SyncFailsKeeps, &open.path, outside) {
-            Failed::Keeps
-        } else if place.fails(Chance::SyncFailsReverts, &open.path, outside) {
-            Failed::Reverts
-        } else {
+        let Some(how) = place.sync_failure(&open.path, outside) else {
             let ended = outside.media.sync_ends(open.node, covered);
             return ended.map(|()| DiskOutput::Done).map_err(fault);
         };

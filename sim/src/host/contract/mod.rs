@@ -82,14 +82,14 @@ impl Host for Contract {
 
     fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>) {
         let (connections, cx) = &mut self.split(outside);
-        connections.on_tell(notification, cx);
+        connections.on_socket_event(notification, cx);
     }
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
         let (connections, cx) = &mut self.split(outside);
         match event {
             HostEvent::Stage(number) => cx.disk.on_stage(number, cx.outside, cx.ready),
-            HostEvent::Poll(conn) => connections.on_look(conn, cx),
+            HostEvent::Poll(conn) => connections.on_poll(conn, cx),
         }
     }
 
@@ -102,11 +102,12 @@ impl Host for Contract {
             Coming::Opened(conn, peer) => Event::Opened(conn, peer),
             Coming::Received(conn, bytes) => Event::Received(conn, bytes),
             Coming::Sent(conn) => {
-                let sent = self.connections.tells_sent(conn, &mut self.disk, outside);
+                let sent = self.connections.deliver_sent(conn, &mut self.disk, outside);
                 Event::Sent(conn, sent, None)
             }
             Coming::Closed(conn, why) => {
-                self.connections.tells_closed(conn, &mut self.disk, outside);
+                self.connections
+                    .deliver_closed(conn, &mut self.disk, outside);
                 Event::Closed(conn, why)
             }
             Coming::Done(op, response) => Event::Done(op, response.map(Output::Disk)),
@@ -118,6 +119,6 @@ impl Host for Contract {
     }
 
     fn open(&self) -> (usize, usize) {
-        (self.disk.under_way(), self.connections.len())
+        (self.disk.in_flight(), self.connections.len())
     }
 }

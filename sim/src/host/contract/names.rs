@@ -1,14 +1,14 @@
 //! Directory operations. They are not ordered with respect to each other or to file operations.
 
-use ottla_machine::{DirEntry, DiskOp, DiskOutput, Fault, Kind, Mode, Name};
-use ottla_media::{CoveredNames, Media, Opening, Status};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode, Name};
+use ottla_media::CoveredNames;
 
 use super::dirs::Dirs;
 use super::files::{DiskResult, Files, OpenFile};
 use super::task::{Ending, Stage, Task, done, ends_with, fault};
-use crate::environment::storage::{list_raw, remove_all, split};
+use crate::environment::storage::{remove_all, split};
 use crate::host::Outside;
-use crate::host::place::Place;
+use crate::host::place::{Place, opening};
 use crate::script::Chance;
 
 /// The tables of open files and directories.
@@ -53,6 +53,7 @@ pub(super) fn synced(
 
 impl Names<'_> {
     pub(super) fn begin(&mut self, task: &Task, outside: &mut Outside<'_>) -> Stage {
+        let place = task.place;
         let begun = match &task.what {
             DiskOp::SyncDir(dir) => match self.dirs.path(*dir) {
                 Some(_) => {
@@ -62,63 +63,66 @@ impl Names<'_> {
                 None => Err(Fault::Gone),
             },
             DiskOp::Remove { .. } => return self.remove(task, outside),
-            DiskOp::Open { .. } => self.open(task, outside),
-            DiskOp::MakeDir { .. } => self.make_dir(task, outside),
-            DiskOp::Rename { .. } => self.rename(task, outside),
-            DiskOp::List { .. } => self.list(task, outside),
-            DiskOp::Space(_) => self.space(task, outside),
+            DiskOp::Open {
+                dir,
+                name,
+                file,
+                mode,
+            } => self.open((*dir, name), *file, *mode, place, outside),
+            DiskOp::MakeDir { dir, name, made } => self.make_dir(*dir, name, *made, place, outside),
+            DiskOp::Rename { from, to } => self.rename(from, to, place, outside),
+            DiskOp::List { dir, after, most } => {
+                self.query(*dir, place, outside).and_then(|path| {
+                    let listed = outside.list(&path, after.as_ref(), *most);
+                    listed.map(DiskOutput::Listed).map_err(fault)
+                })
+            }
+            DiskOp::Space(dir) => self.query(*dir, place, outside).map(|path| {
+                let (free, total) = outside.space(&path);
+                DiskOutput::Space { free, total }
+            }),
             _ => unreachable!("not a directory operation"),
         };
         ends_with(begun)
     }
 
-    fn open(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
-        let DiskOp::Open {
-            dir,
-            name,
-            file,
-            mode,
-        } = &task.what
-        else {
-            unreachable!("not an Open");
-        };
-        let path = self.dirs.join(*dir, name).ok_or(Fault::Gone)?;
-        let place = task.place;
+    fn open(
+        &mut self,
+        (dir, name): (Dir, &Name),
+        file: File,
+        mode: Mode,
+        place: Place,
+        outside: &mut Outside<'_>,
+    ) -> DiskResult {
+        let path = self.dirs.join(dir, name).ok_or(Fault::Gone)?;
         if place.fails(Chance::Busy, &path, outside) {
             return Err(Fault::Busy);
         }
-        let create = matches!(mode, Mode::Create | Mode::Fresh);
-        let how = Opening {
-            create,
-            truncate: *mode == Mode::Fresh,
-        };
+        let how = opening(mode);
         if place.fails(Chance::NamesFail, &path, outside) {
-            // The file may be created despite the failure.
-            if create
-                && place.bits(20, 1) == 0
-                && let Ok(status) = outside.media.open(&path, how)
-            {
-                outside.media.close(status.node);
-            }
+            place.may_create(&path, how, outside);
             return Err(Fault::Broken);
         }
-        if create && lacks_space(place, &path, outside) {
+        if how.create && lacks_space(place, &path, outside) {
             return Err(Fault::Full);
         }
         let status = outside.media.open(&path, how).map_err(fault)?;
         outside.uses.on_open(&path);
-        let writable = *mode != Mode::Read;
+        let writable = mode != Mode::Read;
         let open = OpenFile::new(status.node, path, place.entity, place.n, writable);
-        self.files.open(*file, open);
+        self.files.open(file, open);
         Ok(DiskOutput::Opened { len: status.len })
     }
 
-    fn make_dir(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
-        let DiskOp::MakeDir { dir, name, made } = &task.what else {
-            unreachable!("not a MakeDir");
-        };
-        let path = self.dirs.join(*dir, name).ok_or(Fault::Gone)?;
-        let place = task.place;
+    fn make_dir(
+        &mut self,
+        dir: Dir,
+        name: &Name,
+        made: Dir,
+        place: Place,
+        outside: &mut Outside<'_>,
+    ) -> DiskResult {
+        let path = self.dirs.join(dir, name).ok_or(Fault::Gone)?;
         if place.fails(Chance::Busy, &path, outside) {
             return Err(Fault::Busy);
         }
@@ -133,22 +137,24 @@ impl Names<'_> {
         if fails {
             return Err(Fault::Broken);
         }
-        self.dirs.add(*dir, name, *made);
+        self.dirs.add(dir, name, made);
         Ok(DiskOutput::Done)
     }
 
-    fn rename(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
-        let DiskOp::Rename { from, to } = &task.what else {
-            unreachable!("not a Rename");
-        };
+    fn rename(
+        &mut self,
+        from: &(Dir, Name),
+        to: &(Dir, Name),
+        place: Place,
+        outside: &mut Outside<'_>,
+    ) -> DiskResult {
         let old = self.dirs.join(from.0, &from.1).ok_or(Fault::Gone)?;
         let new = self.dirs.join(to.0, &to.1).ok_or(Fault::Gone)?;
-        let place = task.place;
         if place.fails(Chance::Busy, &new, outside) {
             return Err(Fault::Busy);
         }
         assert_eq!(split(&old).0, split(&new).0, "{old} is on another disk");
-        if outside.is_full(&new) || place.fails(Chance::Full, &new, outside) {
+        if place.is_full(&new, outside) {
             return Err(Fault::Full);
         }
         let fails = place.fails(Chance::NamesFail, &new, outside);
@@ -180,12 +186,9 @@ impl Names<'_> {
         if !fails && task.half_until.is_none() {
             return self.remove_rest(task, outside);
         }
-        if is_dir(outside.media, &path) {
-            let listed = outside
-                .media
-                .list(&path, None, usize::MAX)
-                .unwrap_or_default();
-            for (nth, (name, status)) in listed.into_iter().enumerate() {
+        if outside.media.status(&path).is_ok_and(|it| it.is_dir) {
+            let listed = outside.media.list(&path, None, usize::MAX);
+            for (nth, (name, status)) in listed.into_iter().flatten().enumerate() {
                 if !status.is_dir && place.bits >> (nth % 64) & 1 == 0 {
                     let gone = outside.media.unlink(&format!("{path}/{name}"));
                     gone.expect("the file was listed");
@@ -215,52 +218,21 @@ impl Names<'_> {
         }
     }
 
-    fn list(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
-        let DiskOp::List { dir, after, most } = &task.what else {
-            unreachable!("not a List");
-        };
-        let path = self.dirs.path(*dir).ok_or(Fault::Gone)?;
-        query_faults(task.place, &path, outside)?;
-        let after = after.as_ref().map(Name::as_str);
-        let listed = list_raw(outside.media, &path, after, *most as usize);
-        let entry = |(name, status): (String, Status)| DirEntry {
-            name: Name::new(&name).expect("names on the disk are valid"),
-            kind: if status.is_dir { Kind::Dir } else { Kind::File },
-            len: status.len,
-        };
-        let entries = listed.map_err(fault)?.into_iter().map(entry);
-        Ok(DiskOutput::Listed(entries.collect()))
+    /// Injects the faults of a read-only query. Returns the path of its directory.
+    fn query(&self, dir: Dir, place: Place, outside: &mut Outside<'_>) -> Result<String, Fault> {
+        let path = self.dirs.path(dir).ok_or(Fault::Gone)?;
+        if place.fails(Chance::Busy, &path, outside) {
+            return Err(Fault::Busy);
+        }
+        if place.fails(Chance::NamesFail, &path, outside) {
+            return Err(Fault::Broken);
+        }
+        Ok(path)
     }
-
-    fn space(&mut self, task: &Task, outside: &mut Outside<'_>) -> DiskResult {
-        let DiskOp::Space(dir) = &task.what else {
-            unreachable!("not a Space");
-        };
-        let path = self.dirs.path(*dir).ok_or(Fault::Gone)?;
-        query_faults(task.place, &path, outside)?;
-        let (free, total) = outside.media.space();
-        let free = if outside.is_full(&path) { 0 } else { free };
-        Ok(DiskOutput::Space { free, total })
-    }
-}
-
-/// Injects the faults of a read-only query.
-fn query_faults(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Fault> {
-    if place.fails(Chance::Busy, path, outside) {
-        return Err(Fault::Busy);
-    }
-    if place.fails(Chance::NamesFail, path, outside) {
-        return Err(Fault::Broken);
-    }
-    Ok(())
 }
 
 /// Whether the path must be created and the disk is full.
 fn lacks_space(place: Place, path: &str, outside: &mut Outside<'_>) -> bool {
     let there = outside.media.status(path).is_ok();
-    !there && (outside.is_full(path) || place.fails(Chance::Full, path, outside))
-}
-
-fn is_dir(media: &Media, path: &str) -> bool {
-    media.status(path).is_ok_and(|status| status.is_dir)
+    !there && place.is_full(path, outside)
 }

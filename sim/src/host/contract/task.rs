@@ -4,7 +4,6 @@ use ottla_machine::{DiskOp, DiskOutput, Fault, Op};
 use ottla_media::{Covered, CoveredNames, MediaError};
 
 use super::files::DiskResult;
-use crate::draw::Domain;
 use crate::host::Outside;
 use crate::host::place::Place;
 use crate::script::Nanos;
@@ -69,16 +68,11 @@ impl Task {
         (place, dir): (Place, usize),
         outside: &mut Outside<'_>,
     ) -> Task {
-        let Place { entity, n, .. } = place;
-        let span = match what {
-            DiskOp::Sync(_) | DiskOp::SyncAside(_) | DiskOp::SyncDir(_) => outside.weather.sync,
-            _ => outside.weather.disk,
-        };
-        // One in eight takes no time at all.
-        let mut lasts = match place.bits(0, 3) {
-            0 => 0,
-            _ => span.draw(outside.draw, Domain::DiskLatency, entity, n),
-        };
+        let is_sync = matches!(
+            what,
+            DiskOp::Sync(_) | DiskOp::SyncAside(_) | DiskOp::SyncDir(_)
+        );
+        let mut lasts = place.latency(is_sync, outside);
         lasts +=
             place.stall(place.bits(48, 16), outside) + outside.disk_delay(dir, place.bits(56, 8));
         if matches!(what, DiskOp::Read { .. } | DiskOp::ReadUncached { .. }) {

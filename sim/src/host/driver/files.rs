@@ -5,17 +5,16 @@
 //! - `outside.failed` lists injected failures. Short and interrupted calls do not count.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path};
-use ottla_machine::{DirEntry, Kind, Mode, Name};
-use ottla_media::{Covered, CoveredNames, Failed, MediaError, Node, Opening, Status};
+use ottla_machine::Mode;
+use ottla_media::{Covered, CoveredNames, MediaError, Node};
 
-use crate::draw::{Domain, entity};
-use crate::environment::storage::{list_raw, raw_path, split};
-use crate::host::Outside;
-use crate::host::place::Place;
+use crate::draw::Domain;
+use crate::environment::storage::{raw_path, split};
+use crate::host::place::{PathCalls, Place, opening};
+use crate::host::{Outside, kind};
 use crate::script::Chance;
 
 /// An I/O error.
@@ -64,8 +63,7 @@ impl Open {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Files {
     places: Vec<Option<Open>>,
-    /// The number of calls on each path.
-    made: BTreeMap<u64, u64>,
+    made: PathCalls,
 }
 
 impl Files {
@@ -81,11 +79,7 @@ impl Files {
             return self.next_of(file, outside);
         }
         let path = call.path().expect("a call has a descriptor or a path");
-        let entity = entity(&raw(path));
-        let made = self.made.entry(entity).or_default();
-        *made += 1;
-        let n = u64::from(outside.life) << 44 | *made << 22;
-        Place::new(entity, n, outside.draw)
+        self.made.next(&raw(path), outside)
     }
 
     fn next_of(&mut self, file: Fd, outside: &Outside<'_>) -> Place {
@@ -155,7 +149,10 @@ impl Files {
                 self.dir_sync_ends(&path, covered, place, outside)
             }
             FileCall::ListDir { path, after, most } => {
-                CallDone::Listed(self.list(&path, after.as_ref(), most, place, outside))
+                let path = &*raw(&path);
+                let opened = path_faults(place, path, Errno::NoDescriptors, outside);
+                let list = |()| outside.list(path, after.as_ref(), most).map_err(errno);
+                CallDone::Listed(opened.and_then(list))
             }
             FileCall::Lookup { path } => {
                 let path = &*raw(&path);
@@ -165,13 +162,7 @@ impl Files {
             }
             FileCall::StatFs { path } => {
                 let space = path_faults(place, &raw(&path), Errno::NoMemory, outside);
-                let (free, total) = outside.media.space();
-                let free = if outside.is_full(&raw(&path)) {
-                    0
-                } else {
-                    free
-                };
-                CallDone::Space(space.map(|()| (free, total)))
+                CallDone::Space(space.map(|()| outside.space(&raw(&path))))
             }
             call => CallDone::Plain(self.change_names(&call, place, outside)),
         }
@@ -186,22 +177,14 @@ impl Files {
         outside: &mut Outside<'_>,
     ) -> Result<Opened, Errno> {
         let path = &*raw(path);
-        let how = Opening {
-            create: matches!(mode, Mode::Create | Mode::Fresh),
-            truncate: mode == Mode::Fresh,
-        };
+        let how = opening(mode);
         let failed = path_faults(place, path, Errno::NoDescriptors, outside);
-        if failed == Err(EIO)
-            && how.create
-            && place.bits(20, 1) == 0
-            && let Ok(status) = outside.media.open(path, how)
-        {
-            // The file may be created despite the failure.
-            outside.media.close(status.node);
+        if failed == Err(EIO) {
+            place.may_create(path, how, outside);
         }
         failed?;
-        if how.create && outside.media.status(path).is_err() {
-            space_for_entry(place, path, outside)?;
+        if how.create && outside.media.status(path).is_err() && place.is_full(path, outside) {
+            return Err(Errno::NoSpace);
         }
         let status = outside.media.open(path, how).map_err(errno)?;
         outside.uses.on_open(path);
@@ -238,8 +221,7 @@ impl Files {
             most = short(most, place, outside);
         }
         let beyond = at + most as u64 > open.room;
-        if beyond && (outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside))
-        {
+        if beyond && place.is_full(&open.path, outside) {
             // Write what fits. The next call reports the error.
             most = open.room.saturating_sub(at) as usize;
             if most == 0 {
@@ -324,7 +306,7 @@ impl Files {
     ) -> Result<(), Errno> {
         let open = self.at(file);
         open.begin_change(place, outside)?;
-        if outside.is_full(&open.path) || place.fails(Chance::Full, &open.path, outside) {
+        if place.is_full(&open.path, outside) {
             return Err(Errno::NoSpace);
         }
         outside.media.allocate(open.node, to).map_err(errno)?;
@@ -376,11 +358,7 @@ impl Files {
         if interrupted(place, outside) {
             return CallDone::Plain(Err(Errno::Interrupted));
         }
-        let how = if place.fails(Chance::SyncFailsKeeps, &open.path, outside) {
-            Failed::Keeps
-        } else if place.fails(Chance::SyncFailsReverts, &open.path, outside) {
-            Failed::Reverts
-        } else {
+        let Some(how) = place.sync_failure(&open.path, outside) else {
             let ended = outside.media.sync_ends(open.node, covered);
             return CallDone::Plain(ended.map_err(errno));
         };
@@ -410,33 +388,13 @@ impl Files {
         CallDone::Plain(ended.map_err(errno))
     }
 
-    fn list(
-        &mut self,
-        path: &Path,
-        after: Option<&Name>,
-        most: u32,
-        place: Place,
-        outside: &mut Outside<'_>,
-    ) -> Result<Vec<DirEntry>, Errno> {
-        let path = &*raw(path);
-        path_faults(place, path, Errno::NoDescriptors, outside)?;
-        let after = after.map(Name::as_str);
-        let listed = list_raw(outside.media, path, after, most as usize);
-        let entry = |(name, status): (String, Status)| DirEntry {
-            name: Name::new(&name).expect("names on the disk are valid"),
-            kind: kind(status),
-            len: status.len,
-        };
-        Ok(listed.map_err(errno)?.into_iter().map(entry).collect())
-    }
-
     fn change_names(
         &mut self,
         call: &FileCall,
         place: Place,
         outside: &mut Outside<'_>,
     ) -> Result<(), Errno> {
-        let (path, needs_room) = match call {
+        let (path, needs_space) = match call {
             FileCall::Renameat { to: path, .. } | FileCall::Mkdirat { path } => (path, true),
             FileCall::Unlinkat { path } | FileCall::Rmdir { path } => (path, false),
             other => unreachable!("{other:?} changes no names"),
@@ -446,8 +404,8 @@ impl Files {
         if failed.is_err() && (failed != Err(EIO) || place.bits(20, 1) == 0) {
             return failed;
         }
-        if needs_room {
-            space_for_entry(place, path, outside)?;
+        if needs_space && place.is_full(path, outside) {
+            return Err(Errno::NoSpace);
         }
         let media = &mut *outside.media;
         let changed = match call {
@@ -497,19 +455,6 @@ fn path_faults(
     } else {
         Ok(())
     }
-}
-
-/// Fails if the disk has no space for a new directory entry.
-fn space_for_entry(place: Place, path: &str, outside: &mut Outside<'_>) -> Result<(), Errno> {
-    if outside.is_full(path) || place.fails(Chance::Full, path, outside) {
-        Err(Errno::NoSpace)
-    } else {
-        Ok(())
-    }
-}
-
-fn kind(status: Status) -> Kind {
-    if status.is_dir { Kind::Dir } else { Kind::File }
 }
 
 fn errno(error: MediaError) -> Errno {

@@ -8,7 +8,6 @@ use ottla_media::{Covered, CoveredNames};
 
 use super::Finished;
 use super::files::Files;
-use crate::draw::Domain;
 use crate::host::place::Place;
 use crate::host::{HostEvent, Outside};
 use crate::script::SECOND;
@@ -63,14 +62,8 @@ impl Lane {
             return;
         };
         let place = files.place(&call, outside);
-        let span = match call {
-            FileCall::Fdatasync { .. } | FileCall::FsyncDir { .. } => outside.weather.sync,
-            _ => outside.weather.disk,
-        };
-        let mut lasts = match place.bits(0, 3) {
-            0 => 0,
-            _ => span.draw(outside.draw, Domain::DiskLatency, place.entity, place.n),
-        };
+        let is_sync = matches!(call, FileCall::Fdatasync { .. } | FileCall::FsyncDir { .. });
+        let mut lasts = place.latency(is_sync, outside);
         if matches!(call, FileCall::Pread { .. }) {
             lasts += outside.read_delay(place.bits(8, 6));
         }

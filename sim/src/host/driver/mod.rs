@@ -167,7 +167,7 @@ impl Host for DriverHost {
     }
 
     fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>) {
-        self.sockets.on_tell(notification, outside);
+        self.sockets.on_socket_event(notification, outside);
     }
 
     fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {

@@ -32,7 +32,7 @@ struct Sending {
     parts: Vec<SendPart>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Socket {
     link: Link,
     /// The key of its random choices: the hash of the peer's address, or an outbound link's id.
@@ -240,7 +240,7 @@ impl Sockets {
     }
 
     /// Handles a notification from the network.
-    pub(super) fn on_tell(&mut self, notification: SocketEvent, outside: &Outside<'_>) {
+    pub(super) fn on_socket_event(&mut self, notification: SocketEvent, outside: &Outside<'_>) {
         let mut connected = None;
         let (link, why) = match notification {
             SocketEvent::Connected(link, address) => {
@@ -319,13 +319,7 @@ impl Sockets {
         let socket = Socket {
             link,
             entity,
-            calls: 0,
-            connecting: None,
-            connected: None,
-            receiving: None,
-            sending: None,
-            gone: None,
-            is_ready: false,
+            ..Socket::default()
         };
         self.sockets.insert(conn, socket);
         self.conns.insert(link, conn);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_machine::{CloseReason, DiskOp, DiskOutput, Effect, Event, Fault, File, Mode, Want};
 
 use crate::environment::net::LinkSelector;
-use crate::host::rig::{DONE, Disk, ROOT, Rig, one_of_each, open, read, sync, write};
+use crate::host::rig::{DONE, Disk, ROOT, Rig, failed_with, one_of_each, open, read, sync, write};
 use crate::script::{Arm, BreakHow, Chance, MS, SECOND};
 
 const FILE: File = File(1);
@@ -29,52 +29,28 @@ fn each_fault_hits_only_its_calls() {
     let names = [
         "open", "create", "make", "rename", "remove", "list", "space",
     ];
-    let busy = [
-        "write",
-        "write beyond",
-        "allocate",
-        "truncate",
-        "read",
-        "open",
-        "create",
-        "make",
-        "rename",
-        "remove",
-        "list",
-        "space",
-    ];
+    let of_files = ["write", "write beyond", "allocate", "truncate", "read"];
+    let busy = [&of_files[..], &names].concat();
+    let writes = ["write", "write beyond", "truncate"];
+    let full = ["write beyond", "allocate", "create", "make", "rename"];
     let all: [(Chance, Fault, &[&str]); 8] = [
-        (
-            Chance::WriteFails,
-            Fault::Broken,
-            &["write", "write beyond", "truncate"],
-        ),
+        (Chance::WriteFails, Fault::Broken, &writes),
         (Chance::ReadFails, Fault::Broken, &["read"]),
         (Chance::SyncFailsKeeps, Fault::Broken, &["sync"]),
         (Chance::SyncFailsReverts, Fault::Broken, &["sync"]),
         (Chance::SyncDirFails, Fault::Broken, &["sync dir"]),
         (Chance::NamesFail, Fault::Broken, &names),
-        (
-            Chance::Full,
-            Fault::Full,
-            &["write beyond", "allocate", "create", "make", "rename"],
-        ),
+        (Chance::Full, Fault::Full, &full),
         (Chance::Busy, Fault::Busy, &busy),
     ];
     for (chance, fault, meets) in all {
         for seed in 0..20 {
             let mut rig = with_file(seed, chance);
             let results = one_of_each(&mut rig);
-            let failed = results.iter().filter(|(_, result)| *result == Err(fault));
-            let failed: Vec<_> = failed.map(|(what, _)| *what).collect();
-            assert_eq!(failed, meets, "{chance:?}");
-            assert!(rig.env.nodes[0].failed.len() >= meets.len());
+            assert_eq!(failed_with(&results, fault), meets, "{chance:?}");
+            assert!(rig.failed().len() >= meets.len());
             let names_it = |what: &String| what.starts_with(chance.name());
-            assert!(
-                rig.env.nodes[0].failed.iter().all(names_it),
-                "{:?}",
-                rig.env.nodes[0].failed
-            );
+            assert!(rig.failed().iter().all(names_it), "{:?}", rig.failed());
             let other = results.iter().filter(|(_, result)| result.is_err());
             // A directory that cannot be opened for a sync is reported as `Broken`.
             let sync_dir = usize::from(chance == Chance::Busy);
@@ -99,7 +75,7 @@ fn full_disk_accepts_writes_to_allocated_space() {
     rig.env.nodes[0].full = false;
     assert_eq!(rig.run(write(1, 2048, &[2; 1])), DONE);
     assert!(
-        rig.env.nodes[0].failed.is_empty(),
+        rig.failed().is_empty(),
         "a full disk is in the fault log already"
     );
 }
@@ -231,16 +207,17 @@ fn without_descriptors_a_connection_waits_to_be_accepted() {
 }
 
 #[test]
-fn clone_behaves_identically() {
+fn clone_of_either_host_behaves_identically() {
     let chances = [Chance::ShortWrite, Chance::Interrupted, Chance::Busy];
-    let mut rig = failing(3, 4, &chances);
-    while rig.run(open(1, ROOT, "a", Mode::Create)).is_err() {}
-    for at in 0..20 {
-        rig.issue(write(1, at * 3, b"abc"));
-        rig.issue(sync(1));
+    for mut rig in [Rig::new(3), failing(3, 4, &chances)] {
+        while rig.run(open(1, ROOT, "a", Mode::Create)).is_err() {}
+        for at in 0..20 {
+            rig.issue(write(1, at * 3, b"abc"));
+            rig.issue(sync(1));
+        }
+        let mut copy = rig.clone();
+        assert_eq!(rig.rest(), copy.rest());
+        assert_eq!(rig.bytes("a"), copy.bytes("a"));
+        assert_eq!(rig.now, copy.now);
     }
-    let mut copy = rig.clone();
-    assert_eq!(rig.rest(), copy.rest());
-    assert_eq!(rig.bytes("a"), copy.bytes("a"));
-    assert_eq!(rig.now, copy.now);
 }

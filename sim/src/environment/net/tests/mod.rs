@@ -17,23 +17,16 @@ use crate::environment::chance::Dice;
 use crate::script::{BreakHow, Chance, Chances, MS, Nanos, SECOND, Span, Topology, US, Weather};
 
 fn weather(segment: u64, socket: u64) -> Weather {
-    let span = |least, spread, rare| Span {
-        least,
-        spread,
-        rare,
+    let latency = Span {
+        least: 50 * US,
+        spread: 400 * US,
+        rare: 50,
     };
     Weather {
-        latency: span(50 * US, 400 * US, 50),
+        latency,
         segment,
         socket,
-        disk: Span::default(),
-        sync: Span::default(),
-        job: Span::default(),
-        wake: Span::default(),
-        turn: 1,
-        capacity: 0,
-        wall: 0,
-        drift: 0,
+        ..Weather::default()
     }
 }
 
@@ -153,22 +146,23 @@ impl Wire {
         self.with(|net, air, out| net.break_links(LinkSelector::Client(client), how, air, out));
     }
 
+    fn notifications(&self) -> impl Iterator<Item = &Notification> {
+        self.events.iter().map(|(_, notification)| notification)
+    }
+
+    fn saw(&self, what: Notification) -> bool {
+        self.notifications().any(|it| *it == what)
+    }
+
     fn client_saw(&self, client: u32, what: &ClientSocketEvent) -> bool {
-        let what = Notification::Client(client, what.clone());
-        self.events
-            .iter()
-            .any(|(_, notification)| *notification == what)
+        self.saw(Notification::Client(client, what.clone()))
     }
 
     fn gone(&self, link: Link) -> Option<CloseReason> {
-        self.events
-            .iter()
-            .find_map(|(_, notification)| match notification {
-                Notification::Node(NODE, SocketEvent::Gone(gone, why)) if *gone == link => {
-                    Some(*why)
-                }
-                _ => None,
-            })
+        self.notifications().find_map(|it| match it {
+            Notification::Node(NODE, SocketEvent::Gone(gone, why)) if *gone == link => Some(*why),
+            _ => None,
+        })
     }
 
     fn client_got(&self, link: Link) -> Vec<u8> {
@@ -233,14 +227,8 @@ fn large_sends_are_segmented() {
         Took::Some(50_000)
     );
     wire.run(SECOND);
-    let tells = wire.events.iter();
-    let pieces = tells.filter(|(_, notification)| {
-        matches!(
-            notification,
-            Notification::Client(_, ClientSocketEvent::Received(..))
-        )
-    });
-    let pieces = pieces.count();
+    let is_piece = |it: &&_| matches!(it, Notification::Client(_, ClientSocketEvent::Received(..)));
+    let pieces = wire.notifications().filter(is_piece).count();
     assert!((3..100).contains(&pieces), "{pieces} pieces");
     wire.client_sends(link, b"a");
     wire.run(SECOND);
@@ -254,12 +242,7 @@ fn connection_without_listener_is_refused() {
     let link = wire.connect(1);
     wire.run(SECOND);
     let gone = Notification::Client(1, ClientSocketEvent::Gone(link));
-    let events: Vec<_> = wire
-        .events
-        .iter()
-        .map(|(_, notification)| notification)
-        .collect();
-    assert_eq!(events, [&gone]);
+    assert_eq!(Vec::from_iter(wire.notifications()), [&gone]);
     assert!(wire.net.links.is_empty());
 }
 
@@ -279,15 +262,10 @@ fn crash_or_partition_affects_only_its_node() {
     }
     wire.run(SECOND);
     let readable = |node, link| Notification::Node(node, SocketEvent::Readable(link));
-    let saw = |wire: &Wire, what: Notification| {
-        wire.events
-            .iter()
-            .any(|(_, notification)| *notification == what)
-    };
-    assert!(saw(&wire, readable(NODE, here)));
-    assert!(!saw(&wire, readable(other, there)));
+    assert!(wire.saw(readable(NODE, here)));
+    assert!(!wire.saw(readable(other, there)));
     wire.run(9 * SECOND);
-    assert!(saw(&wire, readable(other, there)));
+    assert!(wire.saw(readable(other, there)));
     wire.with(|net, air, _| net.process_died(other, air));
     wire.run(SECOND);
     assert!(wire.client_saw(1, &ClientSocketEvent::Gone(there)));
@@ -338,11 +316,8 @@ fn node_that_does_not_read_blocks_the_client() {
     wire.client_sends(link, &text(link, 0, 10_000));
     wire.run(SECOND);
     let unread = |wire: &Wire| {
-        wire.net.links[&link]
-            .unread
-            .iter()
-            .map(Bytes::len)
-            .sum::<usize>()
+        let buffers = wire.net.links[&link].unread.iter();
+        buffers.map(Bytes::len).sum::<usize>()
     };
     assert_eq!(unread(&wire), 4_000);
     assert!(matches!(wire.recv(link, 100), Got::Bytes(_)));
@@ -512,14 +487,8 @@ fn orderly_close_delivers_everything() {
     wire.with(|net, air, _| net.node_close(link, air));
     wire.run(SECOND);
     assert_eq!(wire.client_got(link), text(link, 0, 3_000));
-    let last = wire
-        .events
-        .last()
-        .map(|(_, notification)| notification.clone());
-    assert_eq!(
-        last,
-        Some(Notification::Client(1, ClientSocketEvent::Gone(link)))
-    );
+    let gone = Notification::Client(1, ClientSocketEvent::Gone(link));
+    assert_eq!(wire.notifications().last(), Some(&gone));
     assert_eq!(wire.gone(link), None, "the closing end is not notified");
     assert!(wire.net.links.is_empty());
 }
@@ -610,19 +579,12 @@ impl Fuzzer {
                 ) => {
                     assert!(self.node_open.contains(&link));
                 }
-                Notification::Client(
-                    _,
-                    ClientSocketEvent::Connected(link)
-                    | ClientSocketEvent::Received(link, _)
-                    | ClientSocketEvent::HungUp(link),
-                ) => {
-                    assert!(self.client_open.contains_key(&link));
-                }
                 Notification::Client(_, ClientSocketEvent::Gone(link)) => {
-                    assert!(
-                        self.client_open.remove(&link).is_some(),
-                        "{link:?} is gone twice"
-                    );
+                    let client = self.client_open.remove(&link);
+                    assert!(client.is_some(), "{link:?} is gone twice");
+                }
+                Notification::Client(_, event) => {
+                    assert!(self.client_open.contains_key(&event.link()));
                 }
             }
         }
@@ -817,22 +779,18 @@ fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientSocketEvent)> {
         wire.node_sends(link, &[7; 3_000]);
         wire.run(SECOND);
         // Link ids are left out, because they are counted over the run.
-        all.extend(
-            wire.events
-                .drain(..)
-                .filter_map(|(at, notification)| match notification {
-                    Notification::Client(2, ClientSocketEvent::Connected(_)) => {
-                        Some((at, ClientSocketEvent::Connected(Link(0))))
-                    }
-                    Notification::Client(2, ClientSocketEvent::Gone(_)) => {
-                        Some((at, ClientSocketEvent::Gone(Link(0))))
-                    }
-                    Notification::Client(2, ClientSocketEvent::Received(_, bytes)) => {
-                        Some((at, ClientSocketEvent::Received(Link(0), bytes)))
-                    }
-                    _ => None,
-                }),
-        );
+        for (at, notification) in wire.events.drain(..) {
+            let Notification::Client(2, event) = notification else {
+                continue;
+            };
+            let event = match event {
+                ClientSocketEvent::Connected(_) => ClientSocketEvent::Connected(Link(0)),
+                ClientSocketEvent::Gone(_) => ClientSocketEvent::Gone(Link(0)),
+                ClientSocketEvent::Received(_, it) => ClientSocketEvent::Received(Link(0), it),
+                ClientSocketEvent::HungUp(_) => continue,
+            };
+            all.push((at, event));
+        }
     }
     all
 }
@@ -841,10 +799,7 @@ fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientSocketEvent)> {
 fn fault_of_one_client_does_not_affect_another() {
     let events = events_of_second_client(false);
     assert_eq!(events, events_of_second_client(true));
-    assert!(
-        events
-            .iter()
-            .any(|(_, notification)| matches!(notification, ClientSocketEvent::Gone(_)))
-    );
+    let mut all = events.iter();
+    assert!(all.any(|(_, it)| matches!(it, ClientSocketEvent::Gone(_))));
     assert!(events.len() > 100);
 }

@@ -20,16 +20,15 @@ impl Rig {
         self.take(Effect::Send(conn, Parts(parts)));
     }
 
-    /// The number of bytes that the client received.
-    fn arrived(&self) -> usize {
-        let pieces = self
-            .client_events
-            .iter()
-            .map(|notification| match notification {
-                ClientSocketEvent::Received(_, bytes) => bytes.len(),
-                _ => 0,
-            });
-        pieces.sum()
+    /// The bytes that the client received.
+    fn arrived(&self) -> Vec<u8> {
+        let mut all = Vec::new();
+        for event in &self.client_events {
+            if let ClientSocketEvent::Received(_, bytes) = event {
+                all.extend_from_slice(bytes);
+            }
+        }
+        all
     }
 
     /// All remaining events, by turn.
@@ -88,8 +87,8 @@ fn sent_is_reported_before_or_after_arrival() {
             rig.send(conn, vec![Part::Bytes(Bytes::from_static(b"x"))]);
             let events = rig.next_turn();
             assert!(matches!(events[..], [Event::Sent(_, sent, _)] if sent == count));
-            before += u32::from(rig.arrived() as u64 != count);
-            after += u32::from(rig.arrived() as u64 == count);
+            before += u32::from(rig.arrived().len() as u64 != count);
+            after += u32::from(rig.arrived().len() as u64 == count);
             while rig.happen() {}
         }
     }
@@ -127,15 +126,8 @@ fn close_now_may_leave_a_range_partly_sent() {
         // From here on, the range may be overwritten.
         rig.issue(write(1, 0, &[8; 50_000]));
         rig.turns();
-        let received = rig
-            .client_events
-            .iter()
-            .filter_map(|notification| match notification {
-                ClientSocketEvent::Received(_, bytes) => Some(bytes),
-                _ => None,
-            });
-        assert!(received.flatten().all(|byte| *byte == 7));
-        partly += usize::from((1..50_000).contains(&rig.arrived()));
+        assert!(rig.arrived().iter().all(|byte| *byte == 7));
+        partly += usize::from((1..50_000).contains(&rig.arrived().len()));
     }
     assert!(partly > 0, "no range was partly sent");
 }
@@ -147,7 +139,7 @@ fn overwriting(what: DiskOp, sent: bool) -> bool {
     rig.on_net(|net, air| net.reading(CLIENT, sent, air));
     rig.send(conn, vec![range(1, 1000, 40_000)]);
     rig.turns();
-    assert_eq!(rig.arrived() == 40_000, sent);
+    assert_eq!(rig.arrived().len() == 40_000, sent);
     // Writes next to the range, reads and syncs are allowed.
     assert_eq!(rig.run(write(1, 0, &[1; 1000])), DONE);
     assert_eq!(rig.run(write(1, 41_000, &[1; 1000])), DONE);
@@ -182,6 +174,6 @@ fn failed_read_of_a_range_closes_the_connection() {
             panic!("{events:?}");
         };
         assert_eq!(*why, CloseReason::Disk(File(1), Fault::Broken));
-        assert_eq!(rig.env.nodes[0].failed.len(), 1);
+        assert_eq!(rig.failed().len(), 1);
     }
 }

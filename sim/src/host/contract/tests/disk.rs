@@ -181,19 +181,6 @@ fn timing_differs_between_incarnations() {
 }
 
 #[test]
-fn clone_behaves_identically() {
-    let mut rig = Rig::new(3);
-    rig.run(open(1, ROOT, "a", Mode::Create)).expect("opened");
-    for at in 0..20 {
-        rig.issue(write(1, at * 3, b"abc"));
-        rig.issue(sync(1));
-    }
-    let mut clone = rig.clone();
-    assert_eq!(rig.rest(), clone.rest());
-    assert_eq!(rig.bytes("a"), clone.bytes("a"));
-}
-
-#[test]
 fn a_removal_may_be_half_done() {
     let mut left = BTreeSet::new();
     for seed in 0..200 {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode};
 
-use super::{DONE, Disk, DiskResult, ROOT, Rig, bytes, make_dir, open, opened, read, sync, write};
-use crate::host::rig::one_of_each;
+use super::{DONE, Disk, ROOT, Rig, bytes, make_dir, open, opened, read, sync, write};
+use crate::host::rig::{failed_with, one_of_each};
 use crate::script::{Chance, SECOND};
 
 const FILE: File = File(1);
@@ -30,7 +30,7 @@ fn failed_write_stores_any_of_its_sectors() {
             let mut rig = with_file(seed, chance);
             // Only a write beyond the allocation can find the disk full.
             assert_eq!(rig.run(write(1, 512, &[2; 4096])), Err(fault));
-            assert_eq!(rig.env.nodes[0].failed, [format!("{} a", chance.name())]);
+            assert_eq!(rig.failed(), [format!("{} a", chance.name())]);
             heal(&mut rig);
             let result = rig.run(read(1, 0, 9000));
             let there = bytes(&result);
@@ -68,7 +68,7 @@ fn failed_sync_loses_data_immediately_or_at_power_loss() {
             let mut rig = rig.with_failing_file(chance);
             assert_eq!(rig.run(write(1, 0, &[2; 512])), DONE);
             assert_eq!(rig.run(sync(1)), Err(Fault::Broken));
-            assert_eq!(rig.env.nodes[0].failed, [format!("{} a", chance.name())]);
+            assert_eq!(rig.failed(), [format!("{} a", chance.name())]);
             heal(&mut rig);
             let result = rig.run(read(1, 0, 1));
             assert_eq!(bytes(&result), [shown], "{chance:?}");
@@ -95,14 +95,9 @@ fn a_failed_sync_of_a_directory_makes_no_name_durable() {
 fn reads_fail() {
     let mut rig = with_file(1, Chance::ReadFails);
     assert_eq!(rig.run(read(1, 0, 9)), Err(Fault::Broken));
-    assert_eq!(rig.env.nodes[0].failed, ["read-fails a"]);
+    assert_eq!(rig.failed(), ["read-fails a"]);
     heal(&mut rig);
     assert_eq!(bytes(&rig.run(read(1, 0, 2))), [1, 1]);
-}
-
-fn failing(results: &[(&'static str, DiskResult)], fault: Fault) -> Vec<&'static str> {
-    let failed = results.iter().filter(|(_, result)| *result == Err(fault));
-    failed.map(|(what, _)| *what).collect()
 }
 
 #[test]
@@ -111,17 +106,17 @@ fn full_disk_fails_only_operations_that_need_space() {
     for seed in 0..20 {
         let mut rig = with_file(seed, Chance::Full);
         let results = one_of_each(&mut rig);
-        assert_eq!(failing(&results, Fault::Full), full, "by chance");
-        assert_eq!(rig.env.nodes[0].failed.len(), full.len());
+        assert_eq!(failed_with(&results, Fault::Full), full, "by chance");
+        assert_eq!(rig.failed().len(), full.len());
 
         let mut rig = with_file(seed, Chance::SegmentBreaks);
         rig.env.nodes[0].full = true;
         let results = one_of_each(&mut rig);
-        assert_eq!(failing(&results, Fault::Full), full, "for a while");
+        assert_eq!(failed_with(&results, Fault::Full), full, "for a while");
         let space = &results[13].1;
         assert!(matches!(space, Ok(DiskOutput::Space { free: 0, .. })));
         assert!(
-            rig.env.nodes[0].failed.is_empty(),
+            rig.failed().is_empty(),
             "a full disk is in the fault log already"
         );
         assert_eq!(
@@ -158,7 +153,7 @@ fn failed_directory_operation_may_take_effect() {
     for seed in 0..60 {
         let mut rig = with_file(seed, Chance::NamesFail);
         let results = one_of_each(&mut rig);
-        let failed = failing(&results, Fault::Broken);
+        let failed = failed_with(&results, Fault::Broken);
         let names = [
             "open", "create", "make", "rename", "remove", "list", "space",
         ];

@@ -5,5 +5,5 @@ mod disk;
 mod faults;
 
 use super::super::rig::{
-    DONE, Disk, DiskResult, ROOT, Rig, bytes, make_dir, open, opened, read, remove, sync, write,
+    DONE, Disk, ROOT, Rig, bytes, make_dir, open, opened, read, remove, sync, write,
 };
