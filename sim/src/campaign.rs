@@ -9,7 +9,7 @@ use std::{env, fs};
 use ottla_sim::history::pairs::{EXCLUDED, Feature, Pairs};
 use ottla_sim::script::text;
 use ottla_sim::search::{self, Run, Search};
-use ottla_sim::summary::{self, Summary};
+use ottla_sim::summary::Summary;
 use ottla_sim::{failing, shrink, sites};
 
 use crate::arguments::{CoverageArgs, HuntArgs, Outputs};
@@ -46,7 +46,7 @@ pub fn coverage(args: CoverageArgs) -> Result<bool, String> {
     }
     let met = sites::met(&summary.sites);
     let mut rows: Vec<(&String, &u64)> = met.iter().collect();
-    rows.sort_by_key(|(name, count)| (**count, (*name).clone()));
+    rows.sort_by_key(|&(name, count)| (count, name));
     for (name, count) in &rows {
         println!("{count:>12}  {name}");
     }
@@ -176,7 +176,7 @@ fn write_hashes(summary: &Summary, outputs: &Outputs) -> Result<(), String> {
     let Some(file) = &outputs.hashes else {
         return Ok(());
     };
-    let lines: Vec<String> = summary::lines(&summary.hashes).collect();
+    let lines: Vec<String> = summary.hashes.values().cloned().collect();
     write(file, &(lines.join("\n") + "\n"))
 }
 

@@ -130,11 +130,8 @@ fn history(seed: u64, planted: Option<&str>) -> Outcome {
         .exporting()
         .run();
     report.history.iter().for_each(|line| println!("{line}"));
-    if !report
-        .history
-        .iter()
-        .any(|it| it.contains(r#""op":"write""#))
-    {
+    let mut lines = report.history.iter();
+    if !lines.any(|it| it.contains(r#""op":"write""#)) {
         eprintln!("seed {seed} has no writes that jepsen/check can verify; try another seed");
     }
     if let Some(failure) = &report.failure {
@@ -160,10 +157,8 @@ fn measure_scale(size: scale::Size) -> Outcome {
         "RSS MiB"
     );
     scale::measure(size, |phase| {
-        let (work, cpu) = (
-            &phase.work,
-            phase.work.cpu.values().map(Duration::as_secs_f64),
-        );
+        let work = &phase.work;
+        let cpu = work.cpu.values().map(Duration::as_secs_f64);
         println!(
             "{:<26} {:>9.1} {:>9} {:>9} {:>9} {:>9} {:>9} {:>8.1} {:>8.2} {:>8.2} {:>8} {:>8}",
             phase.name,

@@ -38,7 +38,7 @@ pub enum Finding {
 impl Demonstration {
     /// Runs the script, with and without its bug.
     pub fn replay(&self) -> Finding {
-        judge(&self.script, fired(&self.script), Some(&self.oracle))
+        classify(&self.script, fired(&self.script), Some(&self.oracle))
     }
 }
 
@@ -51,7 +51,7 @@ pub fn find(bug: &Planted, outdated: Option<&Demonstration>, within: u64, jobs: 
             let mut script = Script::clone(&outdated.script);
             script.seed = seed;
             let script = Arc::new(script);
-            match judge(&script, fired(&script), oracle) {
+            match classify(&script, fired(&script), oracle) {
                 Finding::Missed => {}
                 finding => return finding,
             }
@@ -67,7 +67,7 @@ pub fn find(bug: &Planted, outdated: Option<&Demonstration>, within: u64, jobs: 
     let mut finding = Finding::Missed;
     search::run(&search, |run| {
         let fired = run.report.failure.map(|it| it.violation.oracle);
-        finding = judge(&run.script, fired, oracle);
+        finding = classify(&run.script, fired, oracle);
         match finding {
             Finding::Missed => ControlFlow::Continue(()),
             Finding::Shown(_) | Finding::Real(_) => ControlFlow::Break(()),
@@ -88,7 +88,7 @@ fn fired(script: &Arc<Script>) -> Option<&'static str> {
     report.failure.map(|it| it.violation.oracle)
 }
 
-fn judge(script: &Arc<Script>, fired_with_bug: Option<&str>, wanted: Option<&str>) -> Finding {
+fn classify(script: &Arc<Script>, fired_with_bug: Option<&str>, wanted: Option<&str>) -> Finding {
     let Some(oracle) = fired_with_bug else {
         return Finding::Missed;
     };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::commands::search::script;
 use crate::script::{Fault, Script, Trigger};
 use crate::swarm::Profile;
-use crate::world::World;
+use crate::world::{Report, World};
 
 /// One line with the hash of each seed. `shipped` forces the production limits and removes the
 /// strikes, for comparison with a build that has neither other limits nor sites.
@@ -29,9 +29,13 @@ pub fn hashes(
                 fault.what != Fault::Age && !needs_sites
             });
         }
-        let report = World::new(Arc::new(script), false).run();
-        format!("{seed} {} {}", report.counts.steps, report.hash)
+        line(seed, &World::new(Arc::new(script), false).run())
     })
+}
+
+/// The seed, the step count and the trace hash of a run.
+pub(super) fn line(seed: u64, report: &Report) -> String {
+    format!("{seed} {} {}", report.counts.steps, report.hash)
 }
 
 /// Runs the seeds in this program and in `other`, or twice in this one. Returns the differences.
@@ -60,18 +64,14 @@ pub fn compare(
         text.lines().map(str::to_owned).collect()
     };
     let (one, two) = (lines(&one), lines(&two));
-    if one.len() as u64 != last - first + 1 {
-        return Err(format!(
-            "the child process ran only {} of {} seeds",
-            one.len(),
-            last - first + 1
-        ));
+    let (ran, all) = (one.len() as u64, last - first + 1);
+    if ran != all {
+        return Err(format!("the child process ran only {ran} of {all} seeds"));
     }
-    let pairs = one
-        .iter()
-        .zip(two.iter().map(Some).chain(std::iter::repeat(None)));
-    Ok(pairs
-        .filter(|(one, two)| Some(*one) != *two)
-        .map(|(one, two)| format!("{one} and {}", two.map_or("nothing", |two| two)))
-        .collect())
+    let pairs = one.iter().enumerate().map(|(at, one)| (one, two.get(at)));
+    let differing = pairs.filter(|(one, two)| Some(*one) != *two);
+    let describe = |(one, two): (&String, Option<&String>)| {
+        format!("{one} and {}", two.map_or("nothing", |two| two))
+    };
+    Ok(differing.map(describe).collect())
 }

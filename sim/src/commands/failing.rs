@@ -43,16 +43,12 @@ fn configuration(script: &Script) -> String {
         }
     });
     parts.push(roles.collect::<Vec<_>>().join(" + "));
-    let flags = [
-        ("dynamic quorum", script.topology.dynamic_quorum),
-        ("aged", script.aged),
-    ];
-    parts.extend(
-        flags
-            .iter()
-            .filter(|(_, is_set)| *is_set)
-            .map(|(name, _)| (*name).to_owned()),
-    );
+    if script.topology.dynamic_quorum {
+        parts.push("dynamic quorum".to_owned());
+    }
+    if script.aged {
+        parts.push("aged".to_owned());
+    }
     parts.extend(script.planted.iter().map(|id| format!("planted {id}")));
     let settings = script.settings.iter();
     parts.extend(settings.map(|(key, value)| format!("{key}={value}")));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::commands::determinism;
 use crate::commands::search::Run;
 use crate::history::pairs::Pairs;
 use crate::history::tally::Tally;
@@ -26,20 +27,12 @@ pub struct Summary {
     pub rules_ended: BTreeMap<&'static str, u64>,
     /// The number of runs that reached each `sometimes!` site.
     pub sites: BTreeMap<&'static str, u64>,
-    /// The numbers of requests and responses.
-    pub sent: (u64, u64),
     /// The responses by API.
     pub tally: Tally,
     /// The features that have met on one partition.
     pub pairs: Pairs,
-    /// The step count and trace hash of each seed.
-    pub hashes: BTreeMap<u64, (u64, String)>,
-}
-
-/// Formats the hashes, one seed per line.
-pub fn lines(hashes: &BTreeMap<u64, (u64, String)>) -> impl Iterator<Item = String> {
-    let lines = hashes.iter();
-    lines.map(|(seed, (steps, hash))| format!("{seed} {steps} {hash}"))
+    /// The line of each seed for a determinism check.
+    pub hashes: BTreeMap<u64, String>,
 }
 
 impl Summary {
@@ -60,14 +53,12 @@ impl Summary {
             self.variants += 1;
         } else {
             self.seeds += 1;
-            let hash = (report.counts.steps, report.hash.clone());
-            self.hashes.insert(run.origin.seed, hash);
+            let seed = run.origin.seed;
+            self.hashes.insert(seed, determinism::line(seed, report));
         }
         self.events += report.counts.steps;
         self.virtual_time += u128::from(report.ended);
         self.busy += run.cost;
-        self.sent.0 += report.counts.sent;
-        self.sent.1 += report.counts.responded;
         self.tally.add(&report.tally);
         self.pairs.add(&report.pairs);
         for site in report.sites.keys() {

@@ -288,16 +288,9 @@ mod tests {
         for dir in ["t1-0", "t1-12", "__cluster_metadata-0", "t2-0.aa-delete"] {
             media.make_dir(dir).expect("the disk has space");
             let metadata = format!("version: 0\ntopic_id: {}", Uuid(TOPIC));
-            put(
-                &mut media,
-                &format!("{dir}/partition.metadata"),
-                metadata.as_bytes(),
-            );
-            put(
-                &mut media,
-                &format!("{dir}/leader-epoch-checkpoint"),
-                b"0\n1\n0 0\n",
-            );
+            let path = |name: &str| format!("{dir}/{name}");
+            put(&mut media, &path("partition.metadata"), metadata.as_bytes());
+            put(&mut media, &path("leader-epoch-checkpoint"), b"0\n1\n0 0\n");
             for base in [0, 30] {
                 let at = |suffix: &str| format!("{dir}/{base:020}.{suffix}");
                 put(&mut media, &at("log"), &segment(base));
@@ -312,6 +305,14 @@ mod tests {
         put(&mut media, "recovery-point-offset-checkpoint", b"0\n0\n");
         media.sync_dir("").expect("the directory exists");
         media
+    }
+
+    fn of_segment(kind: DamageKind, place: u64) -> Damage {
+        Damage {
+            target: Target::Segment,
+            place,
+            kind,
+        }
     }
 
     fn files(media: &Storage) -> BTreeMap<String, Vec<u8>> {
@@ -381,11 +382,7 @@ mod tests {
             media.sync_dir(dir).expect("the directory exists");
         }
         for place in 0..50 {
-            let how = Damage {
-                target: Target::Segment,
-                kind: DamageKind::Misdirected,
-                place,
-            };
+            let how = of_segment(DamageKind::Misdirected, place);
             assert_eq!(damage(&mut media, &how, Draw::new(place)), None);
         }
     }
@@ -438,11 +435,7 @@ mod tests {
                 media.mark_sent(status.node, 0, status.len).expect("a file");
             }
         }
-        let how = Damage {
-            target: Target::Segment,
-            place: 100,
-            kind: DamageKind::Cut,
-        };
+        let how = of_segment(DamageKind::Cut, 100);
         let entry = damage(&mut media, &how, Draw::new(1));
         assert!(matches!(entry, Some(Entry::Damaged { from: 1.., .. })));
         assert_eq!(media.changed_sent_bytes(), None);
@@ -451,11 +444,7 @@ mod tests {
     #[test]
     fn empty_disk_is_left_alone() {
         let mut media = Storage::new(1 << 20);
-        let how = Damage {
-            target: Target::Segment,
-            place: 5,
-            kind: DamageKind::Gone,
-        };
+        let how = of_segment(DamageKind::Gone, 5);
         assert_eq!(damage(&mut media, &how, Draw::new(1)), None);
     }
 }

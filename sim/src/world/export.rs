@@ -42,44 +42,25 @@ impl Export {
                 || name.starts_with("unclean")
         };
         let (mut created, mut shortened) = (BTreeSet::new(), BTreeSet::new());
-        for op in script.operations() {
-            match op {
-                Operation::CreateTopic {
-                    topic, settings, ..
-                } => {
-                    let is_default = settings.iter().all(|(name, _)| name != "retention.ms");
-                    let inherits = is_default
-                        && script
-                            .settings
-                            .keys()
-                            .any(|name| name.starts_with("log.ret") && shortens(name));
-                    let is_short = inherits
-                        || settings
-                            .iter()
-                            .any(|(name, value)| shortens(name) && value != "-1");
-                    if is_short {
-                        &mut shortened
-                    } else {
-                        &mut created
-                    }
-                    .insert(*topic);
-                }
-                Operation::DeleteTopic { topic, .. } => _ = shortened.insert(*topic),
-                Operation::DeleteRecords { place, .. } => _ = shortened.insert(place.topic),
-                _ => {}
-            }
+        let mut names = script.settings.keys();
+        let brokers_shorten = names.any(|name| name.starts_with("log.ret") && shortens(name));
+        for (topic, settings) in script.created_topics() {
+            let inherits = settings.iter().all(|(name, _)| name != "retention.ms");
+            let mut limits = settings.iter().filter(|(name, _)| shortens(name));
+            match inherits && brokers_shorten || limits.any(|(_, value)| value != "-1") {
+                true => shortened.insert(topic),
+                false => created.insert(topic),
+            };
         }
+        shortened.extend(script.operations().filter_map(|op| match op {
+            Operation::DeleteTopic { topic, .. } => Some(*topic),
+            Operation::DeleteRecords { place, .. } => Some(place.topic),
+            _ => None,
+        }));
+        let lasting = created.difference(&shortened);
         Export {
-            lasting: created
-                .difference(&shortened)
-                .map(|topic| format!("t{topic}"))
-                .collect(),
-            last_client: script
-                .clients
-                .iter()
-                .map(|client| client.id)
-                .max()
-                .unwrap_or(0),
+            lasting: lasting.map(|topic| format!("t{topic}")).collect(),
+            last_client: script.last_client_id(),
             ..Export::default()
         }
     }
@@ -154,13 +135,7 @@ impl Export {
     }
 
     fn on_fetched(&mut self, sent: &SentRequest, named: &Named, fetched: &Fetched) {
-        let is_committed = matches!(
-            sent.body,
-            Request::Fetch {
-                committed: true,
-                ..
-            }
-        );
+        let is_committed = matches!(sent.body, Request::Fetch { committed, .. } if committed);
         // `read_committed` returns only transactional batches.
         let plain = fetched.batches.iter().filter(|it| !it.is_transactional());
         let plain = plain.map(|batch| (batch, false));

@@ -84,11 +84,8 @@ pub(super) fn inquiry(s: &mut Stream, topology: &Topology) -> Bytes {
                 name: s.coin().then(|| (*s.pick(&UNDELETABLE)).into()),
                 topic_id: unknown_id,
             });
-            frame!(
-                DeleteTopics,
-                6,
-                message!(DeleteTopicsRequest { topics: topics })
-            )
+            let request = message!(DeleteTopicsRequest { topics: topics });
+            frame!(DeleteTopics, 6, request)
         }
         12 if s.coin() => add_voter(node, unknown_id),
         12 => remove_voter(node, unknown_id),
@@ -98,11 +95,8 @@ pub(super) fn inquiry(s: &mut Stream, topology: &Topology) -> Bytes {
         }
         13 | 14 => {
             let transactional_ids = list(s, |s| format!("x{}", s.below(4)).into());
-            frame!(
-                DescribeTransactions,
-                0,
-                DescribeTransactionsRequest { transactional_ids }
-            )
+            let request = DescribeTransactionsRequest { transactional_ids };
+            frame!(DescribeTransactions, 0, request)
         }
         _ => {
             let request = message!(ListTransactionsRequest {
@@ -218,28 +212,22 @@ fn alter_configs(s: &mut Stream) -> Bytes {
             resource_name,
             configs: configs.collect(),
         }];
-        return frame!(
-            AlterConfigs,
-            2,
-            AlterConfigsRequest {
-                resources,
-                validate_only
-            }
-        );
+        let request = AlterConfigsRequest {
+            resources,
+            validate_only,
+        };
+        return frame!(AlterConfigs, 2, request);
     }
     let resources = vec![incremental_alter_configs_request::AlterConfigsResource {
         resource_type,
         resource_name,
         configs,
     }];
-    frame!(
-        IncrementalAlterConfigs,
-        1,
-        IncrementalAlterConfigsRequest {
-            resources,
-            validate_only
-        }
-    )
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only,
+    };
+    frame!(IncrementalAlterConfigs, 1, request)
 }
 
 fn update_features(s: &mut Stream) -> Bytes {

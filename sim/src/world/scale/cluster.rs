@@ -214,10 +214,8 @@ impl Cluster {
             return Ok(());
         };
         process.turn_at = None;
-        let (clocks, began) = (
-            self.clock.now(NodeId(1), now, process.origin),
-            ThreadTime::now(),
-        );
+        let clocks = self.clock.now(NodeId(1), now, process.origin);
+        let began = ThreadTime::now();
         let outcome = process.turn(clocks, &mut self.env.outside(now, life), &mut self.work);
         let took = began.elapsed();
         *self.work.cpu.entry(id).or_default() += took;

@@ -4,17 +4,15 @@
 
 mod cluster;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ottla_broker::Broker;
 use ottla_machine::NodeId;
 use ottla_metadata::Image;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::{ApiKey, request};
 
+use super::inquiries::frame;
 use crate::script::{
-    Arm, Chances, MS, Nanos, NodeScript, Role, SECOND, Script, Span, Topology, US, Weather,
+    Arm, MS, Nanos, NodeScript, Role, SECOND, Script, Span, Topology, US, Weather,
 };
 use cluster::Cluster;
 pub use cluster::Work;
@@ -59,7 +57,7 @@ type Act<'a> = &'a dyn Fn(&mut Cluster) -> Result<(), String>;
 /// Runs all phases, and reports each as it ends. Fails if a node ends or a phase times out.
 pub fn measure(size: Size, mut report: impl FnMut(Phase)) -> Result<(), String> {
     let partitions = size.topics * size.partitions;
-    let whole = |cluster: &mut Cluster| wait(cluster, |it| is_whole(it, partitions));
+    let recover = |cluster: &mut Cluster| wait(cluster, |it| is_healthy(it, partitions));
     let broker = |nth: usize| NodeId((CONTROLLERS + 1 + nth) as i32);
     let phases: [(&'static str, Act<'_>); 8] = [
         ("form the cluster", &|it| start_all(it, 0)),
@@ -73,21 +71,21 @@ pub fn measure(size: Size, mut report: impl FnMut(Phase)) -> Result<(), String> 
         }),
         ("it returns", &|it| {
             it.start(broker(0));
-            whole(it)
+            recover(it)
         }),
         ("the controller fails", &|it| {
             let (old, _) = controller(it).ok_or("there is no controller")?;
             it.kill(old);
             wait(it, |it| controller(it).is_some())?;
             it.start(old);
-            whole(it)
+            recover(it)
         }),
         ("rolling restart of 3", &|it| {
             (0..RESTARTS).map(broker).try_for_each(|id| {
                 it.stop(id, TIMEOUT);
                 wait(it, |it| it.broker(id).is_none())?;
                 it.start(id);
-                whole(it)
+                recover(it)
             })
         }),
         ("all nodes crash and start", &|it| {
@@ -126,16 +124,11 @@ fn script(brokers: usize) -> Script {
     };
     Script {
         seed: 1,
-        planted: None,
-        limits: None,
-        aged: false,
         topology: Topology {
             nodes: (0..CONTROLLERS + brokers).map(node).collect(),
             ..Topology::default()
         },
         arm: Arm::DriverCore,
-        horizon: 0,
-        settings: BTreeMap::new(),
         weather: Weather {
             latency: span(200 * US),
             segment: 256 << 10,
@@ -149,12 +142,7 @@ fn script(brokers: usize) -> Script {
             wall: 1_700_000_000_000,
             drift: 0,
         },
-        chances: Chances::default(),
-        faults: Vec::new(),
-        clients: Vec::new(),
-        applications: Vec::new(),
-        security: None,
-        store: None,
+        ..Script::default()
     }
 }
 
@@ -169,12 +157,10 @@ fn wait(cluster: &mut Cluster, condition: impl Fn(&Cluster) -> bool) -> Result<(
 }
 
 fn start_all(cluster: &mut Cluster, partitions: usize) -> Result<(), String> {
-    cluster
-        .script
-        .topology
-        .ids()
-        .for_each(|id| cluster.start(id));
-    wait(cluster, |it| is_whole(it, partitions))
+    for id in cluster.script.topology.ids() {
+        cluster.start(id);
+    }
+    wait(cluster, |it| is_healthy(it, partitions))
 }
 
 fn create_topics(cluster: &mut Cluster, broker: NodeId, size: Size) -> Result<(), String> {
@@ -186,7 +172,7 @@ fn create_topics(cluster: &mut Cluster, broker: NodeId, size: Size) -> Result<()
             controller(it).is_some_and(|(_, image)| image.topics().count() == end)
         })?;
     }
-    wait(cluster, |it| is_whole(it, topics * size.partitions))
+    wait(cluster, |it| is_healthy(it, topics * size.partitions))
 }
 
 fn create_topics_request(numbers: std::ops::Range<usize>, partitions: usize) -> Bytes {
@@ -201,8 +187,7 @@ fn create_topics_request(numbers: std::ops::Range<usize>, partitions: usize) -> 
         timeout_ms: 60_000,
         validate_only: false,
     };
-    let frame = request(ApiKey::CreateTopics, 7, 1, None, |it| body.encode(it, 7));
-    frame.expect("the request is valid").bytes
+    frame!(CreateTopics, 7, body)
 }
 
 /// The active controller and its metadata, if all of that is committed.
@@ -222,11 +207,8 @@ fn agreed_image(cluster: &Cluster) -> Option<&Image> {
         node.unready_reason().is_none()
             && node.committed_image().map(|it| it.offset) == Some(image.offset)
     };
-    let mut nodes = cluster
-        .script
-        .topology
-        .ids()
-        .filter_map(|id| cluster.broker(id));
+    let ids = cluster.script.topology.ids();
+    let mut nodes = ids.filter_map(|id| cluster.broker(id));
     nodes.all(is_current).then_some(image)
 }
 
@@ -238,7 +220,7 @@ fn has_failed_over(cluster: &Cluster, failed: NodeId) -> bool {
 }
 
 /// Whether every broker is active, and every replica is open and in sync.
-fn is_whole(cluster: &Cluster, partitions: usize) -> bool {
+fn is_healthy(cluster: &Cluster, partitions: usize) -> bool {
     let brokers = || cluster.script.topology.brokers();
     let open = || {
         brokers()
