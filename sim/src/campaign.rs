@@ -93,7 +93,7 @@ fn print_pairs(pairs: &Pairs) {
 }
 
 /// Adds a search to the summary, shows its progress and reports its failures. It ends early when
-/// `is_last` says so.
+/// `is_last` returns true.
 pub fn run(
     search: &Search,
     summary: &mut Summary,

@@ -1,8 +1,8 @@
 //! An oracle that can no longer fire passes every run. A *demonstration* guards against that: it is
 //! a script that fires the oracle with a planted bug, and passes without it.
 //!
-//! A change to the core can shift a run so that its script misses the bug. [`find`] then searches for
-//! another. It counts runs and not time, so its result is the same on every machine.
+//! A change to the core can shift a run so that its script misses the bug. [`find`] then searches
+//! for another. It counts runs and not time, so its result is the same on every machine.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ impl Demonstration {
     }
 }
 
-/// Searches for a script that shows `bug`: the outdated one with other timings, and then up to `within`
-/// seeds. The script must fire the same oracle as the outdated one.
+/// Searches for a script that shows `bug`: the outdated one with other timings, and then up to
+/// `within` seeds. The script must fire the same oracle as the outdated one.
 pub fn find(bug: &Planted, outdated: Option<&Demonstration>, within: u64, jobs: usize) -> Finding {
     let oracle = outdated.map(|it| it.oracle.as_str());
     if let Some(outdated) = outdated {
@@ -88,7 +88,7 @@ fn fired(script: &Arc<Script>) -> Option<&'static str> {
     report.failure.map(|it| it.violation.oracle)
 }
 
-fn classify(script: &Arc<Script>, fired_with_bug: Option<&str>, wanted: Option<&str>) -> Finding {
+fn classify(script: &Arc<Script>, fired_with_bug: Option<&str>, expected: Option<&str>) -> Finding {
     let Some(oracle) = fired_with_bug else {
         return Finding::Missed;
     };
@@ -96,8 +96,8 @@ fn classify(script: &Arc<Script>, fired_with_bug: Option<&str>, wanted: Option<&
     if fired(&plain).is_some() {
         return Finding::Real(plain);
     }
-    if wanted.is_some_and(|wanted| wanted != oracle) {
-        // Another oracle says nothing about the one that this bug stands for.
+    if expected.is_some_and(|expected| expected != oracle) {
+        // Another oracle proves nothing about the one that this bug stands for.
         return Finding::Missed;
     }
     Finding::Shown(Demonstration {

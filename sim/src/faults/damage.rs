@@ -159,8 +159,8 @@ fn stray(
     let near = (0..sectors.min(4)).filter_map(|step| read(chosen.node, (first + step) % sectors));
     let far = (1..candidates.len().min(5)).filter_map(|step| {
         let other = &candidates[(nth + step) % candidates.len()];
-        let whole = other.len == chosen.len && chosen.len <= SECTOR;
-        let detectable = target != Target::ProducerSnapshot || !whole;
+        let is_complete = other.len == chosen.len && chosen.len <= SECTOR;
+        let detectable = target != Target::ProducerSnapshot || !is_complete;
         detectable.then(|| read(other.node, 0)).flatten()
     });
     let before = on_disk::file(media, &chosen.path)?;

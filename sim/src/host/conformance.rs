@@ -113,7 +113,7 @@ impl Network for Wire {
         let peer = self.callers.len();
         let link = self
             .rig
-            .on_net(|net, air| net.connect(client(peer), NODE, listener, air));
+            .on_net(|net, ctx| net.connect(client(peer), NODE, listener, ctx));
         let end = self.rig.env.net.client_end(link);
         self.callers.push(Caller {
             link,
@@ -129,15 +129,15 @@ impl Network for Wire {
         }
         let (link, client) = (self.callers[peer].link, client(peer));
         let mut out = Vec::new();
-        self.rig.on_net(|net, air| match what {
-            PeerAction::Send(bytes) => net.client_send(link, bytes, air),
-            PeerAction::ShutdownWrite => net.client_finish(link, air),
-            PeerAction::Close => net.client_close(link, air),
+        self.rig.on_net(|net, ctx| match what {
+            PeerAction::Send(bytes) => net.client_send(link, bytes, ctx),
+            PeerAction::ShutdownWrite => net.client_finish(link, ctx),
+            PeerAction::Close => net.client_close(link, ctx),
             PeerAction::Reset => {
-                net.break_links(LinkSelector::Client(client), BreakHow::Reset, air, &mut out);
+                net.break_links(LinkSelector::Client(client), BreakHow::Reset, ctx, &mut out);
             }
-            PeerAction::StopReading => net.reading(client, false, air),
-            PeerAction::ResumeReading => net.reading(client, true, air),
+            PeerAction::StopReading => net.reading(client, false, ctx),
+            PeerAction::ResumeReading => net.reading(client, true, ctx),
         });
         self.rig.deliver(out);
     }

@@ -145,20 +145,20 @@ impl Outside<'_> {
     /// Opens a connection to another node.
     pub fn dial(&mut self, to: &Endpoint) -> Link {
         let node = node_of(self.life);
-        let (net, mut air) = self.air();
-        net.dial(node, to, &mut air)
+        let (net, mut ctx) = self.network();
+        net.dial(node, to, &mut ctx)
     }
 
     /// The network, and the context for calls to it.
-    pub fn air(&mut self) -> (&mut Net, NetContext<'_>) {
-        let air = NetContext {
+    pub fn network(&mut self) -> (&mut Net, NetContext<'_>) {
+        let ctx = NetContext {
             now: self.now,
             draw: self.draw,
             weather: self.weather,
             dice: self.dice,
             agenda: self.agenda,
         };
-        (self.net, air)
+        (self.net, ctx)
     }
 }
 
@@ -262,14 +262,14 @@ impl Environment {
 
     /// The network, and the context for calls to it.
     pub fn air(&mut self, now: Nanos) -> (&mut Net, NetContext<'_>) {
-        let air = NetContext {
+        let ctx = NetContext {
             now,
             draw: self.draw,
             weather: &self.weather,
             dice: &mut self.nodes[0].dice,
             agenda: &mut self.agenda,
         };
-        (&mut self.net, air)
+        (&mut self.net, ctx)
     }
 }
 

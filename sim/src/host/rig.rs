@@ -156,8 +156,8 @@ impl Rig {
 
     /// Calls the network.
     pub(super) fn on_net<T>(&mut self, act: impl FnOnce(&mut Net, &mut NetContext<'_>) -> T) -> T {
-        let (net, mut air) = self.env.air(self.now);
-        act(net, &mut air)
+        let (net, mut ctx) = self.env.air(self.now);
+        act(net, &mut ctx)
     }
 
     pub(super) fn take(&mut self, effect: Effect<Broker>) {
@@ -211,7 +211,7 @@ impl Rig {
     }
 
     pub(super) fn connect(&mut self) -> (Link, Conn) {
-        let link = self.on_net(|net, air| net.connect(CLIENT, NODE, 0, air));
+        let link = self.on_net(|net, ctx| net.connect(CLIENT, NODE, 0, ctx));
         let events = self.next_turn();
         let [Event::Opened(conn, _)] = events[..] else {
             panic!("expected Opened, got {events:?}");
@@ -232,7 +232,7 @@ impl Rig {
             ScheduledEvent::Host(..) => {}
             ScheduledEvent::Net(event) => {
                 let mut out = Vec::new();
-                self.on_net(|net, air| net.happen(event, air, &mut out));
+                self.on_net(|net, ctx| net.happen(event, ctx, &mut out));
                 self.deliver(out);
             }
             other => panic!("unexpected event {other:?}"),

@@ -398,7 +398,7 @@ pub enum Fault {
         /// The client.
         client: u32,
     },
-    /// An operator sends the node a few requests that must change nothing, generated from this seed.
+    /// An operator sends the node a few requests from this seed that must change nothing.
     Inquire(u64),
     /// A proxy in front of the running node restarts: it resets and refuses other nodes'
     /// connections.

@@ -152,7 +152,7 @@ fn usual(span: Span) -> Nanos {
     span.least + span.spread
 }
 
-/// Several fault-free heartbeats plus a commit, so that live members eventually form a stable group.
+/// Several fault-free heartbeats plus a commit, so that live members can form a stable group.
 pub(super) fn shortest_session_ms(script: &Script) -> u64 {
     let weather = &script.weather;
     let window = weather.segment.min(weather.socket).max(1);

@@ -83,7 +83,7 @@ impl State {
         link: Link,
         client: u32,
         (node, listener): (NodeId, u16),
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
     ) -> State {
         let mut state = State {
             link,
@@ -104,50 +104,50 @@ impl State {
             hung_up: false,
             late_request: None,
         };
-        state.up.push(Packet::Syn, air);
-        state.up.plan(link, Side::Node, air);
+        state.up.push(Packet::Syn, ctx);
+        state.up.plan(link, Side::Node, ctx);
         state
     }
 
-    pub(super) fn client_send(&mut self, bytes: Bytes, air: &mut NetContext<'_>) {
+    pub(super) fn client_send(&mut self, bytes: Bytes, ctx: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Closed || bytes.is_empty() {
             return;
         }
         self.up.waiting.push_back(bytes);
-        self.refill(air);
+        self.refill(ctx);
         if let Some(after) = self.late_request.take() {
             self.black_hole = true;
-            self.up.delay(air.now + after);
-            self.end_later(Side::Client, CloseReason::Reset, air);
+            self.up.delay(ctx.now + after);
+            self.end_later(Side::Client, CloseReason::Reset, ctx);
         }
     }
 
-    pub(super) fn client_close(&mut self, air: &mut NetContext<'_>) {
+    pub(super) fn client_close(&mut self, ctx: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Closed {
             return;
         }
         self.client_end = ClientEnd::Closed;
-        if self.down.has_come(air.now) {
+        if self.down.has_come(ctx.now) {
             // A kernel resets a socket that is closed with unread bytes.
-            self.end_later(Side::Node, CloseReason::Reset, air);
+            self.end_later(Side::Node, CloseReason::Reset, ctx);
         } else {
-            self.finish_up(air);
+            self.finish_up(ctx);
         }
     }
 
-    pub(super) fn reads_again(&mut self, air: &mut NetContext<'_>) {
-        self.down.plan(self.link, Side::Client, air);
+    pub(super) fn reads_again(&mut self, ctx: &mut NetContext<'_>) {
+        self.down.plan(self.link, Side::Client, ctx);
     }
 
     /// Closes the node's end for its dead process, with a FIN or a reset.
-    pub(super) fn process_died(&mut self, air: &mut NetContext<'_>) {
+    pub(super) fn process_died(&mut self, ctx: &mut NetContext<'_>) {
         if self.is_alive(Side::Node) {
-            let in_order = self.draw(place::DIED, air).is_multiple_of(3);
-            self.close_node(in_order, air);
+            let in_order = self.draw(place::DIED, ctx).is_multiple_of(3);
+            self.close_node(in_order, ctx);
         }
     }
 
-    pub(super) fn recv(&mut self, most: usize, air: &mut NetContext<'_>) -> Got {
+    pub(super) fn recv(&mut self, most: usize, ctx: &mut NetContext<'_>) -> Got {
         if !self.is_alive(Side::Node) {
             return Got::Broken;
         }
@@ -161,49 +161,49 @@ impl State {
         self.up.inside -= bytes.len();
         match self.node_end {
             NodeEnd::Broken(why) if self.unread.is_empty() => {
-                air.agenda.at(air.now, self.event(Side::Node, why));
+                ctx.agenda.at(ctx.now, self.event(Side::Node, why));
             }
             NodeEnd::Broken(_) => {}
-            _ => self.refill(air),
+            _ => self.refill(ctx),
         }
         Got::Bytes(bytes)
     }
 
-    pub(super) fn send(&mut self, bytes: &[Bytes], air: &mut NetContext<'_>) -> Took {
+    pub(super) fn send(&mut self, bytes: &[Bytes], ctx: &mut NetContext<'_>) -> Took {
         if self.node_end != NodeEnd::Open {
             return Took::Broken;
         }
-        let mut room = self.down.room(air);
+        let mut room = self.down.room(ctx);
         let mut took = 0;
         for part in bytes {
             if part.len() > room {
                 self.wants_room = true;
                 if room > 0 {
-                    self.down.put(part.slice(..room), air);
+                    self.down.put(part.slice(..room), ctx);
                     took += room;
                 }
                 break;
             }
-            self.down.put(part.clone(), air);
+            self.down.put(part.clone(), ctx);
             room -= part.len();
             took += part.len();
         }
-        self.down.plan(self.link, Side::Client, air);
+        self.down.plan(self.link, Side::Client, ctx);
         match took {
             0 if self.wants_room => Took::Full,
             took => Took::Some(took),
         }
     }
 
-    pub(super) fn room(&self, air: &NetContext<'_>) -> usize {
-        self.down.room(air)
+    pub(super) fn room(&self, ctx: &NetContext<'_>) -> usize {
+        self.down.room(ctx)
     }
 
-    pub(super) fn node_close(&mut self, air: &mut NetContext<'_>) {
+    pub(super) fn node_close(&mut self, ctx: &mut NetContext<'_>) {
         if self.is_alive(Side::Node) {
             // If the network broke the link first, the node did not hang up.
             self.hung_up = self.node_end == NodeEnd::Open;
-            self.close_node(true, air);
+            self.close_node(true, ctx);
         }
     }
 
@@ -226,21 +226,21 @@ impl State {
         }
     }
 
-    fn draw(&self, place: u64, air: &NetContext<'_>) -> u64 {
-        air.draw.at(Domain::Accept, self.link.0, place)
+    fn draw(&self, place: u64, ctx: &NetContext<'_>) -> u64 {
+        ctx.draw.at(Domain::Accept, self.link.0, place)
     }
 
     /// The one-way latency of a packet outside the pipes, such as a reset.
-    fn trip(&mut self, air: &NetContext<'_>) -> Nanos {
+    fn trip(&mut self, ctx: &NetContext<'_>) -> Nanos {
         self.counted += 1;
-        let latency = air.weather.latency;
-        latency.draw(air.draw, Domain::Accept, self.link.0, self.counted)
+        let latency = ctx.weather.latency;
+        latency.draw(ctx.draw, Domain::Accept, self.link.0, self.counted)
     }
 
     /// A timeout of one to five times `least`.
-    fn timeout(&self, least: Nanos, place: u64, air: &NetContext<'_>) -> Nanos {
+    fn timeout(&self, least: Nanos, place: u64, ctx: &NetContext<'_>) -> Nanos {
         let link = self.link.0;
-        least + air.draw.below(Domain::Accept, link, place, 4 * least)
+        least + ctx.draw.below(Domain::Accept, link, place, 4 * least)
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -261,10 +261,10 @@ impl State {
     }
 
     /// Sends a reset to this end.
-    fn end_later(&mut self, side: Side, why: CloseReason, air: &mut NetContext<'_>) {
+    fn end_later(&mut self, side: Side, why: CloseReason, ctx: &mut NetContext<'_>) {
         if self.is_alive(side) {
-            let at = air.now + self.trip(air);
-            air.agenda.at(at, self.event(side, why));
+            let at = ctx.now + self.trip(ctx);
+            ctx.agenda.at(at, self.event(side, why));
         }
     }
 
@@ -274,16 +274,16 @@ impl State {
         side: Side,
         cut: Nanos,
         why: CloseReason,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
     ) {
-        let trip = self.trip(air);
+        let trip = self.trip(ctx);
         let n = self.counted + (1 << 32);
-        let keepalive = air.draw.one_in(Domain::Accept, self.link.0, n, 4);
+        let keepalive = ctx.draw.one_in(Domain::Accept, self.link.0, n, 4);
         let late = match keepalive {
-            true => self.timeout(KEEPALIVE / 6, place::KEEPALIVE, air),
+            true => self.timeout(KEEPALIVE / 6, place::KEEPALIVE, ctx),
             false => trip,
         };
-        air.agenda.at(cut + late, self.event(side, why));
+        ctx.agenda.at(cut + late, self.event(side, why));
     }
 
     /// Holds data back during a partition, until the sender times out.
@@ -291,38 +291,38 @@ impl State {
         &mut self,
         to: Side,
         cut: Nanos,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         let (least, place) = match self.client_end {
             ClientEnd::Connecting => (CONNECT, place::CONNECT),
             _ => (RETRANSMIT, place::RETRANSMIT),
         };
-        let timeout = self.timeout(least, place + u64::from(to == Side::Node), air);
-        let trip = self.trip(air);
+        let timeout = self.timeout(least, place + u64::from(to == Side::Node), ctx);
+        let trip = self.trip(ctx);
         let link = self.link;
         let pipe = self.pipe(to);
         let Some(sent) = pipe.oldest() else {
             return;
         };
         let gives_up = sent + timeout;
-        if gives_up > air.now {
-            pipe.plan_at(gives_up.min(cut + trip), link, to, air);
+        if gives_up > ctx.now {
+            pipe.plan_at(gives_up.min(cut + trip), link, to, ctx);
             return;
         }
         pipe.shut();
-        let keepalive = self.timeout(KEEPALIVE.min(4 * least), place::KEEPALIVE, air);
+        let keepalive = self.timeout(KEEPALIVE.min(4 * least), place::KEEPALIVE, ctx);
         if self.is_alive(to) {
-            let at = air.now + keepalive;
-            air.agenda.at(at, self.event(to, CloseReason::TimedOut));
+            let at = ctx.now + keepalive;
+            ctx.agenda.at(at, self.event(to, CloseReason::TimedOut));
         }
-        self.end(to.other(), CloseReason::TimedOut, air, out);
+        self.end(to.other(), CloseReason::TimedOut, ctx, out);
     }
 
     /// Postpones an arrival until the stall is over.
-    pub(super) fn stall(&mut self, to: Side, air: &mut NetContext<'_>) {
+    pub(super) fn stall(&mut self, to: Side, ctx: &mut NetContext<'_>) {
         let (link, until) = (self.link, self.stalled_until);
-        self.pipe(to).plan_at(until, link, to, air);
+        self.pipe(to).plan_at(until, link, to, ctx);
     }
 
     /// Delivers everything that has arrived at this end.
@@ -330,19 +330,19 @@ impl State {
         &mut self,
         to: Side,
         (listening, reads): (bool, bool),
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         let reads = reads || self.client_end == ClientEnd::Closed || to == Side::Node;
-        while let Some(Item { what, .. }) = self.pipe(to).next(air.now, reads) {
+        while let Some(Item { what, .. }) = self.pipe(to).next(ctx.now, reads) {
             match to {
-                Side::Client => self.deliver_to_client(what, air, out),
-                Side::Node => self.deliver_to_node(what, listening, air, out),
+                Side::Client => self.deliver_to_client(what, ctx, out),
+                Side::Node => self.deliver_to_node(what, listening, ctx, out),
             }
         }
         let link = self.link;
-        if reads || !self.pipe(to).has_come(air.now) {
-            self.pipe(to).plan(link, to, air);
+        if reads || !self.pipe(to).has_come(ctx.now) {
+            self.pipe(to).plan(link, to, ctx);
         }
     }
 
@@ -350,20 +350,20 @@ impl State {
         &mut self,
         what: Packet,
         listening: bool,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         let link = self.link;
         match (what, self.node_end) {
             (Packet::Syn, _) => {
-                let refused = air.dice.fires(Chance::AcceptRefused, self.link.0, 1);
+                let refused = ctx.dice.fires(Chance::AcceptRefused, self.link.0, 1);
                 if refused || !listening {
                     self.node_end = NodeEnd::Closed;
-                    return self.end_later(Side::Client, CloseReason::Refused, air);
+                    return self.end_later(Side::Client, CloseReason::Refused, ctx);
                 }
                 self.node_end = NodeEnd::Open;
-                self.down.push(Packet::Syn, air);
-                self.down.plan(link, Side::Client, air);
+                self.down.push(Packet::Syn, ctx);
+                self.down.plan(link, Side::Client, ctx);
                 out.push(self.for_node(SocketEvent::Incoming {
                     link,
                     listener: self.listener,
@@ -378,7 +378,7 @@ impl State {
             }
             (Packet::Bytes(_), _) => {
                 self.up.shut();
-                self.end_later(Side::Client, CloseReason::Reset, air);
+                self.end_later(Side::Client, CloseReason::Reset, ctx);
             }
             (Packet::Finish, _) => {
                 self.finished = true;
@@ -387,8 +387,8 @@ impl State {
                 }
             }
             (Packet::Break, _) => {
-                self.end_later(Side::Client, CloseReason::Reset, air);
-                self.end(Side::Node, CloseReason::Reset, air, out);
+                self.end_later(Side::Client, CloseReason::Reset, ctx);
+                self.end(Side::Node, CloseReason::Reset, ctx, out);
             }
         }
     }
@@ -396,20 +396,20 @@ impl State {
     fn deliver_to_client(
         &mut self,
         what: Packet,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         let link = self.link;
         match (what, self.client_end) {
-            (Packet::Syn, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, air),
+            (Packet::Syn, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, ctx),
             (Packet::Syn, _) => {
                 self.client_end = ClientEnd::Open;
                 out.push(self.for_client(ClientSocketEvent::Connected(link)));
-                self.refill(air);
+                self.refill(ctx);
             }
             (Packet::Bytes(_), ClientEnd::Closed) if !self.black_hole => {
                 self.down.shut();
-                self.end_later(Side::Node, CloseReason::Reset, air);
+                self.end_later(Side::Node, CloseReason::Reset, ctx);
             }
             (Packet::Bytes(bytes), end) => {
                 self.down.inside -= bytes.len();
@@ -422,10 +422,10 @@ impl State {
                     out.push(self.for_node(SocketEvent::Writable(link)));
                 }
             }
-            (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, air, out),
+            (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, ctx, out),
             (Packet::Break, _) => {
-                self.end_later(Side::Node, CloseReason::Reset, air);
-                self.end(Side::Client, CloseReason::Reset, air, out);
+                self.end_later(Side::Node, CloseReason::Reset, ctx);
+                self.end(Side::Client, CloseReason::Reset, ctx, out);
             }
         }
     }
@@ -435,7 +435,7 @@ impl State {
         &mut self,
         side: Side,
         why: CloseReason,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         if !self.is_alive(side) {
@@ -449,14 +449,14 @@ impl State {
             }
             out.push(self.for_client(ClientSocketEvent::Gone(self.link)));
             if self.black_hole {
-                self.finish_up(air);
+                self.finish_up(ctx);
             } else {
                 self.up.waiting.clear();
             }
             return;
         }
         let open = self.node_end == NodeEnd::Open;
-        let keeps = !open || self.draw(place::UNREAD, air).is_multiple_of(2);
+        let keeps = !open || self.draw(place::UNREAD, ctx).is_multiple_of(2);
         if !self.unread.is_empty() && keeps {
             // As on Linux, bytes that arrived before the reset stay readable.
             self.node_end = NodeEnd::Broken(why);
@@ -475,37 +475,37 @@ impl State {
     }
 
     /// Closes the node's end with a FIN or a reset.
-    fn close_node(&mut self, in_order: bool, air: &mut NetContext<'_>) {
+    fn close_node(&mut self, in_order: bool, ctx: &mut NetContext<'_>) {
         let broken = self.node_end != NodeEnd::Open;
         self.node_end = NodeEnd::Closed;
         if !in_order || broken || !self.unread.is_empty() {
-            self.end_later(Side::Client, CloseReason::Reset, air);
+            self.end_later(Side::Client, CloseReason::Reset, ctx);
         } else {
-            self.down.push(Packet::Finish, air);
-            self.down.plan(self.link, Side::Client, air);
+            self.down.push(Packet::Finish, ctx);
+            self.down.plan(self.link, Side::Client, ctx);
         }
         self.unread.clear();
     }
 
     /// Sends the client's FIN behind its queued bytes.
-    pub(super) fn finish_up(&mut self, air: &mut NetContext<'_>) {
+    pub(super) fn finish_up(&mut self, ctx: &mut NetContext<'_>) {
         self.up.finishes = true;
-        self.refill(air);
+        self.refill(ctx);
     }
 
     /// Sends as much of the client's queue as the buffer takes.
-    fn refill(&mut self, air: &mut NetContext<'_>) {
+    fn refill(&mut self, ctx: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Connecting {
             return;
         }
-        self.up.refill(air);
-        self.up.plan(self.link, Side::Node, air);
+        self.up.refill(ctx);
+        self.up.plan(self.link, Side::Node, ctx);
     }
 
     pub(super) fn breaks(
         &mut self,
         how: BreakHow,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         if self.client_end == ClientEnd::Closed && how != BreakHow::Reset {
@@ -516,36 +516,36 @@ impl State {
                 if self.is_alive(Side::Node) {
                     self.node_gone(CloseReason::Reset, out);
                 }
-                self.end(Side::Client, CloseReason::Reset, air, out);
+                self.end(Side::Client, CloseReason::Reset, ctx, out);
             }
             BreakHow::Finish => {
                 self.black_hole = false;
-                self.end(Side::Client, CloseReason::Eof, air, out);
-                self.finish_up(air);
+                self.end(Side::Client, CloseReason::Eof, ctx, out);
+                self.finish_up(ctx);
             }
             BreakHow::HalfOpen { lasts } => {
-                self.end(Side::Client, CloseReason::Reset, air, out);
-                let left = self.draw(place::CUT_SHORT, air);
+                self.end(Side::Client, CloseReason::Reset, ctx, out);
+                let left = self.draw(place::CUT_SHORT, ctx);
                 self.up.cut_short(left);
-                let at = air.now + lasts;
-                air.agenda
+                let at = ctx.now + lasts;
+                ctx.agenda
                     .at(at, self.event(Side::Node, CloseReason::TimedOut));
             }
             BreakHow::LateRequest { after } => {
-                let lingers = self.draw(place::LINGERS, air) % after.max(1);
+                let lingers = self.draw(place::LINGERS, ctx) % after.max(1);
                 self.up.lingers = lingers;
                 if self.up.is_quiet() {
                     self.late_request = Some(after);
                     return;
                 }
                 self.black_hole = true;
-                self.up.delay(air.now + after);
-                self.end(Side::Client, CloseReason::Reset, air, out);
+                self.up.delay(ctx.now + after);
+                self.end(Side::Client, CloseReason::Reset, ctx, out);
             }
         }
     }
 
-    pub(super) fn heal(&mut self, air: &mut NetContext<'_>) {
+    pub(super) fn heal(&mut self, ctx: &mut NetContext<'_>) {
         self.late_request = None;
         self.stalled_until = 0;
         self.up.lingers = 0;
@@ -561,12 +561,12 @@ impl State {
             _ => None,
         };
         for to in [Side::Client, Side::Node] {
-            let (trip, link) = (self.trip(air), self.link);
-            self.pipe(to).hurry(air.now + trip);
-            self.pipe(to).plan(link, to, air);
+            let (trip, link) = (self.trip(ctx), self.link);
+            self.pipe(to).hurry(ctx.now + trip);
+            self.pipe(to).plan(link, to, ctx);
         }
         if let Some(side) = alone {
-            self.end_later(side, CloseReason::Reset, air);
+            self.end_later(side, CloseReason::Reset, ctx);
         }
     }
 

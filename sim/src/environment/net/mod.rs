@@ -196,7 +196,7 @@ impl Net {
     pub fn happen(
         &mut self,
         event: NetEvent,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         let (NetEvent::Arrive(link, side) | NetEvent::End(link, side, _)) = event;
@@ -216,7 +216,7 @@ impl Net {
                     Side::Node => (dialer, state.node),
                     Side::Client => (state.node, dialer),
                 };
-                let accepts = host.listening && !nodes.refuses(dialer, state, air.now);
+                let accepts = host.listening && !nodes.refuses(dialer, state, ctx.now);
                 let cut = nodes.cut_until(from, to).max(nodes.blocked_until(state));
                 (cut, accepts)
             }
@@ -224,14 +224,14 @@ impl Net {
         let reads = !peer.has_stopped_reading;
         let reported = out.len();
         match event {
-            NetEvent::Arrive(..) if !state.is_due(side, air.now) => return,
-            NetEvent::Arrive(..) if cut > air.now => state.held_up(side, cut, air, out),
-            NetEvent::Arrive(..) if state.stalled_until > air.now => state.stall(side, air),
-            NetEvent::Arrive(..) => state.arrive(side, (listening, reads), air, out),
-            NetEvent::End(_, _, why) if cut > air.now && why != CloseReason::TimedOut => {
-                state.learns_later(side, cut, why, air);
+            NetEvent::Arrive(..) if !state.is_due(side, ctx.now) => return,
+            NetEvent::Arrive(..) if cut > ctx.now => state.held_up(side, cut, ctx, out),
+            NetEvent::Arrive(..) if state.stalled_until > ctx.now => state.stall(side, ctx),
+            NetEvent::Arrive(..) => state.arrive(side, (listening, reads), ctx, out),
+            NetEvent::End(_, _, why) if cut > ctx.now && why != CloseReason::TimedOut => {
+                state.learns_later(side, cut, why, ctx);
             }
-            NetEvent::End(_, _, why) => state.end(side, why, air, out),
+            NetEvent::End(_, _, why) => state.end(side, why, ctx, out),
         }
         self.hand_to_dialers(out, reported);
         self.sweep(link);
@@ -243,37 +243,37 @@ impl Net {
         client: u32,
         node: NodeId,
         listener: u16,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
     ) -> Link {
         let peer = self.peers.entry(client).or_default();
         peer.connections += 1;
         let link = Link::new(client, peer.connections);
-        let state = State::connect(link, client, (node, listener), air);
+        let state = State::connect(link, client, (node, listener), ctx);
         self.links.insert(link, state);
         link
     }
 
     /// Sends for a client, whose queue is unbounded.
-    pub fn client_send(&mut self, link: Link, bytes: Bytes, air: &mut NetContext<'_>) {
+    pub fn client_send(&mut self, link: Link, bytes: Bytes, ctx: &mut NetContext<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
-            state.client_send(bytes, air);
+            state.client_send(bytes, ctx);
         }
     }
 
     /// Closes the client's end. It gets no more notifications.
-    pub fn client_close(&mut self, link: Link, air: &mut NetContext<'_>) {
+    pub fn client_close(&mut self, link: Link, ctx: &mut NetContext<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
-            state.client_close(air);
+            state.client_close(ctx);
             self.sweep(link);
         }
     }
 
     /// Stops or resumes a client's reading.
-    pub fn reading(&mut self, client: u32, reads: bool, air: &mut NetContext<'_>) {
+    pub fn reading(&mut self, client: u32, reads: bool, ctx: &mut NetContext<'_>) {
         self.peers.entry(client).or_default().has_stopped_reading = !reads;
         let links = self.links.values_mut();
         for state in links.filter(|state| reads && state.client == client) {
-            state.reads_again(air);
+            state.reads_again(ctx);
         }
     }
 
@@ -283,54 +283,54 @@ impl Net {
     }
 
     /// Ends the connections of a dead process, each with a FIN or a reset.
-    pub fn process_died(&mut self, node: NodeId, air: &mut NetContext<'_>) {
+    pub fn process_died(&mut self, node: NodeId, ctx: &mut NetContext<'_>) {
         self.listening(node, false);
         for state in self.links.values_mut().filter(|state| state.node == node) {
-            state.process_died(air);
+            state.process_died(ctx);
         }
-        self.close_dialed(node, air);
+        self.close_dialed(node, ctx);
         self.links.retain(|_, state| !state.is_over());
     }
 
     /// Receives at most `most` bytes for a node.
-    pub fn recv(&mut self, link: Link, most: usize, air: &mut NetContext<'_>) -> Got {
+    pub fn recv(&mut self, link: Link, most: usize, ctx: &mut NetContext<'_>) -> Got {
         if let Some(link) = link.dialed() {
             return self.between_nodes.recv(link, most);
         }
         match self.links.get_mut(&link) {
-            Some(state) => state.recv(most, air),
+            Some(state) => state.recv(most, ctx),
             None => Got::Broken,
         }
     }
 
     /// Sends for a node, as much as the socket buffer takes.
-    pub fn send(&mut self, link: Link, bytes: &[Bytes], air: &mut NetContext<'_>) -> Took {
+    pub fn send(&mut self, link: Link, bytes: &[Bytes], ctx: &mut NetContext<'_>) -> Took {
         if let Some(link) = link.dialed() {
-            return self.send_dialed(link, bytes, air);
+            return self.send_dialed(link, bytes, ctx);
         }
         match self.links.get_mut(&link) {
-            Some(state) => state.send(bytes, air),
+            Some(state) => state.send(bytes, ctx),
             None => Took::Broken,
         }
     }
 
     /// How many bytes a send would take now.
-    pub fn room(&self, link: Link, air: &NetContext<'_>) -> usize {
+    pub fn room(&self, link: Link, ctx: &NetContext<'_>) -> usize {
         if link.dialed().is_some() {
             return usize::MAX;
         }
-        self.links.get(&link).map_or(0, |state| state.room(air))
+        self.links.get(&link).map_or(0, |state| state.room(ctx))
     }
 
     /// Closes the node's end, without notification. Sent data is delivered, unless unread input
     /// causes a reset.
-    pub fn node_close(&mut self, link: Link, air: &mut NetContext<'_>) {
+    pub fn node_close(&mut self, link: Link, ctx: &mut NetContext<'_>) {
         if let Some(link) = link.dialed() {
             self.between_nodes.forget(link);
-            return self.client_close(link, air);
+            return self.client_close(link, ctx);
         }
         if let Some(state) = self.links.get_mut(&link) {
-            state.node_close(air);
+            state.node_close(ctx);
             self.sweep(link);
         }
     }
@@ -340,7 +340,7 @@ impl Net {
         &mut self,
         whose: LinkSelector,
         how: BreakHow,
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
         out: &mut Vec<Notification>,
     ) {
         let reported = out.len();
@@ -353,7 +353,7 @@ impl Net {
                 LinkSelector::Link(one) => one == *link,
             };
             if concerned {
-                state.breaks(how, air, out);
+                state.breaks(how, ctx, out);
             }
         }
         self.hand_to_dialers(out, reported);
@@ -375,7 +375,7 @@ impl Net {
     }
 
     /// Ends all faults: partitions heal, clients read, and half-open ends get a reset.
-    pub fn heal(&mut self, air: &mut NetContext<'_>) {
+    pub fn heal(&mut self, ctx: &mut NetContext<'_>) {
         self.cut_until = 0;
         self.between_nodes.heal();
         for peer in self.peers.values_mut() {
@@ -386,7 +386,7 @@ impl Net {
             host.cut_until = 0;
         }
         for state in self.links.values_mut() {
-            state.heal(air);
+            state.heal(ctx);
         }
     }
 
@@ -398,9 +398,9 @@ impl Net {
 
     /// Shuts down a client's sending side.
     #[cfg(test)]
-    pub(crate) fn client_finish(&mut self, link: Link, air: &mut NetContext<'_>) {
+    pub(crate) fn client_finish(&mut self, link: Link, ctx: &mut NetContext<'_>) {
         if let Some(state) = self.links.get_mut(&link) {
-            state.finish_up(air);
+            state.finish_up(ctx);
         }
     }
 

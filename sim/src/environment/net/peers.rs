@@ -140,9 +140,9 @@ impl Net {
     }
 
     /// Opens a connection from one node to another. The node gets `Connected` or `Gone`.
-    pub fn dial(&mut self, node: NodeId, to: &Endpoint, air: &mut NetContext<'_>) -> Link {
+    pub fn dial(&mut self, node: NodeId, to: &Endpoint, ctx: &mut NetContext<'_>) -> Link {
         let (target, listener) = self.between_nodes.resolve(to);
-        let link = self.connect(DIALERS + node.0 as u32, target, listener, air);
+        let link = self.connect(DIALERS + node.0 as u32, target, listener, ctx);
         let older = self.between_nodes.topology.node(target).older;
         let mut tap = Tap::new(node, target, link, older);
         tap.offers_pre_vote = !self.between_nodes.imitates;
@@ -195,7 +195,7 @@ impl Net {
         &mut self,
         link: Link,
         parts: &[Bytes],
-        air: &mut NetContext<'_>,
+        ctx: &mut NetContext<'_>,
     ) -> Took {
         let nodes = &mut self.between_nodes;
         let Some(end) = nodes.dialed.get_mut(&link) else {
@@ -209,18 +209,18 @@ impl Net {
         let rewritten = is_older.then(|| older_registration(&bytes)).flatten();
         let bytes = rewritten.unwrap_or(bytes);
         let length = bytes.len();
-        end.tap.sent(bytes.clone(), air.now, &mut nodes.observed);
-        self.client_send(link, bytes, air);
+        end.tap.sent(bytes.clone(), ctx.now, &mut nodes.observed);
+        self.client_send(link, bytes, ctx);
         Took::Some(length)
     }
 
     /// Closes the connections that a dead process had opened.
-    pub(super) fn close_dialed(&mut self, node: NodeId, air: &mut NetContext<'_>) {
+    pub(super) fn close_dialed(&mut self, node: NodeId, ctx: &mut NetContext<'_>) {
         let dialed = &mut self.between_nodes.dialed;
         let own: Vec<_> = dialed.extract_if(.., |_, end| end.node == node).collect();
         for (link, end) in own {
             end.tap.closed(&mut self.between_nodes.observed);
-            self.client_close(link, air);
+            self.client_close(link, ctx);
         }
     }
 

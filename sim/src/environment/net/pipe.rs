@@ -69,55 +69,55 @@ impl Pipe {
     }
 
     /// The free buffer space.
-    pub(super) fn room(&self, air: &NetContext<'_>) -> usize {
-        (air.weather.socket.max(1) as usize).saturating_sub(self.inside)
+    pub(super) fn room(&self, ctx: &NetContext<'_>) -> usize {
+        (ctx.weather.socket.max(1) as usize).saturating_sub(self.inside)
     }
 
     /// The arrival time of the next packet, which has this size.
-    fn arrival(&mut self, bytes: usize, air: &NetContext<'_>) -> Nanos {
+    fn arrival(&mut self, bytes: usize, ctx: &NetContext<'_>) -> Nanos {
         self.drawn += 1;
-        let latency = air.weather.latency;
-        let at = air.now + latency.draw(air.draw, Domain::Latency, self.entity, self.drawn);
+        let latency = ctx.weather.latency;
+        let at = ctx.now + latency.draw(ctx.draw, Domain::Latency, self.entity, self.drawn);
         // Half of the segments are paced at 8 Gbit/s. The others may arrive with the previous one.
-        let apart = air.draw.at(Domain::Segment, !self.entity, self.drawn) % 2;
+        let apart = ctx.draw.at(Domain::Segment, !self.entity, self.drawn) % 2;
         self.last = at.max(self.last + apart * bytes as u64);
         self.last
     }
 
-    fn transmit(&mut self, at: Nanos, what: Packet, air: &NetContext<'_>) {
-        let sent = air.now;
+    fn transmit(&mut self, at: Nanos, what: Packet, ctx: &NetContext<'_>) {
+        let sent = ctx.now;
         self.wire.push_back(Item { at, sent, what });
     }
 
     /// Sends a packet without data.
-    pub(super) fn push(&mut self, what: Packet, air: &NetContext<'_>) {
+    pub(super) fn push(&mut self, what: Packet, ctx: &NetContext<'_>) {
         if !self.is_shut {
-            let at = self.arrival(1, air) + self.lingers;
+            let at = self.arrival(1, ctx) + self.lingers;
             self.last = at;
-            self.transmit(at, what, air);
+            self.transmit(at, what, ctx);
         }
     }
 
     /// Sends bytes in segments, merging those that arrive together. A fault may break the link
     /// after any byte.
-    pub(super) fn put(&mut self, mut bytes: Bytes, air: &mut NetContext<'_>) {
+    pub(super) fn put(&mut self, mut bytes: Bytes, ctx: &mut NetContext<'_>) {
         self.inside += bytes.len();
-        let segment = air.weather.segment.max(1);
+        let segment = ctx.weather.segment.max(1);
         let (mut end, mut together) = (0, None);
         while end < bytes.len() && !self.is_shut {
             let n = self.drawn + 1;
-            let drawn = 1 + air.draw.below(Domain::Segment, self.entity, n, segment);
+            let drawn = 1 + ctx.draw.below(Domain::Segment, self.entity, n, segment);
             let len = (bytes.len() - end).min(drawn as usize);
-            let at = self.arrival(len, air);
+            let at = self.arrival(len, ctx);
             if let Some(before) = together.replace(at)
                 && before != at
             {
                 let piece = bytes.split_to(std::mem::take(&mut end));
-                self.transmit(before, Packet::Bytes(piece), air);
+                self.transmit(before, Packet::Bytes(piece), ctx);
             }
             end += len;
-            if air.dice.fires(Chance::SegmentBreaks, self.entity, n) {
-                let lost = air
+            if ctx.dice.fires(Chance::SegmentBreaks, self.entity, n) {
+                let lost = ctx
                     .draw
                     .below(Domain::Segment, self.entity, n << 32, len as u64 + 1);
                 bytes.truncate(end - lost as usize);
@@ -127,43 +127,43 @@ impl Pipe {
         }
         if let Some(at) = together {
             if end > 0 {
-                self.transmit(at, Packet::Bytes(bytes.split_to(end)), air);
+                self.transmit(at, Packet::Bytes(bytes.split_to(end)), ctx);
             }
             if self.is_shut {
-                self.transmit(at, Packet::Break, air);
+                self.transmit(at, Packet::Break, ctx);
             }
         }
     }
 
     /// Sends as many waiting bytes as fit, and then the FIN, if any.
-    pub(super) fn refill(&mut self, air: &mut NetContext<'_>) {
-        let mut room = self.room(air);
+    pub(super) fn refill(&mut self, ctx: &mut NetContext<'_>) {
+        let mut room = self.room(ctx);
         while room > 0
             && let Some(bytes) = take_front(&mut self.waiting, room)
         {
             room -= bytes.len();
-            self.put(bytes, air);
+            self.put(bytes, ctx);
         }
         if self.finishes && self.waiting.is_empty() {
             self.finishes = false;
-            self.push(Packet::Finish, air);
+            self.push(Packet::Finish, ctx);
         }
     }
 
     /// Schedules the next arrival.
-    pub(super) fn plan(&mut self, link: Link, to: Side, air: &mut NetContext<'_>) {
+    pub(super) fn plan(&mut self, link: Link, to: Side, ctx: &mut NetContext<'_>) {
         if let Some(front) = self.wire.front() {
-            self.plan_at(front.at, link, to, air);
+            self.plan_at(front.at, link, to, ctx);
         }
     }
 
     /// Schedules an arrival, unless an earlier one is scheduled.
-    pub(super) fn plan_at(&mut self, at: Nanos, link: Link, to: Side, air: &mut NetContext<'_>) {
-        let at = at.max(air.now);
+    pub(super) fn plan_at(&mut self, at: Nanos, link: Link, to: Side, ctx: &mut NetContext<'_>) {
+        let at = at.max(ctx.now);
         if self.due.is_none_or(|due| at < due) {
             self.due = Some(at);
             let event = NetEvent::Arrive(link, to);
-            air.agenda.at(at, ScheduledEvent::Net(event));
+            ctx.agenda.at(at, ScheduledEvent::Net(event));
         }
     }
 

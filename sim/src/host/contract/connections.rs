@@ -226,8 +226,8 @@ impl State {
         while !self.full && !self.queue.is_empty() {
             pieces.clear();
             self.gather(pieces, disk, outside)?;
-            let (net, mut air) = outside.air();
-            match net.send(self.link, pieces, &mut air) {
+            let (net, mut ctx) = outside.network();
+            match net.send(self.link, pieces, &mut ctx) {
                 Took::Some(count) if count > 0 => self.took(count),
                 Took::Some(_) | Took::Full => self.full = true,
                 Took::Broken => return Err(CloseReason::Reset),
@@ -301,8 +301,8 @@ impl State {
             if len >= reading.most || (enough && reading.eager) {
                 break;
             }
-            let (net, mut air) = outside.air();
-            match net.recv(self.link, reading.most - len, &mut air) {
+            let (net, mut ctx) = outside.network();
+            match net.recv(self.link, reading.most - len, &mut ctx) {
                 Got::Bytes(bytes) => reading.add(bytes),
                 _ if enough => break,
                 Got::Nothing => {
@@ -612,7 +612,7 @@ impl Connections {
         let bits = state.bits(cx.outside);
         cx.ready
             .push_in(&mut state.line, bits, Coming::Closed(conn, why));
-        let (net, mut air) = cx.outside.air();
-        net.node_close(link, &mut air);
+        let (net, mut ctx) = cx.outside.network();
+        net.node_close(link, &mut ctx);
     }
 }

@@ -116,8 +116,8 @@ impl Socket {
         }
         let before = buf.len();
         let result = loop {
-            let (net, mut air) = outside.air();
-            match net.recv(self.link, left, &mut air) {
+            let (net, mut ctx) = outside.network();
+            match net.recv(self.link, left, &mut ctx) {
                 Got::Bytes(bytes) => {
                     left -= bytes.len();
                     buf.extend_from_slice(&bytes);
@@ -187,8 +187,8 @@ impl Socket {
                 !buf.is_empty()
             });
         }
-        let (net, mut air) = outside.air();
-        self.took(net.send(self.link, bufs, &mut air))
+        let (net, mut ctx) = outside.network();
+        self.took(net.send(self.link, bufs, &mut ctx))
     }
 
     fn took(&self, took: Took) -> Option<Result<usize, Errno>> {
@@ -210,9 +210,9 @@ impl Socket {
         if interrupted(place, outside) {
             return Some(Err(SendError::Conn(Errno::Interrupted)));
         }
-        let (net, air) = outside.air();
+        let (net, ctx) = outside.network();
         // Read only what the socket accepts, but at least one byte, so that `Writable` follows.
-        let mut most = len.min(net.room(self.link, &air).max(1));
+        let mut most = len.min(net.room(self.link, &ctx).max(1));
         if most > 1 && place.fires(Chance::ShortWrite, outside) {
             most = short(most, place, outside);
         }
@@ -222,8 +222,8 @@ impl Socket {
             Ok(None) => return Some(Err(SendError::Cold)),
             Err(errno) => return Some(Err(SendError::File(errno))),
         };
-        let (net, mut air) = outside.air();
-        let took = self.took(net.send(self.link, &[bytes], &mut air))?;
+        let (net, mut ctx) = outside.network();
+        let took = self.took(net.send(self.link, &[bytes], &mut ctx))?;
         Some(took.map_err(SendError::Conn))
     }
 }
@@ -358,8 +358,8 @@ impl Sockets {
                 };
                 self.conns.remove(&socket.link);
                 let bits = socket.place(outside).bits;
-                let (net, mut air) = outside.air();
-                net.node_close(socket.link, &mut air);
+                let (net, mut ctx) = outside.network();
+                net.node_close(socket.link, &mut ctx);
                 return Some((CallDone::Plain(Ok(())), bits));
             }
         };

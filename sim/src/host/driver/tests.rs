@@ -185,7 +185,7 @@ fn blocked_receive_fails_when_the_connection_times_out() {
     }
     let mut out = Vec::new();
     let how = BreakHow::HalfOpen { lasts: MS };
-    rig.on_net(|net, air| net.break_links(LinkSelector::All, how, air, &mut out));
+    rig.on_net(|net, ctx| net.break_links(LinkSelector::All, how, ctx, &mut out));
     rig.deliver(out);
     let events = rig.next_turn();
     assert!(

@@ -123,15 +123,15 @@ impl Cluster {
     pub fn kill(&mut self, id: NodeId) {
         self.nodes[index(id)].1 = None;
         self.env.node(id).media.kill();
-        let (net, mut air) = self.env.air(self.now);
-        net.process_died(id, &mut air);
+        let (net, mut ctx) = self.env.air(self.now);
+        net.process_died(id, &mut ctx);
     }
 
     /// Sends a request on a connection of its own, and ignores the response.
     pub fn send(&mut self, to: NodeId, frame: Bytes) {
-        let (net, mut air) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.air(self.now);
         self.unsent
-            .insert(net.connect(OPERATOR, to, 0, &mut air), frame);
+            .insert(net.connect(OPERATOR, to, 0, &mut ctx), frame);
     }
 
     /// Executes the events of this much virtual time.
@@ -143,9 +143,9 @@ impl Cluster {
             self.now = self.now.max(at);
             match event {
                 ScheduledEvent::Net(event) => {
-                    let (net, mut air) = self.env.air(self.now);
+                    let (net, mut ctx) = self.env.air(self.now);
                     let mut notifications = Vec::new();
-                    net.happen(event, &mut air, &mut notifications);
+                    net.happen(event, &mut ctx, &mut notifications);
                     notifications.into_iter().for_each(|it| self.notify(it));
                 }
                 ScheduledEvent::Host(life, event) => {
@@ -166,17 +166,17 @@ impl Cluster {
     }
 
     fn notify(&mut self, notification: Notification) {
-        let (net, mut air) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.air(self.now);
         match notification {
             Notification::Node(id, event) => self.call(self.nodes[index(id)].0, |it, outside| {
                 it.net(event, outside)
             }),
             Notification::Client(_, ClientSocketEvent::Connected(link)) => {
                 let frame = self.unsent.remove(&link).expect("it connects to send");
-                net.client_send(link, frame, &mut air);
+                net.client_send(link, frame, &mut ctx);
             }
             Notification::Client(_, ClientSocketEvent::Received(link, _)) => {
-                net.client_close(link, &mut air)
+                net.client_close(link, &mut ctx)
             }
             Notification::Client(..) => {}
         }
@@ -194,9 +194,9 @@ impl Cluster {
 
     fn plan_turn(&mut self, id: NodeId) {
         if let (life, Some(process)) = &mut self.nodes[index(id)]
-            && let Some(wanted) = process.wants_turn(self.now)
+            && let Some(due) = process.wants_turn(self.now)
         {
-            let at = wanted + self.script.weather.wake.least;
+            let at = due + self.script.weather.wake.least;
             if process.turn_at.is_none_or(|known| at < known) {
                 process.turn_at = Some(at);
                 self.env.agenda.at(at, ScheduledEvent::Turn(*life));

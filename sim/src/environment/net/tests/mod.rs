@@ -73,7 +73,7 @@ impl Wire {
         &mut self,
         act: impl FnOnce(&mut Net, &mut NetContext<'_>, &mut Vec<Notification>) -> T,
     ) -> T {
-        let mut air = NetContext {
+        let mut ctx = NetContext {
             now: self.now,
             draw: self.draw,
             weather: &self.weather,
@@ -81,7 +81,7 @@ impl Wire {
             agenda: &mut self.agenda,
         };
         let mut out = Vec::new();
-        let brought = act(&mut self.net, &mut air, &mut out);
+        let brought = act(&mut self.net, &mut ctx, &mut out);
         let now = self.now;
         self.events
             .extend(out.into_iter().map(|notification| (now, notification)));
@@ -95,7 +95,7 @@ impl Wire {
         }
         if let Some((at, ScheduledEvent::Net(event))) = self.agenda.take() {
             self.now = self.now.max(at);
-            self.with(|net, air, out| net.happen(event, air, out));
+            self.with(|net, ctx, out| net.happen(event, ctx, out));
         }
         true
     }
@@ -107,7 +107,7 @@ impl Wire {
     }
 
     fn connect(&mut self, client: u32) -> Link {
-        self.with(|net, air, _| net.connect(client, NODE, 0, air))
+        self.with(|net, ctx, _| net.connect(client, NODE, 0, ctx))
     }
 
     fn connected(&mut self, client: u32) -> Link {
@@ -119,16 +119,16 @@ impl Wire {
 
     fn client_sends(&mut self, link: Link, bytes: &[u8]) {
         let bytes = Bytes::copy_from_slice(bytes);
-        self.with(|net, air, _| net.client_send(link, bytes, air));
+        self.with(|net, ctx, _| net.client_send(link, bytes, ctx));
     }
 
     fn node_sends(&mut self, link: Link, bytes: &[u8]) -> Took {
         let bytes = Bytes::copy_from_slice(bytes);
-        self.with(|net, air, _| net.send(link, &[bytes], air))
+        self.with(|net, ctx, _| net.send(link, &[bytes], ctx))
     }
 
     fn recv(&mut self, link: Link, most: usize) -> Got {
-        self.with(|net, air, _| net.recv(link, most, air))
+        self.with(|net, ctx, _| net.recv(link, most, ctx))
     }
 
     /// All readable bytes, and the result that follows them.
@@ -143,7 +143,7 @@ impl Wire {
     }
 
     fn breaks(&mut self, client: u32, how: BreakHow) {
-        self.with(|net, air, out| net.break_links(LinkSelector::Client(client), how, air, out));
+        self.with(|net, ctx, out| net.break_links(LinkSelector::Client(client), how, ctx, out));
     }
 
     fn notifications(&self) -> impl Iterator<Item = &Notification> {
@@ -252,7 +252,7 @@ fn crash_or_partition_affects_only_its_node() {
     let other = NodeId(2);
     wire.net.listening(other, true);
     let here = wire.connected(1);
-    let there = wire.with(|net, air, _| net.connect(1, other, 0, air));
+    let there = wire.with(|net, ctx, _| net.connect(1, other, 0, ctx));
     wire.run(SECOND);
     assert!(wire.client_saw(1, &ClientSocketEvent::Connected(there)));
     let until = wire.now + 3 * SECOND;
@@ -266,11 +266,11 @@ fn crash_or_partition_affects_only_its_node() {
     assert!(!wire.saw(readable(other, there)));
     wire.run(9 * SECOND);
     assert!(wire.saw(readable(other, there)));
-    wire.with(|net, air, _| net.process_died(other, air));
+    wire.with(|net, ctx, _| net.process_died(other, ctx));
     wire.run(SECOND);
     assert!(wire.client_saw(1, &ClientSocketEvent::Gone(there)));
     assert!(!wire.client_saw(1, &ClientSocketEvent::Gone(here)));
-    let refused = wire.with(|net, air, _| net.connect(2, other, 0, air));
+    let refused = wire.with(|net, ctx, _| net.connect(2, other, 0, ctx));
     wire.run(SECOND);
     assert!(wire.client_saw(2, &ClientSocketEvent::Gone(refused)));
     wire.connected(2);
@@ -290,7 +290,7 @@ fn some_connections_are_refused() {
 #[test]
 fn a_reader_that_does_not_read_stops_the_sender() {
     let (mut wire, link) = Wire::with_link(3, weather(1000, 4_000));
-    wire.with(|net, air, _| net.reading(1, false, air));
+    wire.with(|net, ctx, _| net.reading(1, false, ctx));
     assert_eq!(
         wire.node_sends(link, &text(link, 0, 5_000)),
         Took::Some(4_000)
@@ -303,7 +303,7 @@ fn a_reader_that_does_not_read_stops_the_sender() {
         Notification::Node(NODE, SocketEvent::Writable(link)),
     );
     assert!(!wire.events.contains(&writable));
-    wire.with(|net, air, _| net.reading(1, true, air));
+    wire.with(|net, ctx, _| net.reading(1, true, ctx));
     wire.run(0);
     assert!(wire.events.contains(&writable));
     assert_eq!(wire.client_got(link), text(link, 0, 4_000));
@@ -328,7 +328,7 @@ fn node_that_does_not_read_blocks_the_client() {
         all += wire.drain(link).0.len();
         wire.run(SECOND);
     }
-    wire.with(|net, air, _| net.client_close(link, air));
+    wire.with(|net, ctx, _| net.client_close(link, ctx));
     wire.run(SECOND);
     assert_eq!(wire.drain(link), (Vec::new(), Got::Finished));
 }
@@ -380,10 +380,10 @@ fn client_detects_a_crash_after_the_partition_heals() {
     let (mut wire, link) = Wire::with_link(8, weather(1000, 4_000));
     let until = wire.now + 5 * SECOND;
     wire.net.cut(LinkSelector::All, until);
-    wire.with(|net, air, _| net.process_died(NODE, air));
+    wire.with(|net, ctx, _| net.process_died(NODE, ctx));
     wire.run(4 * SECOND);
     assert!(!wire.client_saw(1, &ClientSocketEvent::Gone(link)));
-    wire.with(|net, air, _| net.heal(air));
+    wire.with(|net, ctx, _| net.heal(ctx));
     wire.run(SECOND);
     assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
     assert!(wire.net.links.is_empty());
@@ -442,7 +442,7 @@ fn a_late_request_comes_when_its_client_is_gone() {
 
 #[test]
 fn links_break_at_any_byte() {
-    let (mut lengths, mut whole) = (BTreeSet::new(), 0);
+    let (mut lengths, mut intact) = (BTreeSet::new(), 0);
     for seed in 0..300 {
         let rates = [(Chance::SegmentBreaks, 3)];
         let mut wire = Wire::new(seed, weather(100, 4_000), &rates);
@@ -453,7 +453,7 @@ fn links_break_at_any_byte() {
         assert_eq!(bytes, b"request"[..bytes.len()]);
         wire.run(SECOND);
         if result == Got::Nothing {
-            whole += 1;
+            intact += 1;
             continue;
         }
         lengths.insert(bytes.len());
@@ -461,7 +461,7 @@ fn links_break_at_any_byte() {
         assert_eq!(wire.gone(link), Some(CloseReason::Reset));
     }
     assert_eq!(lengths, (0..=7).collect(), "every length is met");
-    assert!(whole > 50);
+    assert!(intact > 50);
 }
 
 #[test]
@@ -484,7 +484,7 @@ fn accepted_bytes_can_be_lost() {
 fn orderly_close_delivers_everything() {
     let (mut wire, link) = Wire::with_link(2, weather(10, 4_000));
     wire.node_sends(link, &text(link, 0, 3_000));
-    wire.with(|net, air, _| net.node_close(link, air));
+    wire.with(|net, ctx, _| net.node_close(link, ctx));
     wire.run(SECOND);
     assert_eq!(wire.client_got(link), text(link, 0, 3_000));
     let gone = Notification::Client(1, ClientSocketEvent::Gone(link));
@@ -499,7 +499,7 @@ fn close_with_unread_bytes_resets() {
     wire.client_sends(link, b"request");
     wire.run(SECOND);
     wire.node_sends(link, &text(link, 0, 4_000));
-    wire.with(|net, air, _| net.node_close(link, air));
+    wire.with(|net, ctx, _| net.node_close(link, ctx));
     wire.run(SECOND);
     assert!(wire.client_got(link).len() < 4_000, "the reset overtakes");
     assert!(wire.client_saw(1, &ClientSocketEvent::Gone(link)));
@@ -513,9 +513,9 @@ fn bytes_before_a_reset_are_sometimes_readable() {
         wire.client_sends(link, b"request");
         wire.node_sends(link, b"answer");
         // The client closes with an unread response.
-        wire.with(|net, air, _| net.reading(1, false, air));
+        wire.with(|net, ctx, _| net.reading(1, false, ctx));
         wire.run(SECOND);
-        wire.with(|net, air, _| net.client_close(link, air));
+        wire.with(|net, ctx, _| net.client_close(link, ctx));
         wire.run(SECOND);
         assert_eq!(wire.node_sends(link, b"more"), Took::Broken);
         match wire.drain(link) {
@@ -623,7 +623,7 @@ impl Fuzzer {
             }
             36..52 => self.node_reads(link, len),
             52 => {
-                self.wire.with(|net, air, _| net.client_close(link, air));
+                self.wire.with(|net, ctx, _| net.client_close(link, ctx));
                 self.client_open.remove(&link);
             }
             53 => self.node_closes(link),
@@ -657,7 +657,7 @@ impl Fuzzer {
     }
 
     fn node_closes(&mut self, link: Link) {
-        self.wire.with(|net, air, _| net.node_close(link, air));
+        self.wire.with(|net, ctx, _| net.node_close(link, ctx));
         self.node_open.remove(&link);
     }
 
@@ -673,7 +673,7 @@ impl Fuzzer {
         match self.drawn.below(8) {
             0..4 => self
                 .wire
-                .with(|net, air, out| net.break_links(client.into(), how, air, out)),
+                .with(|net, ctx, out| net.break_links(client.into(), how, ctx, out)),
             4 => {
                 let until = self.wire.now + lasts;
                 self.wire.net.cut(client.into(), until);
@@ -682,11 +682,11 @@ impl Fuzzer {
                 let reads = self.drawn.coin();
                 let client = client.unwrap_or(3);
                 self.wire
-                    .with(|net, air, _| net.reading(client, reads, air));
+                    .with(|net, ctx, _| net.reading(client, reads, ctx));
             }
             _ => {
                 self.check_events();
-                self.wire.with(|net, air, _| net.process_died(NODE, air));
+                self.wire.with(|net, ctx, _| net.process_died(NODE, ctx));
                 self.node_open.clear();
                 self.wire.net.listening(NODE, self.drawn.coin());
             }
@@ -696,7 +696,7 @@ impl Fuzzer {
     /// Heals the network, and lets the node read everything.
     fn rest(&mut self) {
         self.wire.dice.stop();
-        self.wire.with(|net, air, _| net.heal(air));
+        self.wire.with(|net, ctx, _| net.heal(ctx));
         loop {
             self.wire.run(SECOND);
             self.check_events();

@@ -34,7 +34,7 @@ fn two_nodes() -> Wire {
 /// Connects the first node to its peer, and returns the handles of both ends.
 fn dial(wire: &mut Wire, port: u16) -> (Link, Link) {
     let host = host(PEER).into();
-    let outbound = wire.with(|net, air, _| net.dial(NODE, &Endpoint { host, port }, air));
+    let outbound = wire.with(|net, ctx, _| net.dial(NODE, &Endpoint { host, port }, ctx));
     wire.run(SECOND);
     (outbound, outbound.dialed().expect("the link is outbound"))
 }
@@ -112,7 +112,7 @@ fn stalled_connection_delivers_after_its_sender_closed_it() {
     wire.net
         .cut(LinkSelector::Link(inbound), wire.now + 100 * SECOND);
     wire.node_sends(outbound, &request);
-    wire.with(|net, air, _| net.node_close(outbound, air));
+    wire.with(|net, ctx, _| net.node_close(outbound, ctx));
     wire.run(99 * SECOND);
     assert_eq!(wire.recv(inbound, 100), Got::Nothing);
     wire.run(2 * SECOND);

@@ -59,7 +59,7 @@ fn input_comes_in_portions_of_any_size() {
     for seed in SEEDS {
         let mut rig = Rig::new(seed);
         let (link, conn) = rig.connect();
-        rig.on_net(|net, air| net.client_send(link, Bytes::from(vec![1; 100]), air));
+        rig.on_net(|net, ctx| net.client_send(link, Bytes::from(vec![1; 100]), ctx));
         while rig.happen() {}
         let want = Want {
             carry: Bytes::new(),
@@ -136,7 +136,7 @@ fn close_now_may_leave_a_range_partly_sent() {
 fn overwriting(what: DiskOp, sent: bool) -> bool {
     let mut rig = with_file(1);
     let (_, conn) = rig.connect();
-    rig.on_net(|net, air| net.reading(CLIENT, sent, air));
+    rig.on_net(|net, ctx| net.reading(CLIENT, sent, ctx));
     rig.send(conn, vec![range(1, 1000, 40_000)]);
     rig.turns();
     assert_eq!(rig.arrived().len() == 40_000, sent);
