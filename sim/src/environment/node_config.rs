@@ -148,3 +148,12 @@ pub fn allows_unclean(script: &Script, image: &Image, topic: &str, node: NodeId)
     let layers = image.layers(Some(topic), node, &settings);
     layers.text("unclean.leader.election.enable").as_deref() == Some("true")
 }
+
+/// Whether a topic's cleanup policy includes compaction.
+pub fn is_compacted(script: &Script, image: &Image, topic: &str) -> bool {
+    let settings = settings(script, NodeId(1));
+    let layers = image.layers(Some(topic), NodeId(1), &settings);
+    layers
+        .text("cleanup.policy")
+        .is_some_and(|it| it.contains("compact"))
+}

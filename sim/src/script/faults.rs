@@ -332,6 +332,11 @@ pub enum Fault {
         /// Whether the node keeps running, with an unreadable range. Otherwise it restarts.
         running: bool,
     },
+    /// The node restarts with a flipped bit in several batches of one segment.
+    RotBatches {
+        /// Selects the replica, the segment and the bits.
+        place: u64,
+    },
     /// An operator deletes files of a replica.
     DeleteFiles {
         /// Selects the replica and the files.
@@ -435,6 +440,7 @@ impl Fault {
         matches!(
             self,
             Fault::CorruptReplica { .. }
+                | Fault::RotBatches { .. }
                 | Fault::DeleteFiles { .. }
                 | Fault::RollBackReplica { .. }
         )

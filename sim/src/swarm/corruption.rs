@@ -2,9 +2,21 @@
 //! replicas are behind or away.
 
 use super::cluster::{Focus, STARTUP, partitions};
-use super::{Profile, rereader};
+use super::{Profile, rereader, strikes};
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{Aim, Fault, MS, Nanos, SECOND, Script, TimedFault, Trigger};
+use crate::script::{Aim, Fault, MS, Nanos, SECOND, Script, Site, TimedFault, Trigger};
+
+/// The steps of a repair, after which a crash must not lose its progress or its doubts.
+const REPAIR_SITES: [&str; 8] = [
+    "recovery kept a hole",
+    "a log ended before what had been durable",
+    "truncated records were set aside",
+    "an elected replica completed its log from another",
+    "a replica was repaired with another replica's batches",
+    "a log adopted a repaired segment",
+    "a log was reopened after its repair",
+    "a lost replica restarted empty",
+];
 
 /// A script of another profile in which corruption replaces the other losses.
 pub(super) fn script(seed: u64) -> Script {
@@ -100,21 +112,15 @@ fn after_commit(stream: &mut Stream, script: &mut Script, corruption: Fault) {
 /// Any fault that changes the files of one replica.
 fn damage(stream: &mut Stream) -> Fault {
     let (place, running) = (stream.bits(), stream.one_in(4));
-    match stream.below(6) {
+    match stream.below(7) {
         0 => Fault::DeleteFiles { place, running },
         1 => Fault::RollBackReplica { place },
+        2 => Fault::RotBatches { place },
         _ => Fault::CorruptReplica { place, running },
     }
 }
 
 fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {
-    for _ in 0..2 {
-        let at = stream.within(STARTUP, script.horizon);
-        script.faults.push(TimedFault {
-            aim: Aim::All,
-            ..TimedFault::new(at, Fault::Backup)
-        });
-    }
     for _ in 0..stream.within(most / 2, most) {
         let corruption = damage(stream);
         let leader = Aim::Leader(stream.below(1_000) as u32);
@@ -122,6 +128,20 @@ fn add_to_replicas(stream: &mut Stream, most: u64, script: &mut Script) {
         if stream.one_in(2) {
             add_to_other_nodes(stream, at, script);
         }
+        if stream.one_in(3) {
+            let site = Trigger::Site(Site(stream.pick::<&str>(&REPAIR_SITES)));
+            let strike = strikes::strike(stream, Profile::Crashes, script, at, site);
+            script.faults.push(strike);
+        }
+    }
+    let rollbacks = script
+        .faults
+        .iter()
+        .filter(|it| matches!(it.what, Fault::RollBackReplica { .. }));
+    for at in Vec::from_iter(rollbacks.map(|it| it.at)) {
+        let age = stream.size(100 * MS, 4 * SECOND).min(at - STARTUP);
+        let backup = TimedFault::aimed(at - age, Aim::All, Fault::Backup);
+        script.faults.push(backup);
     }
 }
 

@@ -2,11 +2,14 @@
 //! have each committed batch between them. Every oracle keeps checking: the cluster must keep all
 //! committed records, and heal by itself.
 
+use std::collections::BTreeSet;
+
 use ottla_machine::{NodeId, Offset};
 
 use super::World;
 use super::disks::{Extent, Lost};
 use crate::draw::{Domain, Stream};
+use crate::environment::node_config;
 use crate::environment::storage::Storage;
 use crate::faults::corruption::{by_hand, metadata, replica};
 use crate::history::fault_log::Entry;
@@ -78,6 +81,11 @@ impl World {
                     by_hand::delete_files(media, dir, running, stream)
                 });
             }
+            (&Fault::RotBatches { place }, _) => {
+                self.edit_replica(id, place, false, |media, dir, _, stream| {
+                    replica::rot_batches(media, dir, stream)
+                });
+            }
             (&Fault::RollBackReplica { place }, Some(backup)) => {
                 self.edit_replica(id, place, false, |media, dir, _, _| {
                     by_hand::roll_back(media, dir, &backup)
@@ -112,18 +120,14 @@ impl World {
         if !is_running {
             self.stop_for_editing(id);
         }
-        let intact_batches = |world: &World| {
-            let views = super::views(&world.nodes, &world.env, world.now);
-            world.observer.intact_batches(partition, &views)
-        };
-        let intact = intact_batches(self);
+        let intact = self.intact_batches(partition);
         let media = &mut self.env.node(id).media;
         let before = media.clone();
         let Some(corruption) = edit(media, &dir, committed, &mut stream) else {
             return;
         };
         if self.is_corrupt_anywhere(partition) {
-            if !intact_batches(self).is_superset(&intact) {
+            if !self.intact_batches(partition).is_superset(&intact) {
                 self.env.node(id).media = before;
                 return;
             }
@@ -133,7 +137,11 @@ impl World {
         self.trace(Lane::Fault, || format!("node {id}: {}", corruption.what));
         let latent = corruption.latent.map(|it| Latent::Replica(partition, it));
         self.latent.extend(latent.map(|it| (id, it)));
-        if corruption.is_producer_state {
+        // The batches that the log still has restore the rest of the producer state.
+        let may_lack_batches = self.is_compacted(partition)
+            || self.script.store.is_some()
+            || 0 < self.observer.partitions[&partition].highest_start;
+        if corruption.is_producer_state && may_lack_batches {
             self.record_fault(id, Entry::ProducerStateLost(partition));
         }
         if corruption.is_unlisted {
@@ -165,6 +173,16 @@ impl World {
         if let Some(truth) = self.observer.partitions.get_mut(&partition) {
             truth.missed_below = truth.log.end();
         }
+    }
+
+    pub(super) fn intact_batches(&self, partition: Partition) -> BTreeSet<i64> {
+        let views = super::views(&self.nodes, &self.env, self.now);
+        self.observer.intact_batches(partition, &views)
+    }
+
+    pub(super) fn is_compacted(&self, partition: Partition) -> bool {
+        let topic = &self.observer.partitions[&partition].topic;
+        node_config::is_compacted(&self.script, self.observer.image(), topic)
     }
 
     fn is_corrupt_anywhere(&self, partition: Partition) -> bool {

@@ -275,7 +275,7 @@ impl World {
         !assignment.is_some_and(|it| it.replicas.iter().any(could_respond))
     }
 
-    fn lacks_committed(&self, id: NodeId, partition: Partition) -> bool {
+    pub(super) fn lacks_committed(&self, id: NodeId, partition: Partition) -> bool {
         let log = &self.observer.partitions[&partition].log;
         let required = Requirement {
             to: log.end(),

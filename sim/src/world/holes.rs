@@ -19,7 +19,7 @@ use super::inquiries::frame;
 use super::{Phase, World};
 use crate::environment::agenda::FaultEnd;
 use crate::history::{Partition, Seen};
-use crate::readers::observer::{LogCursor, Requirement};
+use crate::readers::observer::LogCursor;
 use crate::script::topology::index;
 use crate::script::{Nanos, SECOND};
 use crate::world::trace::Lane;
@@ -57,6 +57,7 @@ impl World {
         }
         for ((id, partition, topic), hole) in self.hopeless_replicas() {
             self.reached("an operator accepted the loss of a hole");
+            self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             let truth = self.observer.partitions.get(&partition);
             let is_checked = self.script.is_cluster() && truth.is_some_and(|it| !it.unclean);
             match hole {
@@ -64,7 +65,6 @@ impl World {
                 Hopeless::Destroyed if is_checked => self.record_unclean(partition),
                 Hopeless::Destroyed => {}
             }
-            self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             self.send_acceptance(id, partition, topic);
         }
         self.elect_uncleanly();
@@ -125,22 +125,16 @@ impl World {
     }
 
     fn doubts_complete_log(&self, id: NodeId, partition: Partition) -> bool {
-        let (node, truth) = (self.view(id), &self.observer.partitions[&partition]);
+        let node = self.view(id);
         let mut logs = node.broker.into_iter().flat_map(|it| it.logs());
         let view = logs.find(|it| Partition::of(it) == partition && it.is_open());
-        let required = Requirement {
-            to: truth.log.end(),
-            durable: false,
-            compacted: true,
-        };
-        let cursor = &mut LogCursor::default();
         view.and_then(|it| it.replica()).is_some_and(|replica| {
             let log = replica.log();
             node.ready
                 && self.observer.losses[index(id)].is_none()
                 && log.holes().next().is_none()
                 && log.unconfirmed_end().is_some_and(|it| it <= log.assigned())
-                && truth.log.compare(node.media, cursor, required).is_ok()
+                && !self.lacks_committed(id, partition)
         })
     }
 
@@ -222,19 +216,15 @@ impl World {
         let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {
             return false;
         };
-        let required = Requirement {
-            to: hole.end.min(truth.log.end()),
-            durable: false,
-            compacted: true,
-        };
-        let lacks_batch = |other: &NodeId| {
-            let cursor = &mut LogCursor::at(hole.start);
-            let media = self.view(*other).media;
-            *other == id || truth.log.compare(media, cursor, required).is_err()
-        };
-        assignment.leader == id
-            && hole.start < required.to
-            && assignment.replicas.iter().all(lacks_batch)
+        // A compacted log lacks batches anyway, and is replaced if they do not fit.
+        if assignment.leader != id || self.is_compacted(partition) {
+            return false;
+        }
+        let intact = self.intact_batches(partition);
+        let mut committed = truth
+            .log
+            .bases(hole.start.max(truth.highest_start)..hole.end);
+        committed.any(|it| !intact.contains(&it))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Corrupts or removes any file of one replica, or a file that describes all of a node's replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_broker::clean_shutdown;
 use ottla_log::inventory;
@@ -89,6 +89,28 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
         is_traceless,
         is_producer_state: path.ends_with(".snapshot"),
         latent,
+    })
+}
+
+/// Flips a bit in several batches of one segment of a stopped node, which leaves several holes.
+pub fn rot_batches(media: &mut Storage, dir: &str, stream: &mut Stream) -> Option<Corruption> {
+    // Replicas have similar segments, so the holes of two often lie side by side.
+    let size = |path: &String| media.status(path).map_or(0, |it| it.len);
+    let path = paths(media, dir, ".log").into_iter().max_by_key(size)?;
+    let content = on_disk::file(media, &path)?;
+    let end = batch_ends(&content, i64::MAX).pop()?;
+    let positions = BTreeSet::from_iter((0..stream.within(2, 5)).map(|_| stream.below(end)));
+    let mut flawed = None;
+    for at in &positions {
+        let byte = content[*at as usize] ^ 1 << stream.below(8);
+        flawed = add_flaws(media, &path, *at, [Some(byte)].into_iter());
+    }
+    Some(Corruption {
+        what: format!("{path} has flipped bits at {positions:?}"),
+        is_unlisted: listed_bytes(media, dir, &path) <= *positions.last()?,
+        is_traceless: false,
+        is_producer_state: false,
+        latent: Some(Latent::Flawed(flawed?)),
     })
 }
 

@@ -11,7 +11,7 @@
 //!
 //! A node that has lost data is exempt until it has registered again. A corrupt replica is exempt
 //! until its node has caught up, unless it leads. If its inventory reveals a gap or a late start,
-//! it must open with a hole there, or suspect a segment.
+//! it must open with a hole there, or suspect a segment. If it has lost its end, it must doubt it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,6 +163,7 @@ impl Replication {
             );
             return violation(scene, node, partition, &why);
         }
+        check_doubt(scene, replica)?;
         self.check_gaps(scene, replica)?;
         let cursor = self.matching.entry((node, partition)).or_default();
         cursor.offset = cursor.offset.min(written).max(replica.local_start);
@@ -260,6 +261,9 @@ impl Replication {
         // The bytes of a reported hole are never served. The comparison resumes once it is filled.
         let view = scene.replica(node, partition).filter(|it| it.is_open());
         let hole = view.and_then(|it| it.replica()?.log().holes().next());
+        cursor.offset = hole
+            .as_ref()
+            .map_or(cursor.offset, |it| cursor.offset.min(it.start.0));
         let required = Requirement {
             to: hole.map_or(to, |it| to.min(it.start.0)),
             durable: false,
@@ -282,6 +286,27 @@ fn check_consecutive(scene: &Scene<'_>, partition: Partition, batches: &[StoredB
     let expected = base - batch.gap;
     let why = format!("the leader has committed a batch at offset {base} instead of {expected}");
     violation(scene, scene.node, partition, &why)
+}
+
+/// A corrupt replica that is eligible and lacks committed records at its end must know that, or it
+/// could lead without them or vouch for another replica that lacks them.
+fn check_doubt(scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
+    let (node, partition) = (scene.node, replica.partition);
+    let loss = scene.observer.losses[index(node)];
+    let has_trace =
+        loss.is_some_and(|it| it.of_replica == Some(partition) && !it.is_traceless && !it.of_data);
+    if !has_trace || scene.observer.partitions[&partition].log.end() <= replica.assigned {
+        return Ok(());
+    }
+    let assignment = scene.assignment(partition);
+    let is_eligible = assignment.is_some_and(|it| it.isr.contains(&node) || it.elr.contains(&node));
+    let view = scene.replica(node, partition);
+    let log = view.and_then(|it| it.replica()).map(|it| it.log());
+    if is_eligible && log.is_some_and(|it| it.unconfirmed_end().is_none()) {
+        let why = format!("this replica trusts its end at offset {}", replica.assigned);
+        return violation(scene, node, partition, &why);
+    }
+    Ok(())
 }
 
 /// The offset up to which a node must have a partition, if it could be elected.

@@ -10,7 +10,7 @@
 //!
 //! The last stable offset, which ListOffsets returns with `read_committed`, never decreases either,
 //! unless the log start offset had raised it, or now holds it again. As in Kafka, the next leader
-//! may lack that start.
+//! may lack that start. A leader that has opened with a hole holds it back until the repair.
 
 use std::collections::BTreeMap;
 
@@ -168,6 +168,11 @@ impl HighWatermarks {
         // Its next batch or its marker holds the offset at the log start again.
         let deleted_below = scene.truth(partition).map_or(0, |it| it.highest_start);
         if kind == End::LastStable && 0 < deleted_below && end <= deleted_below {
+            return Ok(());
+        }
+        let truth = scene.truth(partition);
+        if kind == End::LastStable && truth.is_some_and(|it| it.held_back_at.contains(&end)) {
+            // The leader has a hole that may hide the transaction's marker.
             return Ok(());
         }
         let known = reported.grew.partition_point(|(at, _)| *at < sent.at);

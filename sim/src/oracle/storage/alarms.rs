@@ -10,6 +10,7 @@ use ottla_machine::Note;
 use crate::history::Death;
 use crate::history::fault_log::Entry;
 use crate::oracle::{Scene, Verdict, require};
+use crate::readers::observer::DamagedFile;
 use crate::readers::on_disk::METADATA_DIR;
 
 const NAME: &str = "alarms";
@@ -92,13 +93,18 @@ fn is_torn_hole(scene: &Scene<'_>, text: &str) -> bool {
 
 /// The worst fault that may explain this message.
 fn worst_fault(scene: &Scene<'_>, text: &str) -> Cause {
-    // Messages about the metadata log do not name its directory.
-    let is_meant = |dir: &str| dir == METADATA_DIR || text.contains(dir);
+    let mut dirs = scene.observer.partitions.values().map(|it| &it.log.dir);
+    let is_about_partition = dirs.any(|it| text.starts_with(it));
+    let is_meant = |file: &DamagedFile| match file.dir() {
+        // Messages about the metadata log do not name its directory.
+        METADATA_DIR => !is_about_partition,
+        dir => text.contains(dir) && (file.is_pending || file.inode.is_some()),
+    };
     let mut damage = scene
         .nodes
         .iter()
         .flat_map(|it| scene.observer.damage_of(it));
-    if damage.any(|it| is_meant(it.dir())) {
+    if damage.any(is_meant) {
         return Cause::Damage;
     }
     let causes = scene

@@ -127,7 +127,10 @@ impl Flushes {
         if flushed <= checked.cursor.offset {
             return Ok(());
         }
-        let batches = checked.cursor.read(scene.media, &checked.dir, flushed);
+        let mut batches = checked.cursor.read(scene.media, &checked.dir, flushed);
+        // Recovery keeps a torn batch as a hole until another replica has responded.
+        let is_in_hole = |offset| log.holes().any(|it| it.contains(&Offset(offset)));
+        batches.retain(|it| !is_in_hole(it.header.base_offset) || it.is_intact(scene.media));
         checked.cursor.offset = checked.cursor.offset.max(flushed);
         check_producers(scene.node, &checked.dir, log, &batches)?;
         for batch in batches {

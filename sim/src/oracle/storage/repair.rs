@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Partition, Seen};
 use crate::oracle::storage::tiered;
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
-use crate::readers::observer::{ClusterEvent, LogCursor, PartitionTruth, ReplicaState};
+use crate::readers::observer::{
+    ClusterEvent, LogCursor, PartitionTruth, ReplicaState, Requirement,
+};
 use crate::script::topology::index;
 
 const NAME: &str = "repair";
@@ -125,7 +127,19 @@ impl Repair {
                     return fired!("{dir}: the batch at offset {base} is still corrupt");
                 }
             }
-            let Some((_, start)) = self.complete_from(scene, partition) else {
+            let complete = self.complete_from(scene, partition);
+            let required = Requirement {
+                to: end,
+                durable: false,
+                compacted: complete.is_none(),
+            };
+            let compared = (truth.log).compare(
+                scene.media,
+                &mut LogCursor::at(truth.highest_start),
+                required,
+            );
+            compared.or_else(|why| fired!("{dir}: the repaired replica {why}"))?;
+            let Some((_, start)) = complete else {
                 continue;
             };
             if let Some(base) = truth.log.missing(scene.media, start..end).first() {

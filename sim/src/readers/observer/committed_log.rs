@@ -264,8 +264,13 @@ impl CommittedLog {
     pub fn missing(&self, media: &Storage, range: Range<i64>) -> Vec<i64> {
         let stored = LogCursor::at(range.start).read(media, &self.dir, range.end);
         let stored = BTreeSet::from_iter(stored.iter().map(|it| it.header.base_offset));
-        let committed = self.batches.keys().copied();
-        Vec::from_iter(committed.filter(|base| range.contains(base) && !stored.contains(base)))
+        Vec::from_iter(self.bases(range).filter(|base| !stored.contains(base)))
+    }
+
+    /// The base offsets of the committed batches in this range.
+    pub fn bases(&self, range: Range<i64>) -> impl Iterator<Item = i64> {
+        let later = self.batches.range(range.start..).map(|(base, _)| *base);
+        later.take_while(move |base| *base < range.end)
     }
 
     /// The base offsets of the committed batches that a node can read from its disk.

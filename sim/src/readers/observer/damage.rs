@@ -49,7 +49,7 @@ pub struct DamagedFile {
     /// Whether its node has not caught up since the fault.
     pub is_pending: bool,
     /// The file that the fault has left at that path.
-    inode: Option<Node>,
+    pub inode: Option<Node>,
 }
 
 impl DamagedFile {

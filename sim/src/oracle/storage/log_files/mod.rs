@@ -164,7 +164,11 @@ fn check_stopped(
 
 fn check_log(scene: &Scene<'_>, dir: &str, start: i64, ends: RangeInclusive<i64>) -> Verdict {
     let damage = scene.observer.damage_of(scene.view(scene.node));
-    let damaged = Vec::from_iter(damage.map(|it| it.path.as_str()));
+    let mut damaged = Vec::from_iter(damage.map(|it| it.path.as_str()));
+    if scene.script.horizon < scene.at && scene.observer.losses[index(scene.node)].is_none() {
+        // The scrubber has restored those by the end of the run.
+        damaged.retain(|it| !it.ends_with(".txnindex"));
+    }
     let has_bad_batches = |path: &&str| {
         let is_segment = path.ends_with(".log") && path.starts_with(&format!("{dir}/"));
         is_segment || path.is_empty()
