@@ -13,6 +13,7 @@ mod deadlines;
 mod epochs;
 mod fill;
 mod follower;
+mod gaps;
 mod golden;
 mod holes;
 mod large_files;

@@ -1,0 +1,182 @@
+//! Tells lost records from legitimate gaps in the part of a compacted log that the inventory does
+//! not list yet.
+
+use ottla_log::{Deletions, LogConfig};
+use ottla_machine::Offset;
+use ottla_testdisk::Disk;
+
+use crate::harness::{World, drop_file, plain, put, strays};
+use crate::history::{Checkpoints, Stored, contents, edit, named, path, stored};
+
+/// Appends batches of two records with these base offsets, as a follower.
+fn copy(world: &mut World, offsets: impl IntoIterator<Item = i64>) {
+    for offset in offsets {
+        let mut batch = plain(2, 40, 999_000).to_vec();
+        batch[..8].copy_from_slice(&offset.to_be_bytes());
+        batch[12..16].fill(0);
+        let appended = world.log.append_as_follower(world.now, batch.into());
+        appended.expect("appended");
+    }
+    world.run();
+}
+
+/// A follower with two batches per segment. Its checkpoints list only the offsets 0..4.
+fn follower(later: impl IntoIterator<Item = i64>) -> (World, Checkpoints) {
+    let mut world = World::new(LogConfig {
+        segment_bytes: 2 * plain(2, 40, 999_000).len() as u64,
+        ..crate::compaction::config()
+    });
+    copy(&mut world, [0, 2]);
+    let checkpoints = Checkpoints {
+        inventory: Some(world.log.inventory()),
+        has_peers: true,
+        ..Checkpoints::of(&world)
+    };
+    copy(&mut world, later);
+    (world, checkpoints)
+}
+
+/// Such a follower after a kill, with segments at the offsets 0, 4, 8 and 12.
+fn killed() -> (Disk, Vec<Stored>, Checkpoints) {
+    let (world, checkpoints) = follower([4, 6, 8, 10, 12]);
+    let disk = world.disk.killed();
+    let batches = stored(&disk);
+    (disk, batches, checkpoints)
+}
+
+fn drop_segment(disk: &mut Disk, base: i64) {
+    for suffix in ["log", "index", "timeindex", "snapshot"] {
+        drop_file(disk, &path(base, suffix));
+    }
+}
+
+fn open_intact(checkpoints: &Checkpoints, disk: Disk) -> World {
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.holes(), []);
+    assert_eq!(world.log.unconfirmed_end(), None);
+    assert_eq!(world.fx.notes, []);
+    world
+}
+
+#[test]
+fn deleted_segment_is_a_hole() {
+    for base in [4, 8] {
+        let (mut disk, batches, checkpoints) = killed();
+        drop_segment(&mut disk, base);
+        let mut world = checkpoints.open(disk, 2);
+        assert_eq!(world.holes(), [(base, base + 4)]);
+        let rest = batches.iter().filter(|it| it.segment != base);
+        assert_eq!(world.served(), contents(rest));
+        assert!(strays(&world.disk).is_empty());
+    }
+}
+
+#[test]
+fn shortened_segment_is_a_hole() {
+    for (nth, lost) in [(2, 4), (3, 6)] {
+        let (mut disk, batches, checkpoints) = killed();
+        edit(&mut disk, 4, |file| file.truncate(batches[nth].position));
+        let mut world = checkpoints.open(disk, 2);
+        assert_eq!(world.holes(), [(lost, 8)]);
+        let rest = batches[..nth].iter().chain(&batches[4..]);
+        assert_eq!(world.served(), contents(rest));
+    }
+}
+
+#[test]
+fn hole_survives_further_crashes_and_a_restart() {
+    let (mut disk, _, checkpoints) = killed();
+    drop_segment(&mut disk, 8);
+    let mut world = checkpoints.open(disk, 2);
+    world.log.request_roll();
+    world.run();
+    for _ in 0..2 {
+        world = checkpoints.open(world.disk.killed(), 2);
+        assert_eq!(world.holes(), [(8, 12)]);
+    }
+    assert_eq!(checkpoints.restart(world).holes(), [(8, 12)]);
+}
+
+#[test]
+fn gaps_from_the_leader_are_no_holes() {
+    for next in [20, 1 << 30, i64::from(i32::MAX) + 8, 1 << 40] {
+        let (world, checkpoints) = follower([4, 6, next, next + 10, next + 20, next + 22]);
+        let batches = stored(&world.disk);
+        let mut world = open_intact(&checkpoints, world.disk.killed());
+        assert_eq!(world.contents(), contents(&batches));
+    }
+}
+
+#[test]
+fn no_crash_of_a_compaction_leaves_a_hole() {
+    let (mut world, mut checkpoints) = follower([4, 6, 8, 10, 12]);
+    let before = checkpoints.inventory.as_ref().expect("listed").pins();
+    world.log.pin(before);
+    world.log.set_high_watermark(Offset(14));
+    (world.log).clean(world.now, 1 << 16, Deletions::Expire, &mut world.fx);
+    for turn in 0..1_000 {
+        if !world.log.is_compacting() {
+            break;
+        }
+        // The swap waits for the owner, which is late.
+        if turn == 100 {
+            let inventory = world.log.inventory();
+            world.log.unpin(inventory.pins(), &mut world.fx);
+            checkpoints.inventory = Some(inventory);
+        }
+        world.advance(1);
+        open_intact(&checkpoints, world.disk.clone().killed());
+        open_intact(&checkpoints, world.disk.clone().cut(&mut world.rng));
+    }
+    assert_eq!(world.log.cleaned(), Offset(12));
+}
+
+#[test]
+fn interrupted_truncation_leaves_no_hole() {
+    for end in [0, 2, 4] {
+        let (mut disk, _, mut checkpoints) = killed();
+        let inventory = checkpoints.inventory.as_mut().expect("listed");
+        inventory.truncate(Offset(end));
+        checkpoints.recovery_point = Offset(end);
+        // A power loss may keep any of the removals.
+        drop_segment(&mut disk, 8);
+        open_intact(&checkpoints, disk);
+    }
+}
+
+#[test]
+fn gap_from_kafka_is_no_hole_even_after_another_crash() {
+    for has_written in [true, false] {
+        // Kafka has rolled at the first batch after the gap, and crashed.
+        let (mut disk, _, checkpoints) = killed();
+        drop_segment(&mut disk, 8);
+        match has_written {
+            true => put(&mut disk, &path(12, "index"), &[0; 80]),
+            false => edit(&mut disk, 12, Vec::clear),
+        }
+        let mut world = open_intact(&checkpoints, disk);
+        let end = world.log.assigned().0;
+        copy(&mut world, [end]);
+        assert_eq!(named(&world.disk, "index"), [0, 4]);
+        open_intact(&checkpoints, world.disk.killed());
+    }
+}
+
+#[test]
+fn gap_is_accepted_if_listed_or_without_peers_or_an_inventory() {
+    let (mut disk, _, mut checkpoints) = killed();
+    drop_segment(&mut disk, 8);
+    let foreign = Checkpoints {
+        inventory: None,
+        ..checkpoints.clone()
+    };
+    let world = open_intact(&foreign, disk.clone());
+    let listed = Checkpoints {
+        inventory: Some(world.log.inventory()),
+        ..checkpoints.clone()
+    };
+    open_intact(&listed, disk.clone());
+    checkpoints.has_peers = false;
+    let world = open_intact(&checkpoints, disk);
+    assert_eq!(named(&world.disk, "snapshot"), [4, 12]);
+}
