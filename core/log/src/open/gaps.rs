@@ -60,15 +60,15 @@ impl Opening {
     /// Returns whether a gap in a compacted log is a loss. Otherwise it makes sure that a later
     /// recovery with the same inventory accepts the gap too.
     fn check_compacted_gap(&mut self, gap: &Range<Offset>) -> bool {
+        if self.peers.is_some() && self.marked_hole == Some(gap.start) {
+            // An earlier recovery has decided. The log may have rolled or been truncated since.
+            return true;
+        }
         let is_pinned = (self.inventory.segments.last()).is_some_and(|it| 0 < it.bytes);
         let is_unlisted = is_pinned && self.was_durable_to() < gap.end;
         // A log without peers would be truncated at the gap, and no replica could fill it.
         if !is_unlisted || self.peers.is_none() || gap.start.plus(WIDE_GAP) <= gap.end {
             return false;
-        }
-        if self.marked_hole == Some(gap.start) {
-            // An earlier recovery has decided, and the log may have rolled since.
-            return true;
         }
         // Kafka creates a segment's index before it writes the first batch.
         let last = self.bases().next_back().expect("a segment follows the gap");
