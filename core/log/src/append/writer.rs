@@ -91,11 +91,15 @@ pub(crate) struct Unsynced {
 impl Log {
     /// Whether `settle` has a write step to perform.
     pub(crate) fn can_write(&self) -> bool {
-        let wanted = !self.queue.batches.is_empty() || self.writer.roll_wanted;
-        wanted
+        self.wants_write()
             && self.writer.step == WriteStep::Idle
             && !self.waits_for_allocation()
             && !self.roll_waits_for_epochs()
+            && !self.write_waits_for_inventory()
+    }
+
+    pub(crate) fn wants_write(&self) -> bool {
+        !self.queue.batches.is_empty() || self.writer.roll_wanted
     }
 
     /// Whether the next write needs space that is still being preallocated in the background.

@@ -6,6 +6,8 @@
 //! - Durable data only: an inventory describes only flushed records.
 //! - Recorded before removed: a segment is deleted or compacted only once no stored inventory
 //!   lists it. The owner reports that with [`Pins`].
+//! - Lowered before written: an open log that has lost its end writes again only once no stored
+//!   inventory ends beyond it. Recovery would take the new records for durable, and not sync them.
 
 mod file;
 
@@ -40,13 +42,15 @@ pub struct ListedSegment {
     pub aborted_checksum: u64,
 }
 
-/// The segments that a stored inventory may list.
+/// The segments and the end that a stored inventory may list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pins {
     /// Segments from this base offset on must not be deleted.
     kept_from: Offset,
     /// Segments from this base offset on must not be compacted.
     unchanged_from: Offset,
+    /// Recovery would not sync the records below this offset.
+    end: Offset,
 }
 
 impl Pins {
@@ -59,6 +63,7 @@ impl Pins {
         Pins {
             kept_from: base,
             unchanged_from: base,
+            end: Offset(0),
         }
     }
 
@@ -68,6 +73,7 @@ impl Pins {
         Pins {
             kept_from: self.kept_from.min(other.kept_from),
             unchanged_from: self.unchanged_from.min(other.unchanged_from),
+            end: self.end.max(other.end),
         }
     }
 
@@ -87,6 +93,7 @@ impl Inventory {
         Pins {
             kept_from: base_of(self.segments.first()),
             unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
+            end: self.end,
         }
     }
 
@@ -165,8 +172,18 @@ impl Log {
         }
     }
 
-    /// Whether a deletion or a compaction waits for the owner to store a new inventory.
+    /// Whether a write, a deletion or a compaction waits for the owner to store a new inventory.
     pub fn awaits_inventory(&self) -> bool {
+        self.write_waits_for_inventory() || self.removal_waits_for_inventory()
+    }
+
+    pub(crate) fn write_waits_for_inventory(&self) -> bool {
+        // The owner stores nothing for a closing log, which syncs all that it writes.
+        self.flushed < self.pins.end && self.wants_write() && self.phase == LogPhase::Open
+    }
+
+    /// Whether a deletion or a compaction waits for a new inventory, and would then free space.
+    pub fn removal_waits_for_inventory(&self) -> bool {
         let dropped = self.retention.dropped.back();
         let compaction = self.compaction.running.as_ref();
         let is_pinned = dropped.is_some_and(|base| !self.pins.allow_deletion(*base))

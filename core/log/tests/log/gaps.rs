@@ -98,6 +98,34 @@ fn hole_survives_further_crashes_and_a_restart() {
 }
 
 #[test]
+fn hole_survives_a_truncation_to_its_end() {
+    let (mut disk, _, mut checkpoints) = killed();
+    drop_segment(&mut disk, 8);
+    let world = checkpoints.open(disk, 2);
+    let mut inventory = world.log.inventory();
+    inventory.truncate(Offset(12));
+    checkpoints.inventory = Some(inventory);
+    assert_eq!(checkpoints.open(world.disk.killed(), 2).holes(), [(8, 12)]);
+}
+
+#[test]
+fn log_that_has_lost_its_end_writes_only_after_the_inventory_is_lowered() {
+    let (mut disk, _, checkpoints) = killed();
+    for base in [0, 4, 8, 12] {
+        drop_segment(&mut disk, base);
+    }
+    let mut world = checkpoints.open(disk, 2);
+    let stored = checkpoints.inventory.as_ref().expect("it lists 0..4");
+    world.log.pin(stored.pins());
+    copy(&mut world, [0]);
+    assert_eq!(world.log.written(), Offset(0));
+    assert!(world.log.awaits_inventory() && !world.log.removal_waits_for_inventory());
+    world.log.unpin(world.log.inventory().pins(), &mut world.fx);
+    world.run();
+    assert_eq!(world.log.written(), Offset(2));
+}
+
+#[test]
 fn gaps_from_the_leader_are_no_holes() {
     for next in [20, 1 << 30, i64::from(i32::MAX) + 8, 1 << 40] {
         let (world, checkpoints) = follower([4, 6, next, next + 10, next + 20, next + 22]);

@@ -162,21 +162,16 @@ impl Checkpoints {
         let matches = self.inventory.matches(&found);
         self.changed[INVENTORY] |= !matches;
         self.has_current_inventory = matches || self.has_corrupt_recovery_points;
-        if self.has_current_inventory {
-            self.inventory.adopt(found);
-            return Ok(());
-        }
-        self.inventory.discard();
-        // A recovery point has no checksum, and one that is too high would look like a loss.
-        for (key, entry) in found
-            .entries
-            .iter()
-            .filter(|_| !self.is_from_kafka)
-            .collect::<Vec<_>>()
-        {
-            if entry.log.end < self.offsets_of(key).recovery_point {
+        // A recovery point has no checksum, and stays too high for a while after a log has lost its
+        // end. It would look like a loss, and keep recovery from syncing the records below it.
+        for (key, entry) in &found.entries {
+            if !self.is_from_kafka && entry.log.end < self.offsets_of(key).recovery_point {
                 self.set(RECOVERY, key, Some(entry.log.end.0));
             }
+        }
+        match self.has_current_inventory {
+            true => self.inventory.adopt(found),
+            false => self.inventory.discard(),
         }
         Ok(())
     }

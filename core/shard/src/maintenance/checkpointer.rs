@@ -67,7 +67,7 @@ impl Checkpointer {
         }
     }
 
-    /// Lets a log delete or compact segments as soon as no stored inventory lists them.
+    /// Lets a log write, delete or compact segments as soon as no stored inventory is in the way.
     pub fn unpin(
         &mut self,
         slot: u32,
@@ -179,7 +179,11 @@ impl Checkpointer {
             return SaveOutcome::Pending;
         }
         let is_here = |slot: &u32| partitions.get(*slot).is_some_and(|it| it.dir == at);
-        let frees_space = self.pinned.iter().any(is_here);
+        let removes = |slot: &u32| {
+            let log = partitions.get(*slot).and_then(Partition::open_log);
+            log.is_some_and(|it| it.removal_waits_for_inventory())
+        };
+        let frees_space = self.pinned.iter().any(|it| is_here(it) && removes(it));
         let outcome = match dir.checkpoints.on_done(done, frees_space, operations, fx) {
             None => return SaveOutcome::Pending,
             Some(Ok(())) => SaveOutcome::Durable,
