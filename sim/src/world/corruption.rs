@@ -14,7 +14,7 @@ use crate::environment::storage::Storage;
 use crate::faults::corruption::{by_hand, metadata, replica};
 use crate::history::fault_log::Entry;
 use crate::history::{Partition, Seen};
-use crate::readers::observer::{Assignment, DamagedFile, Loss};
+use crate::readers::observer::{Assignment, DamagedFile, LogCursor, Loss};
 use crate::readers::on_disk;
 use crate::script::Fault;
 use crate::script::topology::index;
@@ -149,7 +149,17 @@ impl World {
         }
         self.record_loss(id, Lost::Suspected);
         self.record_damage(id, &before);
+        let log = &self.observer.partitions[&partition].log;
+        let left = log.intact(self.view(id).media);
+        let mut lost = log
+            .intact(&before)
+            .into_iter()
+            .filter(|it| !left.contains(it));
+        let gap = lost
+            .next()
+            .filter(|_| corruption.is_traceless && self.is_compacted(partition));
         if let Some(loss) = &mut self.observer.losses[index(id)] {
+            loss.unlisted_gap = gap;
             loss.of_replica = Some(partition);
             loss.is_unlisted = corruption.is_unlisted;
             loss.is_traceless = corruption.is_traceless;
@@ -173,6 +183,36 @@ impl World {
         if let Some(truth) = self.observer.partitions.get_mut(&partition) {
             truth.missed_below = truth.log.end();
         }
+    }
+
+    /// Stops checking if the node has opened a compacted log that a fault has left with a gap, and
+    /// lacks the evidence to tell that from compaction.
+    pub(super) fn check_unlisted_gap(&mut self, id: NodeId) {
+        let loss = self.observer.losses[index(id)];
+        let Some((partition, gap)) = loss.and_then(|it| it.of_replica.zip(it.unlisted_gap)) else {
+            return;
+        };
+        let view = self.view(id);
+        let replica = view.broker.and_then(|it| it.replica(partition.id()));
+        let log = replica
+            .filter(|it| it.is_open())
+            .and_then(|it| it.replica());
+        let Some(log) = log.map(|it| it.log()) else {
+            return;
+        };
+        if loss.is_some_and(|it| it.life == view.life) {
+            // The process still knows the segment.
+            return;
+        }
+        let gap = Offset(gap);
+        let is_inside = (log.local_start()..log.assigned()).contains(&gap);
+        if is_inside && !log.holes().any(|it| it.contains(&gap)) {
+            self.stop_observing("a compacted log lost a segment that its inventory did not list");
+        }
+        self.observer.losses[index(id)] = loss.map(|it| Loss {
+            unlisted_gap: None,
+            ..it
+        });
     }
 
     pub(super) fn intact_batches(&self, partition: Partition) -> BTreeSet<i64> {
@@ -220,7 +260,12 @@ impl World {
                 }
                 let truth = &self.observer.partitions[partition];
                 match damage {
-                    replica::Latent::Flawed(it) => it.is_repaired(view.media, truth.highest_start),
+                    replica::Latent::Flawed => {
+                        // No repair removes bad bytes below the log start offset.
+                        let mut cursor = LogCursor::at(truth.highest_start);
+                        let batches = cursor.read(view.media, &truth.log.dir, i64::MAX);
+                        !batches.iter().any(|it| it.is_flawed(view.media))
+                    }
                     replica::Latent::Deleted(base) => {
                         let replica = view.broker.and_then(|it| it.replica(partition.id()));
                         let log = replica.and_then(|it| it.replica()).map(|it| it.log());

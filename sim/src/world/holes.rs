@@ -65,7 +65,17 @@ impl World {
                 Hopeless::Destroyed if is_checked => self.record_unclean(partition),
                 Hopeless::Destroyed => {}
             }
-            self.send_acceptance(id, partition, topic);
+            // The command also ends the wait of a leader that needs this replica's records.
+            let leader = self
+                .observer
+                .assignment(partition)
+                .filter(|it| it.has_leader());
+            let waiting = leader
+                .map(|it| it.leader)
+                .filter(|it| *it != id && !self.observer.has_led_since(*it, partition, self.now));
+            for id in [id].into_iter().chain(waiting) {
+                self.send_acceptance(id, partition, topic.clone());
+            }
         }
         self.elect_uncleanly();
         self.plan_hole_check();
@@ -172,15 +182,25 @@ impl World {
         found
     }
 
-    /// Why the manual leaves this hole to an operator, if every eligible replica is corrupt.
-    /// None can then replace a compacted log, or show that a destroyed batch was not committed.
+    /// Why the manual leaves this hole to an operator, if every eligible replica is corrupt or in
+    /// doubt. None can then replace a compacted log, or show that a lost batch was not committed.
     fn undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> Option<Hopeless> {
         let truth = self.observer.partitions.get(&partition)?;
         let assignment = self.observer.assignment(partition)?;
-        let is_corrupt = |id: &NodeId| {
-            self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
+        let log_of = |id: &NodeId| {
+            let replica = self.view(*id).broker?.replica(partition.id())?;
+            Some(replica.replica()?.log())
         };
-        if !assignment.isr.iter().chain(&assignment.elr).all(is_corrupt) {
+        let is_unreliable = |id: &NodeId| {
+            self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
+                || log_of(id).is_some_and(|it| it.unconfirmed_end().is_some())
+        };
+        if !assignment
+            .isr
+            .iter()
+            .chain(&assignment.elr)
+            .all(is_unreliable)
+        {
             return None;
         }
         let others = assignment.replicas.iter().filter(|it| **it != id);
@@ -194,17 +214,9 @@ impl World {
         if !uncommitted.is_empty() && !others.clone().any(has_them) {
             return Some(Hopeless::Destroyed);
         }
-        let is_compacted = |id: &NodeId| {
-            let mut logs = self.view(*id).broker.into_iter().flat_map(|it| it.logs());
-            let replica = logs.find(|it| Partition::of(it) == partition);
-            let log = replica.and_then(|it| it.replica()).map(|it| it.log());
-            log.is_some_and(|it| hole.start < it.cleaned().0)
-        };
-        assignment
-            .replicas
-            .iter()
-            .any(is_compacted)
-            .then_some(Hopeless::Compacted)
+        let mut logs = assignment.replicas.iter().filter_map(log_of);
+        let is_compacted = logs.any(|it| hole.start < it.cleaned().0);
+        is_compacted.then_some(Hopeless::Compacted)
     }
 
     /// Whether a fault has destroyed the only copy of a committed batch in this hole.

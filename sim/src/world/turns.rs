@@ -282,6 +282,7 @@ impl World {
     }
 
     fn observe(&mut self, id: NodeId, replicas: &[ReplicaState], followers: &[FollowerState]) {
+        self.check_unlisted_gap(id);
         if self.observer.guarantee != Guarantee::Full {
             return;
         }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_broker::clean_shutdown;
 use ottla_log::inventory;
-use ottla_record::Batches;
 
 use super::{Harm, LONGEST_RANGE, batch_ends, paths};
 use crate::draw::Stream;
@@ -31,27 +30,9 @@ pub struct Corruption {
 #[derive(Clone, Debug)]
 pub enum Latent {
     /// A segment still exists, and has bad bytes.
-    Flawed(FlawedSegment),
+    Flawed,
     /// The segment with this base offset is deleted.
     Deleted(i64),
-}
-
-/// A segment with bad bytes.
-#[derive(Clone, Debug)]
-pub struct FlawedSegment {
-    path: String,
-    file: ottla_media::Node,
-    /// The offset after the last corrupt batch.
-    end: i64,
-}
-
-impl FlawedSegment {
-    /// Whether the node no longer has the bad bytes, or only below this log start offset.
-    pub fn is_repaired(&self, media: &Storage, log_start: i64) -> bool {
-        let status = media.status(&self.path);
-        let exists = status.is_ok_and(|it| it.node == self.file);
-        !exists || !media.flaws.affects(self.file) || self.end <= log_start
-    }
 }
 
 /// Applies any fault to the files of a stopped node. Returns `None` if it has no suitable file.
@@ -79,7 +60,7 @@ pub fn corrupt_stopped(media: &mut Storage, dir: &str, stream: &mut Stream) -> O
     match &harm {
         Harm::Overwrite { at, bytes } if is_segment => {
             let bytes = bytes.iter().copied().map(Some);
-            latent = Some(Latent::Flawed(add_flaws(media, path, *at, bytes)?));
+            latent = Some(add_flaws(media, path, *at, bytes)?);
         }
         _ => harm.apply(media, path),
     }
@@ -110,7 +91,7 @@ pub fn rot_batches(media: &mut Storage, dir: &str, stream: &mut Stream) -> Optio
         is_unlisted: listed_bytes(media, dir, &path) <= *positions.last()?,
         is_traceless: false,
         is_producer_state: false,
-        latent: Some(Latent::Flawed(flawed?)),
+        latent: Some(flawed?),
     })
 }
 
@@ -132,7 +113,7 @@ pub fn corrupt_running(
         is_unlisted: listed_bytes(media, dir, path) <= at,
         is_traceless: false,
         is_producer_state: false,
-        latent: Some(Latent::Flawed(flawed)),
+        latent: Some(flawed),
     })
 }
 
@@ -169,23 +150,19 @@ fn add_flaws(
     path: &str,
     at: u64,
     bytes: impl Iterator<Item = Option<u8>>,
-) -> Option<FlawedSegment> {
+) -> Option<Latent> {
     let content = on_disk::file(media, path).filter(|_| media.dirs().len() == 1)?;
     let file = media.status(path).ok()?.node;
     let differs = |(at, byte): &(u64, Option<u8>)| *byte != Some(content[*at as usize]);
     let changes: Vec<_> = (at..).zip(bytes).filter(differs).collect();
     let (last, _) = *changes.last()?;
-    let batches = Batches::new(&content).map_while(Result::ok);
-    let mut ends = batch_ends(&content, i64::MAX).into_iter().zip(batches);
-    let (_, batch) = ends.find(|(end, _)| last < *end)?;
+    if batch_ends(&content, i64::MAX).pop()? <= last {
+        return None;
+    }
     for (at, byte) in changes {
         media.flaws.add(file, at, byte);
     }
-    Some(FlawedSegment {
-        path: path.to_owned(),
-        file,
-        end: batch.header().next_offset(),
-    })
+    Some(Latent::Flawed)
 }
 
 /// The number of a segment's bytes that the durable inventory lists.

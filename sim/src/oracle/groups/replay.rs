@@ -62,7 +62,9 @@ fn compare(scene: &Scene<'_>, selected: impl Fn(i32) -> bool) -> Verdict {
     };
     for (partition, groups, end) in broker.groups() {
         let dir = format!("{}-{}", group_log::TOPIC, partition.index);
-        if !selected(partition.index) || excuses::log_corrupted_since(scene, partition.index, 0) {
+        let is_damaged = excuses::log_corrupted_since(scene, partition.index, 0)
+            || scene.observer.awaits_repair(scene.node, &dir);
+        if !selected(partition.index) || is_damaged {
             continue;
         }
         let mut replayed = BTreeMap::new();

@@ -208,6 +208,13 @@ impl Replication {
         let Some(log) = log.filter(|it| !it.has_suspects()) else {
             return Ok(());
         };
+        // The scrubber may already be reading a segment that is shorter than the log expects.
+        let files = scene.media.list(&truth.log.dir).unwrap_or_default();
+        let segments = files.iter().filter(|(name, _)| name.ends_with(".log"));
+        let stored: u64 = segments.map(|(_, it)| it.len).sum();
+        if stored < log.size() && log.holes().next().is_none() {
+            return Ok(());
+        }
         if log.recorded_start().0 > truth.highest_start {
             let why = format!(
                 "this replica starts at offset {}, but no leader has deleted beyond {}",

@@ -299,9 +299,16 @@ fn lacks_evidence(
             .then(|| scene.replica(*id, partition))??;
         Some(view.replica()?.log().unconfirmed_end().is_some())
     };
+    // Only an operator can decide whether the records of such a hole were committed.
+    let committed = scene.observer.partitions[&partition].log.end();
+    let has_open_hole = |id: &NodeId| {
+        let replica = scene.replica(*id, partition).and_then(|it| it.replica());
+        replica.is_some_and(|it| it.log().holes().any(|hole| committed < hole.end.0))
+    };
+    let is_blocked = |id: &NodeId| !healthy.contains(id) || has_open_hole(id);
     let mut eligible = assignment.isr.iter().chain(&assignment.elr);
     is_in_doubt(&assignment.leader) == Some(true)
-        && !assignment.replicas.iter().all(|id| healthy.contains(id))
+        && assignment.replicas.iter().any(is_blocked)
         && !eligible.any(|id| is_in_doubt(id) == Some(false))
 }
 

@@ -197,8 +197,10 @@ fn check_retention(
     // A segment that expired in the second half may still be awaiting deletion.
     let aged = most_ms >= 0 && newest >= 0 && rest.wall - newest > most_ms;
     let lately = deletes && aged && rest.half() - newest <= most_ms;
+    // Retention rolls an expired active segment once the older ones are gone, and deletes it later.
+    let was_active = late.start && sizes.len() == 2 && sizes[1].0 == 0;
     // A tiered backlog is uploaded and expires one segment at a time.
-    let why = if lately || late.start && layers.is("remote.storage.enable") {
+    let why = if lately || was_active || late.start && layers.is("remote.storage.enable") {
         return Ok(());
     } else if !late.start && *next <= held.log_start.0 {
         "it is below the log start offset"

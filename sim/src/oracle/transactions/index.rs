@@ -219,7 +219,7 @@ fn check_aborted<'a>(
         return Ok(());
     };
     let mut listed = view.aborted(Offset(replica.local_start), Offset(end));
-    for span in spans.filter(|it| it.is_aborted && it.end < end) {
+    for span in spans.filter(|it| it.is_aborted && (replica.local_start..end).contains(&it.end)) {
         let served = span.first_served(replica);
         let firsts = earliest(span)..=served.unwrap_or(span.end);
         let is_it =

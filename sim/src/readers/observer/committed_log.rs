@@ -45,6 +45,12 @@ impl StoredBatch {
         !media.flaws.spoils(self.file, self.position..self.end())
     }
 
+    /// Whether any of its own bytes has a flaw.
+    pub fn is_flawed(&self, media: &Storage) -> bool {
+        let bytes = self.bytes(media);
+        media.flaws.distort(self.file, self.position, bytes.clone()) != Some(bytes)
+    }
+
     /// The keys and values of its records.
     pub fn records(&self, media: &Storage) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let bytes = self.bytes(media);
