@@ -8,10 +8,10 @@ use ottla_machine::{NodeId, Want};
 use ottla_protocol::messages::{
     ApiVersionsResponse, ConsumerGroupHeartbeatRequest, JoinGroupResponse, OffsetCommitRequest,
 };
-use ottla_protocol::{ApiKey, DecodeError, Reader, RequestHeader, ResponseHeader};
+use ottla_protocol::{ApiKey, DecodeError, Reader, ResponseHeader};
 
 use super::oracle::consumers::Joined;
-use crate::environment::net::Link;
+use crate::environment::net::{Link, frame_size, open_request};
 use crate::script::applications::Offered;
 
 /// The newest versions in Kafka 3.0 and 3.9, of the APIs in which the client uses later ones.
@@ -39,23 +39,20 @@ pub enum Notable {
 
 /// Parses a request, if it matters to the oracles.
 pub fn notable(frame: &[u8]) -> Result<Option<Notable>, DecodeError> {
-    let mut body = Reader::new(&frame[4..]);
-    let mut start = body.clone();
-    let (key, version) = (start.i16()?, start.i16()?);
-    let Some(key @ (ApiKey::OffsetCommit | ApiKey::ConsumerGroupHeartbeat)) = ApiKey::from_i16(key)
-    else {
-        return Ok(None);
-    };
-    RequestHeader::decode(&mut body, key.request_header_version(version))?;
+    let (key, version, mut body) = open_request(&frame[4..])?;
     if key == ApiKey::OffsetCommit {
         let generation =
             OffsetCommitRequest::decode(&mut body, version)?.generation_id_or_member_epoch;
         return Ok((generation < 0).then_some(Notable::CommitAsOutsider));
     }
+    if key != ApiKey::ConsumerGroupHeartbeat {
+        return Ok(None);
+    }
     let heartbeat = ConsumerGroupHeartbeatRequest::decode(&mut body, version)?;
     Ok((heartbeat.member_epoch == 0).then(|| Notable::Join(heartbeat.member_id.into())))
 }
 
+#[derive(Default)]
 pub struct Socket {
     pub link: Link,
     pub node: NodeId,
@@ -75,13 +72,7 @@ impl Socket {
         Socket {
             link,
             node,
-            want: None,
-            is_open: false,
-            is_gone: false,
-            is_deaf: false,
-            pending: VecDeque::new(),
-            arrived: BytesMut::new(),
-            unread: BytesMut::new(),
+            ..Socket::default()
         }
     }
 
@@ -100,8 +91,7 @@ impl Socket {
     }
 
     fn complete_frame(&self) -> Option<usize> {
-        let size = 4 + u32::from_be_bytes(*self.arrived.first_chunk()?) as usize;
-        (size <= self.arrived.len()).then_some(size)
+        frame_size(&self.arrived).filter(|size| *size <= self.arrived.len())
     }
 
     /// Whether the machine has an event to receive.
@@ -124,11 +114,8 @@ impl Socket {
             want.least <= want.carry.len() + length,
             "frames are complete"
         );
-        Some(
-            [&want.carry[..], &self.unread.split_to(length)]
-                .concat()
-                .into(),
-        )
+        let new = self.unread.split_to(length);
+        Some([&want.carry[..], &new].concat().into())
     }
 
     fn on_response(
@@ -157,13 +144,9 @@ impl Socket {
             let heartbeat = ApiKey::ConsumerGroupHeartbeat.code();
             response.api_keys.retain(|api| api.api_key != heartbeat);
             for api in &mut response.api_keys {
-                if let Some((_, v3_0, v3_9)) = OLDER.iter().find(|it| it.0.code() == api.api_key) {
-                    let newest = if offered == Offered::Kafka30 {
-                        v3_0
-                    } else {
-                        v3_9
-                    };
-                    api.max_version = api.max_version.min(*newest);
+                if let Some(&(_, v3_0, v3_9)) = OLDER.iter().find(|it| it.0.code() == api.api_key) {
+                    let is_oldest = offered == Offered::Kafka30;
+                    api.max_version = api.max_version.min(if is_oldest { v3_0 } else { v3_9 });
                 }
             }
             let rewritten = ottla_protocol::response(key, version, header.correlation_id, |w| {

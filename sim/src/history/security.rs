@@ -100,6 +100,11 @@ impl Part {
         Part { error, listed }
     }
 
+    /// A result that has this item unless it is an error.
+    pub fn with(error: i16, item: Listed) -> Part {
+        Part::new(error, (error == 0).then_some(item))
+    }
+
     /// A result that has only an error code.
     pub fn of(error: i16) -> Part {
         Part::new(error, [])

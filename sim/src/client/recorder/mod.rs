@@ -25,6 +25,7 @@ pub struct Recorder {
     links: BTreeMap<Link, Connection>,
 }
 
+#[derive(Default)]
 struct Connection {
     node: NodeId,
     input: BytesMut,
@@ -71,11 +72,8 @@ impl Recorder {
             version,
             body: decoder.request(key).expect(VALID),
         });
-        let connection = self.links.entry(link).or_insert_with(|| Connection {
-            node,
-            input: BytesMut::new(),
-            in_flight: VecDeque::new(),
-        });
+        let connection = self.links.entry(link).or_default();
+        connection.node = node;
         connection.in_flight.push_back((frame, Arc::clone(&sent)));
         Act::SentRequest(sent)
     }

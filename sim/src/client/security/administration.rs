@@ -30,48 +30,35 @@ pub(super) fn encode(action: &Action) -> Bytes {
         Action::AlterUsers(changes) => alter_users(changes),
         Action::DescribeUsers(names) => {
             use describe_user_scram_credentials_request::UserName;
-            let users = Some(
-                names
-                    .iter()
-                    .map(|it| UserName { name: it.into() })
-                    .collect(),
-            );
-            frame!(
-                DescribeUserScramCredentials,
-                0,
-                DescribeUserScramCredentialsRequest { users }
-            )
+            let users = names.iter().map(|it| UserName { name: it.into() });
+            let users = Some(users.collect());
+            let request = message!(DescribeUserScramCredentialsRequest { users });
+            frame!(DescribeUserScramCredentials, 0, request)
         }
         Action::AlterQuotas(changes, validate_only) => {
             let entries = changes.iter().map(quota_entry).collect();
-            frame!(
-                AlterClientQuotas,
-                1,
-                AlterClientQuotasRequest {
-                    entries,
-                    validate_only: *validate_only
-                }
-            )
+            let request = message!(AlterClientQuotasRequest {
+                entries,
+                validate_only: *validate_only
+            });
+            frame!(AlterClientQuotas, 1, request)
         }
         Action::DescribeQuotas(entity, is_strict) => describe_quotas(entity, *is_strict),
         Action::CreateToken(new) => create_token(new),
         Action::ChangeToken(change) => change_token(change),
         Action::DescribeTokens(users) => {
-            let owners = users
-                .as_ref()
-                .map(|it| it.iter().map(|it| token_owner(it)).collect());
-            frame!(
-                DescribeDelegationToken,
-                3,
-                DescribeDelegationTokenRequest { owners }
-            )
+            let owners = users.iter().flatten().map(|it| token_owner(it));
+            let owners = users.is_some().then(|| owners.collect());
+            let request = message!(DescribeDelegationTokenRequest { owners });
+            frame!(DescribeDelegationToken, 3, request)
         }
         Action::Upgrade(level) => {
             let feature_updates = vec![message!(update_features_request::FeatureUpdateKey {
                 feature: "metadata.version".into(),
                 max_version_level: *level
             })];
-            frame!(UpdateFeatures, 2, UpdateFeaturesRequest { feature_updates })
+            let request = message!(UpdateFeaturesRequest { feature_updates });
+            frame!(UpdateFeatures, 2, request)
         }
         _ => unreachable!("{action:?} is not about security"),
     }
@@ -103,19 +90,16 @@ fn deletion(filter: &Filter) -> delete_acls_request::DeleteAclsFilter<'_> {
 
 fn describe_acls(filter: &Filter) -> Bytes {
     let fields = deletion(filter);
-    frame!(
-        DescribeAcls,
-        3,
-        DescribeAclsRequest {
-            resource_type_filter: fields.resource_type_filter,
-            resource_name_filter: fields.resource_name_filter,
-            pattern_type_filter: fields.pattern_type_filter,
-            principal_filter: fields.principal_filter,
-            host_filter: fields.host_filter,
-            operation: fields.operation,
-            permission_type: fields.permission_type
-        }
-    )
+    let request = message!(DescribeAclsRequest {
+        resource_type_filter: fields.resource_type_filter,
+        resource_name_filter: fields.resource_name_filter,
+        pattern_type_filter: fields.pattern_type_filter,
+        principal_filter: fields.principal_filter,
+        host_filter: fields.host_filter,
+        operation: fields.operation,
+        permission_type: fields.permission_type
+    });
+    frame!(DescribeAcls, 3, request)
 }
 
 fn alter_users(changes: &[PasswordChange]) -> Bytes {
@@ -136,14 +120,11 @@ fn alter_users(changes: &[PasswordChange]) -> Bytes {
             }),
         }
     }
-    frame!(
-        AlterUserScramCredentials,
-        0,
-        AlterUserScramCredentialsRequest {
-            deletions,
-            upsertions
-        }
-    )
+    let request = message!(AlterUserScramCredentialsRequest {
+        deletions,
+        upsertions
+    });
+    frame!(AlterUserScramCredentials, 0, request)
 }
 
 fn quota_entry(change: &QuotaChange) -> alter_client_quotas_request::EntryData<'_> {
@@ -177,11 +158,8 @@ fn describe_quotas(entity: &Entity, strict: bool) -> Bytes {
         }
     });
     let components = components.collect();
-    frame!(
-        DescribeClientQuotas,
-        1,
-        DescribeClientQuotasRequest { components, strict }
-    )
+    let request = message!(DescribeClientQuotasRequest { components, strict });
+    frame!(DescribeClientQuotas, 1, request)
 }
 
 fn split(principal: &str) -> (&str, &str) {
@@ -189,25 +167,20 @@ fn split(principal: &str) -> (&str, &str) {
 }
 
 fn create_token(new: &NewToken) -> Bytes {
+    use create_delegation_token_request::CreatableRenewers;
     let owner = new.owner.as_deref().map(split);
     let renewers = new.renewers.iter().map(|it| split(it));
-    let renewers =
-        renewers.map(
-            |(kind, name)| create_delegation_token_request::CreatableRenewers {
-                principal_type: kind.into(),
-                principal_name: name.into(),
-            },
-        );
-    frame!(
-        CreateDelegationToken,
-        3,
-        CreateDelegationTokenRequest {
-            owner_principal_type: owner.map(|(kind, _)| kind.into()),
-            owner_principal_name: owner.map(|(_, name)| name.into()),
-            renewers: renewers.collect(),
-            max_lifetime_ms: new.lifetime_ms
-        }
-    )
+    let renewers = renewers.map(|(kind, name)| CreatableRenewers {
+        principal_type: kind.into(),
+        principal_name: name.into(),
+    });
+    let request = message!(CreateDelegationTokenRequest {
+        owner_principal_type: owner.map(|(kind, _)| kind.into()),
+        owner_principal_name: owner.map(|(_, name)| name.into()),
+        renewers: renewers.collect(),
+        max_lifetime_ms: new.lifetime_ms
+    });
+    frame!(CreateDelegationToken, 3, request)
 }
 
 fn change_token(change: &TokenChange) -> Bytes {
@@ -215,22 +188,20 @@ fn change_token(change: &TokenChange) -> Bytes {
     let hmac = hmac.expose().into();
     let period_ms = change.period_ms;
     match change.is_renewal {
-        true => frame!(
-            RenewDelegationToken,
-            2,
-            RenewDelegationTokenRequest {
+        true => {
+            let request = message!(RenewDelegationTokenRequest {
                 hmac,
                 renew_period_ms: period_ms
-            }
-        ),
-        false => frame!(
-            ExpireDelegationToken,
-            2,
-            ExpireDelegationTokenRequest {
+            });
+            frame!(RenewDelegationToken, 2, request)
+        }
+        false => {
+            let request = message!(ExpireDelegationTokenRequest {
                 hmac,
                 expiry_time_period_ms: period_ms
-            }
-        ),
+            });
+            frame!(ExpireDelegationToken, 2, request)
+        }
     }
 }
 
@@ -243,7 +214,7 @@ fn token_owner(user: &str) -> describe_delegation_token_request::DescribeDelegat
 
 /// The results in the order of the request, or for credentials, of the user names.
 pub(super) fn decode(key: ApiKey, v: i16, r: &mut Reader<'_>) -> Result<Vec<Part>, DecodeError> {
-    let expiry = |error, at| vec![Part::new(error, (error == 0).then_some(Listed::Expiry(at)))];
+    let expiry = |error, at| vec![Part::with(error, Listed::Expiry(at))];
     Ok(match key {
         ApiKey::CreateAcls => {
             let results = CreateAclsResponse::decode(r, v)?.results;
@@ -267,9 +238,8 @@ pub(super) fn decode(key: ApiKey, v: i16, r: &mut Reader<'_>) -> Result<Vec<Part
             results.iter().map(|it| Part::of(it.error_code)).collect()
         }
         ApiKey::DescribeClientQuotas => {
-            vec![described_quotas(&DescribeClientQuotasResponse::decode(
-                r, v,
-            )?)]
+            let response = DescribeClientQuotasResponse::decode(r, v)?;
+            vec![described_quotas(&response)]
         }
         ApiKey::CreateDelegationToken => {
             vec![created_token(&CreateDelegationTokenResponse::decode(r, v)?)]
@@ -284,10 +254,8 @@ pub(super) fn decode(key: ApiKey, v: i16, r: &mut Reader<'_>) -> Result<Vec<Part
         }
         ApiKey::DescribeDelegationToken => {
             let response = DescribeDelegationTokenResponse::decode(r, v)?;
-            vec![Part::new(
-                response.error_code,
-                response.tokens.iter().map(described_token),
-            )]
+            let tokens = response.tokens.iter().map(described_token);
+            vec![Part::new(response.error_code, tokens)]
         }
         ApiKey::UpdateFeatures => vec![Part::of(UpdateFeaturesResponse::decode(r, v)?.error_code)],
         _ => unreachable!("no user sends {key}"),
@@ -345,11 +313,8 @@ fn described_quotas(response: &DescribeClientQuotasResponse<'_>) -> Part {
         }
         entity.sort();
         for it in &entry.values {
-            listed.push(Listed::Quota(
-                entity.clone(),
-                it.key.to_string(),
-                QuotaValue(it.value),
-            ));
+            let value = QuotaValue(it.value);
+            listed.push(Listed::Quota(entity.clone(), it.key.to_string(), value));
         }
     }
     Part::new(response.error_code, listed)
@@ -369,10 +334,7 @@ fn created_token(it: &CreateDelegationTokenResponse<'_>) -> Part {
         expires: it.expiry_timestamp_ms,
         max_expires: it.max_timestamp_ms,
     };
-    Part::new(
-        it.error_code,
-        (it.error_code == 0).then_some(Listed::Token(token)),
-    )
+    Part::with(it.error_code, Listed::Token(token))
 }
 
 fn described_token(

@@ -11,9 +11,8 @@ macro_rules! message {
 
 /// The frame of a request.
 macro_rules! frame {
-    ($key:ident, $version:expr, $($message:tt)*) => {{
-        let body = $crate::client::security::frames::message!($($message)*);
-        let version = $version;
+    ($key:ident, $version:expr, $body:expr) => {{
+        let (version, body) = ($version, $body);
         let encode = |writer: &mut _| body.encode(writer, version);
         let client_id = Some($crate::script::accounts::CLIENT_ID);
         let frame = ottla_protocol::request(ApiKey::$key, version, 0, client_id, encode);

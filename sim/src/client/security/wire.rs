@@ -48,44 +48,35 @@ impl Context<'_> {
 
 /// In this version, a member joins with its first request.
 fn join_group(group: &str) -> Bytes {
-    frame!(
-        JoinGroup,
-        3,
-        JoinGroupRequest {
-            group_id: group.into(),
-            session_timeout_ms: 6_000,
-            rebalance_timeout_ms: 100,
-            protocol_type: "connect".into(),
-            protocols: vec![message!(join_group_request::JoinGroupRequestProtocol {
-                name: "default".into()
-            })]
-        }
-    )
+    let request = message!(JoinGroupRequest {
+        group_id: group.into(),
+        session_timeout_ms: 6_000,
+        rebalance_timeout_ms: 100,
+        protocol_type: "connect".into(),
+        protocols: vec![message!(join_group_request::JoinGroupRequestProtocol {
+            name: "default".into()
+        })]
+    });
+    frame!(JoinGroup, 3, request)
 }
 
 fn subscribe(group: &str) -> Bytes {
-    frame!(
-        ConsumerGroupHeartbeat,
-        1,
-        ConsumerGroupHeartbeatRequest {
-            group_id: group.into(),
-            member_id: "member".into(),
-            rebalance_timeout_ms: TIMEOUT_MS,
-            subscribed_topic_regex: Some("[a-z0-9]+".into()),
-            topic_partitions: Some(Vec::new())
-        }
-    )
+    let request = message!(ConsumerGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: TIMEOUT_MS,
+        subscribed_topic_regex: Some("[a-z0-9]+".into()),
+        topic_partitions: Some(Vec::new())
+    });
+    frame!(ConsumerGroupHeartbeat, 1, request)
 }
 
 fn init_producer_id(id: Option<&str>) -> Bytes {
-    frame!(
-        InitProducerId,
-        4,
-        InitProducerIdRequest {
-            transactional_id: id.map(Into::into),
-            transaction_timeout_ms: id.map_or(0, |_| TIMEOUT_MS)
-        }
-    )
+    let request = message!(InitProducerIdRequest {
+        transactional_id: id.map(Into::into),
+        transaction_timeout_ms: id.map_or(0, |_| TIMEOUT_MS)
+    });
+    frame!(InitProducerId, 4, request)
 }
 
 fn call(key: i16, version: i16) -> Bytes {
@@ -109,33 +100,25 @@ pub(super) fn decode_call(request: &[u8], frame: &[u8]) -> Result<Outcome, Decod
 }
 
 pub(super) fn handshake(mechanism: &str) -> Bytes {
-    frame!(
-        SaslHandshake,
-        1,
-        SaslHandshakeRequest {
-            mechanism: mechanism.into()
-        }
-    )
+    let request = message!(SaslHandshakeRequest {
+        mechanism: mechanism.into()
+    });
+    frame!(SaslHandshake, 1, request)
 }
 
 pub(super) fn authenticate(message: &[u8]) -> Bytes {
-    frame!(
-        SaslAuthenticate,
-        2,
-        SaslAuthenticateRequest {
-            auth_bytes: message.into()
-        }
-    )
+    let request = message!(SaslAuthenticateRequest {
+        auth_bytes: message.into()
+    });
+    frame!(SaslAuthenticate, 2, request)
 }
 
 pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory) -> Bytes {
     match action {
         Action::Produce(topic, bytes, id) => produce(topic, *bytes, id.as_deref(), context, memory),
         Action::Fetch(topic, kind) => fetch(topic, *kind, context, memory),
-        Action::ListOffsets(topic) => frame!(
-            ListOffsets,
-            7,
-            ListOffsetsRequest {
+        Action::ListOffsets(topic) => {
+            let request = message!(ListOffsetsRequest {
                 replica_id: -1,
                 topics: vec![list_offsets_request::ListOffsetsTopic {
                     name: topic.into(),
@@ -143,30 +126,27 @@ pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory
                         timestamp: -1
                     })],
                 }]
-            }
-        ),
-        Action::Metadata(topic, creates) => frame!(
-            Metadata,
-            12,
-            MetadataRequest {
+            });
+            frame!(ListOffsets, 7, request)
+        }
+        Action::Metadata(topic, creates) => {
+            let request = message!(MetadataRequest {
                 topics: Some(vec![message!(metadata_request::MetadataRequestTopic {
                     name: Some(topic.into())
                 })]),
                 allow_auto_topic_creation: *creates
-            }
-        ),
-        Action::FindCoordinator(kind, key) => frame!(
-            FindCoordinator,
-            3,
-            FindCoordinatorRequest {
+            });
+            frame!(Metadata, 12, request)
+        }
+        Action::FindCoordinator(kind, key) => {
+            let request = message!(FindCoordinatorRequest {
                 key: key.into(),
                 key_type: i8::from(*kind != ResourceKind::Group)
-            }
-        ),
-        Action::OffsetCommit(group, topic) => frame!(
-            OffsetCommit,
-            8,
-            OffsetCommitRequest {
+            });
+            frame!(FindCoordinator, 3, request)
+        }
+        Action::OffsetCommit(group, topic) => {
+            let request = message!(OffsetCommitRequest {
                 group_id: group.into(),
                 topics: vec![message!(offset_commit_request::OffsetCommitRequestTopic {
                     name: topic.into(),
@@ -176,8 +156,9 @@ pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory
                         }
                     )]
                 })]
-            }
-        ),
+            });
+            frame!(OffsetCommit, 8, request)
+        }
         Action::JoinGroup(group) => join_group(group),
         Action::InitProducerId(id) => init_producer_id(Some(id)),
         Action::InitIdempotence => init_producer_id(None),
@@ -189,22 +170,19 @@ pub(super) fn encode(action: &Action, context: &Context<'_>, memory: &mut Memory
 
 fn encode_change(action: &Action, context: &Context<'_>) -> Bytes {
     match action {
-        Action::CreateTopic(topic) => frame!(
-            CreateTopics,
-            7,
-            CreateTopicsRequest {
+        Action::CreateTopic(topic) => {
+            let request = message!(CreateTopicsRequest {
                 topics: vec![message!(create_topics_request::CreatableTopic {
                     name: topic.into(),
                     num_partitions: 1,
                     replication_factor: -1
                 })],
                 timeout_ms: TIMEOUT_MS
-            }
-        ),
-        Action::DeleteTopic(topic, by_id) => frame!(
-            DeleteTopics,
-            6,
-            DeleteTopicsRequest {
+            });
+            frame!(CreateTopics, 7, request)
+        }
+        Action::DeleteTopic(topic, by_id) => {
+            let request = message!(DeleteTopicsRequest {
                 topics: vec![delete_topics_request::DeleteTopicState {
                     name: (!by_id).then(|| topic.into()),
                     topic_id: if *by_id {
@@ -214,8 +192,9 @@ fn encode_change(action: &Action, context: &Context<'_>) -> Bytes {
                     },
                 }],
                 timeout_ms: TIMEOUT_MS
-            }
-        ),
+            });
+            frame!(DeleteTopics, 6, request)
+        }
         Action::AlterConfig(topic) => {
             use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
             let resources = vec![AlterConfigsResource {
@@ -226,11 +205,8 @@ fn encode_change(action: &Action, context: &Context<'_>) -> Bytes {
                     value: Some(context.id.to_string().into())
                 })],
             }];
-            frame!(
-                IncrementalAlterConfigs,
-                1,
-                IncrementalAlterConfigsRequest { resources }
-            )
+            let request = message!(IncrementalAlterConfigsRequest { resources });
+            frame!(IncrementalAlterConfigs, 1, request)
         }
         _ => administration::encode(action),
     }
@@ -249,30 +225,23 @@ fn produce(
         (settings.base_sequence, settings.transactional) = (0, true);
     }
     let (mut builder, value) = (Builder::new(settings), vec![b'v'; bytes as usize]);
-    builder.append(
-        context.wall,
-        Some(tag(context.id).as_bytes()),
-        Some(&value),
-        &[],
-    );
+    let key = tag(context.id);
+    builder.append(context.wall, Some(key.as_bytes()), Some(&value), &[]);
     let batch = builder.finish();
-    frame!(
-        Produce,
-        12 + i16::from(context.by_id),
-        ProduceRequest {
-            transactional_id: transactional_id.map(Into::into),
-            acks: 1,
-            timeout_ms: TIMEOUT_MS,
-            topic_data: vec![produce_request::TopicProduceData {
-                name: topic.into(),
-                topic_id: context.topic_id(topic),
-                partition_data: [message!(produce_request::PartitionProduceData {
-                    records: Some(Records::Bytes(&batch))
-                })]
-                .into(),
-            }]
-        }
-    )
+    let request = message!(ProduceRequest {
+        transactional_id: transactional_id.map(Into::into),
+        acks: 1,
+        timeout_ms: TIMEOUT_MS,
+        topic_data: vec![produce_request::TopicProduceData {
+            name: topic.into(),
+            topic_id: context.topic_id(topic),
+            partition_data: [message!(produce_request::PartitionProduceData {
+                records: Some(Records::Bytes(&batch))
+            })]
+            .into(),
+        }]
+    });
+    frame!(Produce, 12 + i16::from(context.by_id), request)
 }
 
 fn fetch(topic: &str, kind: FetchKind, context: &Context<'_>, memory: &mut Memory) -> Bytes {
@@ -291,25 +260,16 @@ fn fetch(topic: &str, kind: FetchKind, context: &Context<'_>, memory: &mut Memor
         })]
         .into(),
     });
-    let version = if context.by_id && kind == FetchKind::Full {
-        17
-    } else {
-        12
-    };
-    frame!(
-        Fetch,
-        version,
-        FetchRequest {
-            replica_id: if kind == FetchKind::Replica {
-                REPLICA
-            } else {
-                -1
-            },
-            session_id,
-            session_epoch,
-            topics: target.into_iter().collect()
-        }
-    )
+    let is_by_id = context.by_id && kind == FetchKind::Full;
+    let version = if is_by_id { 17 } else { 12 };
+    let is_replica = kind == FetchKind::Replica;
+    let request = message!(FetchRequest {
+        replica_id: if is_replica { REPLICA } else { -1 },
+        session_id,
+        session_epoch,
+        topics: target.into_iter().collect()
+    });
+    frame!(Fetch, version, request)
 }
 
 /// The API, the version and the body of the response to a request.
@@ -328,10 +288,8 @@ pub(super) fn decode_sasl(
 ) -> Result<(i16, Option<Vec<u8>>), DecodeError> {
     let (key, version, mut body) = open(request, frame)?;
     if key == ApiKey::SaslHandshake {
-        return Ok((
-            SaslHandshakeResponse::decode(&mut body, version)?.error_code,
-            None,
-        ));
+        let response = SaslHandshakeResponse::decode(&mut body, version)?;
+        return Ok((response.error_code, None));
     }
     let response = SaslAuthenticateResponse::decode(&mut body, version)?;
     Ok((response.error_code, Some(response.auth_bytes.into_owned())))

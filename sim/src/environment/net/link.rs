@@ -33,22 +33,24 @@ mod place {
     pub(super) const COUNTED: u64 = 16;
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ClientEnd {
+    #[default]
     Connecting,
     Open,
     Closed,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum NodeEnd {
+    #[default]
     Absent,
     Open,
     Broken(CloseReason),
     Closed,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct State {
     link: Link,
     pub(super) client: u32,
@@ -57,7 +59,9 @@ pub(super) struct State {
     /// Nothing arrives until then, and neither end times out because of it.
     pub(super) stalled_until: Nanos,
     /// Why the client's end was lost.
-    pub(super) lost_by: CloseReason,
+    pub(super) lost_by: Option<CloseReason>,
+    /// The notifications that [`Net`](super::Net) has yet to pass on.
+    pub(super) outbox: Vec<Notification>,
     counted: u64,
     client_end: ClientEnd,
     node_end: NodeEnd,
@@ -90,19 +94,10 @@ impl State {
             client,
             node,
             listener,
-            stalled_until: 0,
-            lost_by: CloseReason::Reset,
             counted: place::COUNTED,
-            client_end: ClientEnd::Connecting,
-            node_end: NodeEnd::Absent,
             up: Pipe::new(link.0 << 1),
             down: Pipe::new(link.0 << 1 | 1),
-            unread: VecDeque::new(),
-            finished: false,
-            wants_room: false,
-            black_hole: false,
-            hung_up: false,
-            late_request: None,
+            ..State::default()
         };
         state.up.push(Packet::Syn, ctx);
         state.up.plan(link, Side::Node, ctx);
@@ -211,12 +206,12 @@ impl State {
         self.pipe(to).is_due(now)
     }
 
-    fn for_node(&self, event: SocketEvent) -> Notification {
-        Notification::Node(self.node, event)
+    fn notify_node(&mut self, event: SocketEvent) {
+        self.outbox.push(Notification::Node(self.node, event));
     }
 
-    fn for_client(&self, event: ClientSocketEvent) -> Notification {
-        Notification::Client(self.client, event)
+    fn notify_client(&mut self, event: ClientSocketEvent) {
+        self.outbox.push(Notification::Client(self.client, event));
     }
 
     fn pipe(&mut self, to: Side) -> &mut Pipe {
@@ -287,13 +282,7 @@ impl State {
     }
 
     /// Holds data back during a partition, until the sender times out.
-    pub(super) fn held_up(
-        &mut self,
-        to: Side,
-        cut: Nanos,
-        ctx: &mut NetContext<'_>,
-        out: &mut Vec<Notification>,
-    ) {
+    pub(super) fn held_up(&mut self, to: Side, cut: Nanos, ctx: &mut NetContext<'_>) {
         let (least, place) = match self.client_end {
             ClientEnd::Connecting => (CONNECT, place::CONNECT),
             _ => (RETRANSMIT, place::RETRANSMIT),
@@ -316,7 +305,7 @@ impl State {
             let at = ctx.now + keepalive;
             ctx.agenda.at(at, self.event(to, CloseReason::TimedOut));
         }
-        self.end(to.other(), CloseReason::TimedOut, ctx, out);
+        self.end(to.other(), CloseReason::TimedOut, ctx);
     }
 
     /// Postpones an arrival until the stall is over.
@@ -331,13 +320,12 @@ impl State {
         to: Side,
         (listening, reads): (bool, bool),
         ctx: &mut NetContext<'_>,
-        out: &mut Vec<Notification>,
     ) {
         let reads = reads || self.client_end == ClientEnd::Closed || to == Side::Node;
         while let Some(Item { what, .. }) = self.pipe(to).next(ctx.now, reads) {
             match to {
-                Side::Client => self.deliver_to_client(what, ctx, out),
-                Side::Node => self.deliver_to_node(what, listening, ctx, out),
+                Side::Client => self.deliver_to_client(what, ctx),
+                Side::Node => self.deliver_to_node(what, listening, ctx),
             }
         }
         let link = self.link;
@@ -346,13 +334,7 @@ impl State {
         }
     }
 
-    fn deliver_to_node(
-        &mut self,
-        what: Packet,
-        listening: bool,
-        ctx: &mut NetContext<'_>,
-        out: &mut Vec<Notification>,
-    ) {
+    fn deliver_to_node(&mut self, what: Packet, listening: bool, ctx: &mut NetContext<'_>) {
         let link = self.link;
         match (what, self.node_end) {
             (Packet::Syn, _) => {
@@ -364,15 +346,15 @@ impl State {
                 self.node_end = NodeEnd::Open;
                 self.down.push(Packet::Syn, ctx);
                 self.down.plan(link, Side::Client, ctx);
-                out.push(self.for_node(SocketEvent::Incoming {
+                self.notify_node(SocketEvent::Incoming {
                     link,
                     listener: self.listener,
                     address: self.address(),
-                }));
+                });
             }
             (Packet::Bytes(bytes), NodeEnd::Open) => {
                 if self.unread.is_empty() {
-                    out.push(self.for_node(SocketEvent::Readable(link)));
+                    self.notify_node(SocketEvent::Readable(link));
                 }
                 self.unread.push_back(bytes);
             }
@@ -383,28 +365,23 @@ impl State {
             (Packet::Finish, _) => {
                 self.finished = true;
                 if self.unread.is_empty() && self.node_end == NodeEnd::Open {
-                    out.push(self.for_node(SocketEvent::Readable(link)));
+                    self.notify_node(SocketEvent::Readable(link));
                 }
             }
             (Packet::Break, _) => {
                 self.end_later(Side::Client, CloseReason::Reset, ctx);
-                self.end(Side::Node, CloseReason::Reset, ctx, out);
+                self.end(Side::Node, CloseReason::Reset, ctx);
             }
         }
     }
 
-    fn deliver_to_client(
-        &mut self,
-        what: Packet,
-        ctx: &mut NetContext<'_>,
-        out: &mut Vec<Notification>,
-    ) {
+    fn deliver_to_client(&mut self, what: Packet, ctx: &mut NetContext<'_>) {
         let link = self.link;
         match (what, self.client_end) {
             (Packet::Syn, ClientEnd::Closed) => self.end_later(Side::Node, CloseReason::Reset, ctx),
             (Packet::Syn, _) => {
                 self.client_end = ClientEnd::Open;
-                out.push(self.for_client(ClientSocketEvent::Connected(link)));
+                self.notify_client(ClientSocketEvent::Connected(link));
                 self.refill(ctx);
             }
             (Packet::Bytes(_), ClientEnd::Closed) if !self.black_hole => {
@@ -414,40 +391,33 @@ impl State {
             (Packet::Bytes(bytes), end) => {
                 self.down.inside -= bytes.len();
                 if end == ClientEnd::Open {
-                    let notification = ClientSocketEvent::Received(link, bytes);
-                    out.push(self.for_client(notification));
+                    self.notify_client(ClientSocketEvent::Received(link, bytes));
                 }
                 if self.wants_room && self.node_end == NodeEnd::Open {
                     self.wants_room = false;
-                    out.push(self.for_node(SocketEvent::Writable(link)));
+                    self.notify_node(SocketEvent::Writable(link));
                 }
             }
-            (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, ctx, out),
+            (Packet::Finish, _) => self.end(Side::Client, CloseReason::Eof, ctx),
             (Packet::Break, _) => {
                 self.end_later(Side::Node, CloseReason::Reset, ctx);
-                self.end(Side::Client, CloseReason::Reset, ctx, out);
+                self.end(Side::Client, CloseReason::Reset, ctx);
             }
         }
     }
 
     /// Notifies an end, once, that the link is lost.
-    pub(super) fn end(
-        &mut self,
-        side: Side,
-        why: CloseReason,
-        ctx: &mut NetContext<'_>,
-        out: &mut Vec<Notification>,
-    ) {
+    pub(super) fn end(&mut self, side: Side, why: CloseReason, ctx: &mut NetContext<'_>) {
         if !self.is_alive(side) {
             return;
         }
         if side == Side::Client {
             self.client_end = ClientEnd::Closed;
-            self.lost_by = why;
+            self.lost_by = Some(why);
             if self.hung_up {
-                out.push(self.for_client(ClientSocketEvent::HungUp(self.link)));
+                self.notify_client(ClientSocketEvent::HungUp(self.link));
             }
-            out.push(self.for_client(ClientSocketEvent::Gone(self.link)));
+            self.notify_client(ClientSocketEvent::Gone(self.link));
             if self.black_hole {
                 self.finish_up(ctx);
             } else {
@@ -461,17 +431,17 @@ impl State {
             // As on Linux, bytes that arrived before the reset stay readable.
             self.node_end = NodeEnd::Broken(why);
             if std::mem::take(&mut self.wants_room) {
-                out.push(self.for_node(SocketEvent::Writable(self.link)));
+                self.notify_node(SocketEvent::Writable(self.link));
             }
             return;
         }
-        self.node_gone(why, out);
+        self.node_gone(why);
     }
 
-    fn node_gone(&mut self, why: CloseReason, out: &mut Vec<Notification>) {
+    fn node_gone(&mut self, why: CloseReason) {
         self.node_end = NodeEnd::Closed;
         self.unread.clear();
-        out.push(self.for_node(SocketEvent::Gone(self.link, why)));
+        self.notify_node(SocketEvent::Gone(self.link, why));
     }
 
     /// Closes the node's end with a FIN or a reset.
@@ -502,29 +472,24 @@ impl State {
         self.up.plan(self.link, Side::Node, ctx);
     }
 
-    pub(super) fn breaks(
-        &mut self,
-        how: BreakHow,
-        ctx: &mut NetContext<'_>,
-        out: &mut Vec<Notification>,
-    ) {
+    pub(super) fn breaks(&mut self, how: BreakHow, ctx: &mut NetContext<'_>) {
         if self.client_end == ClientEnd::Closed && how != BreakHow::Reset {
             return;
         }
         match how {
             BreakHow::Reset => {
                 if self.is_alive(Side::Node) {
-                    self.node_gone(CloseReason::Reset, out);
+                    self.node_gone(CloseReason::Reset);
                 }
-                self.end(Side::Client, CloseReason::Reset, ctx, out);
+                self.end(Side::Client, CloseReason::Reset, ctx);
             }
             BreakHow::Finish => {
                 self.black_hole = false;
-                self.end(Side::Client, CloseReason::Eof, ctx, out);
+                self.end(Side::Client, CloseReason::Eof, ctx);
                 self.finish_up(ctx);
             }
             BreakHow::HalfOpen { lasts } => {
-                self.end(Side::Client, CloseReason::Reset, ctx, out);
+                self.end(Side::Client, CloseReason::Reset, ctx);
                 let left = self.draw(place::CUT_SHORT, ctx);
                 self.up.cut_short(left);
                 let at = ctx.now + lasts;
@@ -540,7 +505,7 @@ impl State {
                 }
                 self.black_hole = true;
                 self.up.delay(ctx.now + after);
-                self.end(Side::Client, CloseReason::Reset, ctx, out);
+                self.end(Side::Client, CloseReason::Reset, ctx);
             }
         }
     }

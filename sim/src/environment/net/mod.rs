@@ -41,7 +41,7 @@ use link::State;
 use peers::Peers;
 pub use peers::{CONTROLLER_PORT, LISTENERS};
 pub use promises::Promise;
-pub use tap::{IsrBasis, Marker, Rpc, RpcEvent, Vote};
+pub use tap::{IsrBasis, Marker, Rpc, RpcEvent, Vote, frame_size, open_request};
 
 /// The context of a call to the network.
 pub struct NetContext<'a> {
@@ -225,14 +225,15 @@ impl Net {
         let reported = out.len();
         match event {
             NetEvent::Arrive(..) if !state.is_due(side, ctx.now) => return,
-            NetEvent::Arrive(..) if cut > ctx.now => state.held_up(side, cut, ctx, out),
+            NetEvent::Arrive(..) if cut > ctx.now => state.held_up(side, cut, ctx),
             NetEvent::Arrive(..) if state.stalled_until > ctx.now => state.stall(side, ctx),
-            NetEvent::Arrive(..) => state.arrive(side, (listening, reads), ctx, out),
+            NetEvent::Arrive(..) => state.arrive(side, (listening, reads), ctx),
             NetEvent::End(_, _, why) if cut > ctx.now && why != CloseReason::TimedOut => {
                 state.learns_later(side, cut, why, ctx);
             }
-            NetEvent::End(_, _, why) => state.end(side, why, ctx, out),
+            NetEvent::End(_, _, why) => state.end(side, why, ctx),
         }
+        out.append(&mut state.outbox);
         self.hand_to_dialers(out, reported);
         self.sweep(link);
     }
@@ -353,7 +354,8 @@ impl Net {
                 LinkSelector::Link(one) => one == *link,
             };
             if concerned {
-                state.breaks(how, ctx, out);
+                state.breaks(how, ctx);
+                out.append(&mut state.outbox);
             }
         }
         self.hand_to_dialers(out, reported);

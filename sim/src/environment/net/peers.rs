@@ -33,7 +33,7 @@ pub(super) fn dialer(client: u32) -> Option<NodeId> {
 }
 
 /// The end of a connection at the node that opened it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Dialed {
     node: NodeId,
     unread: VecDeque<Bytes>,
@@ -149,9 +149,8 @@ impl Net {
         tap.is_too_old = self.between_nodes.are_too_old;
         let end = Dialed {
             node,
-            unread: VecDeque::new(),
-            finished: false,
             tap,
+            ..Dialed::default()
         };
         self.between_nodes.dialed.insert(link, end);
         link.outbound()
@@ -259,7 +258,7 @@ impl Net {
                     .then_some(SocketEvent::Readable(link.outbound()))
             }
             ClientSocketEvent::HungUp(_) => None,
-            ClientSocketEvent::Gone(link) => match self.links.get(link)?.lost_by {
+            ClientSocketEvent::Gone(link) => match self.links.get(link)?.lost_by? {
                 CloseReason::Eof => {
                     nodes.dialed.get_mut(link)?.finished = true;
                     Some(SocketEvent::Readable(link.outbound()))

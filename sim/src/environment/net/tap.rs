@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_metadata::resource_type::BROKER;
 use ottla_protocol::messages::{
     AlterPartitionRequest, ApiVersionsResponse, BrokerHeartbeatResponse, EnvelopeRequest,
     FetchResponse, FetchSnapshotResponse, IncrementalAlterConfigsRequest, VoteRequest,
@@ -141,7 +142,7 @@ struct Pending {
 }
 
 /// The observer of one connection.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Tap {
     from: NodeId,
     to: NodeId,
@@ -168,14 +169,8 @@ impl Tap {
             to,
             link,
             older,
-            offers_pre_vote: false,
-            is_too_old: false,
             injects_faults: true,
-            fetches: 0,
-            request: BytesMut::new(),
-            pending: VecDeque::new(),
-            response: BytesMut::new(),
-            passing: 0,
+            ..Tap::default()
         }
     }
 
@@ -253,9 +248,8 @@ impl Tap {
         } else if key == ApiKey::AlterPartition {
             for topic in AlterPartitionRequest::decode(body, version)?.topics {
                 for it in topic.partitions {
-                    let (topic, index) = (topic.topic_id.0, it.partition_index);
                     let basis = IsrBasis {
-                        partition: Partition { topic, index },
+                        partition: Partition::new(topic.topic_id.0, it.partition_index),
                         leader_epoch: it.leader_epoch,
                         partition_epoch: it.partition_epoch,
                     };
@@ -466,7 +460,6 @@ pub(super) fn older_registration(frame: &[u8]) -> Option<Bytes> {
 /// Whether a forwarded request sets a broker config to something other than a number. Clients only
 /// set numeric ones, and Kafka's controller relies on the broker to validate them.
 fn has_invalid_broker_config(body: &mut Reader<'_>, version: i16) -> Result<bool, DecodeError> {
-    const BROKER: i8 = 4;
     let envelope = EnvelopeRequest::decode(body, version)?;
     let (key, version, mut body) = open_request(&envelope.request_data)?;
     if key != ApiKey::IncrementalAlterConfigs {
@@ -484,12 +477,12 @@ fn has_invalid_broker_config(body: &mut Reader<'_>, version: i16) -> Result<bool
 }
 
 /// The size of the frame that starts here, including its length field.
-fn frame_size(bytes: &[u8]) -> Option<usize> {
+pub fn frame_size(bytes: &[u8]) -> Option<usize> {
     Some(4 + u32::from_be_bytes(*bytes.first_chunk()?) as usize)
 }
 
 /// The API key, the version and the body of a request.
-fn open_request(frame: &[u8]) -> Result<(ApiKey, i16, Reader<'_>), DecodeError> {
+pub fn open_request(frame: &[u8]) -> Result<(ApiKey, i16, Reader<'_>), DecodeError> {
     let mut reader = Reader::new(frame);
     let mut peek = reader.clone();
     let key = ApiKey::from_i16(peek.i16()?).expect("a node sends known APIs");

@@ -127,6 +127,10 @@ impl Wire {
         self.with(|net, ctx, _| net.send(link, &[bytes], ctx))
     }
 
+    fn node_sends_text(&mut self, link: Link, len: usize) -> Took {
+        self.node_sends(link, &text(link, 0, len))
+    }
+
     fn recv(&mut self, link: Link, most: usize) -> Got {
         self.with(|net, ctx, _| net.recv(link, most, ctx))
     }
@@ -167,7 +171,7 @@ impl Wire {
 
     fn client_got(&self, link: Link) -> Vec<u8> {
         let mut all = Vec::new();
-        for (_, notification) in &self.events {
+        for notification in self.notifications() {
             if let Notification::Client(_, ClientSocketEvent::Received(from, bytes)) = notification
                 && *from == link
             {
@@ -222,10 +226,7 @@ fn all_bytes_arrive_in_order() {
 #[test]
 fn large_sends_are_segmented() {
     let (mut wire, link) = Wire::with_link(5, weather(1_000, 100_000));
-    assert_eq!(
-        wire.node_sends(link, &text(link, 0, 50_000)),
-        Took::Some(50_000)
-    );
+    assert_eq!(wire.node_sends_text(link, 50_000), Took::Some(50_000));
     wire.run(SECOND);
     let is_piece = |it: &&_| matches!(it, Notification::Client(_, ClientSocketEvent::Received(..)));
     let pieces = wire.notifications().filter(is_piece).count();
@@ -291,10 +292,7 @@ fn some_connections_are_refused() {
 fn a_reader_that_does_not_read_stops_the_sender() {
     let (mut wire, link) = Wire::with_link(3, weather(1000, 4_000));
     wire.with(|net, ctx, _| net.reading(1, false, ctx));
-    assert_eq!(
-        wire.node_sends(link, &text(link, 0, 5_000)),
-        Took::Some(4_000)
-    );
+    assert_eq!(wire.node_sends_text(link, 5_000), Took::Some(4_000));
     wire.run(10 * SECOND);
     assert_eq!(wire.node_sends(link, b"more"), Took::Full);
     assert_eq!(wire.client_got(link), b"");
@@ -483,7 +481,7 @@ fn accepted_bytes_can_be_lost() {
 #[test]
 fn orderly_close_delivers_everything() {
     let (mut wire, link) = Wire::with_link(2, weather(10, 4_000));
-    wire.node_sends(link, &text(link, 0, 3_000));
+    wire.node_sends_text(link, 3_000);
     wire.with(|net, ctx, _| net.node_close(link, ctx));
     wire.run(SECOND);
     assert_eq!(wire.client_got(link), text(link, 0, 3_000));
@@ -498,7 +496,7 @@ fn close_with_unread_bytes_resets() {
     let (mut wire, link) = Wire::with_link(2, weather(10, 4_000));
     wire.client_sends(link, b"request");
     wire.run(SECOND);
-    wire.node_sends(link, &text(link, 0, 4_000));
+    wire.node_sends_text(link, 4_000);
     wire.with(|net, ctx, _| net.node_close(link, ctx));
     wire.run(SECOND);
     assert!(wire.client_got(link).len() < 4_000, "the reset overtakes");
@@ -560,25 +558,11 @@ impl Fuzzer {
 
     /// Checks each new notification against the earlier ones.
     fn check_events(&mut self) {
-        let events: Vec<_> = self.wire.events[self.checked..].to_vec();
+        let events = self.wire.events[self.checked..].to_vec();
         self.checked = self.wire.events.len();
         for (_, notification) in events {
             match notification {
-                Notification::Node(
-                    _,
-                    SocketEvent::Incoming { link, .. } | SocketEvent::Connected(link, _),
-                ) => {
-                    assert!(self.node_open.insert(link));
-                }
-                Notification::Node(_, SocketEvent::Gone(link, _)) => {
-                    assert!(self.node_open.remove(&link), "{link:?} is gone twice");
-                }
-                Notification::Node(
-                    _,
-                    SocketEvent::Readable(link) | SocketEvent::Writable(link),
-                ) => {
-                    assert!(self.node_open.contains(&link));
-                }
+                Notification::Node(_, event) => self.check_node_event(event),
                 Notification::Client(_, ClientSocketEvent::Gone(link)) => {
                     let client = self.client_open.remove(&link);
                     assert!(client.is_some(), "{link:?} is gone twice");
@@ -586,6 +570,20 @@ impl Fuzzer {
                 Notification::Client(_, event) => {
                     assert!(self.client_open.contains_key(&event.link()));
                 }
+            }
+        }
+    }
+
+    fn check_node_event(&mut self, event: SocketEvent) {
+        match event {
+            SocketEvent::Incoming { link, .. } | SocketEvent::Connected(link, _) => {
+                assert!(self.node_open.insert(link));
+            }
+            SocketEvent::Gone(link, _) => {
+                assert!(self.node_open.remove(&link), "{link:?} is gone twice");
+            }
+            SocketEvent::Readable(link) | SocketEvent::Writable(link) => {
+                assert!(self.node_open.contains(&link));
             }
         }
     }
@@ -769,8 +767,7 @@ fn events_of_second_client(trouble: bool) -> Vec<(Nanos, ClientSocketEvent)> {
         let link = wire.connect(2);
         wire.run(SECOND);
         if trouble && round % 3 == 0 {
-            let how = BreakHow::Reset;
-            wire.breaks(1, how);
+            wire.breaks(1, BreakHow::Reset);
             let again = wire.connect(1);
             wire.client_sends(again, &[1; 5_000]);
         }
