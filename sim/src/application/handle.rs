@@ -16,6 +16,7 @@ use ottla_client_core::{Client, Config, Error, Role, Ticket};
 use super::hosted::Hosted;
 use super::oracle::Oracles;
 use crate::draw::Stream;
+use crate::oracle::Verdict;
 use crate::script::applications::{Action, Application};
 use crate::script::{MS, Nanos, SECOND, Script};
 
@@ -55,6 +56,13 @@ impl Env {
 
     pub fn trace(&self, line: impl FnOnce() -> String) {
         self.oracles().trace(self.script.id, line);
+    }
+
+    /// Runs a check of the oracles, and keeps its verdict.
+    pub fn check(&self, check: impl FnOnce(&mut Oracles) -> Verdict) {
+        let mut oracles = self.oracles();
+        let verdict = check(&mut oracles);
+        oracles.note(verdict);
     }
 
     /// A random number from 0 to `most`.
@@ -199,16 +207,14 @@ impl Handle {
         let closed = self.within("close", timeout, |it| Ok(it.closed())).await;
         self.env
             .trace(|| format!("closed {}: {closed:?}", self.key));
-        let (mut hosted, mut oracles) = (self.hosted(), self.env.oracles());
         if closed.is_ok() {
-            let verdict = oracles.deliveries.on_flushed(self.key);
-            oracles.note(verdict);
+            self.env.check(|it| it.deliveries.on_flushed(self.key));
         }
+        let mut hosted = self.hosted();
         for reply in hosted.client.stop(&Error::closed()) {
-            hosted.on_reply(reply, &mut oracles);
+            hosted.on_reply(reply, &mut self.env.oracles());
         }
         (hosted.is_woken, hosted.is_stopped) = (true, true);
-        let verdict = oracles.deliveries.on_flushed(self.key);
-        oracles.note(verdict);
+        self.env.check(|it| it.deliveries.on_flushed(self.key));
     }
 }

@@ -39,6 +39,13 @@ pub struct Wire<'a> {
     pub net: &'a mut Net,
     /// The context of calls to `net`.
     pub air: NetContext<'a>,
+    /// What the clients have done.
+    pub log: WireLog,
+}
+
+/// The activity of an application's clients during one event.
+#[derive(Default)]
+pub struct WireLog {
     /// The requests that clients have sent, for the history and the triggers of faults.
     pub requests: Vec<(ApiKey, NodeId, Link, Bytes)>,
     /// The connections from which clients will read no more responses.
@@ -158,7 +165,7 @@ impl Hosted {
     /// Closes the connections of a client whose process has ended.
     pub fn disconnect(self, wire: &mut Wire<'_>) {
         for socket in self.sockets.values() {
-            wire.abandoned.push(socket.link);
+            wire.log.abandoned.push(socket.link);
             wire.net.client_close(socket.link, &mut wire.air);
         }
     }
@@ -200,7 +207,7 @@ impl Hosted {
         if let Some(node) = self.last_broker
             && !sites.is_empty()
         {
-            wire.sites.push((node, sites));
+            wire.log.sites.push((node, sites));
         }
         has_progress
     }
@@ -264,7 +271,7 @@ impl Hosted {
             Effect::Close(conn, _) => {
                 oracles.trace(self.script.id, || format!("closes {conn:?}"));
                 if let Some(socket) = self.sockets.remove(&conn) {
-                    wire.abandoned.push(socket.link);
+                    wire.log.abandoned.push(socket.link);
                     // A delayed request stays in the network.
                     if !socket.is_deaf {
                         wire.net.client_close(socket.link, &mut wire.air);
@@ -312,14 +319,14 @@ impl Hosted {
             wire.net.cut(LinkSelector::Link(link), oracles.now + delay);
             socket.is_deaf = true;
             socket.is_gone |= resets;
-            wire.delayed_until = wire.delayed_until.max(Some(oracles.now + delay));
+            wire.log.delayed_until = wire.log.delayed_until.max(Some(oracles.now + delay));
         }
         if socket.is_deaf || socket.is_gone {
-            wire.abandoned.push(link);
+            wire.log.abandoned.push(link);
         }
         *self.rates.requests.entry(key.name()).or_default() += 1;
         wire.net.client_send(link, frame.clone(), &mut wire.air);
-        wire.requests.push((key, node, link, frame));
+        wire.log.requests.push((key, node, link, frame));
     }
 
     pub fn on_reply(&mut self, reply: Reply, oracles: &mut Oracles) {
@@ -373,11 +380,9 @@ impl Hosted {
             };
         }
         self.rates.turns += 1;
-        let Rates {
-            turns, requests, ..
-        } = &self.rates;
+        let (turns, requests) = (self.rates.turns, &self.rates.requests);
         let most = BASE_RATE + RATE_PER_CALL * self.rates.calls;
-        if most < requests.values().sum() || TURNS_PER_REQUEST * most < *turns {
+        if most < requests.values().sum() || TURNS_PER_REQUEST * most < turns {
             let status = self.client.status();
             let what = format!("within a second: {turns} turns and {requests:?}; {status:?}");
             oracles.fire("client-bounds", what);

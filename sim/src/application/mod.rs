@@ -113,11 +113,7 @@ impl Applications {
         observer: &Observer,
         media: &Storage,
     ) {
-        let (ClusterEvent::PartitionChanged {
-            partition,
-            before: None,
-            ..
-        }
+        let (ClusterEvent::PartitionChanged(partition, None, _)
         | ClusterEvent::Committed(partition, _)) = event
         else {
             return;
@@ -170,13 +166,10 @@ impl Applications {
         }
         if self.healed_at.is_some_and(|at| at + PATIENCE < now) {
             let unfinished = self.processes.values().filter(|it| !it.has_finished);
+            let statuses = Vec::from_iter(unfinished.map(Process::status)).join("; ");
+            let is_open = oracles.logs.has_open_transactions();
             let what = format!(
-                "the applications do not finish; open transactions: {}; {:?}",
-                oracles.logs.has_open_transactions(),
-                unfinished
-                    .map(Process::status)
-                    .collect::<Vec<_>>()
-                    .join("; ")
+                "the applications do not finish; open transactions: {is_open}; {statuses:?}"
             );
             oracles.fire("client-progress", what.replace(['"', '\\'], ""));
         }

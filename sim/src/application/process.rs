@@ -71,13 +71,8 @@ impl Process {
     }
 
     fn upcoming_fault(&self) -> Option<(usize, Nanos)> {
-        let mut steps = self
-            .env
-            .script
-            .steps
-            .iter()
-            .enumerate()
-            .skip(self.next_fault);
+        let steps = self.env.script.steps.iter().enumerate();
+        let mut steps = steps.skip(self.next_fault);
         let fault = steps.find(|(_, it)| it.what.is_fault() && it.at < self.env.run.horizon);
         fault.map(|(index, step)| (index, step.at))
     }
@@ -208,11 +203,7 @@ impl Process {
     /// Describes what its clients are waiting for.
     pub fn status(&self) -> String {
         let state = self.env.state.borrow();
-        let clients: Vec<_> = state
-            .clients
-            .values()
-            .map(|it| it.client.status())
-            .collect();
+        let clients = Vec::from_iter(state.clients.values().map(|it| it.client.status()));
         format!("application {}: {clients:?}", self.env.script.id)
     }
 }

@@ -137,9 +137,7 @@ impl Producer<'_> {
             Ok(it.producer().is_flushed(batch).then_some(()))
         });
         flushed.await?;
-        let mut oracles = self.handle.env.oracles();
-        let verdict = oracles.deliveries.on_flushed(self.handle.key);
-        oracles.note(verdict);
+        (self.handle.env).check(|it| it.deliveries.on_flushed(self.handle.key));
         Ok(())
     }
 

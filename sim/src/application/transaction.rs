@@ -111,9 +111,7 @@ impl<'a> Input<'a> {
                 .with(|it| it.consumer().explicit_transaction_offsets(ownership, &ends));
         }
         let offsets = consumer.with(|it| it.consumer().transaction_offsets(self.batch))?;
-        let mut oracles = consumer.env.oracles();
-        let verdict = oracles.consumers.on_transaction_offsets(consumer.key);
-        oracles.note(verdict);
+        (consumer.env).check(|it| it.consumers.on_transaction_offsets(consumer.key));
         Ok(offsets)
     }
 
@@ -185,9 +183,7 @@ impl<'a> Transaction<'a> {
     fn on_outcome(&self, has_committed: bool) {
         let (env, number) = (&self.producer.env, self.number);
         env.trace(|| format!("transaction {number} has committed: {has_committed}"));
-        let mut oracles = env.oracles();
-        let verdict = (oracles.deliveries).on_outcome(number, has_committed, "the producer");
-        oracles.note(verdict);
+        env.check(|it| (it.deliveries).on_outcome(number, has_committed, "the producer"));
     }
 
     async fn result(&self, timeout: Nanos) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! The program that processes records as a member of a share group. After the faults, the group
 //! must finish every record, and the member must close.
 
-use ottla_client_core::{Acknowledgement, Batch, Error, Role, TopicPartition};
+use ottla_client_core::{Acknowledgement, Batch, ConsumerRecord, Error, Role, TopicPartition};
 
 use super::handle::{Env, FOREVER, Handle};
 use super::reader::select;
@@ -76,9 +76,7 @@ async fn consume(handle: &Handle, topics: &[Topic], work: Nanos) -> Result<Optio
             let ticket = handle.with(|it| it.share_consumer().commit())?;
             let confirmed = std::mem::take(&mut uncommitted);
             if handle.result(ticket, timeout).await.is_ok() {
-                let mut oracles = env.oracles();
-                let verdict = oracles.queue.on_confirmed(&oracles.logs, &confirmed);
-                oracles.note(verdict);
+                env.check(|it| it.queue.on_confirmed(&it.logs, &confirmed));
             }
         }
     }
@@ -96,16 +94,13 @@ async fn acknowledge(
     finished: &mut Vec<(TopicPartition, i64)>,
 ) -> Result<(), Error> {
     let env = &handle.env;
-    let send = |id: &TopicPartition, offset, kind| {
+    let send = |record: &ConsumerRecord, kind| {
+        let (id, offset) = (record.topic_partition(), record.offset());
         handle.with(|it| it.share_consumer().acknowledge(id, offset, kind))
     };
     if !batch.is_empty() && env.random(16) == 0 {
         for record in batch {
-            send(
-                record.topic_partition(),
-                record.offset(),
-                Acknowledgement::Renew,
-            )?;
+            send(&record, Acknowledgement::Renew)?;
         }
         env.sleep(env.random(SECOND)).await;
     }
@@ -122,7 +117,7 @@ async fn acknowledge(
             finished.push((id.clone(), offset));
         }
         if is_explicit(env) || kind != Acknowledgement::Accept {
-            send(id, offset, kind)?;
+            send(&record, kind)?;
         }
     }
     Ok(())

@@ -170,10 +170,7 @@ impl Generator {
         let headers = headers.iter().map(|header| (header.key, header.value));
         self.batch.records.push((id, time));
         self.batch.contents.push(content(key, value, headers));
-        self.batch.keys.push(Key {
-            hash: key.map(|key| hash(7, key)),
-            tombstone: without_value,
-        });
+        self.batch.keys.push(key_of(key, value));
     }
 
     /// The padding of the last value that makes the batch grow by exactly `room`. Varint lengths
@@ -325,10 +322,7 @@ impl RecordIds {
             let id = *self.0.entry((content, batch.producer, span)).or_insert(new);
             batch.records.push((id, header.timestamp_of(&record)));
             batch.contents.push(content);
-            batch.keys.push(Key {
-                hash: record.key.map(|key| hash(7, key)),
-                tombstone: record.value.is_none(),
-            });
+            batch.keys.push(key_of(record.key, record.value));
         }
         batch
     }
@@ -423,6 +417,13 @@ fn show_batch(batch: &View<'_>, shown: &mut Shown) -> Result<(), Malformed> {
         ));
     }
     Ok(())
+}
+
+fn key_of(key: Option<&[u8]>, value: Option<&[u8]>) -> Key {
+    Key {
+        hash: key.map(|key| hash(7, key)),
+        tombstone: value.is_none(),
+    }
 }
 
 /// The hash of a record's key, value and headers.

@@ -414,6 +414,11 @@ impl FaultLog {
         })
     }
 
+    /// Whether any records of the partition may be lost.
+    pub fn is_damaged(&self, partition: Partition) -> bool {
+        self.damaged_from(partition).is_some()
+    }
+
     /// The first offset of the partition that may be lost, if any.
     pub fn damaged_from(&self, partition: Partition) -> Option<i64> {
         let of = self.damaged_partitions().filter(|(of, _)| *of == partition);

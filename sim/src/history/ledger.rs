@@ -99,7 +99,7 @@ pub struct Topic {
 }
 
 /// A batch that a client has sent at least once.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Sent {
     /// The batch.
     pub batch: Arc<Batch>,
@@ -117,6 +117,18 @@ pub struct Sent {
     first_at: Nanos,
     /// Whether it was retried without idempotence, or after its producer may have expired.
     may_be_duplicated: bool,
+}
+
+impl Sent {
+    fn new(at: Nanos, topic: &Arc<str>, index: i32, batch: &Arc<Batch>) -> Sent {
+        Sent {
+            batch: Arc::clone(batch),
+            topic: Arc::clone(topic),
+            index,
+            first_at: at,
+            ..Sent::default()
+        }
+    }
 }
 
 /// The results that clients have seen.
@@ -417,16 +429,8 @@ impl Ledger {
         let Some((first, _)) = batch.records.first() else {
             return;
         };
-        let sent = self.sent.entry(batch_of(*first)).or_insert_with(|| Sent {
-            batch: Arc::clone(batch),
-            topic: Arc::clone(&named.topic),
-            ids: BTreeSet::new(),
-            by_name: false,
-            index: named.index,
-            times: 0,
-            first_at: at,
-            may_be_duplicated: false,
-        });
+        let sent = self.sent.entry(batch_of(*first));
+        let sent = sent.or_insert_with(|| Sent::new(at, &named.topic, named.index, batch));
         sent.times += 1;
         self.largest_batch = self.largest_batch.max(batch.bytes);
         let age = at - sent.first_at;
@@ -463,7 +467,12 @@ impl Ledger {
                     // A new leader may lack what only the old one had.
                     let revocable = *acks != -1 && self.is_cluster;
                     if let Some(batch) = batch.filter(|_| !(late && weak || revocable)) {
-                        self.produced(at, sent, *acks, named, batch, produced);
+                        let acked = Acked {
+                            batch: Arc::clone(batch),
+                            at,
+                            acks: *acks,
+                        };
+                        self.produced(sent, named, acked, produced);
                     }
                 }
             }
@@ -506,15 +515,8 @@ impl Ledger {
         }
     }
 
-    fn produced(
-        &mut self,
-        at: Nanos,
-        sent: &SentRequest,
-        acks: i16,
-        named: &Named,
-        batch: &Arc<Batch>,
-        produced: &Produced,
-    ) {
+    fn produced(&mut self, sent: &SentRequest, named: &Named, acked: Acked, produced: &Produced) {
+        let (at, batch) = (acked.at, Arc::clone(&acked.batch));
         let Some(partition) = self.unambiguous(named) else {
             return;
         };
@@ -525,16 +527,10 @@ impl Ledger {
         let of_this_life = !self.died_since(sent.at);
         let book = self.books.entry(partition).or_default();
         book.record_offsets(at, if of_this_life { produced.log_start } else { -1 }, 0);
-        let acked = book
-            .acked
-            .entry(produced.base_offset)
-            .or_insert_with(|| Acked {
-                batch: Arc::clone(batch),
-                at,
-                acks,
-            });
-        if acks == -1 {
-            acked.acks = -1;
+        let is_replicated = acked.acks == -1;
+        let first = book.acked.entry(produced.base_offset).or_insert(acked);
+        if is_replicated {
+            first.acks = -1;
         }
         if self.compacted.contains(&named.topic) {
             for (offset, (record, _)) in (produced.base_offset..).zip(&batch.records) {
@@ -592,14 +588,9 @@ impl Ledger {
             What::Batch(batch) => {
                 let id = batch_of(batch.records[0].0);
                 let sent = Sent {
-                    batch: Arc::clone(batch),
-                    topic: Arc::clone(topic),
-                    ids: BTreeSet::new(),
                     by_name: true,
-                    index: partition.index,
                     times: 1,
-                    first_at: at,
-                    may_be_duplicated: false,
+                    ..Sent::new(at, topic, partition.index, batch)
                 };
                 self.sent.insert(id, sent);
                 self.void.insert(id);
@@ -680,12 +671,11 @@ impl Ledger {
     }
 
     fn started(&mut self, at: Nanos, fault_log: &FaultLog) {
-        if fault_log.wiped().is_some() {
-            let names = self.topics.values().map(|topic| Arc::clone(&topic.name));
-            self.ambiguous.extend(names);
-        }
         let wiped = fault_log.wiped();
         for (id, topic) in &mut self.topics {
+            if wiped.is_some() {
+                self.ambiguous.insert(Arc::clone(&topic.name));
+            }
             if wiped.is_some_and(|wiped| topic.since <= wiped) {
                 topic.delete_sent.get_or_insert(at);
                 self.books.retain(|partition, _| partition.topic != *id);

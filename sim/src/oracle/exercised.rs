@@ -59,11 +59,9 @@ impl Exercised {
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
                 self.on_committed(scene, *partition, batches);
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            }) => self.on_changed(scene, *partition, before, after),
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, Some(before), after)) => {
+                self.on_changed(scene, *partition, before, after)
+            }
             Seen::Responded(sent, reply) => self.on_response(scene, sent, reply),
             Seen::Died { how, .. } => match how {
                 Death::Stopped { clean: true } => _ = self.crashed.remove(&scene.node),

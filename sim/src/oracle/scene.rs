@@ -206,7 +206,7 @@ impl<'a> Scene<'a> {
 
     /// Whether the node has taken this partition offline because a segment was corrupted.
     pub fn is_refused(&self, partition: Partition) -> bool {
-        let damaged = self.fault_log.damaged_from(partition).is_some();
+        let damaged = self.fault_log.is_damaged(partition);
         let mut logs = self.broker.into_iter().flat_map(Broker::logs);
         damaged && logs.any(|held| held.damaged && Partition::of(&held) == partition)
     }

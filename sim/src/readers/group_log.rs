@@ -31,9 +31,7 @@ pub struct Group {
 pub fn groups(media: &Storage) -> Result<BTreeMap<Arc<str>, Group>, String> {
     let mut groups = BTreeMap::new();
     for dir in on_disk::names(media, "") {
-        let index = dir
-            .strip_prefix(TOPIC)
-            .and_then(|rest| rest.strip_prefix('-'));
+        let index = dir.strip_prefix(&format!("{TOPIC}-"));
         if index.is_some_and(|index| index.parse::<i32>().is_ok()) {
             fold(media, &dir, i64::MAX, &mut groups)?;
         }
@@ -57,7 +55,7 @@ pub fn fold(
             continue;
         }
         end = end.max(base);
-        let bytes = on_disk::file(media, &format!("{dir}/{name}")).unwrap_or_default();
+        let bytes = on_disk::content(media, dir, &name);
         for batch in Batches::new(&bytes).flatten() {
             let header = *batch.header();
             if header.base_offset < end || !batch.crc_is_right() {
@@ -148,10 +146,8 @@ impl Offsets {
     fn end(&mut self, producer: i64, commits: bool, groups: &mut BTreeMap<Arc<str>, Group>) {
         let pending = self.pending.remove(&producer).unwrap_or_default();
         for ((group, topic, index), commit) in pending.into_iter().filter(|_| commits) {
-            let (commits, key) = (
-                &mut groups.entry(group).or_default().commits,
-                (topic, index),
-            );
+            let commits = &mut groups.entry(group).or_default().commits;
+            let key = (topic, index);
             if commits.get(&key).is_none_or(|other| other.at < commit.at) {
                 commits.insert(key, commit);
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_broker::ReplicaView;
 use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_log::inventory::{self, InventoryEntry, InventoryFile};
 use ottla_protocol::Uuid;
@@ -75,6 +76,16 @@ pub fn file(media: &Storage, path: &str) -> Option<Bytes> {
 pub fn file_in(media: &Storage, dir: usize, path: &str) -> Option<Bytes> {
     let status = media.raw.status(&raw_path(dir, path)).ok()?;
     media.read(status.node, 0, status.len as usize).ok()
+}
+
+/// The content of a file in a directory, or nothing if it is missing.
+pub fn content(media: &Storage, dir: &str, name: &str) -> Bytes {
+    file(media, &format!("{dir}/{name}")).unwrap_or_default()
+}
+
+/// The name of a replica's directory.
+pub fn dir_name(replica: &ReplicaView<'_>) -> String {
+    format!("{}-{}", replica.topic, replica.id.index)
 }
 
 /// The names in a directory.
@@ -195,8 +206,7 @@ pub fn log(media: &Storage, dir: &str, compacted: bool) -> LogOnDisk {
             log.torn = true;
             break;
         }
-        let bytes = file(media, &format!("{dir}/{name}")).unwrap_or_default();
-        if !batches(&bytes, compacted, &mut log) {
+        if !batches(&content(media, dir, &name), compacted, &mut log) {
             log.torn = true;
             break;
         }
@@ -278,12 +288,11 @@ fn batches(bytes: &[u8], compacted: bool, log: &mut LogOnDisk) -> bool {
 
 /// The hash of a batch's bytes.
 pub fn hash(bytes: &[u8]) -> u64 {
-    let words = bytes.chunks_exact(8);
-    let rest = words.remainder().iter();
+    let (words, rest) = bytes.as_chunks::<8>();
+    let rest = rest.iter();
     let rest = rest.fold(bytes.len() as u64, |sum, byte| sum << 8 ^ u64::from(*byte));
-    words.fold(mix(rest), |hash, word| {
-        let word = u64::from_le_bytes(word.try_into().expect("eight bytes"));
-        (hash.rotate_left(5) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    words.iter().fold(mix(rest), |hash, word| {
+        (hash.rotate_left(5) ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     })
 }
 

@@ -141,11 +141,8 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(Key, Change, i32), St
         ShareRecord::ShareSnapshot(key, Some(value)) => {
             let state = state!(value, value.state_epoch);
             let is_idle = value.create_timestamp != value.write_timestamp;
-            (
-                key!(key),
-                Change::Snapshot { state, is_idle },
-                value.leader_epoch,
-            )
+            let change = Change::Snapshot { state, is_idle };
+            (key!(key), change, value.leader_epoch)
         }
         ShareRecord::ShareSnapshot(key, None) => (key!(key), Change::Tombstone, -1),
         ShareRecord::ShareUpdate(key, Some(value)) => (

@@ -32,19 +32,14 @@ impl World {
     pub(super) fn trigger(&mut self, trigger: Trigger, occasion: Occasion) {
         let (faults, agenda, now) = (&self.script.faults, &mut self.env.agenda, self.now);
         self.armed.retain(|place| {
-            let delay = faults[*place]
-                .after
-                .filter(|(awaited, _)| awaited.accepts(trigger));
+            let fault = &faults[*place];
+            let delay = fault.after.filter(|(awaited, _)| awaited.accepts(trigger));
             if let Some((_, delay)) = delay.filter(|_| self.phase == Phase::Faulty) {
                 let halvings = self.injected.get(place).map_or(0, |nth| {
-                    self.env
-                        .draw
-                        .below(Domain::Crash, faults[*place].at, u64::from(*nth), 10)
+                    (self.env.draw).below(Domain::Crash, fault.at, u64::from(*nth), 10)
                 });
-                agenda.at(
-                    now + (delay >> halvings),
-                    ScheduledEvent::Triggered(*place, occasion),
-                );
+                let event = ScheduledEvent::Triggered(*place, occasion);
+                agenda.at(now + (delay >> halvings), event);
             }
             delay.is_none()
         });
@@ -92,11 +87,7 @@ impl World {
             ClusterEvent::MetadataCommitted(_) => {
                 self.trigger(Trigger::MetadataCommit, between(node, node))
             }
-            ClusterEvent::PartitionChanged {
-                before: Some(before),
-                after,
-                ..
-            } if after.has_leader() => {
+            ClusterEvent::PartitionChanged(_, Some(before), after) if after.has_leader() => {
                 if before.has_leader() && before.leader != after.leader {
                     self.reached("a partition changed its leader");
                     self.trigger(Trigger::LeaderChange, between(after.leader, before.leader));
@@ -112,13 +103,8 @@ impl World {
 
     /// Counts the elections that follow short-lived controllers, whose records are not committed.
     fn count_uncommitted_epochs(&mut self) {
-        let tail = |id| {
-            LogCursor::at(self.observer.metadata.log.end()).read(
-                self.view(id).media,
-                METADATA_DIR,
-                i64::MAX,
-            )
-        };
+        let end = self.observer.metadata.log.end();
+        let tail = |id| LogCursor::at(end).read(self.view(id).media, METADATA_DIR, i64::MAX);
         let batches = self.script.topology.controllers().flat_map(tail);
         let epochs: BTreeSet<i32> = batches.map(|it| it.header.partition_leader_epoch).collect();
         if epochs.len() >= 3 {

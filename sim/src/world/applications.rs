@@ -39,36 +39,27 @@ impl World {
         let mut wire = Wire {
             net,
             air,
-            requests: Vec::new(),
-            abandoned: Vec::new(),
-            delayed_until: None,
-            sites: Vec::new(),
+            log: Default::default(),
         };
         let applications = self.applications.as_mut().expect("it has the id");
         applications.on_event(id, event, self.clock.wall(self.now), &mut wire);
-        let Wire {
-            requests,
-            abandoned,
-            delayed_until,
-            sites,
-            ..
-        } = wire;
-        if let Some(until) = delayed_until {
+        let log = wire.log;
+        if let Some(until) = log.delayed_until {
             let what = Slow::Client(id);
             self.fault_log.record(self.now, Entry::Late { what, until });
         }
-        for (node, sites) in sites {
+        for (node, sites) in log.sites {
             self.on_sites(node, sites);
         }
         let now = self.now;
-        for (key, node, link, bytes) in requests {
+        for (key, node, link, bytes) in log.requests {
             self.record_traffic(id, |recorder, ledger| {
                 vec![recorder.on_request((id, node, link), now, &bytes, ledger)]
             });
             let occasion = Occasion::new(node, node, Some(link));
             self.trigger(Trigger::Request(key.code()), occasion);
         }
-        for link in abandoned {
+        for link in log.abandoned {
             self.record_traffic(id, |recorder, _| recorder.on_abandoned(link));
         }
         self.take_findings();

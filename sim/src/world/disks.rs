@@ -279,7 +279,6 @@ impl World {
         let log = &self.observer.partitions[&partition].log;
         let required = Requirement {
             to: log.end(),
-            durable: false,
             compacted: true,
         };
         let cursor = &mut LogCursor::default();

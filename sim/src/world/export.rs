@@ -118,10 +118,8 @@ impl Export {
                     .or_insert(unknown);
             }
             // Sequences start anywhere and wrap around, so count from the producer's first.
-            let first = *self
-                .first_sequences
-                .entry((producer.id, producer.epoch, named.to_string()))
-                .or_insert(producer.sequence);
+            let key = (producer.id, producer.epoch, named.to_string());
+            let first = *self.first_sequences.entry(key).or_insert(producer.sequence);
             let number = if batch.transactional {
                 transaction
             } else {
@@ -141,31 +139,24 @@ impl Export {
         let plain = plain.map(|batch| (batch, false));
         for (batch, is_hidden) in read_committed(fetched, &fetched.batches).chain(plain) {
             if !is_hidden && (is_committed || !batch.is_transactional()) {
-                let records = batch
-                    .records
-                    .iter()
-                    .filter_map(|(offset, _, id, _)| Some(((named.to_string(), *offset), (*id)?)));
-                self.reads.extend(records);
+                for (offset, _, id, _) in &batch.records {
+                    self.reads
+                        .extend(id.map(|id| ((named.to_string(), *offset), id)));
+                }
             }
         }
     }
 
     /// The history, as lines of JSON.
     pub fn lines(self) -> Vec<String> {
-        let records = self
-            .reads
-            .iter()
-            .filter(|(_, id)| self.writes.contains_key(id));
-        let records: Vec<Value> = records
+        let reads = self.reads.iter();
+        let records: Vec<Value> = reads
+            .filter(|(_, id)| self.writes.contains_key(id))
             .map(|((partition, offset), id)| json!([partition, offset, value(*id)]))
             .collect();
         let read = json!({"op": "read", "who": "final", "ended": seconds(self.now), "records": records, "final": true});
-        let all = self
-            .writes
-            .into_values()
-            .chain(self.transactions.into_values())
-            .chain(self.faults)
-            .chain([read]);
+        let (writes, transactions) = (self.writes.into_values(), self.transactions.into_values());
+        let all = writes.chain(transactions).chain(self.faults).chain([read]);
         all.map(|line| line.to_string()).collect()
     }
 }

@@ -3,12 +3,13 @@
 
 use bytes::Bytes;
 use ottla_machine::NodeId;
+use ottla_metadata::resource_type::BROKER;
 use ottla_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
-use ottla_protocol::{ApiKey, request};
 
 use super::World;
+use super::inquiries::frame;
 use crate::environment::net::ClientSocketEvent;
 use crate::script::Hog;
 
@@ -59,7 +60,6 @@ fn half_a_request(key: i16, bytes: u32) -> Bytes {
 
 /// A small request with a large response.
 fn describe_broker(id: NodeId) -> Bytes {
-    const BROKER: i8 = 4;
     let resource = DescribeConfigsResource {
         resource_type: BROKER,
         resource_name: id.0.to_string().into(),
@@ -70,6 +70,5 @@ fn describe_broker(id: NodeId) -> Bytes {
         include_synonyms: true,
         include_documentation: true,
     };
-    let frame = request(ApiKey::DescribeConfigs, 3, 1, None, |it| body.encode(it, 3));
-    frame.expect("the request is valid").bytes
+    frame!(DescribeConfigs, 3, body)
 }

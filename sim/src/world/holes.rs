@@ -222,7 +222,7 @@ impl World {
     /// Whether a fault has destroyed the only copy of a committed batch in this hole.
     fn is_lost_everywhere(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> bool {
         if !self.script.is_cluster() {
-            return self.fault_log.damaged_from(partition).is_some();
+            return self.fault_log.is_damaged(partition);
         }
         let truth = self.observer.partitions.get(&partition);
         let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {

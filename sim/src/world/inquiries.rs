@@ -66,6 +66,17 @@ const FEATURES: [&str; 7] = [
     "metadata.version", "metadata.version", "kraft.version", "eligible.leader.replicas.version",
     "transaction.version", "share.version", "unknown",
 ];
+/// The types of config resources. The last is invalid.
+const RESOURCE_TYPES: [i8; 8] = [
+    TOPIC,
+    TOPIC,
+    TOPIC,
+    BROKER,
+    BROKER,
+    GROUP,
+    CLIENT_METRICS,
+    3,
+];
 /// The id of a broker that never exists.
 const NO_BROKER: i32 = 99;
 
@@ -115,6 +126,10 @@ fn list<T>(s: &mut Stream, item: impl Fn(&mut Stream) -> T) -> Vec<T> {
     (0..count).map(|_| item(s)).collect()
 }
 
+fn list_if<T>(condition: bool, s: &mut Stream, item: impl Fn(&mut Stream) -> T) -> Vec<T> {
+    if condition { list(s, item) } else { Vec::new() }
+}
+
 fn topic(s: &mut Stream) -> Cow<'static, str> {
     (*s.pick(&TOPICS)).into()
 }
@@ -137,16 +152,8 @@ fn create_topics(s: &mut Stream) -> Bytes {
         name: topic(s),
         num_partitions: *s.pick(&[-1, -1, -1, 0, 7, i32::MAX]),
         replication_factor: *s.pick(&[-1, -1, -1, 0, 2, 6]),
-        assignments: if s.coin() {
-            list(s, assignment)
-        } else {
-            Vec::new()
-        },
-        configs: if s.one_in(3) {
-            list(s, config)
-        } else {
-            Vec::new()
-        },
+        assignments: list_if(s.coin(), s, assignment),
+        configs: list_if(s.one_in(3), s, config),
     });
     let request = message!(CreateTopicsRequest {
         topics: topics,
@@ -172,16 +179,7 @@ fn create_partitions(s: &mut Stream) -> Bytes {
 }
 
 fn alter_configs(s: &mut Stream) -> Bytes {
-    let resource_type = *s.pick(&[
-        TOPIC,
-        TOPIC,
-        TOPIC,
-        BROKER,
-        BROKER,
-        GROUP,
-        CLIENT_METRICS,
-        3,
-    ]);
+    let resource_type = *s.pick(&RESOURCE_TYPES);
     let resource_name = match resource_type {
         TOPIC if !s.one_in(8) => topic(s),
         _ => (*s.pick(&["", "1"])).into(),

@@ -108,7 +108,7 @@ impl World {
         node.retries = DiskRetries::default();
         let life = node.life;
         let origin = SECOND + draw.below(Domain::NodeSeed, life.into(), 9, 1_000_000 * SECOND);
-        let mut process = Process::new(self.script.arm, origin, &self.script);
+        let mut process = Process::new(origin, &self.script);
         let seed = std::array::from_fn(|at| {
             draw.at(Domain::NodeSeed, life.into(), at as u64 / 8)
                 .to_le_bytes()[at % 8]
@@ -221,7 +221,7 @@ impl World {
 
     fn visit(&mut self, id: NodeId) {
         let (life, wall) = (self.nodes[index(id)].life, self.clock.wall(self.now));
-        let is_hurt = |partition| self.fault_log.damaged_from(partition).is_some();
+        let is_hurt = |partition| self.fault_log.is_damaged(partition);
         let media = &mut self.env.nodes[index(id)].media;
         let left = visit(media, self.env.draw, life, wall, is_hurt);
         self.notify(Lane::Fault, id, &Seen::KafkaWrote { left: &left });
@@ -229,13 +229,11 @@ impl World {
 
     fn record_death(&mut self, id: NodeId, how: &Death) {
         let life = self.nodes[index(id)].life;
-        self.record_fault(
-            id,
-            Entry::Died {
-                life,
-                how: how.clone(),
-            },
-        );
+        let died = Entry::Died {
+            life,
+            how: how.clone(),
+        };
+        self.record_fault(id, died);
         if self.script.is_lossy() && *how != CLEAN {
             self.on_unsynced_death(id, how);
         }

@@ -23,58 +23,48 @@ pub fn trace(seen: &Seen<'_>) -> String {
         Seen::Responded(sent, reply) => format!("#{} -> {}", sent.number, response(reply)),
         Seen::Lost(sent) => format!("#{} -> no response: connection lost", sent.number),
         Seen::HungUp { link, open } => {
-            let open: Vec<String> = open
-                .iter()
-                .map(|open| format!("#{}", open.number))
-                .collect();
-            format!("broker closed connection {link}: {}", open.join(" "))
+            let open = open.iter().map(|open| format!("#{}", open.number));
+            format!("broker closed connection {link}: {}", join(open, " "))
         }
         Seen::Garbled { client, what } => format!("client {client} got a bad response: {what}"),
         Seen::Started { life } => format!("process {life} starts"),
         Seen::Ready { life } => format!("process {life} is ready"),
         Seen::Died { life, how } => format!("process {life} ended: {how:?}"),
         Seen::KafkaWrote { left } => {
-            let left = left.iter().map(|left| {
-                let Appended {
-                    topic,
-                    base,
-                    producer,
-                    ..
-                } = left;
-                let what = match &left.what {
-                    What::Batch(batch) => format!("{} records", batch.records.len()),
-                    What::End { committed: true } => "COMMIT".to_owned(),
-                    What::End { committed: false } => "ABORT".to_owned(),
-                };
-                format!(
-                    "{topic}-{} at {base}: {what} of {producer}",
-                    left.partition.index
-                )
-            });
-            let left: Vec<String> = left.collect();
-            format!("Apache Kafka appended: {}", left.join(", "))
+            format!(
+                "Apache Kafka appended: {}",
+                join(left.iter().map(appended), ", ")
+            )
         }
         Seen::Over => "everything was read".to_owned(),
     }
+}
+
+fn join(items: impl Iterator<Item = String>, separator: &str) -> String {
+    Vec::from_iter(items).join(separator)
+}
+
+fn appended(it: &Appended) -> String {
+    let what = match &it.what {
+        What::Batch(batch) => format!("{} records", batch.records.len()),
+        What::End { committed: true } => "COMMIT".to_owned(),
+        What::End { committed: false } => "ABORT".to_owned(),
+    };
+    let name = format!("{}-{}", it.topic, it.partition.index);
+    format!("{name} at {}: {what} of {}", it.base, it.producer)
 }
 
 fn request(body: &Request) -> String {
     match body {
         Request::Produce { acks, parts, again } => {
             let parts = parts.iter().map(|(named, batch)| {
-                let producer = batch.producer.map_or(String::new(), |producer| {
-                    format!(
-                        " of {}/{}@{}",
-                        producer.id, producer.epoch, producer.sequence
-                    )
+                let producer = batch.producer.map_or(String::new(), |it| {
+                    format!(" of {}/{}@{}", it.id, it.epoch, it.sequence)
                 });
                 format!("{named} {} records{producer}", batch.records.len())
             });
             let again = again.map_or(String::new(), |number| format!(" (retry of #{number})"));
-            format!(
-                "Produce acks={acks}{again}: {}",
-                parts.collect::<Vec<_>>().join(", ")
-            )
+            format!("Produce acks={acks}{again}: {}", join(parts, ", "))
         }
         Request::Fetch {
             max_wait_ms,
@@ -82,11 +72,12 @@ fn request(body: &Request) -> String {
             wanted,
             ..
         } => {
-            let wanted = wanted
-                .iter()
-                .map(|(named, from, _)| format!("{named} from {from}"));
-            let wanted = wanted.collect::<Vec<_>>().join(", ");
-            format!("Fetch session {session:?} wait {max_wait_ms} ms: {wanted}")
+            let parts = wanted.iter();
+            let parts = join(
+                parts.map(|(named, from, _)| format!("{named} from {from}")),
+                ", ",
+            );
+            format!("Fetch session {session:?} wait {max_wait_ms} ms: {parts}")
         }
         Request::Modern(request) => format!("{request:x?}"),
         other => format!("{other:?}"),
@@ -101,20 +92,12 @@ fn response(reply: &Reply) -> String {
             parts,
         } => {
             let parts = parts.iter().map(|(named, fetched)| {
-                let batches: Vec<String> = fetched
-                    .batches
-                    .iter()
-                    .map(|batch| format!("{}..={}", batch.base_offset, batch.last_offset))
-                    .collect();
-                format!(
-                    "{named} error {} hw {} [{}]",
-                    fetched.error,
-                    fetched.high_watermark,
-                    batches.join(" ")
-                )
+                let batches = fetched.batches.iter();
+                let batches = batches.map(|it| format!("{}..={}", it.base_offset, it.last_offset));
+                let (error, high) = (fetched.error, fetched.high_watermark);
+                format!("{named} error {error} hw {high} [{}]", join(batches, " "))
             });
-            let parts = parts.collect::<Vec<_>>().join(", ");
-            format!("error {error} session {session}: {parts}")
+            format!("error {error} session {session}: {}", join(parts, ", "))
         }
         Reply::Modern(response) => format!("{response:x?}"),
         other => format!("{other:?}"),

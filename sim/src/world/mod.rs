@@ -52,8 +52,8 @@ use crate::history::pairs::Pairs;
 use crate::history::tally::Tally;
 use crate::history::{Death, Seen};
 use crate::host::{Environment, Outside};
-use crate::oracle::node::liveness;
 pub use crate::oracle::node::liveness::Phase;
+use crate::oracle::node::{liveness, panics};
 use crate::oracle::{Oracles, Stage, Verdict, Violation};
 use crate::readers::observer::{Guarantee, NodeView, Observer};
 use crate::script::topology::{MAX_NODES, index, node_of};
@@ -174,15 +174,11 @@ impl World {
         let draw = Draw::new(script.seed);
         let mut fault_log = FaultLog::new(script.flushes_on_ack() || script.is_cluster());
         fault_log.recovery = node_config::recovery_time(&script);
+        let weather = script.weather.clone();
         let mut world = World {
             now: 0,
             clock: Clock::new(&script.weather),
-            env: Environment::new(
-                draw,
-                &script.topology,
-                script.weather.clone(),
-                &script.chances,
-            ),
+            env: Environment::new(draw, &script.topology, weather, &script.chances),
             nodes: script.topology.ids().map(Node::new).collect(),
             store: store::Traffic::default(),
             stirred: 0,
@@ -249,11 +245,7 @@ impl World {
     /// Runs to the end.
     pub fn run(mut self) -> Report {
         self.run_until(|_| false);
-        for process in self
-            .nodes
-            .iter_mut()
-            .filter_map(|node| node.process.as_mut())
-        {
+        for process in self.nodes.iter_mut().flat_map(|node| &mut node.process) {
             add(&mut self.sites, process.take_sites());
         }
         let fired = self.env.nodes.iter().flat_map(|node| node.dice.fired());
@@ -315,10 +307,7 @@ impl World {
 
     fn guarded(&mut self, act: impl FnOnce(&mut World)) {
         if let Err(payload) = catch_unwind(AssertUnwindSafe(|| act(self))) {
-            let what = format!(
-                "a panic: {}",
-                crate::oracle::node::panics::message(&*payload)
-            );
+            let what = format!("a panic: {}", panics::message(&*payload));
             self.fail(Violation::new("panic", what));
         }
     }

@@ -22,6 +22,7 @@ use crate::oracle::Rest;
 use crate::oracle::node::liveness;
 use crate::readers::group_log;
 use crate::readers::observer::{Assignment, describe_assignment};
+use crate::readers::on_disk::dir_name;
 use crate::world::trace::Lane;
 
 impl World {
@@ -79,7 +80,7 @@ impl World {
             Phase::Faulty | Phase::Over => {}
 
             _ if self.script.is_cluster() && !self.is_tolerated() => self.end_if_overdue(),
-            Phase::Healing if is_idle() && self.is_whole() => self.check_if_groups_settled(),
+            Phase::Healing if is_idle() && self.is_whole() => self.start_checking(),
             Phase::Checking if is_idle() => self.start_resting(),
             Phase::Resting
                 if self.now >= self.rest.1
@@ -93,19 +94,9 @@ impl World {
         }
     }
 
-    fn check_if_groups_settled(&mut self) {
-        if self.unsettled_group().is_none() {
-            self.start_checking();
-        }
-    }
-
     /// Why a consumer or streams group has not reached its final assignment, if one has not.
     fn unsettled_group(&mut self) -> Option<String> {
-        let live: Vec<_> = self
-            .clients
-            .iter()
-            .filter_map(Client::live_member)
-            .collect();
+        let live = Vec::from_iter(self.clients.iter().filter_map(Client::live_member));
         let mut why = None;
         self.judge(NODE, |oracles, stage| {
             why = oracles.unsettled_group(stage, &live);
@@ -114,7 +105,11 @@ impl World {
         why
     }
 
+    /// Starts the final clients, once the groups have settled.
     fn start_checking(&mut self) {
+        if self.unsettled_group().is_some() {
+            return;
+        }
         self.each_client(Client::retire);
         let script = Arc::new(liveness::last_clients(&self.script, self.now));
         for place in self.clients.len()..script.clients.len() {
@@ -152,11 +147,8 @@ impl World {
             self.judge(id, |oracles, stage| oracles.rested(stage, rest));
         }
         self.phase = Phase::Stopping;
-        let paths = self
-            .env
-            .nodes
-            .iter()
-            .flat_map(|node| node.media.paths().into_keys());
+        let disks = self.env.nodes.iter();
+        let paths = disks.flat_map(|node| node.media.paths().into_keys());
         let segments = paths.filter(|path| path.ends_with(".log")).count();
         let patience = liveness::stopping(segments as u64, &self.script.weather.sync);
         self.patience = self.now + patience;
@@ -170,11 +162,7 @@ impl World {
 
     /// Whether every node is ready and, in a cluster, has all metadata and is in every ISR.
     pub fn is_whole(&self) -> bool {
-        if !self
-            .nodes
-            .iter()
-            .all(|node| node.ready && !node.needs_repair)
-        {
+        if self.nodes.iter().any(|it| !it.ready || it.needs_repair) {
             return false;
         }
         let image = self.observer.image();
@@ -200,7 +188,7 @@ impl World {
         // The operator has given up the holes. A transaction whose marker was in one stays open.
         let is_hurt = |it: &ReplicaView<'_>| {
             !self.script.is_cluster()
-                && self.fault_log.damaged_from(Partition::of(it)).is_some()
+                && self.fault_log.is_damaged(Partition::of(it))
                 && (it.damaged || it.last_stable_offset < it.high_watermark)
         };
         let logs = Vec::from_iter(self.brokers().flat_map(|it| it.logs()).filter(is_hurt));
@@ -233,10 +221,7 @@ impl World {
             // With a limit of one producer per turn, their expiration can fill the whole interval.
             let is_always_busy = self.script.limits.is_some()
                 && broker.logs().any(|it| it.producers().count() >= 100);
-            (!is_unfinished || is_always_busy)
-                && broker
-                    .logs()
-                    .all(|it| it.is_open() || it.damaged || it.leaving)
+            (!is_unfinished || is_always_busy) && !broker.logs().any(|it| is_opening(&it))
         })
     }
 
@@ -254,10 +239,9 @@ impl World {
         let offset = self.observer.image().offset;
         for node in &self.nodes {
             let id = node.id;
-            pending.extend(
-                node.needs_repair
-                    .then(|| format!("node {id} needs a repair")),
-            );
+            if node.needs_repair {
+                pending.push(format!("node {id} needs a repair"));
+            }
             let Some(broker) = self.view(id).broker else {
                 continue;
             };
@@ -267,15 +251,9 @@ impl World {
             pending.extend(lags.then(|| format!("node {id} lacks metadata")));
             let is_busy = broker.deadline() == Some(Time::ZERO);
             pending.extend(is_busy.then(|| format!("node {id} is busy")));
-            let closed = broker
-                .logs()
-                .find(|it| !(it.is_open() || it.damaged || it.leaving));
-            pending.extend(closed.map(|it| {
-                format!(
-                    "{}-{} is {:?} on node {id}",
-                    it.topic, it.id.index, it.phase
-                )
-            }));
+            if let Some(it) = broker.logs().find(is_opening) {
+                pending.push(format!("{} is {:?} on node {id}", dir_name(&it), it.phase));
+            }
         }
         let partitions = self.observer.assignments();
         for (partition, topic, it) in partitions.filter(|(.., it)| !is_healthy(it)).take(3) {
@@ -292,6 +270,10 @@ impl World {
         pending.extend(group);
         pending.join("; ")
     }
+}
+
+fn is_opening(replica: &ReplicaView<'_>) -> bool {
+    !(replica.is_open() || replica.damaged || replica.leaving)
 }
 
 fn is_healthy(partition: &Assignment) -> bool {

@@ -11,7 +11,7 @@ use ottla_broker::{Broker, BrokerCommand, BrokerReply};
 use ottla_machine::limits::TURN_ROUNDS;
 use ottla_machine::{
     Effect, Effects, Emit, Event, Job, Machine, Note, Now, Op, Output, Spent, StoreOp, StoreResult,
-    Switch, Time,
+    Time,
 };
 
 use crate::client::security::tls::Tls;
@@ -24,36 +24,6 @@ use crate::host::contract::Contract;
 use crate::host::driver::DriverHost;
 use crate::host::{Host, HostEvent, Outside};
 use crate::script::{Arm, Nanos, Script};
-
-/// The host that performs the broker's effects.
-#[derive(Clone)]
-pub(crate) enum ProcessHost {
-    Contract(Box<Contract>),
-    DriverCore(Box<DriverHost>),
-}
-
-impl ProcessHost {
-    fn new(arm: Arm, switch: Switch) -> ProcessHost {
-        match arm {
-            Arm::Contract => ProcessHost::Contract(Box::new(Contract::new(ROOT))),
-            Arm::DriverCore => ProcessHost::DriverCore(Box::new(DriverHost::new(switch))),
-        }
-    }
-
-    fn get_mut(&mut self) -> &mut dyn Host {
-        match self {
-            ProcessHost::Contract(host) => &mut **host,
-            ProcessHost::DriverCore(host) => &mut **host,
-        }
-    }
-
-    fn get(&self) -> &dyn Host {
-        match self {
-            ProcessHost::Contract(host) => &**host,
-            ProcessHost::DriverCore(host) => &**host,
-        }
-    }
-}
 
 /// The kind of an injected crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -113,11 +83,10 @@ pub(crate) trait Watch {
 }
 
 /// One broker process.
-#[derive(Clone)]
 pub(crate) struct Process {
     pub broker: Broker,
     fx: Effects<Broker>,
-    host: ProcessHost,
+    host: Box<dyn Host>,
     tls: Tls,
     commands: VecDeque<BrokerCommand>,
     jobs: BTreeMap<u64, (Op, <Broker as Machine>::Job)>,
@@ -142,14 +111,17 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(arm: Arm, origin: Nanos, script: &Script) -> Process {
+    pub(crate) fn new(origin: Nanos, script: &Script) -> Process {
         let mut fx = Effects::new();
         plant(&mut fx, script);
-        let switch = fx.switch();
+        let host: Box<dyn Host> = match script.arm {
+            Arm::Contract => Box::new(Contract::new(ROOT)),
+            Arm::DriverCore => Box::new(DriverHost::new(fx.switch())),
+        };
         Process {
             broker: Broker::new(),
             fx,
-            host: ProcessHost::new(arm, switch),
+            host,
             tls: Tls::default(),
             commands: VecDeque::new(),
             jobs: BTreeMap::new(),
@@ -181,11 +153,11 @@ impl Process {
     }
 
     pub(crate) fn net(&mut self, notification: SocketEvent, outside: &mut Outside<'_>) {
-        self.host.get_mut().net(notification, outside);
+        self.host.net(notification, outside);
     }
 
     pub(crate) fn happen(&mut self, event: HostEvent, outside: &mut Outside<'_>) {
-        self.host.get_mut().happen(event, outside);
+        self.host.happen(event, outside);
     }
 
     /// Completes a job.
@@ -203,7 +175,7 @@ impl Process {
 
     /// When the next turn is due: now if an event is ready, and otherwise at the broker's deadline.
     pub(crate) fn wants_turn(&self, now: Nanos) -> Option<Nanos> {
-        let ready = self.host.get().is_ready()
+        let ready = self.host.is_ready()
             || self.tls.is_ready()
             || !self.commands.is_empty()
             || !self.products.is_empty();
@@ -216,7 +188,7 @@ impl Process {
 
     /// The numbers of open operations and connections.
     pub(crate) fn open(&self) -> (usize, usize) {
-        self.host.get().open()
+        self.host.open()
     }
 
     /// Runs one turn.
@@ -232,7 +204,7 @@ impl Process {
         let most = 1 + outside
             .draw
             .below(Domain::TurnSize, 0, n, outside.weather.turn);
-        self.host.get_mut().turn(outside);
+        self.host.turn(outside);
         let (mut events, performed) = (0, self.performed);
         self.processed = 0;
         for round in 0..TURN_ROUNDS {
@@ -242,13 +214,8 @@ impl Process {
             {
                 events += 1;
                 watch.event(&self.broker, &event);
-                if !self.guarded(&mut turned, |process| {
-                    process.broker.step(now, event, &mut process.fx);
-                }) {
-                    return turned;
-                }
-                let spent = self.spent();
-                if !watch.stepped(spent) {
+                let step = |it: &mut Process| it.broker.step(now, event, &mut it.fx);
+                if !self.guarded(&mut turned, step) || !watch.stepped(self.spent()) {
                     return turned;
                 }
             }
@@ -256,10 +223,7 @@ impl Process {
             if events == before && !(round == 0 && due) {
                 break;
             }
-            let settled = self.guarded(&mut turned, |process| {
-                process.broker.settle(now, &mut process.fx);
-            });
-            if !settled {
+            if !self.guarded(&mut turned, |it| it.broker.settle(now, &mut it.fx)) {
                 return turned;
             }
             let spent = self.spent();
@@ -275,7 +239,7 @@ impl Process {
     }
 
     fn event(&mut self, outside: &mut Outside<'_>) -> Option<Event<Broker>> {
-        if let Some(event) = (self.tls.event()).or_else(|| self.host.get_mut().event(outside)) {
+        if let Some(event) = (self.tls.event()).or_else(|| self.host.event(outside)) {
             self.tls.on_event(&event);
             return Some(event);
         }
@@ -332,7 +296,7 @@ impl Process {
                     self.jobs.insert(self.next_job, (op, job));
                     turned.jobs.push(self.next_job);
                 }
-                effect => self.host.get_mut().take(effect, outside),
+                effect => self.host.take(effect, outside),
             }
         }
         true

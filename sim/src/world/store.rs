@@ -15,12 +15,11 @@ use crate::world::trace::Lane;
 
 /// A message between a process and the store.
 enum Message {
-    /// A request. Without an `Op`, the process gets no response to it.
+    /// A request. Without an `Op`, the process has timed out and gets no response.
     Request {
         life: u32,
         op: Option<Op>,
         what: StoreOp,
-        is_late: bool,
     },
     Response {
         life: u32,
@@ -41,15 +40,11 @@ pub(super) struct Traffic {
 impl World {
     fn send_store(&mut self, delay: u64, message: Message) {
         self.store.sent += 1;
-        self.store.messages.insert(self.store.sent, message);
+        let number = self.store.sent;
+        self.store.messages.insert(number, message);
         let store = self.script.store.as_ref().expect("the run has a store");
-        let latency = store
-            .latency
-            .draw(self.env.draw, Domain::Store, 0, self.store.sent);
-        self.schedule(
-            self.now + delay + latency,
-            ScheduledEvent::Store(self.store.sent),
-        );
+        let latency = store.latency.draw(self.env.draw, Domain::Store, 0, number);
+        self.schedule(self.now + delay + latency, ScheduledEvent::Store(number));
     }
 
     /// Sends a request, and decides its fate.
@@ -59,11 +54,8 @@ impl World {
         let is_faulty = now < self.script.horizon;
         let happens =
             |kind, odds| is_faulty && odds > 0 && draw.one_in(Domain::Store, kind, n, odds);
-        let is_down = is_faulty
-            && store
-                .outages
-                .iter()
-                .any(|(from, to)| (*from..*to).contains(&now));
+        let mut outages = store.outages.iter();
+        let is_down = is_faulty && outages.any(|(from, to)| (*from..*to).contains(&now));
         let timeout = draw.below(Domain::Store, 4, n, 500 * MS);
         let delay = match () {
             () if is_down || happens(1, store.fails) => None,
@@ -72,27 +64,13 @@ impl World {
                 Some(timeout + draw.below(Domain::Store, 5, n, 3 * SECOND))
             }
             () => {
-                return self.send_store(
-                    0,
-                    Message::Request {
-                        life,
-                        op: Some(op),
-                        what,
-                        is_late: false,
-                    },
-                );
+                let op = Some(op);
+                return self.send_store(0, Message::Request { life, op, what });
             }
         };
         if let Some(delay) = delay {
-            self.send_store(
-                delay,
-                Message::Request {
-                    life,
-                    op: None,
-                    what,
-                    is_late: true,
-                },
-            );
+            let op = None;
+            self.send_store(delay, Message::Request { life, op, what });
         }
         let result = Err(StoreFault::Unknown("the request has timed out".into()));
         self.send_store(timeout, Message::Response { life, op, result });
@@ -117,16 +95,11 @@ impl World {
     /// A message arrives.
     pub(super) fn on_store(&mut self, number: u64) {
         match self.store.messages.remove(&number) {
-            Some(Message::Request {
-                life,
-                op,
-                what,
-                is_late,
-            }) => {
+            Some(Message::Request { life, op, what }) => {
                 self.trace(Lane::Disk(node_of(life)), || {
                     format!("the store performs: {what:?}")
                 });
-                let result = self.perform_in_store(what, is_late);
+                let result = self.perform_in_store(what, op.is_none());
                 if let Some(op) = op {
                     self.send_store(0, Message::Response { life, op, result });
                 }

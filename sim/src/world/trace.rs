@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_broker::ReplicaView;
 
 use crate::draw::mix;
+use crate::readers::on_disk;
 use crate::script::{Nanos, SECOND};
 use ottla_machine::NodeId;
 
@@ -25,13 +26,12 @@ impl Hash {
     /// Adds bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
-        let mut words = bytes.chunks_exact(8);
-        for word in &mut words {
-            let word = word.try_into().expect("eight bytes");
-            self.low = (self.low ^ u64::from_le_bytes(word)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let (words, rest) = bytes.as_chunks::<8>();
+        for word in words {
+            self.low = (self.low ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             self.low ^= self.low >> 29;
         }
-        let rest = words.remainder().iter();
+        let rest = rest.iter();
         self.number(rest.fold(0, |sum, byte| sum << 8 | u64::from(*byte)));
     }
 
@@ -72,8 +72,7 @@ impl Lines {
     pub fn new(wanted: bool) -> Lines {
         Lines {
             wanted,
-            lines: Vec::new(),
-            cursors: BTreeMap::new(),
+            ..Lines::default()
         }
     }
 
@@ -106,7 +105,7 @@ impl Lines {
             return;
         }
         for replica in logs.filter(ReplicaView::is_open) {
-            let name = format!("{}-{}", replica.topic, replica.id.index);
+            let name = on_disk::dir_name(&replica);
             let offsets = [
                 replica.log_start,
                 replica.high_watermark,

@@ -15,7 +15,7 @@ use crate::history::{Death, Seen};
 use crate::ids::Partition;
 use crate::oracle::storage::sent_bytes;
 use crate::oracle::{DiskRetries, Verdict, Violation, step_budget};
-use crate::readers::observer::{ClusterEvent, FollowerState, Guarantee, ReplicaState};
+use crate::readers::observer::{ClusterEvent, FollowerState, ReplicaState};
 use crate::readers::on_disk;
 use crate::script::topology::{index, node_of};
 use crate::script::{Nanos, SECOND};
@@ -65,9 +65,8 @@ impl Watcher<'_> {
 /// The ISR changes that a node has just proposed. Those to its own controller need no request.
 fn proposals(broker: &Broker, now: Time) -> impl Iterator<Item = ClusterEvent> {
     broker.isr_proposals(now).iter().map(|it| {
-        let (topic, index) = (it.partition.topic_id.0, it.partition.index);
         let basis = IsrBasis {
-            partition: Partition { topic, index },
+            partition: Partition::new(it.partition.topic_id.0, it.partition.index),
             leader_epoch: it.leader_epoch.0,
             partition_epoch: it.partition_epoch,
         };
@@ -132,15 +131,16 @@ impl Watch for Watcher<'_> {
             // The final flush of a leader's log can advance its high watermark.
             let has_offsets = replica.is_open() || replica.phase == Some(LogPhase::Closed);
             let is_closing = replica.phase == Some(LogPhase::Closing) && !replica.leaving;
-            if replica.leaving || is_closing || has_offsets && replica.leader_epoch.is_none() {
-                let high_watermark = replica.high_watermark.0;
-                self.followers.push(FollowerState {
-                    partition,
-                    high_watermark,
-                    is_closing,
-                });
-            } else if !has_offsets && let Some(high_watermark) = self.last_watermark(partition) {
+            let is_follower = has_offsets && replica.leader_epoch.is_none();
+            let high_watermark = if replica.leaving || is_closing || is_follower {
+                Some(replica.high_watermark.0)
+            } else if has_offsets {
+                None
+            } else {
                 // Its disk has failed, and it may have committed records earlier in this turn.
+                self.last_watermark(partition)
+            };
+            if let Some(high_watermark) = high_watermark {
                 self.followers.push(FollowerState {
                     partition,
                     high_watermark,
@@ -264,7 +264,7 @@ impl World {
     }
 
     fn on_note(&mut self, id: NodeId, note: &Note) {
-        self.lines.trace(self.now, Lane::Node(id), || {
+        self.trace(Lane::Node(id), || {
             format!("logs {:?}: {}", note.level, note.text)
         });
         self.watch_for_offline_dir(id, note);
@@ -283,18 +283,18 @@ impl World {
 
     fn observe(&mut self, id: NodeId, replicas: &[ReplicaState], followers: &[FollowerState]) {
         self.check_unlisted_gap(id);
-        if self.observer.guarantee != Guarantee::Full {
+        if !self.is_tolerated() {
             return;
         }
         let view = self.nodes[index(id)].view(&self.env, self.now);
-        let (observer, mut events) = (&mut self.observer, Vec::new());
-        if let Err(what) = observer.observe(self.now, &view, replicas, &mut events) {
+        if let Err(what) = self.observer.observe(self.now, &view, replicas) {
             let what = format!("the committed metadata cannot be replayed: {what}");
             return self.fail(Violation::new("controller", what));
         }
         for follower in followers {
-            observer.observe_follower(&view, *follower, &mut events);
+            self.observer.observe_follower(&view, *follower);
         }
+        let events = std::mem::take(&mut self.observer.events);
         for event in &events {
             self.excuse_unclean_election(id, event);
             self.excuse_missed_deletions(event);
@@ -314,12 +314,7 @@ impl World {
 
     /// Records an election from outside the ISR and the ELR, if the topic allows that.
     fn excuse_unclean_election(&mut self, controller: NodeId, event: &ClusterEvent) {
-        let ClusterEvent::PartitionChanged {
-            partition,
-            before: Some(before),
-            after,
-        } = event
-        else {
+        let ClusterEvent::PartitionChanged(partition, Some(before), after) = event else {
             return;
         };
         let is_clean = !after.has_leader()
@@ -349,12 +344,7 @@ impl World {
     /// has the directory of an earlier assignment, or the leader changed while it was copying. As
     /// in Kafka, it may then miss expired tombstones and markers (`docs/cluster.md`, "Limits").
     fn excuse_missed_deletions(&mut self, event: &ClusterEvent) {
-        let ClusterEvent::PartitionChanged {
-            partition,
-            before: Some(before),
-            after,
-        } = event
-        else {
+        let ClusterEvent::PartitionChanged(partition, Some(before), after) = event else {
             return;
         };
         let Some(truth) = self.observer.partitions.get_mut(partition) else {

@@ -25,11 +25,8 @@ impl World {
             reauthenticates: true,
             steps: Vec::new(),
         };
-        self.users = [&first]
-            .into_iter()
-            .chain(&security.users)
-            .map(User::new)
-            .collect();
+        let scripts = std::iter::once(&first).chain(&security.users);
+        self.users = scripts.map(User::new).collect();
         self.each_client(Client::hold);
         self.grant();
         (0..self.users.len()).for_each(|place| self.wake_user(place));
@@ -39,11 +36,8 @@ impl World {
     fn grant(&mut self) {
         let (grants, principal) = (accounts::grants(), format!("User:{APP}"));
         let has_grants = |broker: &ottla_broker::Broker| {
-            let mut acls = broker
-                .committed_image()
-                .into_iter()
-                .flat_map(|it| it.acls().iter());
-            acls.any(|(_, acl)| acl.principal == principal)
+            let image = broker.committed_image();
+            image.is_some_and(|it| it.acls().iter().any(|(_, acl)| acl.principal == principal))
         };
         if self.brokers().next().is_some() && self.brokers().all(has_grants) {
             return self.each_client(Client::release);
@@ -84,11 +78,8 @@ impl World {
             if let Some(outcome) = &outcome {
                 self.tally.count_user(&request, outcome);
             }
-            self.notify(
-                Lane::Client(client),
-                request.node,
-                &Seen::User(&request, outcome.as_ref()),
-            );
+            let seen = Seen::User(&request, outcome.as_ref());
+            self.notify(Lane::Client(client), request.node, &seen);
         }
         if place == 0 && was_busy && self.users[0].wake_at().is_none() {
             self.grant();
@@ -98,10 +89,9 @@ impl World {
 
     /// Drops the script's steps that have not started.
     pub(super) fn finish_users(&mut self) {
-        self.users
-            .iter_mut()
-            .skip(1)
-            .for_each(|it| it.steps.clear());
+        for user in self.users.iter_mut().skip(1) {
+            user.steps.clear();
+        }
     }
 
     fn wake_user(&mut self, place: usize) {

@@ -61,11 +61,7 @@ impl World {
     pub(super) fn unregister(&mut self, id: NodeId) {
         if self.script.topology.node(id).role.is_broker() {
             // The broker serves nothing until it has noticed, and registered again.
-            self.late(
-                id,
-                Slow::Node,
-                crate::environment::node_config::recovery_time(&self.script),
-            );
+            self.late(id, Slow::Node, self.fault_log.recovery);
             let request = UnregisterBrokerRequest { broker_id: id.0 };
             self.send_to_controller(frame!(UnregisterBroker, 0, request));
         }

@@ -25,11 +25,7 @@ fn assert_has_records(world: &World, id: NodeId) {
         .expect("the topic exists")
         .log;
     assert!(!log.is_empty());
-    let required = Requirement {
-        to: log.end(),
-        durable: false,
-        compacted: false,
-    };
+    let required = Requirement::exact(log.end());
     assert_eq!(
         log.compare(world.view(id).media, &mut LogCursor::default(), required),
         Ok(())

@@ -94,6 +94,14 @@ struct Consumer {
 }
 
 impl Consumer {
+    fn hold(&mut self, id: &TopicPartition, offset: i64) {
+        self.in_hand.push(Held {
+            partition: id.clone(),
+            offset,
+            is_current: true,
+        });
+    }
+
     fn move_to(&mut self, id: &TopicPartition, position: Option<Position>) {
         let held = self.in_hand.iter_mut().filter(|it| it.partition == *id);
         held.for_each(|it| it.is_current = false);
@@ -241,11 +249,8 @@ impl Consumers {
 
     fn of(&mut self, client: u64) -> (&mut Consumer, &mut Group) {
         let consumer = self.consumers.get_mut(&client).expect("the consumer runs");
-        let group = self
-            .groups
-            .get_mut(&consumer.group)
-            .expect("it has a group");
-        (consumer, group)
+        let group = self.groups.get_mut(&consumer.group);
+        (consumer, group.expect("it has a group"))
     }
 
     /// Whether the consumer's group has finished every record of a topic.
@@ -345,11 +350,7 @@ impl Consumers {
         let (consumer, _) = self.of(client);
         for record in batch {
             let (id, offset) = (record.topic_partition(), record.offset());
-            consumer.in_hand.push(Held {
-                partition: id.clone(),
-                offset,
-                is_current: true,
-            });
+            consumer.hold(id, offset);
             if is_volatile(id) {
                 continue;
             }
@@ -419,11 +420,7 @@ impl Consumers {
             .all_unfinished(logs, id, offset)
             .chain(running.map(|it| it.offset))
             .find(is_in_lane);
-        consumer.in_hand.push(Held {
-            partition: id.clone(),
-            offset,
-            is_current: true,
-        });
+        consumer.hold(id, offset);
         awaited.map_or(Ok(()), |at| {
             fired!(ORDER, "{id} starts {offset} before {at} is done")
         })

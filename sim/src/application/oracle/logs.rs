@@ -190,11 +190,9 @@ impl Logs {
                 pending.append(&mut offsets);
             }
             for (key, offset) in offsets {
-                changes.extend(
-                    commits
-                        .is_none()
-                        .then(|| Change::Committed(key.clone(), offset)),
-                );
+                if commits.is_none() {
+                    changes.push(Change::Committed(key.clone(), offset));
+                }
                 self.commits.entry(key).or_default().push((now, offset));
             }
         } else if let Some(log) = self.partitions.get_mut(id) {

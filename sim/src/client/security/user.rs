@@ -45,6 +45,7 @@ pub struct UserContext<'a> {
     pub events: Vec<UserEvent>,
 }
 
+#[derive(Default)]
 struct Connection {
     link: Link,
     is_up: bool,
@@ -167,9 +168,7 @@ impl User {
             link: cx
                 .net
                 .connect(self.client, node, accounts::LISTENER, &mut cx.air),
-            is_up: false,
-            login_at: 0,
-            input: BytesMut::new(),
+            ..Connection::default()
         });
         let attempt = Attempt {
             step,
@@ -356,11 +355,8 @@ impl User {
         error: i16,
         cx: &mut UserContext<'_>,
     ) {
-        let session = cx
-            .script
-            .security
-            .as_ref()
-            .map_or(0, |it| it.session_ms * MS);
+        let security = cx.script.security.as_ref();
+        let session = security.map_or(0, |it| it.session_ms * MS);
         self.connection(&attempt).login_at = match self.reauthenticates {
             true => cx.air.now + session * 3 / 4,
             false => Nanos::MAX,

@@ -29,7 +29,7 @@ use crate::history::transactions;
 use crate::history::transactions::TransactionResponse;
 use crate::history::{Partition, Reply, Seen};
 use crate::oracle::excuses::setting;
-use crate::oracle::replication::failover::FalseAlarms;
+use crate::oracle::replication::failover::{self, FalseAlarms};
 use crate::oracle::replication::metadata_replay::differs;
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::readers::group_log;
@@ -93,22 +93,15 @@ impl Oracle for Controller {
                 self.committed_at = scene.at;
                 self.on_commit(scene, commit)
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before,
-                after,
-            }) => {
-                let is_unclean = before
-                    .as_ref()
-                    .is_some_and(|it| removes_candidates(it, after))
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, before, after)) => {
+                let before = before.as_ref();
+                let is_unclean = before.is_some_and(|it| removes_candidates(it, after))
                     && !self.allows_unclean(scene, *partition);
                 let unclean = is_unclean.then_some("the last complete replicas were removed");
-                let Some(why) = self.broken_rule(before.as_ref(), after).or(unclean) else {
+                let Some(why) = self.broken_rule(before, after).or(unclean) else {
                     return Ok(());
                 };
-                let before = before
-                    .as_ref()
-                    .map_or("nothing".to_owned(), describe_assignment);
+                let before = before.map_or("nothing".to_owned(), describe_assignment);
                 let (name, after) = (scene.name(*partition), describe_assignment(after));
                 fired!("{name}: {why}; from {before} to {after}")
             }
@@ -129,10 +122,8 @@ impl Oracle for Controller {
         let Some(broker) = scene.broker else {
             return Ok(());
         };
-        let (applied, end) = (
-            broker.committed_image().map_or(-1, |it| it.offset.0),
-            scene.observer.metadata.log.end(),
-        );
+        let applied = broker.committed_image().map_or(-1, |it| it.offset.0);
+        let end = scene.observer.metadata.log.end();
         require!(
             applied < end,
             "node {} has applied offset {applied}, but only {end} records are committed",
@@ -161,12 +152,8 @@ impl Oracle for Controller {
             ),
         ] {
             let wanted = scene.script.setting(setting).unwrap_or(brokers.min(3));
-            let mut partitions = scene
-                .observer
-                .image()
-                .topic_named(name)
-                .into_iter()
-                .flat_map(|it| &it.partitions);
+            let topic = scene.observer.image().topic_named(name);
+            let mut partitions = topic.into_iter().flat_map(|it| &it.partitions);
             if let Some(few) = partitions.find(|it| (it.replicas.len() as u64) < wanted) {
                 return fired!(
                     "{name} should have {wanted} replicas: {}",
@@ -196,11 +183,8 @@ impl Controller {
         )?;
         check_features(scene, before, after)?;
         let delta = Delta::between(before, after);
-        let mut configs = delta
-            .configs
-            .iter()
-            .filter_map(|it| after.config(it))
-            .flatten();
+        let changed = delta.configs.iter().filter_map(|it| after.config(it));
+        let mut configs = changed.flatten();
         if let Some((name, value)) = configs.find(|(_, value)| value.trim() != *value) {
             return fired!("{name} is stored as {value:?}, which Kafka cannot load");
         }
@@ -230,19 +214,12 @@ impl Controller {
             return Ok(());
         }
         let fault_log = scene.fault_log.of(broker);
-        let is_fast = scene
-            .script
-            .settings
-            .get("broker.fast.failover.enable")
-            .is_none_or(|it| it == "true");
-        let was_refused = scene
-            .script
-            .chances
-            .rates
-            .contains_key(&Chance::AcceptRefused)
-            || fault_log.entries().any(
-                |(_, it)| matches!(it, Entry::Refuses { until } if until + session > scene.at),
-            );
+        let is_fast = failover::is_fast(scene.script);
+        let refuses =
+            |it: &Entry| matches!(it, Entry::Refuses { until } if until + session > scene.at);
+        let rates = &scene.script.chances.rates;
+        let was_refused = rates.contains_key(&Chance::AcceptRefused)
+            || fault_log.entries().any(|(_, it)| refuses(it));
         if is_fast && was_refused || fault_log.stops_since(self.ready_since[index(broker)]) {
             return Ok(());
         }
@@ -283,18 +260,12 @@ impl Controller {
         if after.has_leader() && !after.isr.contains(&after.leader) {
             return Some("the leader is not in the ISR");
         }
-        if !after
-            .isr
-            .iter()
-            .chain(&after.elr)
-            .all(|id| after.replicas.contains(id))
-        {
+        let mut candidates = after.isr.iter().chain(&after.elr);
+        if !candidates.all(|id| after.replicas.contains(id)) {
             return Some("a candidate is not a replica");
         }
-        let mut admitted = after
-            .isr
-            .iter()
-            .filter(|id| before.is_none_or(|it| !it.isr.contains(id)));
+        let is_new = |id: &&NodeId| before.is_none_or(|it| !it.isr.contains(id));
+        let mut admitted = after.isr.iter().filter(is_new);
         let is_elected = after.has_leader() && before.is_none_or(|it| it.leader != after.leader);
         if !admitted.all(is_active) || is_elected && !is_active(&after.leader) {
             return Some("an inactive broker was admitted or elected");
@@ -311,19 +282,13 @@ impl Controller {
         if is_next(before, after) && !after.elr.iter().all(is_complete) {
             return Some("an out-of-sync replica became eligible");
         }
-        let needs_epoch = before.leader != after.leader || removes_replica(before, after);
+        let is_removed = |id: &NodeId| !after.replicas.contains(id);
+        let needs_epoch = before.leader != after.leader || before.replicas.iter().any(is_removed);
         let least = before.leader_epoch.0 + i32::from(needs_epoch);
         let is_stale =
             after.leader_epoch.0 < least || after.partition_epoch <= before.partition_epoch;
         is_stale.then_some("an epoch has not advanced")
     }
-}
-
-fn removes_replica(before: &Assignment, after: &Assignment) -> bool {
-    before
-        .replicas
-        .iter()
-        .any(|id| !after.replicas.contains(id))
 }
 
 /// Whether the change is a single one. The state between two changes in one batch is not observed.

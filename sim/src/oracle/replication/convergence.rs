@@ -43,11 +43,7 @@ impl Oracle for Convergence {
                     plain.for_each(|batch| add(newest, scene.media, batch));
                 }
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            }) => {
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, Some(before), after)) => {
                 let mut admitted = after.isr.iter().filter(|id| !before.isr.contains(id));
                 return admitted.try_for_each(|id| self.check(scene, *id, *partition));
             }

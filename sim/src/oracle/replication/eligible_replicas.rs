@@ -52,9 +52,7 @@ impl Oracle for Replication {
                 check_consecutive(scene, *partition, batches)?;
                 self.check_members(scene, *partition, "the high watermark advanced")
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition, after, ..
-            }) => {
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, _, after)) => {
                 // A replica that was removed and added again starts from scratch.
                 let is_removed = |node: &NodeId| !after.replicas.contains(node);
                 for node in scene.script.topology.ids().filter(is_removed) {
@@ -273,7 +271,6 @@ impl Replication {
             .map_or(cursor.offset, |it| cursor.offset.min(it.start.0));
         let required = Requirement {
             to: hole.map_or(to, |it| to.min(it.start.0)),
-            durable: false,
             compacted,
         };
         let media = scene.view(node).media;

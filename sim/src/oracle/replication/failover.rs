@@ -76,11 +76,14 @@ impl Oracle for Failover {
     }
 }
 
-fn is_enabled(script: &Script) -> bool {
+/// `broker.fast.failover.enable`.
+pub(super) fn is_fast(script: &Script) -> bool {
     let enable = script.settings.get("broker.fast.failover.enable");
-    script.is_cluster()
-        && enable.is_none_or(|it| it == "true")
-        && script.setting("broker.session.timeout.ms").is_none()
+    enable.is_none_or(|it| it == "true")
+}
+
+fn is_enabled(script: &Script) -> bool {
+    script.is_cluster() && is_fast(script) && script.setting("broker.session.timeout.ms").is_none()
 }
 
 /// Whether nothing but the faults in the fault log delays the nodes.
@@ -93,13 +96,7 @@ fn is_calm(script: &Script) -> bool {
 }
 
 fn is_of_clients(entry: &Entry) -> bool {
-    matches!(
-        entry,
-        Entry::Late {
-            what: Slow::Client(_) | Slow::Clients,
-            ..
-        }
-    )
+    matches!(entry, Entry::Late { what, .. } if matches!(what, Slow::Client(_) | Slow::Clients))
 }
 
 /// Whether the other nodes have a quorum, a broker and complete ISRs, and can probe this one.

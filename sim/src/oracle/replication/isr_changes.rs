@@ -59,11 +59,9 @@ impl Oracle for IsrChanges {
             Seen::Cluster(ClusterEvent::MetadataCommitted(commit)) => {
                 (self.previous, self.image) = (commit.before.clone(), commit.after.clone());
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            }) => return self.check_admissions(scene, *partition, before, after),
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, Some(before), after)) => {
+                return self.check_admissions(scene, *partition, before, after);
+            }
             _ => {}
         }
         Ok(())

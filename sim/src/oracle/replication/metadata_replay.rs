@@ -85,7 +85,7 @@ fn snapshots(scene: &Scene<'_>, skips_corrupt: bool) -> Result<Vec<Snapshot>, St
         else {
             continue;
         };
-        let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
+        let bytes = on_disk::content(scene.media, DIR, &name);
         let values = match values(&bytes) {
             Err(_) if skips_corrupt => continue,
             values => values.map_err(|why| format!("{name} is incomplete: {why}"))?,
@@ -144,7 +144,7 @@ fn replay(
             .map_err(|why| format!("cannot replay a snapshot: {why:?}"))?
     };
     for name in segments.values() {
-        let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
+        let bytes = on_disk::content(scene.media, DIR, name);
         for batch in Batches::new(&bytes).flatten() {
             let header = batch.header();
             if header.next_offset() <= snapshot.end {

@@ -20,14 +20,15 @@ use crate::environment::node_config;
 use ottla_protocol::ErrorCode;
 
 use crate::history::{Partition, Reply, Request, Seen, TopicMetadata};
-use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
-use crate::readers::observer::{NodeView, ReplicaState};
+use crate::oracle::{Oracle, Rest, Scene, Verdict, fired, require};
+use crate::readers::observer::{NodeView, ReplicaState, Voters};
 use crate::script::topology::{MAX_NODES, index};
 use crate::script::{Nanos, Operation, Place, SECOND};
 
 const NAME: &str = "monitoring";
 /// The first version of Metadata with topic ids. All such versions have offline replicas.
 const WITH_IDS: i16 = 10;
+const CURRENT_OFFSET: &str = "kafka_topic_partition_current_offset";
 const UNDER_REPLICATED: &str = "kafka_topic_partition_under_replicated_partition";
 
 /// See the module documentation.
@@ -54,11 +55,8 @@ impl Oracle for Monitoring {
             Seen::SentRequest(sent)
                 if matches!(sent.body, Request::Metadata { .. }) && sent.version >= WITH_IDS =>
             {
-                self.images.extend(
-                    applied()
-                        .filter(|_| scene.view(scene.node).ready)
-                        .map(|offset| (sent.number, offset)),
-                );
+                let offset = applied().filter(|_| scene.view(scene.node).ready);
+                self.images.extend(offset.map(|it| (sent.number, it)));
             }
             Seen::Responded(sent, Reply::Metadata { topics }) => {
                 let before = self.images.remove(&sent.number);
@@ -96,10 +94,9 @@ impl Oracle for Monitoring {
             }
             Seen::Warned(text) => self.warnings[index(scene.node)].push_str(text),
             Seen::Tick => {
-                return scene
-                    .nodes
-                    .iter()
-                    .try_for_each(|node| self.check_readiness(scene, node));
+                for node in scene.nodes {
+                    self.check_readiness(scene, node)?;
+                }
             }
             _ => {}
         }
@@ -139,12 +136,7 @@ impl Oracle for Monitoring {
         broker.inspect(&mut gauges);
         for (partition, topic, assignment) in scene.observer.user_assignments() {
             let (truth, index) = (&scene.observer.partitions[&partition], partition.index);
-            let reported = gauges.get(
-                "kafka_topic_partition_current_offset",
-                "",
-                &topic.name,
-                index,
-            );
+            let reported = gauges.get(CURRENT_OFFSET, "", &topic.name, index);
             let expected = (assignment.leader == scene.node).then(|| truth.log.end());
             if reported != expected && !truth.unclean {
                 return fired!(
@@ -212,13 +204,12 @@ impl Monitoring {
             return Ok(());
         }
         let sets = scene.observer.metadata.voter_sets(node.media);
-        match sets
-            .iter()
-            .any(|voters| voters.iter().all(|(id, _)| *id == node.id))
-        {
-            true => Ok(()),
-            false => fired!("node {} is isolated, but reports that it is ready", node.id),
-        }
+        let is_alone = |voters: &Voters| voters.iter().all(|(id, _)| *id == node.id);
+        require!(
+            sets.iter().any(is_alone),
+            "node {} is isolated, but reports that it is ready",
+            node.id
+        )
     }
 }
 
@@ -226,12 +217,8 @@ fn check_offline_replicas(scene: &Scene<'_>, topic: &TopicMetadata) -> Verdict {
     let Some(image) = scene.broker.map(|broker| broker.image()) else {
         return Ok(());
     };
-    for (index, assignment) in (0..).zip(
-        image
-            .topic(Uuid(topic.id))
-            .iter()
-            .flat_map(|it| &it.partitions),
-    ) {
+    let known = image.topic(Uuid(topic.id));
+    for (index, assignment) in (0..).zip(known.iter().flat_map(|it| &it.partitions)) {
         for (replica, dir) in assignment.replicas.iter().zip(&assignment.directories) {
             // A broker with several log directories has yet to report where a new replica is.
             let is_unassigned = [Uuid::ZERO, Uuid::ONE].contains(dir);
@@ -256,12 +243,8 @@ struct Gauges(BTreeMap<(&'static str, [String; 3]), i64>);
 
 impl Gauges {
     fn get(&self, name: &'static str, group: &str, topic: &str, index: i32) -> Option<i64> {
-        self.0
-            .get(&(
-                name,
-                [group.to_owned(), topic.to_owned(), index.to_string()],
-            ))
-            .copied()
+        let labels = [group.to_owned(), topic.to_owned(), index.to_string()];
+        self.0.get(&(name, labels)).copied()
     }
 }
 
@@ -269,17 +252,11 @@ impl Inspect for Gauges {
     fn counter(&mut self, _: &'static str, _: &[(&'static str, &str)], _: u64) {}
 
     fn gauge(&mut self, name: &'static str, labels: &[(&'static str, &str)], value: i64) {
-        let label = |wanted| {
-            labels
-                .iter()
-                .find(|(name, _)| *name == wanted)
-                .map_or("", |(_, value)| value)
-                .to_owned()
-        };
-        self.0.insert(
-            (name, ["consumergroup", "topic", "partition"].map(label)),
-            value,
-        );
+        let key = ["consumergroup", "topic", "partition"].map(|label| {
+            let found = labels.iter().find(|(name, _)| *name == label);
+            found.map_or("", |(_, value)| value).to_owned()
+        });
+        self.0.insert((name, key), value);
     }
 }
 

@@ -85,8 +85,7 @@ impl Oracle for Preservation {
             // The segments before the older snapshot are deleted, even if their files still exist.
             let older = snapshot_ends(scene.media)
                 .into_iter()
-                .rev()
-                .nth(1)
+                .nth_back(1)
                 .unwrap_or(0);
             let kept = segments.keys().rfind(|base| **base <= older);
             let start = kept.or(segments.keys().next()).map_or(0, |it| *it);
@@ -114,24 +113,15 @@ impl Oracle for Preservation {
         if scene.observer.guarantee != Guarantee::Preservation {
             return Ok(());
         }
-        for ((node, partition), to) in self
-            .kept
-            .iter()
-            .flatten()
-            .filter(|((node, _), _)| *node == scene.node)
-        {
+        let kept = self.kept.iter().flatten();
+        for ((node, partition), to) in kept.filter(|((node, _), _)| *node == scene.node) {
             let log = match partition {
                 Some(partition) => &scene.observer.partitions[partition].log,
                 None => &scene.observer.metadata.log,
             };
             let mut cursor =
                 LogCursor::at(partition.map_or_else(|| snapshot_end(scene.media), |_| 0));
-            let required = Requirement {
-                to: *to,
-                durable: false,
-                compacted: false,
-            };
-            if let Err(why) = log.compare(scene.media, &mut cursor, required) {
+            if let Err(why) = log.compare(scene.media, &mut cursor, Requirement::exact(*to)) {
                 return fired!(
                     "the disk of node {node} is intact, but now its {} {why}",
                     log.dir
@@ -160,12 +150,15 @@ impl Preservation {
     }
 }
 
+fn intact_nodes<'a>(scene: &Scene<'a>) -> impl Iterator<Item = &'a NodeView<'a>> {
+    let nodes = scene.nodes.iter();
+    nodes.filter(|it| scene.observer.losses[index(it.id)].is_none())
+}
+
 fn known_topics(scene: &Scene<'_>) -> Vec<(NodeId, Offset, Uuid)> {
     let mut known = Vec::new();
-    for node in scene.nodes {
-        if let Some(image) = node.broker.and_then(Broker::committed_image)
-            && scene.observer.losses[index(node.id)].is_none()
-        {
+    for node in intact_nodes(scene) {
+        if let Some(image) = node.broker.and_then(Broker::committed_image) {
             let lasting = image.topics().filter(|it| !may_be_deleted(scene, &it.name));
             known.extend(lasting.map(|it| (node.id, image.offset, it.id)));
         }
@@ -176,18 +169,12 @@ fn known_topics(scene: &Scene<'_>) -> Vec<(NodeId, Offset, Uuid)> {
 fn inventory(scene: &Scene<'_>) -> BTreeMap<(NodeId, Option<Partition>), i64> {
     let observer = scene.observer;
     let mut kept = BTreeMap::new();
-    for node in scene
-        .nodes
-        .iter()
-        .filter(|node| observer.losses[index(node.id)].is_none())
-    {
+    for node in intact_nodes(scene) {
         // A node cannot defend what it does not know to be committed.
         let known = node.metadata_log();
         let known = known.map_or(0, |view| view.high_watermark.0);
-        kept.insert(
-            (node.id, None),
-            known.min(durable_end(&observer.metadata.log, node)),
-        );
+        let end = known.min(durable_end(&observer.metadata.log, node));
+        kept.insert((node.id, None), end);
         for (partition, topic, assignment) in observer.assignments() {
             let truth = &observer.partitions[&partition];
             if (assignment.isr.contains(&node.id) || assignment.elr.contains(&node.id))
@@ -203,12 +190,8 @@ fn inventory(scene: &Scene<'_>) -> BTreeMap<(NodeId, Option<Partition>), i64> {
 
 /// The end of the log if a disk has all of it durably, and otherwise zero.
 fn durable_end(log: &CommittedLog, node: &NodeView<'_>) -> i64 {
-    let required = Requirement {
-        to: log.end(),
-        durable: true,
-        compacted: false,
-    };
-    log.compare(node.media, &mut LogCursor::default(), required)
+    let required = Requirement::exact(log.end());
+    log.compare_syncing(node.media, &mut LogCursor::default(), required, |_| true)
         .map_or(0, |()| log.end())
 }
 

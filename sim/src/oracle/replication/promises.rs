@@ -50,9 +50,9 @@ impl Oracle for Promises {
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
                 self.on_batches(scene, *partition, batches);
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition, after, ..
-            }) => self.on_partition(scene, *partition, after),
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, _, after)) => {
+                self.on_partition(scene, *partition, after)
+            }
             Seen::Rpc(rpc) => {
                 if let RpcEvent::Promised(promise, sent_at) = &rpc.event {
                     return self.check(scene, promise, *sent_at, &format!("node {}", rpc.from));
@@ -60,12 +60,8 @@ impl Oracle for Promises {
             }
             Seen::Responded(sent, reply) => {
                 if let Some(promise) = promise_to_client(&sent.body, reply) {
-                    return self.check(
-                        scene,
-                        &promise,
-                        sent.at,
-                        &format!("request #{}", sent.number),
-                    );
+                    let receiver = format!("request #{}", sent.number);
+                    return self.check(scene, &promise, sent.at, &receiver);
                 }
             }
             _ => {}
@@ -83,11 +79,8 @@ impl Oracle for Promises {
             }
         }
         let leads = replicas.iter().any(|it| it.leader_epoch.is_some());
-        let mut touched = scene
-            .broker
-            .filter(|_| leads)
-            .into_iter()
-            .flat_map(|it| it.touched());
+        let leader = scene.broker.filter(|_| leads);
+        let mut touched = leader.into_iter().flat_map(|it| it.touched());
         touched.try_for_each(|replica| self.check_leader(scene, scene.node, &replica))
     }
 }
@@ -95,12 +88,13 @@ impl Oracle for Promises {
 impl Promises {
     fn on_metadata(&mut self, commit: &MetadataCommit) {
         let (image, facts) = (&commit.after, &mut self.committed);
-        let delta = Delta::between(&commit.before, image);
+        let before = &commit.before;
+        let delta = Delta::between(before, image);
         for broker in delta.brokers.iter().filter_map(|id| image.broker(*id)) {
             facts.insert(Promise::Registered(broker.id, broker.epoch));
             facts.extend((!broker.fenced).then_some(Promise::Unfenced(broker.id, broker.epoch)));
         }
-        if commit.before.next_producer_id() != image.next_producer_id() {
+        if before.next_producer_id() != image.next_producer_id() {
             facts.insert(Promise::ProducerIds(image.next_producer_id()));
         }
         for resource in &delta.configs {
@@ -110,16 +104,10 @@ impl Promises {
         for topic in image.topics() {
             let name = || topic.name.to_string();
             let counts = 1..=topic.partitions.len() as i32;
-            let known = commit
-                .before
-                .topic(topic.id)
-                .map_or(0, |it| it.partitions.len());
+            let known = before.topic(topic.id).map_or(0, |it| it.partitions.len());
             facts.extend(counts.skip(known).map(|it| Promise::Partitions(name(), it)));
         }
-        let deleted = commit
-            .before
-            .topics()
-            .filter(|it| image.topic(it.id).is_none());
+        let deleted = before.topics().filter(|it| image.topic(it.id).is_none());
         self.unobserved
             .extend(deleted.map(|it| it.name.to_string()));
     }
@@ -137,11 +125,8 @@ impl Promises {
 
     fn on_batches(&mut self, scene: &Scene<'_>, partition: Partition, batches: &[StoredBatch]) {
         let topic = &scene.observer.partitions[&partition].topic;
-        for marker in batches
-            .iter()
-            .map(|it| it.header)
-            .filter(|it| it.is_control())
-        {
+        let headers = batches.iter().map(|it| it.header);
+        for marker in headers.filter(|it| it.is_control()) {
             let producer = (marker.producer_id, marker.producer_epoch);
             let fact = Promise::Marker(producer, topic.to_string(), partition.index);
             self.committed.insert(fact);
@@ -251,25 +236,23 @@ fn config(resource: &Resource, name: &str, value: &str) -> Promise {
 }
 
 fn promise_to_client(body: &Request, reply: &Reply) -> Option<Promise> {
-    match (body, reply) {
+    let operation = match (body, reply) {
         (Request::CreateTopic { name, .. }, Reply::CreateTopic { error: 0, .. }) => {
-            Some(Promise::Partitions(name.to_string(), 1))
+            return Some(Promise::Partitions(name.to_string(), 1));
         }
-        (
-            Request::Admin(Operation::CreatePartitions { topic, count }),
-            Reply::Admin { error: 0 },
-        ) => Some(Promise::Partitions(
-            Place::topic_name(*topic).into(),
-            *count,
-        )),
-        (
-            Request::Admin(Operation::AlterConfig {
-                resource,
-                name,
-                value,
-            }),
-            Reply::Admin { error: 0 },
-        ) => {
+        (Request::Admin(operation), Reply::Admin { error: 0 }) => operation,
+        _ => return None,
+    };
+    match operation {
+        Operation::CreatePartitions { topic, count } => {
+            let name = Place::topic_name(*topic);
+            Some(Promise::Partitions(name.into(), *count))
+        }
+        Operation::AlterConfig {
+            resource,
+            name,
+            value,
+        } => {
             let resource = match *resource {
                 ConfigResource::Topic(number) => Resource::topic(&format!("t{number}")),
                 ConfigResource::Broker(id) => Resource::broker(NodeId(id)),

@@ -87,10 +87,9 @@ impl Oracle for Quorum {
             }
             Seen::Tick => {
                 self.check_voter_change(scene)?;
-                return scene
-                    .nodes
-                    .iter()
-                    .try_for_each(|it| check_resigned(scene, it));
+                for node in scene.nodes {
+                    check_resigned(scene, node)?;
+                }
             }
             _ => {}
         }
@@ -103,13 +102,10 @@ impl Oracle for Quorum {
         };
         let cursor = &mut self.matching[index(scene.node)];
         let to = view.high_watermark.0.min(scene.observer.metadata.log.end());
-        match has_committed(scene, scene.node, cursor, to, false) {
-            Err(why) => fired!(
-                "below its high watermark, the metadata log of node {} {why}",
-                scene.node
-            ),
-            Ok(()) => Ok(()),
-        }
+        let node = scene.node;
+        has_committed(scene, node, cursor, to, false).or_else(|why| {
+            fired!("below its high watermark, the metadata log of node {node} {why}")
+        })
     }
 
     fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
@@ -156,11 +152,8 @@ impl Quorum {
                     return Ok(());
                 }
                 self.vote(to, epoch, from)?;
-                let mut rivals = self
-                    .received
-                    .keys()
-                    .filter(|(id, it)| *it == epoch && *id != from);
-                if rivals.next().is_none() && !self.leaders.contains_key(&epoch) {
+                let is_rival = |(id, it): &(NodeId, i32)| *it == epoch && *id != from;
+                if !self.received.keys().any(is_rival) && !self.leaders.contains_key(&epoch) {
                     check_candidate(scene, rpc, vote)?;
                 }
                 require!(
@@ -205,12 +198,8 @@ impl Quorum {
         let Some((since, _)) = removed.find_map(|(id, _)| self.emptied[index(*id)]) else {
             return Ok(());
         };
-        let may_be_live = |id| {
-            scene
-                .fault_log
-                .away_since(id, scene.at)
-                .is_none_or(|at| since < at)
-        };
+        let away_since = |id| scene.fault_log.away_since(id, scene.at);
+        let may_be_live = |id| away_since(id).is_none_or(|at| since < at);
         require!(
             is_majority(new, may_be_live),
             "node {node} removed a voter, and {new:?} have no live majority"
@@ -249,10 +238,8 @@ impl Quorum {
             return fired!("node {node} started epoch {epoch} with the pre-votes of {pre_votes:?}");
         }
         let to = metadata.log.end_before_epoch(epoch);
-        match has_committed(scene, node, &mut self.matching[index(node)], to, false) {
-            Err(why) => fired!("node {node} leads epoch {epoch}, but its metadata log {why}"),
-            Ok(()) => Ok(()),
-        }
+        has_committed(scene, node, &mut self.matching[index(node)], to, false)
+            .or_else(|why| fired!("node {node} leads epoch {epoch}, but its metadata log {why}"))
     }
 
     fn on_commit(&mut self, scene: &Scene<'_>, end: i64) -> Verdict {
@@ -308,16 +295,12 @@ fn check_commit_epoch(scene: &Scene<'_>, commit: &MetadataCommit) -> Verdict {
     if commit.epoch >= epoch || commit.end < scene.observer.metadata.log.end() {
         return Ok(());
     }
-    match uncommitted(scene)
-        .iter()
-        .any(|it| it.header.partition_leader_epoch == epoch)
-    {
-        true => fired!(
-            "the leader of epoch {epoch} committed only batches up to epoch {}",
-            commit.epoch
-        ),
-        false => Ok(()),
-    }
+    let has_epoch = |it: &StoredBatch| it.header.partition_leader_epoch == epoch;
+    require!(
+        !uncommitted(scene).iter().any(has_epoch),
+        "the leader of epoch {epoch} committed only batches up to epoch {}",
+        commit.epoch
+    )
 }
 
 /// Checks that a node does not lead long after it has lost its majority.
@@ -351,12 +334,8 @@ fn has_unwritten_records(scene: &Scene<'_>) -> bool {
 
 fn is_majority(voters: &Voters, mut counts: impl FnMut(NodeId) -> bool) -> bool {
     let needed = voters.len() / 2 + 1;
-    voters
-        .iter()
-        .filter(|(voter, _)| counts(*voter))
-        .take(needed)
-        .count()
-        == needed
+    let counted = voters.iter().filter(|(voter, _)| counts(*voter));
+    counted.take(needed).count() == needed
 }
 
 /// Whether a node's snapshot and log contain the committed metadata up to an offset.
@@ -368,14 +347,12 @@ fn has_committed(
     durable: bool,
 ) -> Result<(), String> {
     let (log, media) = (&scene.observer.metadata.log, scene.view(node).media);
-    let required = Requirement {
-        to,
-        durable,
-        compacted: false,
-    };
-    log.compare(media, cursor, required).or_else(|_| {
+    let required = Requirement::exact(to);
+    let compare =
+        |cursor: &mut LogCursor| log.compare_syncing(media, cursor, required, |_| durable);
+    compare(cursor).or_else(|_| {
         cursor.offset = cursor.offset.max(snapshot_end(media));
-        log.compare(media, cursor, required)
+        compare(cursor)
     })
 }
 
@@ -387,7 +364,7 @@ fn has_synced_vote(scene: &Scene<'_>, voter: NodeId, epoch: i32) -> bool {
 
 /// The epoch, the vote and the leader in a disk's `quorum-state`. Each is -1 if it is missing.
 fn election_state(disk: &Storage) -> [i32; 3] {
-    let text = on_disk::file(disk, &format!("{METADATA_DIR}/quorum-state")).unwrap_or_default();
+    let text = on_disk::content(disk, METADATA_DIR, "quorum-state");
     let state: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
     ["leaderEpoch", "votedId", "leaderId"]
         .map(|name| state[name].as_i64().map_or(-1, |it| it as i32))

@@ -42,13 +42,11 @@ impl Oracle for Topics {
                     self.delete_requested.insert(Arc::clone(name), scene.at);
                     self.created.remove(name);
                 }
-                Ok(())
             }
             Seen::Started { .. }
                 if scene.fault_log.wiped().is_some_and(|at| at + 1 >= scene.at) =>
             {
                 self.created.clear();
-                Ok(())
             }
             Seen::Responded(sent, reply) => match (&sent.body, reply) {
                 (Request::CreateTopic { name, .. }, Reply::CreateTopic { error, .. }) => {
@@ -59,7 +57,6 @@ impl Oracle for Topics {
                     if unambiguous && (*error == 0 || *error == TOPIC_ALREADY_EXISTS) {
                         self.created.entry(Arc::clone(name)).or_insert(scene.at);
                     }
-                    Ok(())
                 }
                 (
                     Request::DeleteTopic {
@@ -68,7 +65,6 @@ impl Oracle for Topics {
                     Reply::DeleteTopic { error: 0 },
                 ) => {
                     self.deleted.entry(*id).or_insert(scene.at);
-                    Ok(())
                 }
                 (
                     Request::InitProducerId,
@@ -76,20 +72,20 @@ impl Oracle for Topics {
                         error: 0, producer, ..
                     },
                 ) => {
-                    if !self.producers.insert(*producer) && scene.fault_log.wiped().is_none() {
-                        return fired!("producer id {producer} was allocated twice");
-                    }
-                    Ok(())
+                    let is_new =
+                        self.producers.insert(*producer) || scene.fault_log.wiped().is_some();
+                    require!(is_new, "producer id {producer} was allocated twice")?;
                 }
                 (Request::Metadata { topics, .. }, Reply::Metadata { topics: shown })
                     if !self.lagging.remove(&sent.number) =>
                 {
-                    self.check_listed(scene, sent.at, topics.as_deref(), shown)
+                    self.check_listed(scene, sent.at, topics.as_deref(), shown)?;
                 }
-                _ => Ok(()),
+                _ => {}
             },
-            _ => Ok(()),
+            _ => {}
         }
+        Ok(())
     }
 }
 

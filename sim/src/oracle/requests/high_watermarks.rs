@@ -161,7 +161,7 @@ impl HighWatermarks {
         let Some(reported) = self.reported.get(&(partition, kind)) else {
             return Ok(());
         };
-        if scene.fault_log.damaged_from(partition).is_some() || !scene.is_from_leader(sent, named) {
+        if scene.fault_log.is_damaged(partition) || !scene.is_from_leader(sent, named) {
             return Ok(());
         }
         // A transaction whose records were all deleted had released the offset to any later one.

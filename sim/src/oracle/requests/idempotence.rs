@@ -45,7 +45,7 @@ impl Oracle for Idempotence {
                 }
                 Ok(())
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged { partition, .. })
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, ..))
                 if first_unclean_election(scene, *partition) == Some(scene.at) =>
             {
                 check_fetched(scene)
@@ -108,7 +108,7 @@ fn check_offset(scene: &Scene<'_>, named: &Named, batch: &Batch, base: i64) -> V
         return Ok(());
     };
     // After an unclean election, the new leader assigns offsets again.
-    if base < 0 || scene.script.is_cluster() && scene.fault_log.damaged_from(partition).is_some() {
+    if base < 0 || scene.script.is_cluster() && scene.fault_log.is_damaged(partition) {
         return Ok(());
     }
     if let Some(acked) = book.acked.get(&base)

@@ -124,7 +124,7 @@ fn intact_book<'a>(scene: &Scene<'a>, partition: Partition, since: Nanos) -> Opt
     let book = scene.ledger.books.get(&partition)?;
     let is_excused = book.struck >= Some(since)
         || scene.ledger.may_be_deleted(&partition.topic)
-        || scene.fault_log.damaged_from(partition).is_some();
+        || scene.fault_log.is_damaged(partition);
     (!is_excused).then_some(book)
 }
 

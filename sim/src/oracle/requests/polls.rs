@@ -207,7 +207,7 @@ fn readable(
     }
     let book = scene.ledger.books.get(&partition)?;
     let struck = book.struck.is_some_and(|struck| struck >= sent.at);
-    let damaged = scene.fault_log.damaged_from(partition).is_some();
+    let damaged = scene.fault_log.is_damaged(partition);
     if struck || damaged || scene.ledger.may_be_deleted(&partition.topic) {
         return None;
     }

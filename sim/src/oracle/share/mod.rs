@@ -89,21 +89,15 @@ impl Oracle for ShareGroups {
                     .iter()
                     .try_for_each(|it| self.on_batch(scene, *partition, it));
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before: None,
-                ..
-            }) => {
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, None, _)) => {
                 if let Some(truth) = scene.truth(*partition) {
                     let source = self.source(*partition);
                     (source.topic, source.created_at) = (Arc::clone(&truth.topic), scene.at);
                 }
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            }) if before.leader != after.leader => {
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, Some(before), after))
+                if before.leader != after.leader =>
+            {
                 self.source(*partition).elected_in = after.leader_epoch.0;
             }
             Seen::Cluster(ClusterEvent::LeaderEstablished(partition))

@@ -83,12 +83,12 @@ fn holes(replica: &ReplicaView<'_>) -> Vec<Range<i64>> {
 
 /// The batches with a right CRC at any position, whose offsets fit their segment and their order.
 fn intact_batches(scene: &Scene<'_>, replica: &ReplicaView<'_>) -> BTreeSet<Stamp> {
-    let dir = format!("{}-{}", replica.topic, replica.id.index);
+    let dir = on_disk::dir_name(replica);
     let segments = on_disk::segments(scene.media, &dir);
     let ends = segments.keys().copied().skip(1).chain([replica.assigned.0]);
     let mut found = BTreeSet::new();
     for ((base, name), end) in segments.iter().zip(ends) {
-        let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
+        let bytes = on_disk::content(scene.media, &dir, name);
         let (mut at, mut next) = (0, *base);
         while at < bytes.len() {
             let batch = Batches::new(&bytes[at..]).next().and_then(Result::ok);

@@ -46,7 +46,7 @@ impl AckedDurability {
             return;
         };
         self.failed_at.remove(&partition);
-        let damaged = scene.fault_log.damaged_from(partition).is_some();
+        let damaged = scene.fault_log.is_damaged(partition);
         if let Some(from) = fetch_offset(sent, named).filter(|_| damaged)
             && fetched.error == STORAGE
         {

@@ -21,7 +21,7 @@ type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
 impl Oracle for Compaction {
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
         for (partition, log) in scene.logs(scene.media) {
-            let is_corrupt = scene.fault_log.damaged_from(partition).is_some();
+            let is_corrupt = scene.fault_log.is_damaged(partition);
             let gone = scene.ledger.may_be_deleted(&partition.topic);
             // A node that was down during a reassignment keeps a stale directory.
             let assignment = scene.assignment(partition);
@@ -45,7 +45,7 @@ impl Oracle for Compaction {
 fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
     let mut newest = Newest::new();
     for name in on_disk::segments(scene.media, dir).values() {
-        let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
+        let bytes = on_disk::content(scene.media, dir, name);
         for batch in scene.ledger.record_ids.show(&bytes) {
             for (offset, _, record, _) in batch.records {
                 let record = record.filter(|record| !scene.ledger.is_void(*record));

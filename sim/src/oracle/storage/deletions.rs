@@ -33,19 +33,15 @@ impl Oracle for Deletions {
                     self.open.insert(sent.number, self.responses);
                 }
                 if let Request::DeleteRecords { parts } = &sent.body {
-                    for partition in parts
-                        .iter()
-                        .filter_map(|(it, _)| scene.ledger.unambiguous(it))
-                    {
+                    let named = parts.iter().map(|(named, _)| named);
+                    for partition in named.filter_map(|it| scene.ledger.unambiguous(it)) {
                         let epoch = scene.assignment(partition).map(|it| it.partition_epoch);
                         self.epochs
                             .extend(epoch.map(|epoch| ((sent.number, partition), epoch)));
                     }
                 }
             }
-            Seen::Lost(sent) => {
-                self.open.remove(&sent.number);
-            }
+            Seen::Lost(sent) => _ = self.open.remove(&sent.number),
             Seen::Responded(sent, Reply::DeleteRecords { parts: responses }) => {
                 return self.deleted(scene, sent, responses);
             }

@@ -79,7 +79,7 @@ impl Oracle for Flushes {
             if let Some(view) = broker.replica(state.partition.id())
                 && let Some(replica) = view.replica()
             {
-                let dir = || format!("{}-{}", view.topic, view.id.index);
+                let dir = || on_disk::dir_name(&view);
                 self.check_log(scene, Some(state.partition), replica.log(), dir)?;
             }
         }

@@ -62,11 +62,7 @@ impl Oracle for LogDirs {
                     moves.last = is_certain.then_some((dir, sent.at));
                 }
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before,
-                after,
-            }) => {
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, before, after)) => {
                 let is_new = |id: &&NodeId| before.iter().all(|it| !it.replicas.contains(id));
                 let added = after.replicas.iter().filter(is_new);
                 self.assigned

@@ -24,9 +24,8 @@ use crate::history::Partition;
 use crate::history::fault_log::Entry;
 use crate::oracle::{Oracle, Scene, Verdict, excuses, fired, require};
 use crate::readers::group_log;
-use crate::readers::observer;
-use crate::readers::observer::ReplicaState;
-use crate::readers::on_disk;
+use crate::readers::observer::{self, ReplicaState};
+use crate::readers::on_disk::{self, METADATA_DIR};
 use crate::script::{MS, Nanos};
 
 type Changes = BTreeMap<(NodeId, Partition), (i64, Nanos)>;
@@ -108,11 +107,10 @@ impl Oracle for PeriodicWork {
         let points = on_disk::checkpoint(scene.media, "replication-offset-checkpoint");
         for held in broker.logs() {
             let partition = Partition::of(&held);
-            if held.leaving || !held.is_open() || scene.fault_log.damaged_from(partition).is_some()
-            {
+            if held.leaving || !held.is_open() || scene.fault_log.is_damaged(partition) {
                 continue;
             }
-            let dir = format!("{}-{}", held.topic, held.id.index);
+            let dir = on_disk::dir_name(&held);
             let layers = broker
                 .image()
                 .layers(Some(held.topic), scene.node, &statics);
@@ -189,10 +187,8 @@ fn check_retention(
     // A follower waits for its leader's log start offset.
     let decides = held.leader_epoch.is_some() || layers.is("remote.storage.enable");
     let deletes = decides && policy.contains("delete") && *next <= held.high_watermark.0;
-    let (most_ms, most) = (
-        layers.integer("retention.ms"),
-        layers.integer("retention.bytes"),
-    );
+    let most_ms = layers.integer("retention.ms");
+    let most = layers.integer("retention.bytes");
     let surplus = u64::try_from(most).map_or(0, |most| all.saturating_sub(most));
     // A segment that expired in the second half may still be awaiting deletion.
     let aged = most_ms >= 0 && newest >= 0 && rest.wall - newest > most_ms;
@@ -216,7 +212,7 @@ fn check_retention(
 
 /// The size of a segment's batches, and its highest timestamp.
 fn size(scene: &Scene<'_>, dir: &str, name: &str) -> (u64, i64) {
-    let bytes = on_disk::file(scene.media, &format!("{dir}/{name}")).unwrap_or_default();
+    let bytes = on_disk::content(scene.media, dir, name);
     let headers = Batches::new(&bytes).flatten().map(|it| *it.header());
     headers.fold((0, -1), |(size, newest), it| {
         (size + it.size() as u64, newest.max(it.max_timestamp))
@@ -225,11 +221,10 @@ fn size(scene: &Scene<'_>, dir: &str, name: &str) -> (u64, i64) {
 
 /// Checks that metadata snapshots are taken.
 fn metadata(scene: &Scene<'_>, statics: &StaticConfig, rest: Rest) -> Verdict {
-    const DIR: &str = "__cluster_metadata-0";
     let newest = observer::snapshot_end(scene.media);
     let mut behind = 0;
-    for name in on_disk::segments(scene.media, DIR).values() {
-        let bytes = on_disk::file(scene.media, &format!("{DIR}/{name}")).unwrap_or_default();
+    for name in on_disk::segments(scene.media, METADATA_DIR).values() {
+        let bytes = on_disk::content(scene.media, METADATA_DIR, name);
         for batch in Batches::new(&bytes).flatten() {
             if batch.header().base_offset >= newest && !batch.header().is_control() {
                 behind += batch.bytes().len() as i64;
@@ -352,7 +347,7 @@ impl PeriodicWork {
             {
                 continue;
             }
-            let dir = format!("{}-{}", held.topic, held.id.index);
+            let dir = on_disk::dir_name(&held);
             let is_stable = held.last_stable_offset == held.written;
             if is_stable && steady(&self.high_watermarks, &held).is_some() {
                 check_compaction_lag(scene, &dir, &held, cleaned, &layers, rest)?;

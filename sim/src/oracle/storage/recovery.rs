@@ -29,10 +29,10 @@ impl Oracle for Recovery {
         let starts = on_disk::checkpoint(rehearsal.left, "log-start-offset-checkpoint");
         for replica in broker.logs() {
             let partition = Partition::of(&replica);
-            if replica.leaving || scene.fault_log.damaged_from(partition).is_some() {
+            if replica.leaving || scene.fault_log.is_damaged(partition) {
                 continue;
             }
-            let name = format!("{}-{}", replica.topic, replica.id.index);
+            let name = on_disk::dir_name(&replica);
             require!(
                 replica.is_open(),
                 "{name} does not open: {:?}",
@@ -292,13 +292,8 @@ mod tests {
         let log = &on_disk::log(&media, "t0-0", false);
         let id = log.batches[0].producer.expect("an idempotent producer").id;
         let remembered = |known, compacted| {
-            producers(
-                "t0-0",
-                log,
-                &BTreeMap::from([(id, known)]),
-                compacted,
-                false,
-            )
+            let known = BTreeMap::from([(id, known)]);
+            producers("t0-0", log, &known, compacted, false)
         };
         passes(remembered((0, 19), false));
         fires(remembered((0, 9), true), "its state is Some((0, 9))");

@@ -3,6 +3,8 @@
 //!
 //! This covers changed bytes only. A node cannot detect a truncated or deleted file.
 
+use ottla_log::checkpoint::RECOVERY_POINTS;
+
 use crate::history::fault_log::Entry;
 use crate::history::{Death, Named, Partition, Seen, SentRequest};
 use crate::oracle::{LATEST, Oracle, Scene, Verdict, fetches, fired, lookups};
@@ -62,14 +64,9 @@ impl Oracle for Refusal {
 impl Refusal {
     /// Records the corruption since the last start.
     fn on_start(&mut self, scene: &Scene<'_>) {
-        let new: Vec<&Entry> = scene
-            .fault_log
-            .entries()
-            .skip(self.processed)
-            .map(|(_, entry)| entry)
-            .collect();
+        let new = Vec::from_iter(scene.fault_log.entries().skip(self.processed));
         self.processed += new.len();
-        let durable = on_disk::checkpoint(scene.media, "recovery-point-offset-checkpoint");
+        let durable = on_disk::checkpoint(scene.media, RECOVERY_POINTS);
         if std::mem::take(&mut self.power) {
             // The checkpoint itself may not have been durable.
             for corrupt in &mut self.corrupt {
@@ -79,27 +76,24 @@ impl Refusal {
             self.corrupt
                 .retain(|corrupt| corrupt.from < corrupt.durable);
         }
-        for entry in new {
+        for (_, entry) in new {
             if *entry == Entry::Wiped {
                 self.corrupt.clear();
-            }
-            if let Entry::Damaged {
-                damage,
-                partition: Some(partition),
-                ..
-            } = entry
-                && damage.target == Target::LeaderEpochs
-            {
-                self.excused.push(*partition);
             }
             let Entry::Damaged {
                 damage,
                 path,
                 partition: Some(partition),
-                offset: Some(from),
+                offset,
                 ..
             } = entry
             else {
+                continue;
+            };
+            if damage.target == Target::LeaderEpochs {
+                self.excused.push(*partition);
+            }
+            let Some(from) = offset else {
                 continue;
             };
             if !matches!(damage.kind, DamageKind::Rot | DamageKind::Misdirected) {
@@ -141,7 +135,7 @@ impl Refusal {
 
 #[cfg(test)]
 mod tests {
-    use super::{LATEST, Refusal, Verdict};
+    use super::{LATEST, RECOVERY_POINTS, Refusal, Verdict};
     use crate::history::fault_log::Entry;
     use crate::history::{Death, Partition, Reply};
     use crate::oracle::rig::{self, Rig, fetched, fires, passes, topic};
@@ -152,11 +146,7 @@ mod tests {
     fn damaged(kind: DamageKind, from: i64) -> Rig<Refusal> {
         let mut rig = Rig::<Refusal>::new();
         rig.die(Death::Kill);
-        put(
-            &mut rig.media,
-            "recovery-point-offset-checkpoint",
-            b"0\n1\nt1 0 20\n",
-        );
+        put(&mut rig.media, RECOVERY_POINTS, b"0\n1\nt1 0 20\n");
         let entry = Entry::Damaged {
             damage: Damage {
                 target: Target::Segment,
@@ -213,8 +203,7 @@ mod tests {
         let left = |durable: &[u8]| {
             let mut rig = damaged(DamageKind::Rot, 10);
             rig.die(Death::PowerCut);
-            let name = "recovery-point-offset-checkpoint";
-            put(&mut rig.media, name, durable);
+            put(&mut rig.media, RECOVERY_POINTS, durable);
             rig.start();
             read(rig, 10, 0)
         };

@@ -42,11 +42,9 @@ impl Oracle for Repair {
                 self.intact = intact.collect();
                 Ok(())
             }
-            Seen::Cluster(ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            }) if before.replicas != after.replicas => {
+            Seen::Cluster(ClusterEvent::PartitionChanged(partition, Some(before), after))
+                if before.replicas != after.replicas =>
+            {
                 if let Some(intact) = self.intact.get_mut(partition) {
                     *intact = scene.observer.intact_batches(*partition, scene.nodes);
                 }
@@ -130,7 +128,6 @@ impl Repair {
             let complete = self.complete_from(scene, partition);
             let required = Requirement {
                 to: end,
-                durable: false,
                 compacted: complete.is_none(),
             };
             let compared = (truth.log).compare(

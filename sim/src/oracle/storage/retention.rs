@@ -99,12 +99,8 @@ impl Retention {
             return Ok(());
         }
         for (partition, log) in scene.logs(scene.media) {
-            let began = self
-                .began
-                .get(&(scene.node, partition))
-                .copied()
-                .unwrap_or(0);
-            let is_corrupt = scene.fault_log.damaged_from(partition).is_some();
+            let began = *self.began.get(&(scene.node, partition)).unwrap_or(&0);
+            let is_corrupt = scene.fault_log.is_damaged(partition);
             let given_up = scene.given_up(partition);
             if log.first <= began.max(given_up)
                 || *how == Death::PowerCut && !was_durable(scene, partition, began)
@@ -275,18 +271,13 @@ mod tests {
     fn retention_bytes_are_left() {
         let size = segment(0).len();
         let two = format!("{}", 2 * size);
-        passes(retained(&[("retention.bytes", &two)], 2, CLEAN));
-        fires(
-            retained(&[("retention.bytes", &two)], 3, CLEAN),
-            "with retention.bytes",
-        );
-        fires(
-            retained(&[("retention.bytes", &two)], 3, Death::Kill),
-            "with retention.bytes",
-        );
+        let sized = [("retention.bytes", two.as_str())];
+        passes(retained(&sized, 2, CLEAN));
+        fires(retained(&sized, 3, CLEAN), "with retention.bytes");
+        fires(retained(&sized, 3, Death::Kill), "with retention.bytes");
         // The power loss may have removed unsynced data.
-        passes(retained(&[("retention.bytes", &two)], 3, Death::PowerCut));
-        let aged = [("retention.bytes", two.as_str()), ("retention.ms", "10")];
+        passes(retained(&sized, 3, Death::PowerCut));
+        let aged = [sized[0], ("retention.ms", "10")];
         passes(retained(&aged, 3, CLEAN));
     }
 

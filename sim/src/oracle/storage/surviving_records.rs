@@ -196,7 +196,7 @@ impl SurvivingRecords {
         };
         let is_exempt = truth.unclean
             || truth.log.end() < truth.highest_watermark
-            || scene.fault_log.damaged_from(partition).is_some()
+            || scene.fault_log.is_damaged(partition)
             || scene.ledger.transactions.contains_key(&partition);
         (!is_exempt).then_some((history, from))
     }

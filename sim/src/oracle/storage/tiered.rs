@@ -87,19 +87,13 @@ impl Oracle for Tiered {
         for dir in &changes[std::mem::replace(&mut self.checked, changes.len())..] {
             self.changed = scene.at;
             if let Some(partition) = partition_of(dir).filter(|it| scene.truth(*it).is_some()) {
-                self.partitions
-                    .entry(partition)
-                    .or_default()
-                    .check_store(scene, partition, dir)?;
+                let known = self.partitions.entry(partition).or_default();
+                known.check_store(scene, partition, dir)?;
             }
         }
         for replica in replicas {
             let is_checked = scene.truth(replica.partition).is_some_and(|it| !it.unclean);
-            if let Some(known) = self
-                .partitions
-                .get_mut(&replica.partition)
-                .filter(|_| is_checked)
-            {
+            if is_checked && let Some(known) = self.partitions.get_mut(&replica.partition) {
                 known.check_replica(scene, replica)?;
             }
         }
@@ -147,10 +141,8 @@ fn is_set(scene: &Scene<'_>, partition: Partition, name: &str) -> bool {
         .filter(|_| scene.script.store.is_some());
     truth.is_some_and(|truth| {
         let statics = node_config::settings(scene.script, scene.node);
-        let layers = scene
-            .observer
-            .image()
-            .layers(Some(&truth.topic), scene.node, &statics);
+        let image = scene.observer.image();
+        let layers = image.layers(Some(&truth.topic), scene.node, &statics);
         layers.is(name)
     })
 }
@@ -255,12 +247,9 @@ impl Known {
         for number in 0..index.chunks.len() {
             let chunk = objects.get(keys.push_mut(SegmentIndex::chunk_key(dir, number)));
             let batches = Batches::new(chunk.ok_or(format!("lacks chunk {number}"))?);
-            found.extend(
-                batches
-                    .flatten()
-                    .filter(|_| compares)
-                    .map(|it| *it.header()),
-            );
+            if compares {
+                found.extend(batches.flatten().map(|it| *it.header()));
+            }
         }
         let overlaps =
             |it: &&Header| segment.base.0 < it.next_offset() && it.base_offset < segment.end.0;
@@ -296,19 +285,13 @@ impl Known {
 
     /// Checks that retention may delete the records from `from` to the replica's log start offset.
     fn check_retention(&self, scene: &Scene<'_>, replica: &ReplicaState, from: i64) -> Verdict {
-        let (start, truth) = (
-            replica.log_start,
-            &scene.observer.partitions[&replica.partition],
-        );
+        let start = replica.log_start;
+        let truth = &scene.observer.partitions[&replica.partition];
         let statics = node_config::settings(scene.script, scene.node);
-        let layers = scene
-            .observer
-            .image()
-            .layers(Some(&truth.topic), scene.node, &statics);
-        let (most_ms, most) = (
-            layers.integer("retention.ms"),
-            layers.integer("retention.bytes"),
-        );
+        let image = scene.observer.image();
+        let layers = image.layers(Some(&truth.topic), scene.node, &statics);
+        let most_ms = layers.integer("retention.ms");
+        let most = layers.integer("retention.bytes");
         let now = scene.clock.latest(scene.at);
         let is_expired = |it: &Header| 0 <= most_ms && most_ms < now - it.max_timestamp;
         let mut deleted = self

@@ -337,7 +337,7 @@ impl Decided {
             });
             let excused = scene.ledger.may_be_deleted(&partition.topic)
                 || scene.may_lack_marker(*partition, 0)
-                || scene.fault_log.damaged_from(*partition).is_some();
+                || scene.fault_log.is_damaged(*partition);
             if !is_written || excused {
                 continue;
             }

@@ -206,10 +206,16 @@ impl Stamp {
 pub struct Requirement {
     /// The end of the range.
     pub to: i64,
-    /// Whether the batches must survive a power loss.
-    pub durable: bool,
     /// Whether compaction may have removed batches, or records from them.
     pub compacted: bool,
+}
+
+impl Requirement {
+    /// Every batch below `to`, unchanged.
+    pub fn exact(to: i64) -> Requirement {
+        let compacted = false;
+        Requirement { to, compacted }
+    }
 }
 
 /// The batches below the highest high watermark that any leader of a log has reached.
@@ -326,8 +332,7 @@ impl CommittedLog {
                     "has {found:?} at offset {base}, where {committed:?} is committed"
                 ));
             }
-            let must_be_durable = required.durable || must_sync(&batch.header);
-            if must_be_durable && !batch.is_durable(media, &self.dir, &mut moved.journal) {
+            if must_sync(&batch.header) && !batch.is_durable(media, &self.dir, &mut moved.journal) {
                 return Err(format!(
                     "has not synced the committed batch at offset {base}"
                 ));

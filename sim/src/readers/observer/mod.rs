@@ -117,15 +117,8 @@ pub enum ClusterEvent {
     },
     /// The node has committed a batch of metadata.
     MetadataCommitted(Box<MetadataCommit>),
-    /// That batch has created or changed a partition.
-    PartitionChanged {
-        /// The partition.
-        partition: Partition,
-        /// Its previous state.
-        before: Option<Assignment>,
-        /// Its new state.
-        after: Assignment,
-    },
+    /// That batch has created or changed a partition, from the first state to the second.
+    PartitionChanged(Partition, Option<Assignment>, Assignment),
     /// The node has proposed this ISR, with each member's broker epoch.
     IsrProposed(IsrBasis, Vec<(NodeId, i64)>),
     /// The node has started to lead the partition in its current leader epoch.
@@ -139,11 +132,11 @@ impl ClusterEvent {
     pub fn leader_change(&self) -> Option<Partition> {
         match self {
             ClusterEvent::LeaderEstablished(partition) => Some(*partition),
-            ClusterEvent::PartitionChanged {
-                partition,
-                before: Some(before),
-                after,
-            } if before.leader_epoch != after.leader_epoch => Some(*partition),
+            ClusterEvent::PartitionChanged(partition, Some(before), after)
+                if before.leader_epoch != after.leader_epoch =>
+            {
+                Some(*partition)
+            }
             _ => None,
         }
     }
@@ -223,6 +216,8 @@ pub struct Observer {
     pub damaged: Vec<DamagedFile>,
     /// The object store.
     pub store: StoreTruth,
+    /// The decisions that it has seen but the oracles have not.
+    pub events: Vec<ClusterEvent>,
     /// The last epoch in which each node was seen as the active controller.
     led: [i32; MAX_NODES],
 }
@@ -240,6 +235,7 @@ impl Observer {
             losses: [None; MAX_NODES],
             damaged: Vec::new(),
             store: StoreTruth::default(),
+            events: Vec::new(),
             led: [-1; MAX_NODES],
         }
     }
@@ -280,10 +276,8 @@ impl Observer {
 
     /// Whether the node has been the partition's leader, in its current epoch, since then.
     pub fn has_led_since(&self, node: NodeId, partition: Partition, since: Nanos) -> bool {
-        let established = self
-            .partitions
-            .get(&partition)
-            .and_then(|it| it.established);
+        let truth = self.partitions.get(&partition);
+        let established = truth.and_then(|it| it.established);
         established.is_some_and(|(leader, from)| leader == node && from <= since)
     }
 
@@ -310,12 +304,9 @@ impl Observer {
     pub fn intact_batches(&self, partition: Partition, nodes: &[NodeView<'_>]) -> BTreeSet<i64> {
         let replicas = self.assignment(partition).into_iter();
         let replicas = replicas.flat_map(|it| &it.replicas);
-        let intact_on = |id: &NodeId| {
-            self.partitions[&partition]
-                .log
-                .intact(nodes[index(*id)].media)
-        };
-        replicas.flat_map(intact_on).collect()
+        let disks = replicas.map(|id| nodes[index(*id)].media);
+        let intact_on = |media| self.partitions[&partition].log.intact(media);
+        disks.flat_map(intact_on).collect()
     }
 
     /// Observes a node after a turn in which these replicas changed. An error means that the
@@ -325,7 +316,6 @@ impl Observer {
         now: Nanos,
         node: &NodeView<'_>,
         replicas: &[ReplicaState],
-        events: &mut Vec<ClusterEvent>,
     ) -> Result<(), String> {
         let Some(view) = node.metadata_log() else {
             return Ok(());
@@ -336,21 +326,21 @@ impl Observer {
             if self.controller.is_none_or(|(_, newest, _)| newest < epoch) {
                 self.controller = Some((node.id, epoch, now));
             }
-            events.push(ClusterEvent::Elected { epoch, previous });
+            self.events.push(ClusterEvent::Elected { epoch, previous });
         }
         if view.high_watermark.0 > self.metadata.log.end() {
             for commit in self.metadata.extend(node.media, view.high_watermark.0)? {
                 let delta = Delta::between(&commit.before, &commit.after);
-                events.push(ClusterEvent::MetadataCommitted(Box::new(commit)));
-                delta
-                    .topics
-                    .iter()
-                    .for_each(|change| self.on_topic(now, change, events));
+                self.events
+                    .push(ClusterEvent::MetadataCommitted(Box::new(commit)));
+                for change in &delta.topics {
+                    self.on_topic(now, change);
+                }
             }
         }
         for replica in replicas {
             if replica.leader_epoch.is_some() {
-                self.on_leader(now, node, replica, events);
+                self.on_leader(now, node, replica);
             }
             let Some(truth) = self.partitions.get_mut(&replica.partition) else {
                 continue;
@@ -369,12 +359,7 @@ impl Observer {
 
     /// Observes the high watermark of a replica that does not lead. A leader can advance it and
     /// then resign, or lose the replica, within one turn.
-    pub fn observe_follower(
-        &mut self,
-        node: &NodeView<'_>,
-        replica: FollowerState,
-        events: &mut Vec<ClusterEvent>,
-    ) {
+    pub fn observe_follower(&mut self, node: &NodeView<'_>, replica: FollowerState) {
         // During a shutdown, a log can also open, lead and start to close within one turn.
         let assignment = self.assignment(replica.partition);
         let has_led = replica.is_closing && assignment.is_some_and(|it| it.leader == node.id);
@@ -382,7 +367,8 @@ impl Observer {
             && (truth.acting[index(node.id)] || has_led)
         {
             truth.acting[index(node.id)] = replica.is_closing;
-            events.extend(truth.commit(replica.partition, node, replica.high_watermark, false));
+            let event = truth.commit(replica.partition, node, replica.high_watermark, false);
+            self.events.extend(event);
         }
     }
 
@@ -395,7 +381,7 @@ impl Observer {
         }
     }
 
-    fn on_topic(&mut self, now: Nanos, change: &TopicChange, events: &mut Vec<ClusterEvent>) {
+    fn on_topic(&mut self, now: Nanos, change: &TopicChange) {
         let (old, topic) = match change {
             TopicChange::Created(topic) => (&[][..], topic),
             TopicChange::Changed { from, to } => (&from.partitions[..], to),
@@ -424,36 +410,28 @@ impl Observer {
                 truth.elected_at = now;
             }
             let (before, after) = (before.cloned(), Arc::clone(after));
-            events.push(ClusterEvent::PartitionChanged {
-                partition,
-                before,
-                after,
-            });
+            self.events
+                .push(ClusterEvent::PartitionChanged(partition, before, after));
         }
     }
 
-    fn on_leader(
-        &mut self,
-        now: Nanos,
-        node: &NodeView<'_>,
-        replica: &ReplicaState,
-        events: &mut Vec<ClusterEvent>,
-    ) {
+    fn on_leader(&mut self, now: Nanos, node: &NodeView<'_>, replica: &ReplicaState) {
         let partition = replica.partition;
         let current = self.assignment(partition).map(|it| it.leader_epoch.0);
         let Some(truth) = self.partitions.get_mut(&partition) else {
             return;
         };
-        if truth.established.is_none() && replica.leader_epoch == current {
+        let is_current = replica.leader_epoch == current;
+        if truth.established.is_none() && is_current {
             (truth.established, truth.current_since) = (Some((node.id, now)), None);
-            events.push(ClusterEvent::LeaderEstablished(partition));
+            self.events.push(ClusterEvent::LeaderEstablished(partition));
         }
-        if replica.leader_epoch == current && replica.high_watermark >= truth.log.end() {
+        if is_current && replica.high_watermark >= truth.log.end() {
             truth.current_since.get_or_insert(now);
         }
         truth.acting[index(node.id)] = true;
-        let is_current = replica.leader_epoch == current;
-        events.extend(truth.commit(partition, node, replica.high_watermark, is_current));
+        let event = truth.commit(partition, node, replica.high_watermark, is_current);
+        self.events.extend(event);
     }
 
     /// One line about an event, for the trace.
@@ -474,20 +452,12 @@ impl Observer {
                         it.id, it.epoch, it.fenced
                     )
                 });
-                format!(
-                    "commits metadata up to {}{}",
-                    commit.end,
-                    brokers.collect::<String>()
-                )
+                let brokers: String = brokers.collect();
+                format!("commits metadata up to {}{brokers}", commit.end)
             }
-            ClusterEvent::PartitionChanged {
-                partition, after, ..
-            } => {
-                format!(
-                    "changes {}: {}",
-                    name(partition),
-                    describe_assignment(after)
-                )
+            ClusterEvent::PartitionChanged(partition, _, after) => {
+                let state = describe_assignment(after);
+                format!("changes {}: {state}", name(partition))
             }
             ClusterEvent::IsrProposed(basis, members) => {
                 format!("proposes {members:?} for {}", name(&basis.partition))

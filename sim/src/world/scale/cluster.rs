@@ -82,16 +82,13 @@ impl Cluster {
         for node in &mut env.nodes {
             node.media.raw = Media::volatile(script.weather.capacity);
         }
+        let ids = script.topology.ids();
         Cluster {
             now: 0,
             work: Work::default(),
             clock: Clock::new(&script.weather),
             env,
-            nodes: script
-                .topology
-                .ids()
-                .map(|id| (topology::life(id, 0), None))
-                .collect(),
+            nodes: ids.map(|id| (topology::life(id, 0), None)).collect(),
             unsent: BTreeMap::new(),
             script,
         }
@@ -106,7 +103,7 @@ impl Cluster {
         *life += 1;
         let seed = std::array::from_fn(|at| life.to_le_bytes()[at % 4]);
         let start = node_config::start(&self.script, id, seed);
-        let process = slot.insert(Process::new(self.script.arm, SECOND, &self.script));
+        let process = slot.insert(Process::new(SECOND, &self.script));
         process.command(BrokerCommand::Start(Box::new(start)));
         self.env.net.listening(id, true);
         self.plan_turn(id);

@@ -91,7 +91,7 @@ impl Oracle for LogFiles {
         let mut idle = BTreeSet::from([METADATA_DIR.to_owned()]);
         for held in scene.broker.iter().flat_map(|it| it.logs()) {
             if held.is_open() && held.replica().is_some_and(|it| !it.log().is_compacting()) {
-                idle.insert(format!("{}-{}", held.topic, held.id.index));
+                idle.insert(on_disk::dir_name(&held));
             }
         }
         for (path, inode) in leftovers(scene.media) {
