@@ -38,7 +38,7 @@ pub struct Wire<'a> {
     /// The connections.
     pub net: &'a mut Net,
     /// The context of calls to `net`.
-    pub air: NetContext<'a>,
+    pub ctx: NetContext<'a>,
     /// What the clients have done.
     pub log: WireLog,
 }
@@ -166,7 +166,7 @@ impl Hosted {
     pub fn disconnect(self, wire: &mut Wire<'_>) {
         for socket in self.sockets.values() {
             wire.log.abandoned.push(socket.link);
-            wire.net.client_close(socket.link, &mut wire.air);
+            wire.net.client_close(socket.link, &mut wire.ctx);
         }
     }
 
@@ -258,7 +258,7 @@ impl Hosted {
             Effect::Connect(conn, to, _) => {
                 let node = (1..=5).map(NodeId).find(|id| host(*id) == *to.host);
                 let node = node.expect("the client connects to a node");
-                let link = wire.net.connect(self.script.id, node, 0, &mut wire.air);
+                let link = wire.net.connect(self.script.id, node, 0, &mut wire.ctx);
                 *self.rates.requests.entry("connect").or_default() += 1;
                 self.sockets.insert(conn, Socket::new(link, node));
             }
@@ -274,15 +274,15 @@ impl Hosted {
                     wire.log.abandoned.push(socket.link);
                     // A delayed request stays in the network.
                     if !socket.is_deaf {
-                        wire.net.client_close(socket.link, &mut wire.air);
+                        wire.net.client_close(socket.link, &mut wire.ctx);
                     }
                     let closed = Event::Closed(conn, CloseReason::Requested);
                     self.events.push_back(closed);
                 }
             }
             Effect::Work(op, job) => {
-                let (span, n) = (wire.air.weather.job, self.random.bits());
-                let lasts = span.draw(wire.air.draw, Domain::Job, self.key, n);
+                let (span, n) = (wire.ctx.weather.job, self.random.bits());
+                let lasts = span.draw(wire.ctx.draw, Domain::Job, self.key, n);
                 self.jobs.push((oracles.now + lasts, op, job));
             }
             Effect::Note(note) => oracles.trace(self.script.id, || format!("logs {note:?}")),
@@ -325,7 +325,7 @@ impl Hosted {
             wire.log.abandoned.push(link);
         }
         *self.rates.requests.entry(key.name()).or_default() += 1;
-        wire.net.client_send(link, frame.clone(), &mut wire.air);
+        wire.net.client_send(link, frame.clone(), &mut wire.ctx);
         wire.log.requests.push((key, node, link, frame));
     }
 

@@ -84,7 +84,7 @@ impl Applications {
         wall: i64,
         wire: &mut Wire<'_>,
     ) {
-        let now = wire.air.now;
+        let now = wire.ctx.now;
         let process = self.processes.get_mut(&id).expect("the application exists");
         let mut oracles = self.oracles.borrow_mut();
         (oracles.now, oracles.wall) = (now, wall);
@@ -101,7 +101,7 @@ impl Applications {
             && process.scheduled.is_none_or(|known| at < known)
         {
             process.scheduled = Some(at);
-            wire.air.agenda.at(at, ScheduledEvent::Client(id));
+            wire.ctx.agenda.at(at, ScheduledEvent::Client(id));
         }
     }
 

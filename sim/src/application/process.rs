@@ -97,7 +97,7 @@ impl Process {
         let mut state = self.env.state.borrow_mut();
         if !state.clients.values_mut().any(|it| it.on_net(link, event)) {
             // This is the response to a delayed request.
-            wire.net.client_close(link, &mut wire.air);
+            wire.net.client_close(link, &mut wire.ctx);
         }
     }
 

@@ -129,12 +129,12 @@ impl<'a> Reader<'a> {
     fn assign(&self) -> Result<(), Error> {
         let oracles = self.handle.env.oracles();
         let partitions = self.current.iter().flat_map(|it| oracles.logs.of(*it));
-        let mut wanted: Vec<_> = partitions.map(|it| it.0.clone()).collect();
-        wanted.sort();
-        if wanted == self.owned() {
+        let mut all: Vec<_> = partitions.map(|it| it.0.clone()).collect();
+        all.sort();
+        if all == self.owned() {
             return Ok(());
         }
-        let starts = wanted.into_iter().map(|id| (id, Start::Committed));
+        let starts = all.into_iter().map(|id| (id, Start::Committed));
         self.handle.with(|it| it.consumer().assign(starts))
     }
 

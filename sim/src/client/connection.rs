@@ -59,7 +59,7 @@ pub(crate) struct Connection {
     /// The broker at the other end.
     pub node: NodeId,
     /// A request waits for this connection.
-    pub wanted: bool,
+    pub is_awaited: bool,
     pub state: State,
     pub in_flight: VecDeque<InFlight>,
     /// The API versions that the broker last advertised.
@@ -82,7 +82,7 @@ impl Connection {
     pub fn new(node: NodeId) -> Connection {
         Connection {
             node,
-            wanted: false,
+            is_awaited: false,
             state: State::Down { until: 0 },
             in_flight: VecDeque::new(),
             ranges: None,

@@ -170,7 +170,7 @@ impl Client {
             max_bytes: limits.max_bytes,
             committed: limits.committed,
             session: plan.session,
-            wanted: plan.all.iter().map(entry).collect(),
+            requested: plan.all.iter().map(entry).collect(),
             epochs: plan.all.iter().map(|it| it.leader_epoch).collect(),
         };
         let waits = u64::from(limits.max_wait_ms.max(0).unsigned_abs()) * MS;
@@ -187,7 +187,7 @@ impl Client {
     ) {
         let Request::Fetch {
             session: ours,
-            wanted,
+            requested,
             ..
         } = &sent.body
         else {
@@ -199,7 +199,7 @@ impl Client {
         self.invalidate_metadata(parts.iter().map(|(named, fetched)| (named, fetched.error)));
         let mut reset = Vec::new();
         for (named, fetched) in parts {
-            let from = wanted.iter().find(|(wanted, ..)| wanted == named);
+            let from = requested.iter().find(|(it, ..)| it == named);
             let (Some(place), Some((_, from, _))) = (topics::place(named), from) else {
                 continue;
             };

@@ -59,7 +59,7 @@ use reader::Reader;
 pub use recorder::Recorder;
 use share_consumer::ShareConsumer;
 use sweep::Sweep;
-pub use sweep_requests::Hurt;
+pub use sweep_requests::CorruptData;
 use task::{INTERNAL, Task, TaskKind};
 use topics::Topics;
 use transactor::Transactor;
@@ -194,7 +194,7 @@ impl Client {
         let is_over = self.is_over();
         for connection in &self.connections {
             match connection.state {
-                State::Down { until } if connection.wanted => also(until),
+                State::Down { until } if connection.is_awaited => also(until),
                 State::Requested { since } | State::Connecting { since, .. } => {
                     also(self.connect_deadline(since))
                 }
@@ -474,7 +474,9 @@ impl Client {
                     connection.down(now);
                     closed = true;
                 }
-                State::Down { until } if until <= now && std::mem::take(&mut connection.wanted) => {
+                State::Down { until }
+                    if until <= now && std::mem::take(&mut connection.is_awaited) =>
+                {
                     connection.state = State::Requested { since: now };
                     self.acts.push(Act::Connect {
                         node: connection.node,

@@ -23,7 +23,7 @@ impl Client {
         self.at = at;
         let room = self.max_in_flight();
         let connection = &mut self.connections[at];
-        connection.wanted |= matches!(connection.state, State::Down { .. });
+        connection.is_awaited |= matches!(connection.state, State::Down { .. });
         matches!(connection.state, State::Up { .. })
             && connection.negotiated
             && !connection.draining

@@ -170,15 +170,15 @@ impl Client {
         let session = Some(&member.sessions[at]).filter(|it| !it.is_busy)?;
         let (is_open, closes) = (session.epoch != OPEN, member.closes_by.is_some());
         let routed = self.routed_assignment().filter(|it| it.1 == at && !closes);
-        let wanted: BTreeSet<Partition> = routed.map(|it| it.0).collect();
+        let needed: BTreeSet<Partition> = routed.map(|it| it.0).collect();
         let has_capacity = session.held.len() <= 2 * consumer.script.max_records as usize;
         let may_fetch = session.fetch_at <= now
             && (has_capacity || !is_open || consumer.is_draining)
-            && !(wanted.is_empty() && session.partitions.is_empty());
+            && !(needed.is_empty() && session.partitions.is_empty());
         let mut due = session.held.iter().filter(|it| is_open && it.1.0 <= now);
         let has_due = due.clone().next().is_some();
         // A fetch would add the partitions of its acknowledgements to the session.
-        let may_fetch = may_fetch && !closes && due.all(|it| wanted.contains(&it.0.0));
+        let may_fetch = may_fetch && !closes && due.all(|it| needed.contains(&it.0.0));
         (may_fetch || has_due || is_open && closes).then_some(())?;
         self.select(self.connections[at].node).then_some(())?;
 
@@ -190,7 +190,7 @@ impl Client {
         let mut parts = session.take_due(if is_open { now } else { 0 }, lock);
         let mut fetch = (closes && consumer.stream.one_in(4)).then(ShareFetch::default);
         if fetches {
-            for added in wanted.difference(&session.partitions) {
+            for added in needed.difference(&session.partitions) {
                 parts.entry(*added).or_default();
             }
             fetch = Some(ShareFetch {
@@ -199,9 +199,9 @@ impl Client {
                 max_bytes: script.max_bytes,
                 max_records: script.max_records,
                 record_limit: script.record_limit,
-                forgotten: session.partitions.difference(&wanted).copied().collect(),
+                forgotten: session.partitions.difference(&needed).copied().collect(),
             });
-            session.partitions = wanted;
+            session.partitions = needed;
         }
         session.is_busy = true;
         let mut request = SessionRequest {

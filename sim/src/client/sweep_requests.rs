@@ -15,7 +15,7 @@ use crate::script::{Nanos, Place};
 
 /// The corrupted data, which a broker may permanently refuse to serve.
 #[derive(Clone, Debug, Default)]
-pub struct Hurt {
+pub struct CorruptData {
     /// The partitions with a corrupt segment, or with a transaction that may never end.
     pub partitions: BTreeSet<Partition>,
     /// Whether `__consumer_offsets` is corrupt, which may affect any group.
@@ -126,7 +126,7 @@ impl Client {
 
     /// Abandons work that only involves corrupt data. Returns whether there was any and none
     /// remains.
-    pub fn abandon_corrupt(&mut self, corrupt: &Hurt) -> bool {
+    pub fn abandon_corrupt(&mut self, corrupt: &CorruptData) -> bool {
         let idle = |client: &Client| {
             client.sweep.is_none() && client.tasks.is_empty() && client.member.is_idle()
         };

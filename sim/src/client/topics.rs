@@ -58,7 +58,7 @@ pub(crate) enum Found {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Topics {
     topics: BTreeMap<u32, Topic>,
-    wanted: BTreeSet<u32>,
+    unresolved: BTreeSet<u32>,
     /// Whether the next refresh needs a version with topic ids.
     pub wants_ids: bool,
     /// Whether a refresh is in flight.
@@ -138,7 +138,7 @@ impl Topics {
             TopicState::Known(epochs) => Found::Known(epochs.len() as i32),
         };
         if found == Found::Unknown {
-            self.wanted.insert(number);
+            self.unresolved.insert(number);
         }
         found
     }
@@ -172,7 +172,7 @@ impl Topics {
 
     /// Requests the topic's metadata again, and keeps using the old one meanwhile.
     pub fn refresh(&mut self, number: u32) {
-        self.wanted.insert(number);
+        self.unresolved.insert(number);
     }
 
     /// Forgets which partitions this broker leads.
@@ -200,14 +200,14 @@ impl Topics {
     }
 
     pub fn needs_refresh(&self) -> bool {
-        !self.pending && !self.wanted.is_empty()
+        !self.pending && !self.unresolved.is_empty()
     }
 
     /// The topics of the next refresh, and whether it may auto-create them.
     pub fn next(&mut self) -> (Vec<u32>, bool) {
         let scripted = |number: &u32| self.topics.get(number).is_some_and(|topic| topic.scripted);
         let (by_script, others): (Vec<u32>, Vec<u32>) =
-            self.wanted.iter().copied().partition(scripted);
+            self.unresolved.iter().copied().partition(scripted);
         let creates = by_script.is_empty();
         (if creates { others } else { by_script }, creates)
     }
@@ -241,7 +241,7 @@ impl Topics {
                 _ => TopicState::Unknown,
             };
             if known.state != TopicState::Unknown {
-                self.wanted.remove(&number);
+                self.unresolved.remove(&number);
             }
         }
     }

@@ -93,7 +93,7 @@ impl Entry {
     }
 
     /// Whether it makes its node unhealthy now.
-    fn ails(&self, now: Nanos) -> bool {
+    fn is_impairing(&self, now: Nanos) -> bool {
         let is_serious = match self {
             Entry::Late { what, .. } => *what != Slow::Node && !self.is_minor(),
             Entry::Away { .. } | Entry::Full { .. } | Entry::Offline { .. } => true,
@@ -212,21 +212,21 @@ impl FaultLog {
     }
 
     /// The lasting faults that make nodes unhealthy now, each with its node.
-    pub fn ailments(&self, now: Nanos) -> impl Iterator<Item = (NodeId, &Entry)> {
+    pub fn impairments(&self, now: Nanos) -> impl Iterator<Item = (NodeId, &Entry)> {
         let all = self.entries().zip(&self.nodes);
         all.filter_map(move |((_, entry), node)| {
-            Some(((*node)?, entry)).filter(|_| entry.ails(now))
+            Some(((*node)?, entry)).filter(|_| entry.is_impairing(now))
         })
     }
 
     /// Since when the same nodes are unhealthy, and the others have had no fault.
     pub fn healthy_since(&self, now: Nanos) -> Nanos {
-        let unhealthy: Vec<NodeId> = self.ailments(now).map(|(node, _)| node).collect();
+        let unhealthy: Vec<NodeId> = self.impairments(now).map(|(node, _)| node).collect();
         let (mut since, mut counted) = (0, Vec::new());
         for ((at, entry), node) in self.entries().zip(&self.nodes) {
             since = since.max(match node.filter(|it| unhealthy.contains(it)) {
                 _ if entry.is_minor() => 0,
-                Some(node) if entry.ails(now) && !counted.contains(&node) => {
+                Some(node) if entry.is_impairing(now) && !counted.contains(&node) => {
                     counted.push(node);
                     at
                 }
@@ -389,9 +389,9 @@ impl FaultLog {
     /// Whether a producer snapshot of this partition was corrupted. It is the only record of
     /// batches that retention has deleted.
     pub fn has_corrupt_producer_snapshot(&self, partition: Partition) -> bool {
-        let hurts = |entry: &Entry| matches!(entry, Entry::Damaged { damage, partition: Some(of), .. } if *of == partition && damage.target == Target::ProducerSnapshot);
+        let is_snapshot = |entry: &Entry| matches!(entry, Entry::Damaged { damage, partition: Some(of), .. } if *of == partition && damage.target == Target::ProducerSnapshot);
         let lost = Entry::ProducerStateLost(partition);
-        self.entries().any(|(_, it)| hurts(it) || *it == lost)
+        self.entries().any(|(_, it)| is_snapshot(it) || *it == lost)
     }
 
     /// Whether a leader epoch checkpoint was corrupted. Like Kafka, Ottla trusts that file.

@@ -134,7 +134,7 @@ pub enum Request {
         /// Session id and epoch.
         session: (i32, i32),
         /// Partition, fetch offset and byte limit, including partitions cached in the session.
-        wanted: Vec<(Named, i64, i32)>,
+        requested: Vec<(Named, i64, i32)>,
         /// The current leader epoch sent for each partition, or -1.
         epochs: Vec<i32>,
     },

@@ -261,7 +261,7 @@ impl Environment {
     }
 
     /// The network, and the context for calls to it.
-    pub fn air(&mut self, now: Nanos) -> (&mut Net, NetContext<'_>) {
+    pub fn network(&mut self, now: Nanos) -> (&mut Net, NetContext<'_>) {
         let ctx = NetContext {
             now,
             draw: self.draw,

@@ -156,7 +156,7 @@ impl Rig {
 
     /// Calls the network.
     pub(super) fn on_net<T>(&mut self, act: impl FnOnce(&mut Net, &mut NetContext<'_>) -> T) -> T {
-        let (net, mut ctx) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.network(self.now);
         act(net, &mut ctx)
     }
 

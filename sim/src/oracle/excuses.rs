@@ -382,7 +382,7 @@ mod tests {
         let mut rig = Rig::<NoRules>::with("log.flush.on.ack", "false");
         let loses = |rig: &mut Rig<NoRules>, how: Death, expected: bool| {
             rig.die(how.clone());
-            assert_eq!(rig.judge(None, |_, scene| loses(scene, &how)), expected);
+            assert_eq!(rig.check(None, |_, scene| loses(scene, &how)), expected);
             rig.start();
         };
         loses(&mut rig, Death::Kill, false);
@@ -396,7 +396,7 @@ mod tests {
     fn corruption_excuses_only_earlier_state_of_its_partition() {
         let mut rig = Rig::<NoRules>::with("offsets.topic.num.partitions", "2");
         let is_corrupt = |rig: &mut Rig<NoRules>, group: &str, since: Nanos| {
-            rig.judge(None, |_, scene| group_corrupted_since(scene, group, since))
+            rig.check(None, |_, scene| group_corrupted_since(scene, group, since))
         };
         let index = partition_of("g1", 2);
         assert_ne!(partition_of("g2", 2), index);
@@ -416,7 +416,7 @@ mod tests {
     #[test]
     fn disk_error_excuses_reload_until_its_process_ends() {
         let undone =
-            |rig: &mut Rig<NoRules>, since| rig.judge(None, |_, scene| undone_since(scene, since));
+            |rig: &mut Rig<NoRules>, since| rig.check(None, |_, scene| undone_since(scene, since));
         let mut rig = Rig::<NoRules>::new();
         assert!(!undone(&mut rig, 0));
         rig.fault_log.record(5 * MS, rig::failed_sync());

@@ -36,10 +36,10 @@ pub(super) fn lookups<'a>(seen: &Seen<'a>) -> Vec<(&'a SentRequest, &'a Named, i
 
 /// The fetch offset of a partition in a request.
 pub(super) fn fetch_offset(sent: &SentRequest, named: &Named) -> Option<i64> {
-    let Request::Fetch { wanted, .. } = &sent.body else {
+    let Request::Fetch { requested, .. } = &sent.body else {
         return None;
     };
-    let of = wanted.iter().find(|(of, ..)| same(of, named));
+    let of = requested.iter().find(|(of, ..)| same(of, named));
     of.map(|(_, from, _)| *from)
 }
 

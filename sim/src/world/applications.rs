@@ -35,10 +35,10 @@ impl World {
         if let Some(event) = event {
             self.record_traffic(id, |recorder, _| recorder.on_net(event));
         }
-        let (net, air) = self.env.air(self.now);
+        let (net, ctx) = self.env.network(self.now);
         let mut wire = Wire {
             net,
-            air,
+            ctx,
             log: Default::default(),
         };
         let applications = self.applications.as_mut().expect("it has the id");

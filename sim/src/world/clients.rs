@@ -54,17 +54,17 @@ impl World {
     fn perform(&mut self, place: usize, acts: Vec<Act>) {
         let client = self.clients[place].id();
         for act in acts {
-            let (net, mut air) = self.env.air(self.now);
+            let (net, mut ctx) = self.env.network(self.now);
             match act {
                 Act::Connect { node, listener } => {
-                    let link = net.connect(client, node, listener, &mut air);
+                    let link = net.connect(client, node, listener, &mut ctx);
                     self.clients[place].connecting(node, link);
                 }
                 Act::Send(link, bytes) => {
                     self.hash.bytes(&bytes);
-                    net.client_send(link, bytes, &mut air);
+                    net.client_send(link, bytes, &mut ctx);
                 }
-                Act::Close(link) => net.client_close(link, &mut air),
+                Act::Close(link) => net.client_close(link, &mut ctx),
                 act => self.record(client, act),
             }
         }

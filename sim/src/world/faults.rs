@@ -94,8 +94,8 @@ impl World {
             Fault::SlowReader { client, lasts } if index(id) == 0 => {
                 let (what, until) = (Slow::Client(client), self.until(lasts));
                 self.fault_log.record(self.now, Entry::Late { what, until });
-                let (net, mut air) = self.air();
-                net.reading(client, false, &mut air);
+                let (net, mut ctx) = self.network();
+                net.reading(client, false, &mut ctx);
                 self.schedule_end(until, FaultEnd::SlowReader(client));
             }
             _ => {}
@@ -192,8 +192,8 @@ impl World {
     }
 
     fn break_links(&mut self, whose: LinkSelector, how: BreakHow) {
-        let (net, mut air) = self.env.air(self.now);
-        net.break_links(whose, how, &mut air, &mut self.notifications);
+        let (net, mut ctx) = self.env.network(self.now);
+        net.break_links(whose, how, &mut ctx, &mut self.notifications);
     }
 
     /// Drops all packets to and from a node until the given time.
@@ -247,13 +247,13 @@ impl World {
             FaultEnd::DiskFull(id) => {
                 self.env.node(id).full = false;
                 // The failed writes are undone, and have not been retried yet.
-                self.judge(id, |oracles, stage| oracles.sweep(stage));
+                self.check(id, |oracles, stage| oracles.sweep(stage));
             }
             FaultEnd::Unmount(id) => self.mount(id),
             FaultEnd::Offline(life) => self.restart_for_repair(life),
             FaultEnd::SlowReader(client) => {
-                let (net, mut air) = self.air();
-                net.reading(client, true, &mut air);
+                let (net, mut ctx) = self.network();
+                net.reading(client, true, &mut ctx);
             }
         }
     }

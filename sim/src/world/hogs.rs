@@ -25,23 +25,23 @@ impl World {
             Hog::Stalls { key, bytes } => half_a_request(key, bytes),
             Hog::NeverReads(count) => describe_broker(id).repeat(count as usize).into(),
         };
-        let (net, mut air) = self.air();
-        let link = net.connect(HOG, id, 0, &mut air);
+        let (net, mut ctx) = self.network();
+        let link = net.connect(HOG, id, 0, &mut ctx);
         self.hogs.insert(link, bytes);
         self.keep_hogs_from_reading();
     }
 
     pub(super) fn keep_hogs_from_reading(&mut self) {
-        let (net, mut air) = self.air();
-        net.reading(HOG, false, &mut air);
+        let (net, mut ctx) = self.network();
+        net.reading(HOG, false, &mut ctx);
     }
 
     pub(super) fn on_hog_net(&mut self, event: &ClientSocketEvent) {
         if let ClientSocketEvent::Connected(link) = event
             && let Some(bytes) = self.hogs.remove(link)
         {
-            let (net, mut air) = self.air();
-            net.client_send(*link, bytes, &mut air);
+            let (net, mut ctx) = self.network();
+            net.client_send(*link, bytes, &mut ctx);
         }
     }
 }

@@ -169,12 +169,12 @@ impl World {
             let logs = node.broker().into_iter().flat_map(|it| it.logs());
             for replica in logs.filter(|it| it.is_open() && !it.leaving) {
                 let partition = Partition::of(&replica);
-                let judge =
+                let check =
                     |hole: Range<i64>| match self.is_lost_everywhere(node.id, partition, &hole) {
                         true => Some(Hopeless::Destroyed),
                         false => self.undecidable(node.id, partition, &hole),
                     };
-                if let Some(worst) = holes(&replica).filter_map(judge).max() {
+                if let Some(worst) = holes(&replica).filter_map(check).max() {
                     found.insert((node.id, partition, replica.topic.to_owned()), worst);
                 }
             }

@@ -168,8 +168,8 @@ impl World {
         if self.phase < Phase::Stopping {
             self.plan_restart(id, how == Death::PowerCut);
         }
-        let (net, mut air) = self.air();
-        net.process_died(id, &mut air);
+        let (net, mut ctx) = self.network();
+        net.process_died(id, &mut ctx);
         self.observer.on_death(id);
         self.record_death(id, &how);
         if visitor && how == CLEAN {
@@ -221,9 +221,9 @@ impl World {
 
     fn visit(&mut self, id: NodeId) {
         let (life, wall) = (self.nodes[index(id)].life, self.clock.wall(self.now));
-        let is_hurt = |partition| self.fault_log.is_damaged(partition);
+        let is_corrupt = |partition| self.fault_log.is_damaged(partition);
         let media = &mut self.env.nodes[index(id)].media;
-        let left = visit(media, self.env.draw, life, wall, is_hurt);
+        let left = visit(media, self.env.draw, life, wall, is_corrupt);
         self.notify(Lane::Fault, id, &Seen::KafkaWrote { left: &left });
     }
 

@@ -31,10 +31,8 @@ pub fn trace(seen: &Seen<'_>) -> String {
         Seen::Ready { life } => format!("process {life} is ready"),
         Seen::Died { life, how } => format!("process {life} ended: {how:?}"),
         Seen::KafkaWrote { left } => {
-            format!(
-                "Apache Kafka appended: {}",
-                join(left.iter().map(appended), ", ")
-            )
+            let left = left.iter().map(appended);
+            format!("Apache Kafka appended: {}", join(left, ", "))
         }
         Seen::Over => "everything was read".to_owned(),
     }
@@ -69,14 +67,12 @@ fn request(body: &Request) -> String {
         Request::Fetch {
             max_wait_ms,
             session,
-            wanted,
+            requested,
             ..
         } => {
-            let parts = wanted.iter();
-            let parts = join(
-                parts.map(|(named, from, _)| format!("{named} from {from}")),
-                ", ",
-            );
+            let parts = requested.iter();
+            let parts = parts.map(|(named, from, _)| format!("{named} from {from}"));
+            let parts = join(parts, ", ");
             format!("Fetch session {session:?} wait {max_wait_ms} ms: {parts}")
         }
         Request::Modern(request) => format!("{request:x?}"),

@@ -126,7 +126,7 @@ pub struct World {
     store: store::Traffic,
     nodes: Vec<Node>,
     /// The nodes that may want a turn, as one bit each.
-    stirred: u8,
+    touched: u8,
     fault_log: FaultLog,
     clients: Vec<Client>,
     applications: Option<Applications>,
@@ -181,7 +181,7 @@ impl World {
             env: Environment::new(draw, &script.topology, weather, &script.chances),
             nodes: script.topology.ids().map(Node::new).collect(),
             store: store::Traffic::default(),
-            stirred: 0,
+            touched: 0,
             fault_log,
             clients: Vec::new(),
             applications: None,
@@ -328,9 +328,9 @@ impl World {
         if checks_phase {
             self.advance_phase();
         }
-        while self.stirred != 0 {
-            let next = self.stirred.trailing_zeros();
-            self.stirred &= self.stirred - 1;
+        while self.touched != 0 {
+            let next = self.touched.trailing_zeros();
+            self.touched &= self.touched - 1;
             self.plan_turn(NodeId(next as i32 + 1));
         }
     }
@@ -338,8 +338,8 @@ impl World {
     fn happen(&mut self, what: ScheduledEvent) {
         match what {
             ScheduledEvent::Net(event) => {
-                let (net, mut air) = self.env.air(self.now);
-                net.happen(event, &mut air, &mut self.notifications);
+                let (net, mut ctx) = self.env.network(self.now);
+                net.happen(event, &mut ctx, &mut self.notifications);
             }
             ScheduledEvent::Host(life, event) => {
                 if let Some((process, mut outside)) = self.outside_life(life) {
@@ -424,17 +424,17 @@ impl World {
         if let Some(export) = &mut self.export {
             export.see(self.now, node, seen);
         }
-        self.judge(node, |oracles, stage| oracles.see(stage, seen));
+        self.check(node, |oracles, stage| oracles.see(stage, seen));
     }
 
     /// Checks all state of all nodes.
     fn sweep(&mut self) {
         for id in self.script.topology.ids() {
-            self.judge(id, |oracles, stage| oracles.sweep(stage));
+            self.check(id, |oracles, stage| oracles.sweep(stage));
         }
     }
 
-    fn judge(&mut self, node: NodeId, judge: impl FnOnce(&mut Oracles, &Stage<'_>) -> Verdict) {
+    fn check(&mut self, node: NodeId, check: impl FnOnce(&mut Oracles, &Stage<'_>) -> Verdict) {
         let Some(oracles) = &mut self.oracles else {
             return;
         };
@@ -452,7 +452,7 @@ impl World {
             nodes: &views[..self.nodes.len()],
             observer: &self.observer,
         };
-        if let Err(mut violation) = judge(oracles, &stage) {
+        if let Err(mut violation) = check(oracles, &stage) {
             if self.script.is_cluster() {
                 violation.what += &format!(" [on node {node}]");
             }
@@ -497,7 +497,7 @@ impl World {
     }
 
     fn node(&mut self, id: NodeId) -> &mut Node {
-        self.stirred |= 1 << index(id);
+        self.touched |= 1 << index(id);
         &mut self.nodes[index(id)]
     }
 
@@ -505,8 +505,8 @@ impl World {
         self.nodes.iter().filter_map(Node::broker)
     }
 
-    fn air(&mut self) -> (&mut Net, NetContext<'_>) {
-        self.env.air(self.now)
+    fn network(&mut self) -> (&mut Net, NetContext<'_>) {
+        self.env.network(self.now)
     }
 
     /// The process `life` and its surroundings, if it is still running.
@@ -514,7 +514,7 @@ impl World {
         let at = index(node_of(life));
         let node = &mut self.nodes[at];
         let process = node.process.as_mut().filter(|_| node.life == life)?;
-        self.stirred |= 1 << at;
+        self.touched |= 1 << at;
         Some((process, self.env.outside(self.now, life)))
     }
 }

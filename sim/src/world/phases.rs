@@ -14,7 +14,7 @@ use ottla_broker::ReplicaView;
 use ottla_machine::{Machine, Time};
 
 use super::{Phase, World};
-use crate::client::{Client, Hurt};
+use crate::client::{Client, CorruptData};
 use crate::environment::agenda::{FaultEnd, ScheduledEvent};
 use crate::environment::net::NODE;
 use crate::history::{Death, Partition, Seen};
@@ -37,8 +37,8 @@ impl World {
             hardware.dice.stop();
             (hardware.full, hardware.stalled) = (false, 0);
         }
-        let (net, mut air) = self.air();
-        net.heal(&mut air);
+        let (net, mut ctx) = self.network();
+        net.heal(&mut ctx);
         self.keep_hogs_from_reading();
         self.each_client(Client::finish);
         self.finish_users();
@@ -98,7 +98,7 @@ impl World {
     fn unsettled_group(&mut self) -> Option<String> {
         let live = Vec::from_iter(self.clients.iter().filter_map(Client::live_member));
         let mut why = None;
-        self.judge(NODE, |oracles, stage| {
+        self.check(NODE, |oracles, stage| {
             why = oracles.unsettled_group(stage, &live);
             Ok(())
         });
@@ -144,7 +144,7 @@ impl World {
                 wall: self.clock.confirmed(id, self.now, self.script.is_cluster()),
                 is_receiving: self.env.net.is_draining(id),
             };
-            self.judge(id, |oracles, stage| oracles.rested(stage, rest));
+            self.check(id, |oracles, stage| oracles.rested(stage, rest));
         }
         self.phase = Phase::Stopping;
         let disks = self.env.nodes.iter();
@@ -186,25 +186,25 @@ impl World {
             _ => return false,
         };
         // The operator has given up the holes. A transaction whose marker was in one stays open.
-        let is_hurt = |it: &ReplicaView<'_>| {
+        let is_corrupt = |it: &ReplicaView<'_>| {
             !self.script.is_cluster()
                 && self.fault_log.is_damaged(Partition::of(it))
                 && (it.damaged || it.last_stable_offset < it.high_watermark)
         };
-        let logs = Vec::from_iter(self.brokers().flat_map(|it| it.logs()).filter(is_hurt));
-        let mut hurt = Hurt {
+        let logs = Vec::from_iter(self.brokers().flat_map(|it| it.logs()).filter(is_corrupt));
+        let mut corrupt = CorruptData {
             partitions: logs.iter().map(Partition::of).collect(),
             groups: logs.iter().any(|it| it.topic == group_log::TOPIC),
         };
-        self.judge(NODE, |oracles, stage| {
-            hurt.partitions.extend(oracles.hanging_partitions(stage));
+        self.check(NODE, |oracles, stage| {
+            corrupt.partitions.extend(oracles.hanging_partitions(stage));
             Ok(())
         });
         let busy: Vec<usize> = (0..self.clients.len())
             .filter(|place| !self.clients[*place].is_idle())
             .collect();
         for place in &busy {
-            if !self.clients[*place].abandon_corrupt(&hurt) {
+            if !self.clients[*place].abandon_corrupt(&corrupt) {
                 return false;
             }
             self.wake(*place);

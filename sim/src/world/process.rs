@@ -55,7 +55,7 @@ impl From<Crash> for Death {
 #[derive(Debug, Default)]
 pub(crate) struct TurnOutcome {
     /// The broker's replies to commands.
-    pub tells: Vec<BrokerReply>,
+    pub replies: Vec<BrokerReply>,
     /// Its log messages.
     pub notes: Vec<Note>,
     /// The crash that interrupted the effects.
@@ -288,7 +288,7 @@ impl Process {
             watch.effect(&effect);
             self.tls.on_effect(&effect);
             match effect {
-                Effect::Reply(notification) => turned.tells.push(notification),
+                Effect::Reply(notification) => turned.replies.push(notification),
                 Effect::Note(note) => turned.notes.push(note),
                 Effect::Store(op, what) => turned.requests.push((op, what)),
                 Effect::Work(op, job) => {

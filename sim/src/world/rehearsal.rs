@@ -24,7 +24,7 @@ impl World {
             return;
         }
         let verdict = match self.copy(self.script.topology.clone()).restarted() {
-            Ok(copy) => self.judge_copy(&copy),
+            Ok(copy) => self.check_copy(&copy),
             Err(why) => fired!("a restart on a copy of the disks, without faults: {why}"),
         };
         if let Err(violation) = verdict {
@@ -32,9 +32,9 @@ impl World {
         }
     }
 
-    fn judge_copy(&mut self, copy: &World) -> Verdict {
+    fn check_copy(&mut self, copy: &World) -> Verdict {
         for (id, note) in &copy.alarms {
-            self.judge(*id, |oracles, stage| oracles.logged(stage, note));
+            self.check(*id, |oracles, stage| oracles.logged(stage, note));
         }
         let Some(oracles) = &mut self.oracles else {
             return Ok(());

@@ -61,24 +61,24 @@ pub enum Lane {
 /// The text of the trace.
 #[derive(Clone, Debug, Default)]
 pub struct Lines {
-    wanted: bool,
+    is_enabled: bool,
     lines: Vec<String>,
     /// The last offsets written for each log.
     cursors: BTreeMap<(NodeId, String), [i64; 5]>,
 }
 
 impl Lines {
-    /// Lines are recorded only if `wanted`.
-    pub fn new(wanted: bool) -> Lines {
+    /// Lines are recorded only if `is_enabled`.
+    pub fn new(is_enabled: bool) -> Lines {
         Lines {
-            wanted,
+            is_enabled,
             ..Lines::default()
         }
     }
 
     /// Records a line, if tracing is on.
     pub fn trace(&mut self, at: Nanos, lane: Lane, what: impl FnOnce() -> String) {
-        if !self.wanted {
+        if !self.is_enabled {
             return;
         }
         let lane = match lane {
@@ -101,7 +101,7 @@ impl Lines {
         node: NodeId,
         logs: impl Iterator<Item = ReplicaView<'a>>,
     ) {
-        if !self.wanted {
+        if !self.is_enabled {
             return;
         }
         for replica in logs.filter(ReplicaView::is_open) {

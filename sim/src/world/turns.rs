@@ -188,7 +188,7 @@ impl World {
         let Some(process) = &mut node.process else {
             return;
         };
-        let Some(wanted) = process
+        let Some(due) = process
             .wants_turn(self.now)
             .filter(|it| process.turn_at.is_none_or(|known| *it < known))
         else {
@@ -197,7 +197,7 @@ impl World {
         let n = process.turns + (u64::from(node.life) << 40);
         let weather = &self.script.weather;
         let late = weather.wake.draw(self.env.draw, Domain::TurnDelay, 0, n);
-        let at = (wanted + late).max(node.paused);
+        let at = (due + late).max(node.paused);
         if process.turn_at.is_none_or(|known| at < known) {
             process.turn_at = Some(at);
             self.env.agenda.at(at, ScheduledEvent::Turn(node.life));
@@ -206,7 +206,7 @@ impl World {
 
     pub(super) fn on_turn(&mut self, life: u32) {
         let (id, now) = (node_of(life), self.now);
-        self.stirred |= 1 << index(id);
+        self.touched |= 1 << index(id);
         let node = &mut self.nodes[index(id)];
         let is_due = |process: &&mut Process| node.life == life && process.turn_at == Some(now);
         let Some(process) = node.process.as_mut().filter(is_due) else {
@@ -256,9 +256,9 @@ impl World {
             self.notify(Lane::Cluster, id, &Seen::Cluster(&event));
         }
         self.observe(id, &history, &followers);
-        self.judge(id, |oracles, stage| oracles.settled(stage, &replicas));
+        self.check(id, |oracles, stage| oracles.settled(stage, &replicas));
         if sweeps {
-            self.judge(id, |oracles, stage| oracles.sweep(stage));
+            self.check(id, |oracles, stage| oracles.sweep(stage));
         }
         self.after_turn(id, turned);
     }
@@ -276,7 +276,7 @@ impl World {
             return;
         }
         match self.oracles {
-            Some(_) => self.judge(id, |oracles, stage| oracles.logged(stage, note)),
+            Some(_) => self.check(id, |oracles, stage| oracles.logged(stage, note)),
             None => self.alarms.push((id, note.clone())),
         }
     }
@@ -401,7 +401,7 @@ impl World {
         for (op, what) in turned.requests {
             self.call_store(life, op, what);
         }
-        for reply in turned.tells {
+        for reply in turned.replies {
             match reply {
                 BrokerReply::LogLevels(_) => {}
                 BrokerReply::Ready => {

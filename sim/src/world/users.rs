@@ -59,10 +59,10 @@ impl World {
         if let Some(ClientSocketEvent::Received(_, bytes)) = event {
             self.hash.bytes(bytes);
         }
-        let (net, air) = self.env.air(self.now);
+        let (net, ctx) = self.env.network(self.now);
         let mut context = UserContext {
             net,
-            air,
+            ctx,
             script: &self.script,
             image: self.observer.image(),
             wall: self.clock.wall(self.now),
@@ -96,8 +96,8 @@ impl World {
 
     fn wake_user(&mut self, place: usize) {
         let user = &mut self.users[place];
-        let wanted = user.wake_at().map(|at| at.max(self.now));
-        if let Some(at) = wanted.filter(|at| user.awake.is_none_or(|known| *at < known)) {
+        let due = user.wake_at().map(|at| at.max(self.now));
+        if let Some(at) = due.filter(|at| user.awake.is_none_or(|known| *at < known)) {
             user.awake = Some(at);
             let event = ScheduledEvent::Client(user.client);
             self.schedule(at, event);

@@ -83,8 +83,8 @@ impl World {
     }
 
     pub(super) fn send_as_operator(&mut self, id: NodeId, listener: u16, frame: Bytes) {
-        let (net, mut air) = self.air();
-        let link = net.connect(OPERATOR, id, listener, &mut air);
+        let (net, mut ctx) = self.network();
+        let link = net.connect(OPERATOR, id, listener, &mut ctx);
         let mechanism = self.script.security.as_ref().map(|it| it.controllers);
         let (login, first) = PipelinedLogin::start(mechanism, accounts::NODE).unwrap_or_default();
         self.voter_changes
@@ -112,14 +112,14 @@ impl World {
         {
             return;
         }
-        let (net, mut air) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.network(self.now);
         match event {
             ClientSocketEvent::Connected(link) => {
-                net.client_send(*link, self.voter_changes[link].0.clone(), &mut air);
+                net.client_send(*link, self.voter_changes[link].0.clone(), &mut ctx);
             }
             ClientSocketEvent::Received(link, _) | ClientSocketEvent::Gone(link) => {
                 self.voter_changes.remove(link);
-                net.client_close(*link, &mut air);
+                net.client_close(*link, &mut ctx);
             }
             ClientSocketEvent::HungUp(_) => {}
         }

@@ -43,9 +43,9 @@ pub(crate) fn response(request: Frame, body: &Request, frame: &Bytes) -> Result<
         Request::InitProducerId => init_producer_id(reader, version),
         Request::Produce { parts, .. } => produce(reader, version, Parts::of(parts)),
         Request::Fetch {
-            wanted, session, ..
+            requested, session, ..
         } => {
-            let parts = Parts::new(wanted.iter().map(|(named, ..)| named));
+            let parts = Parts::new(requested.iter().map(|(named, ..)| named));
             let is_full = session.1 <= 0;
             fetch(reader, version, parts, is_full)
         }

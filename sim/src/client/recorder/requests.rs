@@ -220,15 +220,16 @@ impl Decoder<'_> {
                 session.insert(named, (it.fetch_offset, it.partition_max_bytes, epoch));
             }
         }
-        let wanted = session.iter();
-        let wanted = wanted.map(|(named, (offset, bytes, _))| (named.clone(), *offset, *bytes));
+        let requested = session.iter();
+        let requested =
+            requested.map(|(named, (offset, bytes, _))| (named.clone(), *offset, *bytes));
         let body = Request::Fetch {
             max_wait_ms: request.max_wait_ms,
             min_bytes: request.min_bytes,
             max_bytes: request.max_bytes,
             committed: request.isolation_level == 1,
             session: (request.session_id, request.session_epoch),
-            wanted: wanted.collect(),
+            requested: requested.collect(),
             epochs: session.values().map(|(.., epoch)| *epoch).collect(),
         };
         self.sender.sessions.insert(self.node, session);

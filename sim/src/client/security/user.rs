@@ -36,7 +36,7 @@ const REQUESTS: u32 = 1_000_000;
 #[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct UserContext<'a> {
     pub net: &'a mut Net,
-    pub air: NetContext<'a>,
+    pub ctx: NetContext<'a>,
     pub script: &'a Script,
     /// The committed metadata.
     pub image: &'a Image,
@@ -113,11 +113,11 @@ impl User {
         if let Some(event) = event {
             self.on_net(event, cx);
         }
-        if let Some(late) = self.attempt.take_if(|it| it.deadline <= cx.air.now) {
+        if let Some(late) = self.attempt.take_if(|it| it.deadline <= cx.ctx.now) {
             self.close(late.node, cx);
         }
         if self.attempt.is_none()
-            && let Some(step) = self.steps.pop_front_if(|it| it.at <= cx.air.now)
+            && let Some(step) = self.steps.pop_front_if(|it| it.at <= cx.ctx.now)
         {
             self.begin(step, cx);
         }
@@ -149,13 +149,13 @@ impl User {
 
     fn close(&mut self, node: NodeId, cx: &mut UserContext<'_>) {
         if let Some(connection) = self.connections.remove(&node) {
-            cx.net.client_close(connection.link, &mut cx.air);
+            cx.net.client_close(connection.link, &mut cx.ctx);
         }
     }
 
     fn begin(&mut self, step: Step, cx: &mut UserContext<'_>) {
         let entity = u64::from(self.client) << 32 | u64::from(step.number);
-        let mut stream = cx.air.draw.stream(Domain::ClientThink, entity);
+        let mut stream = cx.ctx.draw.stream(Domain::ClientThink, entity);
         let brokers: Vec<NodeId> = cx.script.topology.brokers().collect();
         let any = *stream.pick(&brokers);
         let node = leader(&step.action, cx.image)
@@ -167,14 +167,14 @@ impl User {
         let connection = self.connections.entry(node).or_insert_with(|| Connection {
             link: cx
                 .net
-                .connect(self.client, node, accounts::LISTENER, &mut cx.air),
+                .connect(self.client, node, accounts::LISTENER, &mut cx.ctx),
             ..Connection::default()
         });
         let attempt = Attempt {
             step,
             stream,
             node,
-            deadline: cx.air.now + TIMEOUT,
+            deadline: cx.ctx.now + TIMEOUT,
             sent: None,
             exchange: None,
         };
@@ -208,7 +208,7 @@ impl User {
         let stored = |user: &str| accounts::stored_password(cx.image, user, code);
         self.password = stored(&self.name).unwrap_or(self.password);
         let other = accounts::other_user(&self.name);
-        let is_due = self.connections[&attempt.node].login_at <= cx.air.now;
+        let is_due = self.connections[&attempt.node].login_at <= cx.ctx.now;
         let (user, password) = match attempt.step.login {
             Login::Own if is_due => (&*self.name, self.password),
             Login::Own | Login::Skipped => return None,
@@ -280,7 +280,7 @@ impl User {
             client: self.client,
             node: attempt.node,
             link: self.connection(attempt).link,
-            at: cx.air.now,
+            at: cx.ctx.now,
             body,
         });
         cx.events.push((Arc::clone(&request), None));
@@ -294,7 +294,7 @@ impl User {
         frame: Bytes,
         cx: &mut UserContext<'_>,
     ) {
-        cx.net.client_send(request.link, frame.clone(), &mut cx.air);
+        cx.net.client_send(request.link, frame.clone(), &mut cx.ctx);
         attempt.sent = Some((request, frame));
         self.attempt = Some(attempt);
     }
@@ -358,7 +358,7 @@ impl User {
         let security = cx.script.security.as_ref();
         let session = security.map_or(0, |it| it.session_ms * MS);
         self.connection(&attempt).login_at = match self.reauthenticates {
-            true => cx.air.now + session * 3 / 4,
+            true => cx.ctx.now + session * 3 / 4,
             false => Nanos::MAX,
         };
         cx.events.push((login, Some(Outcome::of(error))));

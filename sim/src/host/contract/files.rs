@@ -74,11 +74,11 @@ impl OpenFile {
         self.n
     }
 
-    /// Registers a change. Returns its start time, `wanted` or later, and its number.
-    pub(super) fn change_begins(&mut self, wanted: Nanos) -> (Nanos, u64) {
+    /// Registers a change. Returns its start time, `requested` or later, and its number.
+    pub(super) fn change_begins(&mut self, requested: Nanos) -> (Nanos, u64) {
         self.unreported.push_back(None);
         let number = self.first + self.unreported.len() as u64 - 1;
-        (after(self.changes, wanted), number)
+        (after(self.changes, requested), number)
     }
 
     /// Records when a change will take effect.
@@ -92,10 +92,10 @@ impl OpenFile {
         self.covered = (self.covered.0.max(at), self.covered.1 + 1);
     }
 
-    /// The start time of a sync, `wanted` or later.
-    pub(super) fn sync_begins(&mut self, wanted: Nanos) -> Nanos {
+    /// The start time of a sync, `requested` or later.
+    pub(super) fn sync_begins(&mut self, requested: Nanos) -> Nanos {
         self.syncs += 1;
-        after(self.covered, wanted)
+        after(self.covered, requested)
     }
 
     /// Ends a sync, and returns whether it shares the failure of another one.
@@ -147,12 +147,12 @@ impl OpenFile {
     }
 }
 
-/// `wanted`, or a time after the pending operations if that is later.
-fn after((last, pending): (Nanos, u32), wanted: Nanos) -> Nanos {
+/// `requested`, or a time after the pending operations if that is later.
+fn after((last, pending): (Nanos, u32), requested: Nanos) -> Nanos {
     if pending > 0 {
-        wanted.max(last + 1)
+        requested.max(last + 1)
     } else {
-        wanted
+        requested
     }
 }
 

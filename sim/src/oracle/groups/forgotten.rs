@@ -221,7 +221,7 @@ mod tests {
 
     #[track_caller]
     fn assert_may_be_removed(rig: &mut Rig<Watcher>, since: Nanos, expected: bool) {
-        rig.judge(None, |watcher, scene| {
+        rig.check(None, |watcher, scene| {
             assert_eq!(watcher.0.since(scene, &Arc::from("g1"), since), expected);
         });
     }

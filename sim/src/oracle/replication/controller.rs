@@ -151,12 +151,12 @@ impl Oracle for Controller {
                 "transaction.state.log.replication.factor",
             ),
         ] {
-            let wanted = scene.script.setting(setting).unwrap_or(brokers.min(3));
+            let expected = scene.script.setting(setting).unwrap_or(brokers.min(3));
             let topic = scene.observer.image().topic_named(name);
             let mut partitions = topic.into_iter().flat_map(|it| &it.partitions);
-            if let Some(few) = partitions.find(|it| (it.replicas.len() as u64) < wanted) {
+            if let Some(few) = partitions.find(|it| (it.replicas.len() as u64) < expected) {
                 return fired!(
-                    "{name} should have {wanted} replicas: {}",
+                    "{name} should have {expected} replicas: {}",
                     describe_assignment(few)
                 );
             }

@@ -53,8 +53,8 @@ impl Oracle for Failover {
             self.controller = scene.observer.controller.map(|it| it.0);
             return Ok(());
         };
-        let ailments: Vec<_> = scene.fault_log.ailments(scene.at).collect();
-        let [(lost, Entry::Away { .. })] = ailments[..] else {
+        let impairments: Vec<_> = scene.fault_log.impairments(scene.at).collect();
+        let [(lost, Entry::Away { .. })] = impairments[..] else {
             return Ok(());
         };
         let is_only_fault = faults.all(|(at, it)| at == since && matches!(it, Entry::Away { .. }));

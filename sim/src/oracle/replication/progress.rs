@@ -144,8 +144,8 @@ impl Progress {
 
 /// Whether all faults of a node are of this kind.
 fn has_only(scene: &Scene<'_>, node: NodeId, is_kind: impl Fn(&Entry) -> bool) -> bool {
-    let mut ailments = scene.fault_log.ailments(scene.at);
-    ailments.all(|(id, entry)| id != node || is_kind(entry))
+    let mut impairments = scene.fault_log.impairments(scene.at);
+    impairments.all(|(id, entry)| id != node || is_kind(entry))
 }
 
 type Stalled = Vec<((NodeId, Partition, &'static str), i64)>;
@@ -168,7 +168,7 @@ struct Nodes {
 fn healthy_majority(scene: &Scene<'_>) -> Option<Nodes> {
     let (script, observer) = (scene.script, scene.observer);
     let (mut away, mut half_alive) = (Vec::new(), Vec::new());
-    for (id, entry) in scene.fault_log.ailments(scene.at) {
+    for (id, entry) in scene.fault_log.impairments(scene.at) {
         let node = scene.view(id);
         match entry {
             Entry::Late {

@@ -67,9 +67,9 @@ impl Oracle for Fencing {
 impl Fencing {
     fn requested(&self, scene: &Scene<'_>, sent: &SentRequest) -> Vec<RequestedEpoch> {
         let (parts, epochs): (Vec<&Named>, _) = match &sent.body {
-            Request::Fetch { wanted, epochs, .. } => {
-                (wanted.iter().map(|of| &of.0).collect(), epochs)
-            }
+            Request::Fetch {
+                requested, epochs, ..
+            } => (requested.iter().map(|of| &of.0).collect(), epochs),
             Request::ListOffsets { parts, epochs, .. } => {
                 (parts.iter().map(|of| &of.0).collect(), epochs)
             }

@@ -159,7 +159,7 @@ fn round_trip(scene: &Scene<'_>, sent: &SentRequest) -> Nanos {
 pub(crate) fn payload_bytes(sent: &SentRequest) -> u64 {
     let bytes = match &sent.body {
         Request::Produce { parts, .. } => parts.iter().map(|(_, batch)| batch.bytes).sum(),
-        Request::Fetch { wanted, .. } => 100 * wanted.len(),
+        Request::Fetch { requested, .. } => 100 * requested.len(),
         Request::ListOffsets { parts, .. } => 50 * parts.len(),
         Request::Group(body) => group_request_bytes(body),
         Request::Transaction(TransactionRequest::Commit { parts, .. }) => commit_bytes(parts),

@@ -314,7 +314,7 @@ mod tests {
         let mut rig = Rig::<HighWatermarks>::with("log.flush.on.ack", &flush_on_ack.to_string());
         passes(rig.sweep(Some(&broker)));
         change(&mut log);
-        rig.judge(None, |oracle, scene| oracle.check_leader(scene, &log))
+        rig.check(None, |oracle, scene| oracle.check_leader(scene, &log))
     }
 
     #[test]

@@ -56,7 +56,7 @@ fn check_duration(scene: &Scene<'_>, sent: &SentRequest, how: &str) -> Verdict {
     let Request::Fetch {
         max_wait_ms,
         max_bytes,
-        wanted,
+        requested,
         ..
     } = &sent.body
     else {
@@ -67,9 +67,9 @@ fn check_duration(scene: &Scene<'_>, sent: &SentRequest, how: &str) -> Verdict {
     }
     let wait = timeout(0.max(*max_wait_ms));
     let quiet = scene.fault_log.quiet_for(sent.client);
-    let due = sent.at.max(quiet) + wait + slack(scene, wanted, *max_bytes);
+    let due = sent.at.max(quiet) + wait + slack(scene, requested, *max_bytes);
     require!(
-        scene.at <= due || scene.at <= due + opening(scene, wanted),
+        scene.at <= due || scene.at <= due + opening(scene, requested),
         "fetch #{} with max_wait_ms={max_wait_ms} {how} after {} ms",
         sent.number,
         (scene.at - sent.at) / MS
@@ -119,7 +119,7 @@ fn check_empty(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched)]
     let Request::Fetch {
         max_wait_ms,
         min_bytes,
-        wanted,
+        requested,
         ..
     } = &sent.body
     else {
@@ -135,8 +135,8 @@ fn check_empty(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched)]
     }
     // An offset that one turn reports is visible to fetches by the end of that turn.
     let known = sent.at + wait.saturating_sub(shortly(scene));
-    let mut wanted = wanted.iter();
-    match wanted.find_map(|(named, from, _)| readable(scene, sent, named, *from, known)) {
+    let mut requested = requested.iter();
+    match requested.find_map(|(named, from, _)| readable(scene, sent, named, *from, known)) {
         Some(what) => fired!(
             "fetch #{} returned nothing after {max_wait_ms} ms, but {what}",
             sent.number
@@ -148,7 +148,9 @@ fn check_empty(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched)]
 /// Checks that a response omits no readable partition.
 fn check_omitted(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched)]) -> Verdict {
     let Request::Fetch {
-        max_bytes, wanted, ..
+        max_bytes,
+        requested,
+        ..
     } = &sent.body
     else {
         return Ok(());
@@ -159,12 +161,15 @@ fn check_omitted(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched
     let largest = largest(scene);
     // The first batch of a response is complete even if it exceeds the limit.
     let takes = |bytes: &i32| limit(bytes).max(largest);
-    let all = wanted.iter().map(|(.., bytes)| takes(bytes)).sum::<u64>();
+    let all = requested
+        .iter()
+        .map(|(.., bytes)| takes(bytes))
+        .sum::<u64>();
     if all > most || scene.fault_log.stops_since(sent.at) {
         return Ok(());
     }
     let known = sent.at.saturating_sub(shortly(scene));
-    for (named, from, bytes) in wanted {
+    for (named, from, bytes) in requested {
         let responded = parts.iter().find(|(of, _)| same(named, of));
         if responded.is_some_and(|(_, fetched)| !is_empty(fetched)) {
             continue;
@@ -339,11 +344,13 @@ mod tests {
         rig.at += SECOND;
         let mut body = rig::fetch(&one, 0);
         if let Request::Fetch {
-            wanted, max_bytes, ..
+            requested,
+            max_bytes,
+            ..
         } = &mut body
         {
-            wanted[0].2 = limits[0];
-            wanted.push((rig::topic("t1", 2), 0, limits[1]));
+            requested[0].2 = limits[0];
+            requested.push((rig::topic("t1", 2), 0, limits[1]));
             *max_bytes = total;
         }
         let found = rig::fetched(3, vec![rig::shown(&rig::batch(1, 3), 0)]);

@@ -101,7 +101,7 @@ fn decision_follows_some_state_of_the_window() {
 fn effect_needs_a_request_that_is_not_denied() {
     let mut rig = rig(&[Fact::Acl(allow())]);
     let effect = |rig: &mut Rig<Security>, id| {
-        rig.judge(None, |oracle, scene| {
+        rig.check(None, |oracle, scene| {
             oracle.on_effect(scene, "a record".to_owned(), vec![id])
         })
     };
@@ -118,7 +118,7 @@ fn metadata_changes_exactly_as_acknowledged() {
     let mut rig = rig(&[]);
     let commit = |rig: &mut Rig<Security>, offset, facts: &[Fact]| {
         let facts: super::Facts = facts.iter().cloned().collect();
-        rig.judge(None, |oracle, scene| oracle.on_facts(scene, offset, facts))
+        rig.check(None, |oracle, scene| oracle.on_facts(scene, offset, facts))
     };
     let create = || Body::Action(Action::CreateAcls(vec![allow()]));
     passes(log_in(&mut rig, "admin", 0));

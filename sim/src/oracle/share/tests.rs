@@ -25,7 +25,7 @@ fn may_follow(state: State, requested: &[(u64, i64)]) -> bool {
         &("q0".into(), Partition { topic, index }),
         &Source::default(),
     );
-    let verdict = Rig::<ShareGroups>::new().judge(None, |_, scene| {
+    let verdict = Rig::<ShareGroups>::new().check(None, |_, scene| {
         partition.on_change(scene, of, Change::Snapshot { state, is_idle })
     });
     verdict.is_ok()

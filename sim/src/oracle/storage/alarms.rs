@@ -145,7 +145,7 @@ mod tests {
             level: Level::Warn,
             text: text.to_owned(),
         };
-        rig.judge(None, |_, scene| check(scene, &note))
+        rig.check(None, |_, scene| check(scene, &note))
     }
 
     #[test]

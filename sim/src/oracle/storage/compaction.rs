@@ -135,7 +135,7 @@ mod tests {
         rig.at += later;
         let stored: Newest = stored.iter().map(|(key, at)| (*key, (*at, None))).collect();
         let partition = rig::partition(&t);
-        rig.judge(None, |_, scene| super::check(scene, partition, 0, &stored))
+        rig.check(None, |_, scene| super::check(scene, partition, 0, &stored))
     }
 
     #[test]

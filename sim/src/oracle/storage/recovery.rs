@@ -314,7 +314,7 @@ mod tests {
         let partition = rig::partition(&t);
         let mut known = |last: Option<(i16, i32)>| {
             let known = last.map(|last| (7, last)).into_iter().collect();
-            rig.judge(None, |_, scene| {
+            rig.check(None, |_, scene| {
                 acknowledged(scene, partition, &known, false)
             })
         };

@@ -115,7 +115,7 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// Checks an event, then records it in the ledger.
     pub fn see(&mut self, seen: &Seen<'_>) -> Verdict {
-        self.judge(None, |oracle, scene| oracle.see(scene, seen))?;
+        self.check(None, |oracle, scene| oracle.see(scene, seen))?;
         self.ledger
             .take(self.at, seen, &self.fault_log, &self.media);
         Ok(())
@@ -281,26 +281,26 @@ impl<O: Oracle + Default> Rig<O> {
 
     /// Runs the checks that follow a turn.
     pub fn settled(&mut self, broker: Option<&Broker>) -> Verdict {
-        self.judge(broker, |oracle, scene| oracle.settled(scene, &[]))
+        self.check(broker, |oracle, scene| oracle.settled(scene, &[]))
     }
 
     /// Runs the checks of all state.
     pub fn sweep(&mut self, broker: Option<&Broker>) -> Verdict {
-        self.judge(broker, |oracle, scene| oracle.sweep(scene))
+        self.check(broker, |oracle, scene| oracle.sweep(scene))
     }
 
     /// Checks `broker`, which was started on `left` and now has the rig's disk.
     pub fn rehearsed(&mut self, broker: &Broker, left: &Storage) -> Verdict {
         let rehearsal = Rehearsal { left, lasted: 0 };
-        let judge = |oracle: &mut O, scene: &Scene<'_>| oracle.rehearsed(scene, &rehearsal);
-        self.judge(Some(broker), judge)
+        let check = |oracle: &mut O, scene: &Scene<'_>| oracle.rehearsed(scene, &rehearsal);
+        self.check(Some(broker), check)
     }
 
     /// Calls the oracle with the rig's scene.
-    pub fn judge<T>(
+    pub fn check<T>(
         &mut self,
         broker: Option<&Broker>,
-        judge: impl FnOnce(&mut O, &Scene<'_>) -> T,
+        check: impl FnOnce(&mut O, &Scene<'_>) -> T,
     ) -> T {
         let node = NodeView {
             id: NodeId(1),
@@ -322,7 +322,7 @@ impl<O: Oracle + Default> Rig<O> {
             nodes: &[node],
             observer: &Observer::new(&self.script),
         };
-        judge(&mut self.oracle, &stage.with(&self.ledger))
+        check(&mut self.oracle, &stage.with(&self.ledger))
     }
 }
 
@@ -484,7 +484,7 @@ pub(crate) fn fetch(of: &Named, offset: i64) -> Request {
         max_bytes: 1 << 20,
         committed: false,
         session: (0, -1),
-        wanted: vec![(of.clone(), offset, 1 << 20)],
+        requested: vec![(of.clone(), offset, 1 << 20)],
         epochs: vec![-1],
     }
 }

@@ -120,13 +120,13 @@ impl Cluster {
     pub fn kill(&mut self, id: NodeId) {
         self.nodes[index(id)].1 = None;
         self.env.node(id).media.kill();
-        let (net, mut ctx) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.network(self.now);
         net.process_died(id, &mut ctx);
     }
 
     /// Sends a request on a connection of its own, and ignores the response.
     pub fn send(&mut self, to: NodeId, frame: Bytes) {
-        let (net, mut ctx) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.network(self.now);
         self.unsent
             .insert(net.connect(OPERATOR, to, 0, &mut ctx), frame);
     }
@@ -140,7 +140,7 @@ impl Cluster {
             self.now = self.now.max(at);
             match event {
                 ScheduledEvent::Net(event) => {
-                    let (net, mut ctx) = self.env.air(self.now);
+                    let (net, mut ctx) = self.env.network(self.now);
                     let mut notifications = Vec::new();
                     net.happen(event, &mut ctx, &mut notifications);
                     notifications.into_iter().for_each(|it| self.notify(it));
@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     fn notify(&mut self, notification: Notification) {
-        let (net, mut ctx) = self.env.air(self.now);
+        let (net, mut ctx) = self.env.network(self.now);
         match notification {
             Notification::Node(id, event) => self.call(self.nodes[index(id)].0, |it, outside| {
                 it.net(event, outside)
@@ -224,7 +224,7 @@ impl Cluster {
             let at = now + self.script.weather.job.least;
             self.env.agenda.at(at, ScheduledEvent::Job(life, job));
         }
-        for reply in outcome.tells {
+        for reply in outcome.replies {
             match reply {
                 BrokerReply::Ready | BrokerReply::LogLevels(_) => {}
                 BrokerReply::Stopped(StopReason::Requested { clean: true }) => self.kill(id),
