@@ -62,7 +62,7 @@ impl World {
             let is_checked = self.script.is_cluster() && truth.is_some_and(|it| !it.unclean);
             match hole {
                 Hopeless::Compacted => self.excuse_rollback(partition),
-                Hopeless::Destroyed if is_checked => self.record_unclean(partition),
+                Hopeless::Destroyed if is_checked => self.give_up(partition, &topic),
                 Hopeless::Destroyed => {}
             }
             // The command also ends the wait of a leader that needs this replica's records.
@@ -81,6 +81,15 @@ impl World {
         self.plan_hole_check();
     }
 
+    /// Records that the operator accepts the loss of a partition's records.
+    fn give_up(&mut self, partition: Partition, topic: &str) {
+        self.record_unclean(partition);
+        if topic.starts_with("__") {
+            // Groups and transactions span all other partitions.
+            self.stop_observing("an operator gave up records of a coordinator");
+        }
+    }
+
     /// Elects a leader for each partition that has none, and that for a valid reason has no eligible
     /// replica either.
     fn elect_uncleanly(&mut self) {
@@ -92,10 +101,7 @@ impl World {
             }
         }
         for (partition, topic, broker) in offline {
-            match topic.starts_with("__") {
-                true => self.stop_observing("a coordinator's log needed an unclean election"),
-                false => self.record_unclean(partition),
-            }
+            self.give_up(partition, &topic);
             let request = ElectLeadersRequest {
                 election_type: UNCLEAN,
                 topic_partitions: Some(vec![TopicPartitions {

@@ -169,15 +169,18 @@ impl LogCursor {
                 return;
             }
             self.position = end;
-            if header.next_offset() > self.offset {
-                let gap = (header.base_offset - self.offset).max(0);
+            let batch = StoredBatch {
+                header,
+                gap: (header.base_offset - self.offset).max(0),
+                file: file.node,
+                position,
+            };
+            // A corrupt batch below the log start offset stays, and may claim later offsets.
+            let is_next = self.offset <= header.base_offset
+                || self.offset < header.next_offset() && batch.is_intact(media);
+            if is_next {
                 self.offset = header.next_offset();
-                batches.push(StoredBatch {
-                    header,
-                    gap,
-                    file: file.node,
-                    position,
-                });
+                batches.push(batch);
             }
         }
     }
