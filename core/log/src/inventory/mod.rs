@@ -101,7 +101,9 @@ impl Inventory {
     pub fn truncate(&mut self, end: Offset) {
         self.end = self.end.min(end);
         self.epochs.retain(|(_, start)| *start < end);
-        self.segments.retain(|it| it.base < end);
+        // A segment that starts there stays, empty. The one before it keeps its size, which may be
+        // the only evidence of a hole at its end.
+        self.segments.retain(|it| it.base <= end);
         if let Some(last) = self.segments.last_mut() {
             last.bytes = 0;
             last.aborted = 0;

@@ -109,6 +109,20 @@ fn hole_survives_a_truncation_to_its_end() {
 }
 
 #[test]
+fn listed_hole_survives_a_truncation_to_its_end() {
+    let (world, mut checkpoints) = follower([4, 6, 8, 10, 12]);
+    let mut inventory = world.log.inventory();
+    inventory.truncate(Offset(8));
+    checkpoints.inventory = Some(inventory);
+    checkpoints.recovery_point = Offset(8);
+    let mut disk = world.disk.killed();
+    for base in [4, 12] {
+        drop_segment(&mut disk, base);
+    }
+    assert_eq!(checkpoints.open(disk, 2).holes(), [(4, 8)]);
+}
+
+#[test]
 fn log_that_has_lost_its_end_writes_only_after_the_inventory_is_lowered() {
     let (mut disk, _, checkpoints) = killed();
     for base in [0, 4, 8, 12] {
