@@ -42,6 +42,17 @@ pub struct ListedSegment {
     pub aborted_checksum: u64,
 }
 
+impl ListedSegment {
+    fn of_any_size(base: Offset) -> ListedSegment {
+        ListedSegment {
+            base,
+            bytes: 0,
+            aborted: 0,
+            aborted_checksum: 0,
+        }
+    }
+}
+
 /// The segments and the end that a stored inventory may list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pins {
@@ -64,6 +75,15 @@ impl Pins {
             kept_from: base,
             unchanged_from: base,
             end: Offset(0),
+        }
+    }
+
+    /// The same segments, and a recovery point that is stored beside the inventory.
+    #[must_use]
+    pub fn with_recovery_point(self, point: Offset) -> Pins {
+        Pins {
+            end: self.end.max(point),
+            ..self
         }
     }
 
@@ -102,12 +122,10 @@ impl Inventory {
         self.end = self.end.min(end);
         self.epochs.retain(|(_, start)| *start < end);
         // A segment that starts there stays, empty. The one before it keeps its size, which may be
-        // the only evidence of a hole at its end.
-        self.segments.retain(|it| it.base <= end);
+        // the only evidence of a hole at its end. A truncation to offset 0 removes all files.
+        self.segments.retain(|it| it.base <= end && Offset(0) < end);
         if let Some(last) = self.segments.last_mut() {
-            last.bytes = 0;
-            last.aborted = 0;
-            last.aborted_checksum = 0;
+            *last = ListedSegment::of_any_size(last.base);
         }
     }
 }
@@ -130,12 +148,7 @@ impl Log {
         if segment.size == 0 || segment.end <= self.start || self.flushed <= base {
             return None;
         }
-        let exists = ListedSegment {
-            base,
-            bytes: 0,
-            aborted: 0,
-            aborted_checksum: 0,
-        };
+        let exists = ListedSegment::of_any_size(base);
         let compaction = self.compaction.running.as_ref();
         if compaction.is_some_and(|it| it.may_replace(segment.base)) {
             // A compacted segment has the name of the first one that it replaces.
@@ -152,6 +165,19 @@ impl Log {
             aborted: u32::try_from(aborted).unwrap_or(u32::MAX),
             aborted_checksum: self.aborted.checksum(base, segment.end),
         })
+    }
+
+    /// Removes from a stored inventory of this closed log what a truncation to `end` may remove.
+    pub fn truncate_inventory(&self, inventory: &mut Inventory, end: Offset) {
+        // The truncation cannot shorten a listed segment that an unlisted one follows.
+        // If that one has no size to keep, a compaction may be replacing the unlisted ones.
+        let last_listed = inventory.segments.last().filter(|it| 0 < it.bytes);
+        if let Some((base, last_listed)) = self.segment_base(end).zip(last_listed)
+            && last_listed.base < base
+        {
+            inventory.segments.push(ListedSegment::of_any_size(base));
+        }
+        inventory.truncate(end);
     }
 
     /// Makes a log that has just started to open check its files against a stored inventory.

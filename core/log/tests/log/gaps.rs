@@ -45,7 +45,13 @@ fn killed() -> (Disk, Vec<Stored>, Checkpoints) {
 }
 
 fn drop_segment(disk: &mut Disk, base: i64) {
-    for suffix in ["log", "index", "timeindex", "snapshot"] {
+    let suffixes: &[&str] = match base {
+        // Offset 0 has no snapshot, and the active segment has no indexes.
+        0 => &["log", "index", "timeindex"],
+        12 => &["log", "snapshot"],
+        _ => &["log", "index", "timeindex", "snapshot"],
+    };
+    for suffix in suffixes {
         drop_file(disk, &path(base, suffix));
     }
 }

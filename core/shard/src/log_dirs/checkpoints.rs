@@ -164,8 +164,9 @@ impl Checkpoints {
         self.has_current_inventory = matches || self.has_corrupt_recovery_points;
         // A recovery point has no checksum, and stays too high for a while after a log has lost its
         // end. It would look like a loss, and keep recovery from syncing the records below it.
+        let is_newer = matches || !self.is_from_kafka;
         for (key, entry) in &found.entries {
-            if !self.is_from_kafka && entry.log.end < self.offsets_of(key).recovery_point {
+            if is_newer && entry.log.end < self.offsets_of(key).recovery_point {
                 self.set(RECOVERY, key, Some(entry.log.end.0));
             }
         }
@@ -268,9 +269,10 @@ impl Checkpoints {
 
     /// Sets a replica's recovery point and its entry in the inventory.
     pub fn put(&mut self, key: &CheckpointKey, recovery_point: Offset, entry: InventoryEntry) {
+        let earlier = self.offsets_of(key).recovery_point;
         self.set(RECOVERY, key, Some(recovery_point.0));
         self.set_inventoried(key, offsets_in(&entry));
-        self.changed[INVENTORY] |= self.inventory.put(key, entry);
+        self.changed[INVENTORY] |= self.inventory.put(key, entry, earlier);
     }
 
     /// Sets the offsets of which the inventory has a copy.

@@ -90,12 +90,19 @@ impl StoredInventory {
         self.file.entries.get(key)
     }
 
-    /// Sets a replica's entry. Returns whether it has changed.
-    pub fn put(&mut self, key: &CheckpointKey, entry: InventoryEntry) -> bool {
+    /// Sets a replica's entry, which limits the recovery point on disk once it is saved. Returns
+    /// whether it has changed.
+    pub fn put(
+        &mut self,
+        key: &CheckpointKey,
+        entry: InventoryEntry,
+        recovery_point: Offset,
+    ) -> bool {
         let pins = entry.log.pins();
         let (Some(old), Some(stored)) = (self.file.entries.get_mut(key), self.pins.get_mut(key))
         else {
             self.file.entries.insert(key.clone(), entry);
+            let pins = pins.with_recovery_point(recovery_point);
             self.pins.insert(key.clone(), StoredPins::of(pins));
             return true;
         };
@@ -114,9 +121,10 @@ impl StoredInventory {
 
     /// The segments of a replica that a crash may find listed.
     pub fn pins(&self, key: &CheckpointKey) -> Pins {
+        let known = self.pins.get(key).map_or(Pins::NONE, |it| it.since_durable);
         match self.has_unknown_file {
-            true => Pins::ALL,
-            false => self.pins.get(key).map_or(Pins::NONE, |it| it.since_durable),
+            true => known.union(Pins::ALL),
+            false => known,
         }
     }
 

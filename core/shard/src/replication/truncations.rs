@@ -26,11 +26,9 @@ impl Truncations {
         dirs: &mut LogDirs,
     ) {
         let (key, checkpoints) = (partition.key(), &mut dirs[partition.dir].checkpoints);
-        let truncation = partition
-            .truncation
-            .as_mut()
-            .expect("the log was closed for truncation");
-        let (old, end) = (checkpoints.offsets_of(&key), truncation.target.end());
+        let was_closed = "the log was closed for truncation";
+        let target = partition.truncation.expect(was_closed).target;
+        let (old, end) = (checkpoints.offsets_of(&key), target.end());
         // A crash may keep any subset of the checkpoint files. So only the start offset may exceed
         // what the old log has reached.
         let entry = checkpoints.entry(&key, partition.id);
@@ -38,12 +36,14 @@ impl Truncations {
         lowered.topic_id = partition.id.topic_id.0;
         lowered.high_watermark = old.high_watermark.min(end);
         lowered.cleaned = old.cleaned.min(end);
-        lowered.log_start = match truncation.target {
+        lowered.log_start = match target {
             TruncationTarget::RestartAt(start) => start,
             _ => old.log_start,
         };
-        lowered.log.truncate(end);
+        let log = partition.replica().expect(was_closed).log();
+        log.truncate_inventory(&mut lowered.log, end);
         checkpoints.put(&key, old.recovery_point.min(end), lowered);
+        let truncation = partition.truncation.as_mut().expect(was_closed);
         truncation.save = checkpoints.next_save();
         truncation.closed_at = now.mono;
         if truncation.save.is_some() {
