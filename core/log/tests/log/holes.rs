@@ -1,10 +1,10 @@
 //! Opens logs with a doubtful start or end or with unreadable pages, and truncates near holes.
 
 use ottla_log::{LogConfig, LogPhase};
-use ottla_machine::{Fault, Offset};
+use ottla_machine::{Fault, Offset, ProducerId};
 use ottla_testdisk::Disk;
 
-use crate::harness::{World, drop_file, plain, strays};
+use crate::harness::{World, drop_file, idempotent, plain, strays};
 use crate::history::{
     Checkpoints, Stored, contents, crashed, edit, named, path, regular, response,
 };
@@ -345,4 +345,72 @@ fn metadata_log_is_truncated_or_corrupt_but_has_no_hole() {
     assert_eq!(world.contents(), contents(&batches[..5]));
     assert_eq!(world.log.unconfirmed_end(), None);
     assert_eq!(world.disk.names(""), ["t-0"]);
+}
+
+/// Opens a log with segments at 0, 5, 6 and 7. The first has a batch of producer 9, a transaction
+/// of producer 7 whose marker is a hole, and an open transaction of producer 6.
+fn with_skipped_marker(is_tiered: bool) -> (World, Checkpoints) {
+    let mut world = World::new(LogConfig {
+        tiered: is_tiered,
+        uploads: is_tiered,
+        ..LogConfig::default()
+    });
+    world.append(idempotent(9, 0, 0, 1), 0).expect("appended");
+    world.append_transactional(7, 0, 0);
+    world.append_marker(7, true, 0);
+    world.append_transactional(6, 0, 0);
+    for _ in 0..3 {
+        world.append(plain(1, 9, 999_000), 0).expect("appended");
+        world.run();
+        world.log.request_roll();
+        world.run();
+    }
+    let (mut disk, batches, mut checkpoints) = crashed(world);
+    checkpoints.recovery_point = Offset(0);
+    batches[2].corrupt(&mut disk);
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(named(&world.disk, "unreplayed"), [2]);
+    (world, checkpoints)
+}
+
+/// Deletes that log's segments below `end`.
+fn delete_below(world: &mut World, end: i64) {
+    world.log.set_high_watermark(Offset(7));
+    world.log.set_uploaded(Offset(end));
+    if !world.config.tiered {
+        world.log.advance_start(Offset(end));
+    }
+    // The first check may have to write a snapshot.
+    for _ in 0..2 {
+        world.log.retain(world.now, &mut world.fx, &mut Vec::new());
+        world.run();
+    }
+    assert_eq!(named(&world.disk, "log")[0], end);
+}
+
+#[test]
+fn producers_survive_the_deletion_of_a_skipped_hole() {
+    for (is_tiered, restarts) in [(true, false), (true, true), (false, false), (false, true)] {
+        let (mut world, checkpoints) = with_skipped_marker(is_tiered);
+        if restarts {
+            // This removes the snapshot at offset 5, so retention relies on a later one.
+            world = checkpoints.restart(world);
+        }
+        delete_below(&mut world, 5);
+        for _ in 0..3 {
+            world = (checkpoints.updated(&world)).open(world.disk.killed(), 2);
+            assert!(!world.log.has_unreplayed_holes());
+            assert_eq!(named(&world.disk, "unreplayed").is_empty(), !restarts);
+            assert!(world.log.is_in_transaction(ProducerId(6), 0));
+            assert_eq!(world.log.first_unstable_offset(), None);
+            let retry = world.append(idempotent(9, 0, 0, 1), 0).expect("known");
+            assert!(retry.duplicate);
+        }
+        if !is_tiered {
+            delete_below(&mut world, 7);
+            let world = checkpoints.restart(world);
+            assert_eq!(named(&world.disk, "unreplayed"), []);
+            assert!(world.log.is_in_transaction(ProducerId(6), 0));
+        }
+    }
 }
