@@ -232,6 +232,16 @@ impl Candidate<'_> {
 
     /// Whether a longer log may have committed records that this one lacks.
     fn needs(&self, peer: &Peer, log: &PeerLog) -> bool {
+        let can_supply = |log: &PeerLog| {
+            log.supply == Supply::Possible && self.end < log.end && self.committed <= log.end
+        };
+        if self
+            .logs()
+            .any(|(peer, log)| is_witness(peer, log) && can_supply(log))
+        {
+            // The witness has those records too, even if its high watermark lags.
+            return false;
+        }
         let is_covered = self.witness_end().map(|it| it <= self.end);
         let may_lack = match is_covered {
             _ if self.unconfirmed_end.is_none() => false,
@@ -359,6 +369,22 @@ mod tests {
         committed.high_watermark = Offset(6);
         let peers = outdated(committed, later);
         assert_eq!(in_doubt(&peers).next_step(), Step::Fetch(A));
+    }
+
+    #[test]
+    fn candidate_fetches_from_a_witness_instead_of_waiting_for_a_hole() {
+        let mut blocked = log(8);
+        blocked.high_watermark = Offset(8);
+        blocked.supply = Supply::Hole;
+        let mut peers = outdated(blocked, log(9));
+        let step = |peers: &[Peer]| {
+            let mut candidate = in_doubt(peers);
+            candidate.committed = Offset(8);
+            candidate.next_step()
+        };
+        assert_eq!(step(&peers), Step::WaitForBlocked(A));
+        peers[1].is_eligible = true;
+        assert_eq!(step(&peers), Step::Fetch(B));
     }
 
     #[test]
