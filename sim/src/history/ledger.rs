@@ -113,19 +113,16 @@ pub struct Sent {
     pub index: i32,
     /// How many times it was sent.
     pub times: u32,
-    /// When it was first sent.
-    first_at: Nanos,
     /// Whether it was retried without idempotence, or after its producer may have expired.
     may_be_duplicated: bool,
 }
 
 impl Sent {
-    fn new(at: Nanos, topic: &Arc<str>, index: i32, batch: &Arc<Batch>) -> Sent {
+    fn new(topic: &Arc<str>, index: i32, batch: &Arc<Batch>) -> Sent {
         Sent {
             batch: Arc::clone(batch),
             topic: Arc::clone(topic),
             index,
-            first_at: at,
             ..Sent::default()
         }
     }
@@ -390,7 +387,7 @@ impl Ledger {
         match &sent.body {
             Request::Produce { parts, .. } => {
                 for (named, batch) in parts {
-                    self.sending(at, named, batch);
+                    self.sending(named, batch);
                     if batch.transactional {
                         let written = (Arc::clone(&named.topic), named.index);
                         self.written_in_transactions.insert(written);
@@ -425,17 +422,17 @@ impl Ledger {
         }
     }
 
-    fn sending(&mut self, at: Nanos, named: &Named, batch: &Arc<Batch>) {
+    fn sending(&mut self, named: &Named, batch: &Arc<Batch>) {
         let Some((first, _)) = batch.records.first() else {
             return;
         };
         let sent = self.sent.entry(batch_of(*first));
-        let sent = sent.or_insert_with(|| Sent::new(at, &named.topic, named.index, batch));
+        let sent = sent.or_insert_with(|| Sent::new(&named.topic, named.index, batch));
         sent.times += 1;
         self.largest_batch = self.largest_batch.max(batch.bytes);
-        let age = at - sent.first_at;
-        let has_expired = self.producer_expiration.is_some_and(|it| it <= age);
-        sent.may_be_duplicated = sent.times > 1 && (batch.producer.is_none() || has_expired);
+        // Either request may arrive after the producer has expired.
+        let may_expire = self.producer_expiration.is_some();
+        sent.may_be_duplicated = sent.times > 1 && (batch.producer.is_none() || may_expire);
         if batch.transactional {
             self.void.insert(batch_of(*first));
         }
@@ -590,7 +587,7 @@ impl Ledger {
                 let sent = Sent {
                     by_name: true,
                     times: 1,
-                    ..Sent::new(at, topic, partition.index, batch)
+                    ..Sent::new(topic, partition.index, batch)
                 };
                 self.sent.insert(id, sent);
                 self.void.insert(id);

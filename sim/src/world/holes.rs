@@ -221,7 +221,8 @@ impl World {
             return Some(Hopeless::Destroyed);
         }
         let mut logs = assignment.replicas.iter().filter_map(log_of);
-        let is_compacted = logs.any(|it| hole.start < it.cleaned().0);
+        let is_compacted =
+            self.is_compacted(partition) || logs.any(|it| hole.start < it.cleaned().0);
         is_compacted.then_some(Hopeless::Compacted)
     }
 

@@ -67,6 +67,12 @@ impl Oracle for Failover {
         if self.controller == Some(lost) {
             bound = bound.max(setting(scene, "controller.quorum.fetch.timeout.ms", 2_000) * MS);
         }
+        let epoch = scene.observer.controller.map_or(0, |(_, epoch, _)| epoch);
+        let mut logs = scene.nodes.iter().filter_map(|it| it.metadata_log());
+        if logs.any(|it| epoch < it.epoch.0) {
+            // The vote was split, so the candidates back off and try again.
+            bound += 2 * setting(scene, "controller.quorum.election.timeout.ms", 1_000) * MS;
+        }
         let broker = scene.observer.image().broker(lost);
         require!(
             scene.at < since + bound + SLACK || broker.is_none_or(|it| it.fenced),

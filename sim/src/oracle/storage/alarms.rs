@@ -83,7 +83,11 @@ pub(crate) fn check(scene: &Scene<'_>, note: &Note) -> Verdict {
 /// another replica can tell a torn write from corruption.
 fn is_torn_hole(scene: &Scene<'_>, text: &str) -> bool {
     let mut logs = scene.broker.into_iter().flat_map(|it| it.logs());
-    text.ends_with("They are fetched again from another replica")
+    let endings = [
+        "They are fetched again from another replica",
+        "until it is repaired",
+    ];
+    endings.iter().any(|it| text.ends_with(it))
         && logs.any(|it| {
             let log = it.replica().map(|it| it.log());
             text.starts_with(&format!("{}-{}/", it.topic, it.id.index))

@@ -185,7 +185,9 @@ fn check_retention(
     let all: u64 = sizes.iter().map(|(size, _)| size).sum();
     let policy = layers.text("cleanup.policy").unwrap_or_default();
     // A follower waits for its leader's log start offset.
-    let decides = held.leader_epoch.is_some() || layers.is("remote.storage.enable");
+    // In a tiered log, it does so only if that offset lies within its own first segment.
+    let is_own_decision = layers.is("remote.storage.enable") && held.log_start.0 <= *base;
+    let decides = held.leader_epoch.is_some() || is_own_decision;
     let deletes = decides && policy.contains("delete") && *next <= held.high_watermark.0;
     let most_ms = layers.integer("retention.ms");
     let most = layers.integer("retention.bytes");

@@ -279,7 +279,10 @@ impl CommittedLog {
     pub fn missing(&self, media: &Storage, range: Range<i64>) -> Vec<i64> {
         let stored = LogCursor::at(range.start).read(media, &self.dir, range.end);
         let stored = BTreeSet::from_iter(stored.iter().map(|it| it.header.base_offset));
-        Vec::from_iter(self.bases(range).filter(|base| !stored.contains(base)))
+        // The placeholder of a hole hides the later batches of its segment from a scan.
+        let is_hidden = |base| LogCursor::at(base).locate(media, &self.dir).is_some();
+        let unseen = self.bases(range).filter(|base| !stored.contains(base));
+        unseen.filter(|base| !is_hidden(*base)).collect()
     }
 
     /// The base offsets of the committed batches in this range.
