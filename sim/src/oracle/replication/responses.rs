@@ -58,11 +58,20 @@ impl Responses {
         parts: &[(Named, Listed)],
     ) -> Verdict {
         let ends = self.ends.remove(&sent.number).unwrap_or_default();
+        // A hole holds the last stable offset back, because it may hide a transaction.
+        let is_read_committed = matches!(
+            sent.body,
+            Request::ListOffsets {
+                committed: true,
+                ..
+            }
+        );
         for (named, listed) in parts.iter().filter(|(_, it)| it.error == 0) {
             if let Some((partition, truth)) = truth_of(scene, named)
                 && let Some(end) = ends.get(&partition).filter(|end| listed.offset < **end)
                 && scene.is_from_leader(sent, named)
                 && !scene.may_stop_at_open_transaction(sent, named)
+                && !(is_read_committed && truth.held_back_at.contains(&listed.offset))
             {
                 let (dir, offset) = (&truth.log.dir, listed.offset);
                 return fired!("{dir}: the leader listed {offset}, but {end} was committed");
