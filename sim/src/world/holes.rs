@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_broker::ReplicaView;
+use ottla_log::Log;
 use ottla_machine::NodeId;
 use ottla_protocol::ACCEPT_LOSS;
 use ottla_protocol::messages::delete_records_request::{
@@ -193,20 +194,14 @@ impl World {
     fn undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> Option<Hopeless> {
         let truth = self.observer.partitions.get(&partition)?;
         let assignment = self.observer.assignment(partition)?;
-        let log_of = |id: &NodeId| {
-            let replica = self.view(*id).broker?.replica(partition.id())?;
-            Some(replica.replica()?.log())
-        };
         let is_unreliable = |id: &NodeId| {
             self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
-                || log_of(id).is_some_and(|it| it.unconfirmed_end().is_some())
+                || self
+                    .log_of(*id, partition)
+                    .is_some_and(|it| it.unconfirmed_end().is_some())
         };
-        if !assignment
-            .isr
-            .iter()
-            .chain(&assignment.elr)
-            .all(is_unreliable)
-        {
+        let mut eligible = assignment.isr.iter().chain(&assignment.elr);
+        if !eligible.all(is_unreliable) {
             return None;
         }
         let others = assignment.replicas.iter().filter(|it| **it != id);
@@ -220,10 +215,12 @@ impl World {
         if !uncommitted.is_empty() && !others.clone().any(has_them) {
             return Some(Hopeless::Destroyed);
         }
-        let mut logs = assignment.replicas.iter().filter_map(log_of);
-        let is_compacted =
-            self.is_compacted(partition) || logs.any(|it| hole.start < it.cleaned().0);
-        is_compacted.then_some(Hopeless::Compacted)
+        self.is_compacted(partition).then_some(Hopeless::Compacted)
+    }
+
+    fn log_of(&self, id: NodeId, partition: Partition) -> Option<&Log> {
+        let replica = self.view(id).broker?.replica(partition.id())?;
+        Some(replica.replica()?.log())
     }
 
     /// Whether a fault has destroyed the only copy of a committed batch in this hole.
@@ -235,14 +232,19 @@ impl World {
         let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {
             return false;
         };
-        // A compacted log lacks batches anyway, and is replaced if they do not fit.
-        if assignment.leader != id || self.is_compacted(partition) {
+        if assignment.leader != id {
             return false;
         }
+        // Compaction may have removed the earlier batches.
+        let logs = assignment
+            .replicas
+            .iter()
+            .filter_map(|it| self.log_of(*it, partition));
+        let start = logs
+            .map(|it| it.cleaned().0)
+            .fold(truth.highest_start, i64::max);
         let intact = self.intact_batches(partition);
-        let mut committed = truth
-            .log
-            .bases(hole.start.max(truth.highest_start)..hole.end);
+        let mut committed = truth.log.bases(hole.start.max(start)..hole.end);
         committed.any(|it| !intact.contains(&it))
     }
 }

@@ -144,6 +144,7 @@ impl Watch for Watcher<'_> {
                 self.followers.push(FollowerState {
                     partition,
                     high_watermark,
+                    log_start: replica.log_start.0,
                     is_closing,
                 });
             }

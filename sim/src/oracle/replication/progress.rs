@@ -341,6 +341,14 @@ fn find_stalled_replicas(
         .filter(|id| healthy.contains(id) && !assignment.isr.contains(id))
     {
         let open = replica(*follower).filter(|it| it.is_open());
+        let end = open.as_ref().map(|it| it.assigned);
+        let mut holes = log.replica().into_iter().flat_map(|it| it.log().holes());
+        if let Some(end) = end.filter(|end| holes.any(|it| it.contains(end)))
+            && !(scene.observer.intact_batches(partition, scene.nodes)).contains(&end.0)
+        {
+            // No replica has its next batch, so it waits for the operator.
+            continue;
+        }
         stall(
             *follower,
             "does not catch up",

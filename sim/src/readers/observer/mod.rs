@@ -101,6 +101,8 @@ pub struct FollowerState {
     pub partition: Partition,
     /// Its high watermark.
     pub high_watermark: i64,
+    /// Its log start offset.
+    pub log_start: i64,
     /// Whether its log is closing. The final flush may then commit more.
     pub is_closing: bool,
 }
@@ -367,6 +369,9 @@ impl Observer {
             && (truth.acting[index(node.id)] || has_led)
         {
             truth.acting[index(node.id)] = replica.is_closing;
+            if replica.is_closing {
+                truth.highest_start = truth.highest_start.max(replica.log_start);
+            }
             let event = truth.commit(replica.partition, node, replica.high_watermark, false);
             self.events.extend(event);
         }
