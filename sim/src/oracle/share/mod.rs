@@ -129,7 +129,12 @@ impl Oracle for ShareGroups {
             }
         }
         for it in replicas.iter().filter(|it| it.log_start > 0) {
-            let verdict = self.replay.check_pruning(it.partition, it.log_start);
+            // A log without its first segments doubts its start until it has asked a replica.
+            let replica = scene
+                .replica(scene.node, it.partition)
+                .and_then(|it| it.replica());
+            let start = replica.map_or(it.log_start, |it| it.log().recorded_start().0);
+            let verdict = self.replay.check_pruning(it.partition, start);
             if verdict.is_err() && sources::is_observed(scene, share_log::TOPIC) {
                 return verdict;
             }
