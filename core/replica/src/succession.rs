@@ -223,6 +223,15 @@ impl Candidate<'_> {
             let trust = (is_committed, peer.is_eligible, log.epoch);
             (trust, is_possible, log.end)
         })?;
+        // A witness has the records of a blocked replica too, even if its high watermark lags.
+        let can_supply = |(peer, log): &(&Peer, &PeerLog)| {
+            let is_longer = self.end < log.end && self.committed <= log.end;
+            is_witness(peer, log) && log.supply == Supply::Possible && is_longer
+        };
+        let (peer, log) = match log.supply {
+            Supply::Possible => (peer, log),
+            _ => self.logs().find(can_supply).unwrap_or((peer, log)),
+        };
         Some(match log.supply {
             Supply::Possible if self.end < log.start => Step::Restart(log.start),
             Supply::Possible => Step::Fetch(peer.node),
@@ -232,16 +241,6 @@ impl Candidate<'_> {
 
     /// Whether a longer log may have committed records that this one lacks.
     fn needs(&self, peer: &Peer, log: &PeerLog) -> bool {
-        let can_supply = |log: &PeerLog| {
-            log.supply == Supply::Possible && self.end < log.end && self.committed <= log.end
-        };
-        if self
-            .logs()
-            .any(|(peer, log)| is_witness(peer, log) && can_supply(log))
-        {
-            // The witness has those records too, even if its high watermark lags.
-            return false;
-        }
         let is_covered = self.witness_end().map(|it| it <= self.end);
         let may_lack = match is_covered {
             _ if self.unconfirmed_end.is_none() => false,
@@ -376,6 +375,7 @@ mod tests {
         let mut blocked = log(8);
         blocked.high_watermark = Offset(8);
         blocked.supply = Supply::Hole;
+        blocked.epoch = LeaderEpoch(2);
         let mut peers = outdated(blocked, log(9));
         let step = |peers: &[Peer]| {
             let mut candidate = in_doubt(peers);
@@ -385,6 +385,15 @@ mod tests {
         assert_eq!(step(&peers), Step::WaitForBlocked(A));
         peers[1].is_eligible = true;
         assert_eq!(step(&peers), Step::Fetch(B));
+        // The high watermark of an outdated replica vouches only for the first of its records.
+        let mut diverged = log(9);
+        diverged.high_watermark = Offset(6);
+        let third = Peer {
+            node: NodeId(3),
+            is_eligible: false,
+            state: PeerState::Log(diverged),
+        };
+        assert_eq!(step(&[peers[0], peers[1], third]), Step::Fetch(B));
     }
 
     #[test]
