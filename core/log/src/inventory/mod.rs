@@ -87,6 +87,11 @@ impl Pins {
         }
     }
 
+    /// The offset below which recovery would not sync.
+    pub fn end(self) -> Offset {
+        self.end
+    }
+
     /// The segments that either value pins.
     #[must_use]
     pub fn union(self, other: Pins) -> Pins {

@@ -419,7 +419,7 @@ impl Checkpoints {
             }
             SaveStep::Removing(number) | SaveStep::SyncingRemoval(number) if *number == seq => {
                 if result.is_ok() {
-                    self.inventory.on_replaced();
+                    self.inventory.on_removed();
                 }
                 return Some(Err(self.fail(result.err().unwrap_or(Fault::Full))));
             }

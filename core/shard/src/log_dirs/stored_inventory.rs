@@ -144,12 +144,21 @@ impl StoredInventory {
         bytes
     }
 
-    /// Notes that the last printed file has durably replaced the old one, or that there is none.
+    /// Notes that the last printed file has durably replaced the old one.
     pub fn on_replaced(&mut self) {
         self.has_unknown_file = false;
         for stored in self.pins.values_mut() {
             stored.since_durable = stored.since_printed;
             stored.durable_end = stored.printed_end;
+        }
+    }
+
+    /// Notes that there is no file. Nothing limits the recovery points, so the ends stay pinned.
+    pub fn on_removed(&mut self) {
+        let ends = Vec::from_iter(self.pins.values().map(|it| it.since_durable.end()));
+        self.on_replaced();
+        for (stored, end) in self.pins.values_mut().zip(ends) {
+            stored.since_durable = stored.since_durable.with_recovery_point(end);
         }
     }
 
