@@ -290,8 +290,6 @@ impl Opening {
     fn adopt_doubts(&mut self, log_start: Offset) {
         // Until an inventory has the corrected epochs, each recovery has to correct them again.
         let repeats_replay = self.has_corrected_guess();
-        let newest = self.log.snapshots.last();
-        let has_incomplete_snapshot = newest.is_some_and(|it| self.is_incomplete_snapshot(*it));
         let doubts = &mut self.log.doubts;
         let is_recorded = self.peers.is_some_and(|it| it.has_recorded_start);
         if is_recorded && log_start < self.log.start {
@@ -303,8 +301,6 @@ impl Opening {
                     doubts.stale_markers.push(name(end, UNCONFIRMED));
                 }
                 _ if repeats_replay => {}
-                // Without the marker, the next recovery would trust that snapshot.
-                FileName::Unreplayed(_) if has_incomplete_snapshot => {}
                 FileName::Unreplayed(from) => doubts.stale_markers.push(name(from, UNREPLAYED)),
                 FileName::Guessed(from) => doubts.stale_markers.push(name(from, GUESSED)),
                 _ => {}

@@ -157,19 +157,11 @@ impl Opening {
         let first = floor.or(self.bases().next());
         self.validate_from(first.unwrap_or(0));
         // No replay can improve the snapshot at the first segment, even if it follows the hole.
-        let start = self.bases().next().unwrap_or(0);
-        let mut incomplete = self.log.snapshots.split_off(&(from.max(start) + 1));
-        if 0 < start && self.log.snapshots.range(start..).next().is_none() {
-            // Only a later snapshot has the producers of the deleted segments.
-            self.log.snapshots.extend(incomplete.pop_first());
-        }
+        let incomplete = self
+            .log
+            .snapshots
+            .split_off(&(from.max(first.unwrap_or(0)) + 1));
         self.corrupt_snapshots.extend(incomplete);
-    }
-
-    /// Whether the snapshot at `offset` may lack batches that a replay would find.
-    pub(super) fn is_incomplete_snapshot(&self, offset: i64) -> bool {
-        let start = self.log.segments.keys().next().copied().unwrap_or(0);
-        start < offset && self.marked_hole.is_some_and(|from| from.0 < offset)
     }
 
     /// Rebuilds the transaction indexes that lack entries. Otherwise `read_committed` consumers

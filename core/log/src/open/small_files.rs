@@ -298,11 +298,6 @@ impl Opening {
             let first = self.bases().next();
             self.state_from = Offset(first.unwrap_or(0));
             producers.retain_below(self.state_from);
-            if producers.len() == 0 && self.is_incomplete_snapshot(offset.0) {
-                // It has nothing that a replay lacks, and would keep the marker in place.
-                self.log.snapshots.remove(&offset.0);
-                self.corrupt_snapshots.push(offset.0);
-            }
         }
         self.log.producers = producers;
         if self.may_miss_marker() {

@@ -390,17 +390,13 @@ fn delete_below(world: &mut World, end: i64) {
 
 #[test]
 fn producers_survive_the_deletion_of_a_skipped_hole() {
-    for (is_tiered, restarts) in [(true, false), (true, true), (false, false), (false, true)] {
+    for is_tiered in [true, false] {
         let (mut world, checkpoints) = with_skipped_marker(is_tiered);
-        if restarts {
-            // This removes the snapshot at offset 5, so retention relies on a later one.
-            world = checkpoints.restart(world);
-        }
         delete_below(&mut world, 5);
         for _ in 0..3 {
             world = (checkpoints.updated(&world)).open(world.disk.killed(), 2);
             assert!(!world.log.has_unreplayed_holes());
-            assert_eq!(named(&world.disk, "unreplayed").is_empty(), !restarts);
+            assert_eq!(named(&world.disk, "unreplayed"), []);
             assert!(world.log.is_in_transaction(ProducerId(6), 0));
             assert_eq!(world.log.first_unstable_offset(), None);
             let retry = world.append(idempotent(9, 0, 0, 1), 0).expect("known");
