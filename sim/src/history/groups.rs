@@ -8,9 +8,18 @@ use ottla_protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, consumer_protocol_assignment,
     consumer_protocol_subscription,
 };
-use ottla_protocol::{DecodeError, Reader, data};
+use ottla_protocol::{DecodeError, ErrorCode, Reader, data};
 
 use crate::ids::Named;
+
+/// The codes with which a transactional commit may be rejected if it names a member.
+pub(crate) const FENCED_MEMBER: &[ErrorCode] = &[
+    ErrorCode::IllegalGeneration,
+    ErrorCode::UnknownMemberId,
+    ErrorCode::FencedInstanceId,
+    ErrorCode::StaleMemberEpoch,
+    ErrorCode::GroupIdNotFound,
+];
 
 /// The version of the consumer protocol.
 const VERSION: i16 = 1;

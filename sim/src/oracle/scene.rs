@@ -7,12 +7,11 @@ use ottla_broker::{Broker, MetadataLogView, ReplicaView};
 use ottla_coordinator::partition_of;
 use ottla_machine::NodeId;
 
-use super::requests::known_errors::FENCED_MEMBER;
 use super::results::fetch_offset;
 use crate::environment::clock::Clock;
 use crate::environment::storage::Storage;
 use crate::history::fault_log::FaultLog;
-use crate::history::groups::{GroupRequest, GroupResponse};
+use crate::history::groups::{FENCED_MEMBER, GroupRequest, GroupResponse};
 use crate::history::ledger::Ledger;
 use crate::history::{
     Fetched, FetchedBatch, Named, Partition, Reply, Request, SentRequest, TopicId,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use ottla_protocol::{Reader, RequestHeader};
 
-use super::connection::next_frame;
 use super::encode::Frame;
+use super::framing::next_frame;
 use super::{Act, decode};
 use crate::environment::net::{ClientSocketEvent, Link, NodeId};
 use crate::history::SentRequest;

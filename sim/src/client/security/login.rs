@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::wire;
-use crate::client::connection::next_frame;
+use crate::client::framing::next_frame;
 use crate::script::accounts;
 use crate::script::security::Mechanism;
 

@@ -15,7 +15,7 @@ use ottla_sasl::{
 };
 
 use super::wire::{self, Context, Memory};
-use crate::client::connection::next_frame;
+use crate::client::framing::next_frame;
 use crate::draw::{Domain, Stream};
 use crate::environment::net::{ClientSocketEvent, Link, Net, NetContext};
 use crate::history::security::{Body, Outcome, UserEvent, UserRequest, tagged};

@@ -16,7 +16,7 @@ use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 
 use crate::history::fault_log::Entry;
-use crate::history::groups::{GroupRequest, GroupResponse};
+use crate::history::groups::{FENCED_MEMBER, GroupRequest, GroupResponse};
 use crate::history::transactions::{TransactionRequest, TransactionResponse};
 use crate::history::{Reply, Request, Seen, SentRequest};
 use crate::oracle::{Oracle, Scene, Verdict, fired};
@@ -33,15 +33,6 @@ pub struct KnownErrors {
 }
 
 const NAME: &str = "known-errors";
-
-/// The codes with which a transactional commit may be rejected if it names a member.
-pub(crate) const FENCED_MEMBER: &[ErrorCode] = &[
-    ErrorCode::IllegalGeneration,
-    ErrorCode::UnknownMemberId,
-    ErrorCode::FencedInstanceId,
-    ErrorCode::StaleMemberEpoch,
-    ErrorCode::GroupIdNotFound,
-];
 
 impl Oracle for KnownErrors {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
