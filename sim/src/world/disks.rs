@@ -478,6 +478,11 @@ impl World {
             // A replica whose repair has failed may rejoin the ISR with its holes.
             let has_holes = view.broker.iter().flat_map(|it| it.logs()).any(|it| {
                 let log = it.replica().map(|it| it.log());
+                // A log that is closed for its repair or its replacement shows no holes.
+                let is_closed = it.damaged || !it.is_open();
+                if is_closed && loss.of_replica == Some(Partition::of(&it)) {
+                    return true;
+                }
                 log.is_some_and(|it| it.holes().any(|it| !it.is_empty()) || it.needs_replay())
             });
             if view.ready && has_noticed && is_in_sync && has_metadata && !has_holes {
