@@ -314,9 +314,14 @@ impl Opening {
         let Some(from) = self.marked_guess else {
             return false;
         };
-        let guessed = from.max(self.log.start.plus(1))..self.epochs_known_to();
+        let guessed = from.max(self.log.start)..self.epochs_known_to();
+        // The inventory's epoch may start below the log start offset.
+        let listed_at = |offset: Offset| {
+            let listed = self.inventory.epochs.iter().rfind(|it| it.1 <= offset);
+            listed.map(|(epoch, _)| *epoch)
+        };
         let mut found = self.log.epochs.known().entries().iter();
-        found.any(|it| guessed.contains(&it.1) && !self.inventory.epochs.contains(it))
+        found.any(|(epoch, start)| guessed.contains(start) && listed_at(*start) != Some(*epoch))
     }
 
     /// Queues the index files of validated sealed segments for writing, and marks those of the
