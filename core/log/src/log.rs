@@ -292,7 +292,7 @@ impl Log {
                     out.push(LogEvent::Opened);
                 }
                 self.settle_warming(fx, out);
-                self.settle_writing(fx);
+                self.settle_writing(fx, out);
                 self.settle_rewrites(now, fx);
                 self.settle_markers(fx);
                 self.settle_compaction(now, fx);

@@ -72,8 +72,8 @@ pub enum LogEvent {
     Batch(Bytes),
     /// All offsets below this one are written.
     Written(Offset),
-    /// The disk is full, so the appends from `from` on were undone. Their offsets will be
-    /// reassigned.
+    /// The appends from `from` on were undone, because the disk is full or a closing log cannot
+    /// wait for its inventory. Their offsets will be reassigned.
     Undone {
         /// The first undone offset.
         from: Offset,

@@ -128,6 +128,7 @@ impl Log {
         self.ops.wait_for(self.rewrites.abandon(fx));
         self.queue.batches = Default::default();
         self.writer.roll_wanted = false;
+        self.writer.gives_up = false;
         self.retry_at = None;
         self.rewrites.give_up();
         self.queue.tail = self.queue.written;

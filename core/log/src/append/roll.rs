@@ -95,7 +95,7 @@ impl Log {
             && !self.config.saves_every_epoch
     }
 
-    /// Creates the file for a new segment with the base offset `base`.
+    /// Starts a new segment with the base offset `base`, once the active one may be sealed.
     pub(crate) fn roll(&mut self, base: i64, fx: &mut impl Emit) {
         assert!(
             matches!(self.writer.step, WriteStep::Idle | WriteStep::Rolling),
@@ -120,6 +120,16 @@ impl Log {
             };
             return self.ops.issue(PendingOp::Sealed { base, to }, op, fx);
         }
+        if self.config.compact && self.is_active_unlisted() {
+            sometimes!(fx, "a compacted log was listed before it rolled");
+            self.writer.step = WriteStep::Listing(base);
+            return;
+        }
+        self.create_segment(base, fx);
+    }
+
+    pub(crate) fn create_segment(&mut self, base: i64, fx: &mut impl Emit) {
+        self.writer.step = WriteStep::Rolling;
         let file = self.new_file();
         let op = DiskOp::Open {
             dir: self.directory.dir,

@@ -7,6 +7,7 @@
 //! Idle -> CreatingDirectory -> Idle     durably create the directory and partition.metadata
 //! Idle -> Clearing -> Idle              remove the active segment's stale index files
 //! Idle -> Rolling -> Idle               create the next segment's file
+//! Rolling -> Listing -> Rolling         wait until the inventory lists a compacted log's segment
 //! Idle -> Allocating -> Idle            preallocate space for the write
 //! Idle -> Writing -> Idle               write the batches
 //! Writing -Full-> Truncating -> Idle    undo the appends, truncate the file to the written size
@@ -45,6 +46,8 @@ pub(crate) enum WriteStep {
     Clearing(usize),
     /// Creating the next segment's file.
     Rolling,
+    /// Waiting for the inventory before a roll at this base offset.
+    Listing(i64),
     /// Preallocating disk space.
     Allocating,
     /// Writing this many batches from the front of the append queue.
@@ -61,6 +64,8 @@ pub(crate) struct Writer {
     pub(crate) stale_indexes: Vec<Name>,
     /// Whether to roll the active segment without an append, so that it can be deleted.
     pub(crate) roll_wanted: bool,
+    /// Whether the pending appends have stopped waiting for the inventory.
+    pub(crate) gives_up: bool,
     /// Files with writes that may not have been synced, oldest first.
     pub(crate) unsynced: SmallVec<[Unsynced; 1]>,
 }
@@ -71,6 +76,7 @@ impl Default for Writer {
             step: WriteStep::Idle,
             stale_indexes: Vec::new(),
             roll_wanted: false,
+            gives_up: false,
             unsynced: SmallVec::new(),
         }
     }
@@ -91,11 +97,14 @@ pub(crate) struct Unsynced {
 impl Log {
     /// Whether `settle` has a write step to perform.
     pub(crate) fn can_write(&self) -> bool {
-        self.wants_write()
-            && self.writer.step == WriteStep::Idle
-            && !self.waits_for_allocation()
-            && !self.roll_waits_for_epochs()
-            && !self.write_waits_for_inventory()
+        let has_step = match self.writer.step {
+            WriteStep::Idle => {
+                self.wants_write() && !self.waits_for_allocation() && !self.roll_waits_for_epochs()
+            }
+            WriteStep::Listing(_) => true,
+            _ => false,
+        };
+        self.writer.gives_up || has_step && !self.write_waits_for_inventory()
     }
 
     pub(crate) fn wants_write(&self) -> bool {
@@ -136,9 +145,19 @@ impl Log {
     }
 
     /// Starts the next step of the write path.
-    pub(crate) fn settle_writing(&mut self, fx: &mut impl Emit) {
+    pub(crate) fn settle_writing(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         if !self.can_write() {
             return;
+        }
+        if std::mem::take(&mut self.writer.gives_up) {
+            return self.on_out_of_resources(fx, out);
+        }
+        if let WriteStep::Listing(base) = self.writer.step {
+            return self.create_segment(base, fx);
+        }
+        if self.writes_below_listed_end() {
+            // The log is closing. If its last sync failed, recovery would trust these records.
+            return self.undo_pending_writes(fx, out);
         }
         if self.directory.state != DirectoryState::There {
             return self.make_directory(fx);
@@ -339,18 +358,15 @@ impl Log {
         }
     }
 
-    /// Undoes all unwritten appends because the disk is full.
+    /// Undoes all unwritten appends because the disk is full, or a closing log cannot wait.
     pub(crate) fn undo_pending_writes(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.roll_wanted = false;
         if self.undo() {
             let from = self.written;
             sometimes!(fx, "a full disk undid appends");
             // The owner warns the operator once for all logs in the directory.
-            self.note(
-                Level::Debug,
-                &format!("the disk is full; rejected the appends from offset {from}"),
-                fx,
-            );
+            let text = format!("cannot write; rejected the appends from offset {from}");
+            self.note(Level::Debug, &text, fx);
             out.push(LogEvent::Undone { from });
         }
     }

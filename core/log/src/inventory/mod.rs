@@ -8,11 +8,14 @@
 //!   lists it. The owner reports that with [`Pins`].
 //! - Lowered before written: an open log that has lost its end writes again only once no stored
 //!   inventory ends beyond it. Recovery would take the new records for durable, and not sync them.
+//! - Listed before sealed: an open compacted log rolls only once every stored inventory has the
+//!   size of its active segment. Nothing else tells the loss of a sealed one from compaction.
 
 mod file;
 
 use ottla_machine::{Emit, LeaderEpoch, Offset};
 
+use crate::append::writer::WriteStep;
 use crate::segments::Segment;
 use crate::{Log, LogPhase};
 
@@ -62,12 +65,14 @@ pub struct Pins {
     unchanged_from: Offset,
     /// Recovery would not sync the records below this offset.
     end: Offset,
+    /// Recovery would notice the loss of a segment that ends at or before this offset.
+    listed_to: Offset,
 }
 
 impl Pins {
-    /// No segment is listed.
+    /// The owner stores no inventory.
     pub const NONE: Pins = Pins::from(Offset(i64::MAX));
-    /// Any segment may be listed.
+    /// Any segment may be listed, or none.
     pub const ALL: Pins = Pins::from(Offset(i64::MIN));
 
     const fn from(base: Offset) -> Pins {
@@ -75,6 +80,16 @@ impl Pins {
             kept_from: base,
             unchanged_from: base,
             end: Offset(0),
+            listed_to: base,
+        }
+    }
+
+    /// The same segments, of a log that a stored inventory may also lack.
+    #[must_use]
+    pub fn or_unlisted(self) -> Pins {
+        Pins {
+            listed_to: Offset(0),
+            ..self
         }
     }
 
@@ -99,6 +114,7 @@ impl Pins {
             kept_from: self.kept_from.min(other.kept_from),
             unchanged_from: self.unchanged_from.min(other.unchanged_from),
             end: self.end.max(other.end),
+            listed_to: self.listed_to.min(other.listed_to),
         }
     }
 
@@ -115,10 +131,12 @@ impl Inventory {
     /// The segments that this inventory pins while it is stored.
     pub fn pins(&self) -> Pins {
         let base_of = |it: Option<&ListedSegment>| it.map_or(Offset(i64::MAX), |it| it.base);
+        let truncated = self.segments.last().filter(|it| it.bytes == 0);
         Pins {
             kept_from: base_of(self.segments.first()),
             unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
             end: self.end,
+            listed_to: base_of(truncated).min(self.end),
         }
     }
 
@@ -211,8 +229,29 @@ impl Log {
     }
 
     pub(crate) fn write_waits_for_inventory(&self) -> bool {
-        // The owner stores nothing for a closing log, which syncs all that it writes.
-        self.flushed < self.pins.end && self.wants_write() && self.phase == LogPhase::Open
+        let waits = match self.writer.step {
+            WriteStep::Listing(_) => self.is_active_unlisted(),
+            WriteStep::Idle => self.writes_below_listed_end(),
+            _ => false,
+        };
+        // The owner stores nothing for a closing log.
+        waits && self.phase == LogPhase::Open && !self.writer.gives_up
+    }
+
+    /// Makes the next `settle` undo the appends that wait for an inventory, because the disk is
+    /// too full to store one.
+    pub fn on_inventory_rejected(&mut self) {
+        self.writer.gives_up |= self.write_waits_for_inventory();
+    }
+
+    pub(crate) fn writes_below_listed_end(&self) -> bool {
+        self.flushed < self.pins.end && self.wants_write()
+    }
+
+    /// Whether only a new inventory would have the size of the flushed active segment.
+    pub(crate) fn is_active_unlisted(&self) -> bool {
+        let active = self.active().filter(|it| it.end <= self.flushed);
+        active.is_some_and(|it| self.pins.listed_to < it.end && self.listed(it).is_some())
     }
 
     /// Whether a deletion or a compaction waits for a new inventory, and would then free space.

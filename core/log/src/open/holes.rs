@@ -25,9 +25,38 @@ use crate::limits::REPAIR_BYTES;
 use crate::open::segment_scan::{Finding, ScanStep, SegmentScan, TrailingHoles};
 use crate::open::{Opening, OpeningStage};
 use crate::verifier::{TRUNCATED, WRONG_EPOCH};
-use crate::{CorruptRange, repair_header};
+use crate::{CorruptRange, Start, repair_header};
 
 impl Opening {
+    /// The offsets that are missing between the current segment and the next one.
+    ///
+    /// A compacted log is exempt: it may have gaps, and the inventory lists its sealed segments.
+    /// Below the recovery point, the inventory shows losses too, unless an earlier recovery has
+    /// marked them.
+    pub(super) fn gap_after(&self, scanning: &SegmentScan) -> Option<Finding> {
+        let Start::Recover { from, .. } = self.start else {
+            return None;
+        };
+        let from = self.marked_hole.map_or(from, |it| it.min(from));
+        let segment = &self.log.segments[&scanning.base];
+        let offsets = segment.end..Offset(*scanning.rest.front()?);
+        // A gap below the log start offset loses nothing.
+        let is_gap = offsets.start.max(self.log_start()) < offsets.end;
+        // The gap may date from a time when the topic was compacted.
+        let is_compacted = self.log.config.compact || offsets.start < self.log.compaction.cleaned;
+        let is_loss = scanning.validated && is_gap && from < offsets.end && !is_compacted;
+        is_loss.then(|| Finding {
+            hole: CorruptRange {
+                bytes: segment.size..segment.size + 1,
+                offsets,
+                why: TRUNCATED,
+            },
+            is_tail: true,
+            is_unreadable: false,
+            has_batches: false,
+        })
+    }
+
     /// Reads a hole that may be one batch with a corrupt header, or handles it as it is.
     pub(super) fn on_hole(
         &mut self,

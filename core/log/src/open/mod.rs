@@ -3,7 +3,7 @@
 //! ```text
 //! Directory -> Listing -> Clearing (orphans, losses)
 //!   -> Epochs, Aborted, Times, Snapshot (small_files, later_snapshot)
-//!   -> Tail (clean_start) -> Scanning (recovery, batches, gaps, holes) -> Marking
+//!   -> Tail (clean_start) -> Scanning (recovery, batches, holes) -> Marking
 //!   -> SettingAside (set_aside) -> Truncating -> Swapping (completion) -> open log
 //! ```
 //!
@@ -16,7 +16,6 @@
 mod batches;
 mod clean_start;
 mod completion;
-mod gaps;
 mod holes;
 mod later_snapshot;
 mod losses;

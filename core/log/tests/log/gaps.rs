@@ -1,12 +1,12 @@
-//! Tells lost records from legitimate gaps in the part of a compacted log that the inventory does
-//! not list yet.
+//! Tells lost records from legitimate gaps in a compacted log, whose owner stores an inventory only
+//! when the log waits for one.
 
-use ottla_log::{Deletions, LogConfig};
+use ottla_log::{Deletions, LogConfig, LogEvent};
 use ottla_machine::Offset;
 use ottla_testdisk::Disk;
 
-use crate::harness::{World, drop_file, plain, put, strays};
-use crate::history::{Checkpoints, Stored, contents, edit, named, path, stored};
+use crate::harness::{World, drop_file, plain, strays};
+use crate::history::{Checkpoints, Stored, contents, edit, path, stored};
 
 /// Appends batches of two records with these base offsets, as a follower.
 fn copy(world: &mut World, offsets: impl IntoIterator<Item = i64>) {
@@ -20,19 +20,29 @@ fn copy(world: &mut World, offsets: impl IntoIterator<Item = i64>) {
     world.run();
 }
 
-/// A follower with two batches per segment. Its checkpoints list only the offsets 0..4.
+/// Stores an inventory, and tells the log.
+fn list(world: &mut World, checkpoints: &mut Checkpoints) {
+    let inventory = world.log.inventory();
+    world.log.unpin(inventory.pins(), &mut world.fx);
+    checkpoints.inventory = Some(inventory);
+    world.run();
+}
+
+/// A follower with two batches per segment, and the offsets 0..4 before the later ones.
 fn follower(later: impl IntoIterator<Item = i64>) -> (World, Checkpoints) {
     let mut world = World::new(LogConfig {
         segment_bytes: 2 * plain(2, 40, 999_000).len() as u64,
         ..crate::compaction::config()
     });
-    copy(&mut world, [0, 2]);
-    let checkpoints = Checkpoints {
-        inventory: Some(world.log.inventory()),
+    let mut checkpoints = Checkpoints {
         has_peers: true,
         ..Checkpoints::of(&world)
     };
-    copy(&mut world, later);
+    list(&mut world, &mut checkpoints);
+    copy(&mut world, [0, 2].into_iter().chain(later));
+    while world.log.awaits_inventory() {
+        list(&mut world, &mut checkpoints);
+    }
     (world, checkpoints)
 }
 
@@ -66,8 +76,9 @@ fn open_intact(checkpoints: &Checkpoints, disk: Disk) -> World {
 
 #[test]
 fn deleted_segment_is_a_hole() {
-    for base in [4, 8] {
-        let (mut disk, batches, checkpoints) = killed();
+    for (base, has_peers) in [(0, true), (4, true), (8, true), (8, false)] {
+        let (mut disk, batches, mut checkpoints) = killed();
+        checkpoints.has_peers = has_peers;
         drop_segment(&mut disk, base);
         let mut world = checkpoints.open(disk, 2);
         assert_eq!(world.holes(), [(base, base + 4)]);
@@ -104,17 +115,6 @@ fn hole_survives_further_crashes_and_a_restart() {
 }
 
 #[test]
-fn hole_survives_a_truncation_to_its_end() {
-    let (mut disk, _, mut checkpoints) = killed();
-    drop_segment(&mut disk, 8);
-    let world = checkpoints.open(disk, 2);
-    let mut inventory = world.log.inventory();
-    inventory.truncate(Offset(12));
-    checkpoints.inventory = Some(inventory);
-    assert_eq!(checkpoints.open(world.disk.killed(), 2).holes(), [(8, 12)]);
-}
-
-#[test]
 fn listed_hole_survives_a_truncation_to_its_end() {
     let (world, mut checkpoints) = follower([4, 6, 8, 10, 12]);
     let mut inventory = world.log.inventory();
@@ -135,7 +135,7 @@ fn log_that_has_lost_its_end_writes_only_after_the_inventory_is_lowered() {
         drop_segment(&mut disk, base);
     }
     let mut world = checkpoints.open(disk, 2);
-    let stored = checkpoints.inventory.as_ref().expect("it lists 0..4");
+    let stored = checkpoints.inventory.as_ref().expect("it lists 0..12");
     world.log.pin(stored.pins());
     copy(&mut world, [0]);
     assert_eq!(world.log.written(), Offset(0));
@@ -143,6 +143,45 @@ fn log_that_has_lost_its_end_writes_only_after_the_inventory_is_lowered() {
     world.log.unpin(world.log.inventory().pins(), &mut world.fx);
     world.run();
     assert_eq!(world.log.written(), Offset(2));
+}
+
+#[test]
+fn log_that_has_lost_its_end_and_closes_writes_nothing() {
+    let (mut disk, _, checkpoints) = killed();
+    for base in [8, 12] {
+        drop_segment(&mut disk, base);
+    }
+    let mut world = checkpoints.open(disk, 2);
+    let stored = checkpoints.inventory.as_ref().expect("it lists 0..12");
+    world.log.pin(stored.pins());
+    copy(&mut world, [8]);
+    world.stop();
+    assert!(world.events.contains(&LogEvent::Undone { from: Offset(8) }));
+    assert_eq!(world.log.written(), Offset(8));
+}
+
+#[test]
+fn roll_waits_for_the_inventory_unless_the_disk_is_full_or_the_log_closes() {
+    let (mut world, _) = follower([]);
+    copy(&mut world, [4]);
+    assert!(world.log.awaits_inventory());
+    world.log.on_inventory_rejected();
+    world.run();
+    assert!(world.events.contains(&LogEvent::Undone { from: Offset(4) }));
+    copy(&mut world, [4]);
+    assert_eq!(world.log.written(), Offset(4));
+    world.stop();
+    assert_eq!(world.log.flushed(), Offset(6));
+}
+
+#[test]
+fn roll_waits_for_the_size_that_a_truncation_has_removed() {
+    let (mut world, _) = follower([]);
+    let mut inventory = world.log.inventory();
+    inventory.truncate(Offset(4));
+    world.log.unpin(inventory.pins(), &mut world.fx);
+    copy(&mut world, [4]);
+    assert!(world.log.awaits_inventory());
 }
 
 #[test]
@@ -158,8 +197,6 @@ fn gaps_from_the_leader_are_no_holes() {
 #[test]
 fn no_crash_of_a_compaction_leaves_a_hole() {
     let (mut world, mut checkpoints) = follower([4, 6, 8, 10, 12]);
-    let before = checkpoints.inventory.as_ref().expect("listed").pins();
-    world.log.pin(before);
     world.log.set_high_watermark(Offset(14));
     (world.log).clean(world.now, 1 << 16, Deletions::Expire, &mut world.fx);
     for turn in 0..1_000 {
@@ -190,41 +227,4 @@ fn interrupted_truncation_leaves_no_hole() {
         drop_segment(&mut disk, 8);
         open_intact(&checkpoints, disk);
     }
-}
-
-#[test]
-fn gap_from_kafka_is_no_hole_even_after_another_crash() {
-    for has_written in [true, false] {
-        // Kafka has rolled at the first batch after the gap, and crashed.
-        let (mut disk, _, checkpoints) = killed();
-        drop_segment(&mut disk, 8);
-        match has_written {
-            true => put(&mut disk, &path(12, "index"), &[0; 80]),
-            false => edit(&mut disk, 12, Vec::clear),
-        }
-        let mut world = open_intact(&checkpoints, disk);
-        let end = world.log.assigned().0;
-        copy(&mut world, [end]);
-        assert_eq!(named(&world.disk, "index"), [0, 4]);
-        open_intact(&checkpoints, world.disk.killed());
-    }
-}
-
-#[test]
-fn gap_is_accepted_if_listed_or_without_peers_or_an_inventory() {
-    let (mut disk, _, mut checkpoints) = killed();
-    drop_segment(&mut disk, 8);
-    let foreign = Checkpoints {
-        inventory: None,
-        ..checkpoints.clone()
-    };
-    let world = open_intact(&foreign, disk.clone());
-    let listed = Checkpoints {
-        inventory: Some(world.log.inventory()),
-        ..checkpoints.clone()
-    };
-    open_intact(&listed, disk.clone());
-    checkpoints.has_peers = false;
-    let world = open_intact(&checkpoints, disk);
-    assert_eq!(named(&world.disk, "snapshot"), [4, 12]);
 }

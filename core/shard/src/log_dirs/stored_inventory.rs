@@ -102,7 +102,7 @@ impl StoredInventory {
         let (Some(old), Some(stored)) = (self.file.entries.get_mut(key), self.pins.get_mut(key))
         else {
             self.file.entries.insert(key.clone(), entry);
-            let pins = pins.with_recovery_point(recovery_point);
+            let pins = pins.with_recovery_point(recovery_point).or_unlisted();
             self.pins.insert(key.clone(), StoredPins::of(pins));
             return true;
         };

@@ -22,7 +22,7 @@ pub(crate) struct Checkpointer {
     interval_ms: Option<i64>,
     /// Slots with a DeleteRecords request that waits for a save.
     deletions: BTreeSet<u32>,
-    /// Slots whose logs wait for an inventory without the segments that they delete or compact.
+    /// Slots whose logs wait for a new inventory.
     pinned: BTreeSet<u32>,
 }
 
@@ -107,6 +107,16 @@ impl Checkpointer {
         });
     }
 
+    /// Fails the appends that wait for the inventory of the full log directory `at`.
+    fn reject_writes(&self, at: usize, partitions: &mut Partitions) {
+        for slot in &self.pinned {
+            let partition = partitions.get_mut(*slot).filter(|it| it.dir == at);
+            if let Some(log) = partition.and_then(Partition::open_log_mut) {
+                log.on_inventory_rejected();
+            }
+        }
+    }
+
     /// Collects one slice of changed offsets for a due checkpoint. Returns whether all are
     /// collected, so that [`Checkpointer::save_all`] can follow.
     pub fn collect_some(
@@ -189,6 +199,9 @@ impl Checkpointer {
             Some(Ok(())) => SaveOutcome::Durable,
             Some(Err(Fault::Broken)) => return SaveOutcome::DiskFailed,
             Some(Err(fault)) => {
+                if fault == Fault::Full {
+                    self.reject_writes(at, partitions);
+                }
                 on_save_failed(dir, fault, fx);
                 SaveOutcome::Deferred
             }

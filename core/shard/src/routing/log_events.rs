@@ -284,9 +284,12 @@ impl Shard {
         let Some(partition) = self.partitions.get_mut(slot) else {
             return;
         };
-        let (dir, batch_bytes) = (&mut self.dirs[partition.dir], partition.traffic.last);
-        self.disk_space
-            .on_full(now, dir, batch_bytes, &mut self.timers, fx);
+        // A closing log also undoes the appends that wait for its inventory.
+        if partition.is_open() {
+            let (dir, batch_bytes) = (&mut self.dirs[partition.dir], partition.traffic.last);
+            self.disk_space
+                .on_full(now, dir, batch_bytes, &mut self.timers, fx);
+        }
         partition.on_undone(from, &mut self.tickets, fx);
         self.coordinator_host().on_undone(slot, from, fx);
     }

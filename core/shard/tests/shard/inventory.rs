@@ -434,3 +434,15 @@ fn retention_frees_a_disk_that_is_too_full_for_the_inventory() {
     let (disk, cluster) = end(world, false);
     assert!(!has_loss(&start(disk, cluster, false)));
 }
+
+#[test]
+fn sealed_segment_of_a_compacted_log_is_listed_at_once() {
+    let mut world = five_segments("compact");
+    for value in ["f", "g", "h"] {
+        world.produce(1, 0, -1, value);
+        world.run();
+    }
+    let (mut disk, cluster) = end(world, false);
+    remove_segment(&mut disk, 6);
+    assert_eq!(start(disk, cluster, false).holes(), [(6, 7)]);
+}
