@@ -222,6 +222,12 @@ impl SavedEpochs {
         self.note(changed, base);
     }
 
+    /// The same for an epoch of remote records, which does not hold back the recovery point.
+    pub(crate) fn found_in_store(&mut self, epoch: LeaderEpoch, start: Offset) {
+        let changed = self.known.found_in_filled_hole(epoch, start);
+        self.note(changed, Offset(i64::MAX));
+    }
+
     /// See [`LeaderEpochs::truncate_end`].
     pub(crate) fn truncate_end(&mut self, end: Offset) {
         let cut = self.known.truncate_end(end);

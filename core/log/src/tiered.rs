@@ -50,9 +50,17 @@ impl Log {
         self.tiered.uploaded = end;
     }
 
-    /// Notes how far a manifest covers the holes, whose leader epochs may be lost too.
+    /// Notes how far a manifest covers the holes, and restores the leader epochs that they hide.
+    /// Retention deletes such a hole, so no fill will reveal them.
     pub fn cover_holes(&mut self, manifest: &Manifest) {
-        self.tiered.covered = Some(self.shared_end(manifest, true));
+        let covered = self.shared_end(manifest, true);
+        self.tiered.covered = Some(covered);
+        for &(epoch, start) in &manifest.epochs {
+            let start = start.max(self.start_offset());
+            if start < covered && self.holes().any(|it| it.contains(&start)) {
+                self.epochs.found_in_store(epoch, start);
+            }
+        }
     }
 
     /// Whether the store may have the records of a hole, because no manifest has been read yet.

@@ -245,6 +245,7 @@ impl Tier {
         // A log that was reopened has forgotten the manifest.
         if let Some(manifest) = self.manifest.as_ref().filter(|_| v.log().awaits_cover()) {
             v.log_mut().cover_holes(manifest);
+            v.actions.push(TierAction::Retain);
         }
         if self.term.0.is_some() {
             self.limit_wait_for_manifest(v);
