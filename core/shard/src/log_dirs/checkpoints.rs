@@ -14,6 +14,8 @@
 //! - A recovery point is written only after everything below it is synced. The log reports it.
 //! - The inventory is written first, so it is never older than the other files. Its offsets have a
 //!   checksum, and take precedence.
+//! - A lowered recovery point is written by the next save of any scope. Until then the old one pins
+//!   its log's end, because the inventory that overrides it may be removed.
 //! - A deleted topic's entry counts as on disk until a later save is durable. Until then no
 //!   partition of the same name is opened, because it would inherit the entry.
 
@@ -95,6 +97,8 @@ pub(crate) struct Checkpoints {
     /// Removed entries that may still be on disk, each with the number of saves started before its
     /// removal.
     stale: BTreeMap<CheckpointKey, u64>,
+    /// Higher recovery points that may still be on disk, each with the same number.
+    lowered: BTreeMap<CheckpointKey, (Offset, u64)>,
     begun: u64,
     /// The newest save that is durable.
     ended: u64,
@@ -167,7 +171,7 @@ impl Checkpoints {
         let is_newer = matches || !self.is_from_kafka;
         for (key, entry) in &found.entries {
             if is_newer && entry.log.end < self.offsets_of(key).recovery_point {
-                self.set(RECOVERY, key, Some(entry.log.end.0));
+                self.set_recovery_point(key, entry.log.end);
             }
         }
         match self.has_current_inventory {
@@ -262,17 +266,26 @@ impl Checkpoints {
         self.inventory.listed_end(key)
     }
 
-    /// The segments of a replica that a stored inventory may list.
+    /// The segments and the end of a replica that a stored file may list.
     pub fn pins(&self, key: &CheckpointKey) -> Pins {
-        self.inventory.pins(key)
+        let lowered = self.lowered.get(key).map_or(Offset(0), |it| it.0);
+        self.inventory.pins(key).with_recovery_point(lowered)
     }
 
     /// Sets a replica's recovery point and its entry in the inventory.
     pub fn put(&mut self, key: &CheckpointKey, recovery_point: Offset, entry: InventoryEntry) {
-        let earlier = self.offsets_of(key).recovery_point;
-        self.set(RECOVERY, key, Some(recovery_point.0));
+        self.set_recovery_point(key, recovery_point);
         self.set_inventoried(key, offsets_in(&entry));
-        self.changed[INVENTORY] |= self.inventory.put(key, entry, earlier);
+        self.changed[INVENTORY] |= self.inventory.put(key, entry);
+    }
+
+    fn set_recovery_point(&mut self, key: &CheckpointKey, to: Offset) {
+        let earlier = self.offsets_of(key).recovery_point;
+        if to < earlier {
+            let lowered = self.lowered.entry(key.clone()).or_default();
+            *lowered = (earlier.max(lowered.0), self.begun);
+        }
+        self.set(RECOVERY, key, Some(to.0));
     }
 
     /// Sets the offsets of which the inventory has a copy.
@@ -371,11 +384,10 @@ impl Checkpoints {
     ) -> bool {
         assert!(self.saving.is_none(), "one save at a time");
         let mut files = VecDeque::new();
-        if scope == SaveScope::All {
-            for file in 0..INVENTORY {
-                if std::mem::take(&mut self.changed[file]) {
-                    files.push_back((file, Bytes::from(print_offsets(&self.offsets[file]))));
-                }
+        for file in 0..INVENTORY {
+            let is_due = scope == SaveScope::All || file == RECOVERY && !self.lowered.is_empty();
+            if is_due && std::mem::take(&mut self.changed[file]) {
+                files.push_back((file, Bytes::from(print_offsets(&self.offsets[file]))));
             }
         }
         if let Some((RECOVERY, bytes)) = files.front() {
@@ -448,7 +460,10 @@ impl Checkpoints {
         let save = self.saving.as_mut().expect("a save is in progress");
         match save.files.pop_front() {
             Some((INVENTORY, _)) => self.inventory.on_replaced(),
-            Some((RECOVERY, bytes)) => self.inventory.on_recovery_points_stored(&bytes),
+            Some((RECOVERY, bytes)) => {
+                self.inventory.on_recovery_points_stored(&bytes);
+                self.lowered.retain(|_, (_, before)| *before >= self.begun);
+            }
             _ => {}
         }
         if let Some(next) = save.files.front() {
@@ -591,6 +606,19 @@ mod tests {
         assert!(of.is_stale(&key()) && of.has_changed());
         save(&mut of, SaveScope::All, |_| {});
         assert!(!of.is_stale(&key()));
+    }
+
+    #[test]
+    fn lowered_recovery_point_pins_the_end_until_it_is_saved() {
+        let mut of = Checkpoints::default();
+        of.put(&key(), Offset(9), InventoryEntry::default());
+        save(&mut of, SaveScope::All, |of| {
+            of.put(&key(), Offset(5), InventoryEntry::default());
+        });
+        assert_eq!(of.pins(&key()).end(), Offset(9));
+        save(&mut of, SaveScope::Inventory, |_| {});
+        assert_eq!(of.pins(&key()).end(), Offset(0));
+        assert!(!of.has_changed());
     }
 
     #[test]

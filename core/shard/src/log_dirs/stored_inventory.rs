@@ -90,20 +90,13 @@ impl StoredInventory {
         self.file.entries.get(key)
     }
 
-    /// Sets a replica's entry, which limits the recovery point on disk once it is saved. Returns
-    /// whether it has changed.
-    pub fn put(
-        &mut self,
-        key: &CheckpointKey,
-        entry: InventoryEntry,
-        recovery_point: Offset,
-    ) -> bool {
+    /// Sets a replica's entry. Returns whether it has changed.
+    pub fn put(&mut self, key: &CheckpointKey, entry: InventoryEntry) -> bool {
         let pins = entry.log.pins();
         let (Some(old), Some(stored)) = (self.file.entries.get_mut(key), self.pins.get_mut(key))
         else {
             self.file.entries.insert(key.clone(), entry);
-            let pins = pins.with_recovery_point(recovery_point).or_unlisted();
-            self.pins.insert(key.clone(), StoredPins::of(pins));
+            (self.pins).insert(key.clone(), StoredPins::of(pins.or_unlisted()));
             return true;
         };
         stored.since_durable = stored.since_durable.union(pins);
@@ -153,12 +146,11 @@ impl StoredInventory {
         }
     }
 
-    /// Notes that there is no file. Nothing limits the recovery points, so the ends stay pinned.
+    /// Notes that there is no file.
     pub fn on_removed(&mut self) {
-        let ends = Vec::from_iter(self.pins.values().map(|it| it.since_durable.end()));
         self.on_replaced();
-        for (stored, end) in self.pins.values_mut().zip(ends) {
-            stored.since_durable = stored.since_durable.with_recovery_point(end);
+        for stored in self.pins.values_mut() {
+            stored.since_durable = stored.since_durable.or_unlisted();
         }
     }
 
