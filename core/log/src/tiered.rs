@@ -53,11 +53,16 @@ impl Log {
     /// Notes how far a manifest covers the holes, and restores the leader epochs that they hide.
     /// Retention deletes such a hole, so no fill will reveal them.
     pub fn cover_holes(&mut self, manifest: &Manifest) {
-        let covered = self.shared_end(manifest, true);
-        self.tiered.covered = Some(covered);
+        self.tiered.covered = Some(self.shared_end(manifest, true));
+        let confirmed = self.shared_end(manifest, false);
         for &(epoch, start) in &manifest.epochs {
             let start = start.max(self.start_offset());
-            if start < covered && self.holes().any(|it| it.contains(&start)) {
+            let hidden_to = match start < self.start {
+                true => Some(self.start),
+                false => self.hole_at(start).map(|it| it.offsets.end),
+            };
+            // Only a later record shows that the manifest has this log's history.
+            if hidden_to.is_some_and(|end| end < confirmed) {
                 self.epochs.found_in_store(epoch, start);
             }
         }

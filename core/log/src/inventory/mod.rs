@@ -37,7 +37,8 @@ pub struct Inventory {
 pub struct ListedSegment {
     /// Its base offset.
     pub base: Offset,
-    /// Its smallest possible size, or 0 if it is about to be compacted or truncated.
+    /// Its smallest possible size, which is 1 until all of it is flushed, and 0 if it is about to
+    /// be compacted or truncated.
     pub bytes: u64,
     /// The smallest possible number of entries in its transaction index.
     pub aborted: u32,
@@ -131,12 +132,12 @@ impl Inventory {
     /// The segments that this inventory pins while it is stored.
     pub fn pins(&self) -> Pins {
         let base_of = |it: Option<&ListedSegment>| it.map_or(Offset(i64::MAX), |it| it.base);
-        let truncated = self.segments.last().filter(|it| it.bytes == 0);
+        let inexact = self.segments.last().filter(|it| it.bytes <= 1);
         Pins {
             kept_from: base_of(self.segments.first()),
             unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
             end: self.end,
-            listed_to: base_of(truncated).min(self.end),
+            listed_to: base_of(inexact).min(self.end),
         }
     }
 
@@ -250,7 +251,10 @@ impl Log {
 
     /// Whether only a new inventory would have the size of the flushed active segment.
     pub(crate) fn is_active_unlisted(&self) -> bool {
-        let active = self.active().filter(|it| it.end <= self.flushed);
+        // A missing segment counts as one byte, and has nothing to lose.
+        let active = self
+            .active()
+            .filter(|it| 1 < it.size && it.end <= self.flushed);
         active.is_some_and(|it| self.pins.listed_to < it.end && self.listed(it).is_some())
     }
 

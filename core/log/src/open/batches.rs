@@ -29,14 +29,16 @@ impl Opening {
                 segment.add(header, self.log.config.index_interval_bytes);
             }
             let base = Offset(header.base_offset);
+            // The cache has no entry below the log start offset, which may be inside a batch.
+            let first = base.max(self.log_start());
             // No predecessor confirms the first batch, but a clean shutdown has saved its epoch.
             let is_saved = scanning.resumed
                 && previous == LeaderEpoch::NONE
                 && self.log.epoch_at(base) != LeaderEpoch::NONE;
             if self.epochs_known_to() <= base && !is_saved {
                 self.log.epochs.found(epoch, base);
-            } else if self.marked_hole.is_some_and(|it| it <= base) {
-                self.log.epochs.found_in_filled_hole(epoch, base);
+            } else if self.marked_hole.is_some_and(|it| it <= first) {
+                self.log.epochs.found_in_filled_hole(epoch, first);
             }
         }
         self.adopt_later_snapshot(Offset(header.base_offset));

@@ -27,12 +27,15 @@ use crate::open::{Opening, OpeningStage};
 use crate::verifier::{TRUNCATED, WRONG_EPOCH};
 use crate::{CorruptRange, Start, repair_header};
 
+/// A follower rolls at its log end offset, unless the leader's gap and next batch exceed the 31 bits
+/// of an index entry. Half of that range is left for the batch.
+const WIDE_GAP: i64 = 1 << 30;
+
 impl Opening {
     /// The offsets that are missing between the current segment and the next one.
     ///
-    /// A compacted log is exempt: it may have gaps, and the inventory lists its sealed segments.
-    /// Below the recovery point, the inventory shows losses too, unless an earlier recovery has
-    /// marked them.
+    /// Below the recovery point, the inventory shows losses, unless an earlier recovery has marked
+    /// them.
     pub(super) fn gap_after(&self, scanning: &SegmentScan) -> Option<Finding> {
         let Start::Recover { from, .. } = self.start else {
             return None;
@@ -43,7 +46,8 @@ impl Opening {
         // A gap below the log start offset loses nothing.
         let is_gap = offsets.start.max(self.log_start()) < offsets.end;
         // The gap may date from a time when the topic was compacted.
-        let is_compacted = self.log.config.compact || offsets.start < self.log.compaction.cleaned;
+        let is_compacted = offsets.start < self.log.compaction.cleaned
+            || self.log.config.compact && !self.has_rolled_unlisted(&offsets);
         let is_loss = scanning.validated && is_gap && from < offsets.end && !is_compacted;
         is_loss.then(|| Finding {
             hole: CorruptRange {
@@ -55,6 +59,16 @@ impl Opening {
             is_unreadable: false,
             has_batches: false,
         })
+    }
+
+    /// Whether the log has rolled at this gap without waiting for its own inventory, as it does
+    /// while it closes and before its topic is compacted. Only a loss leaves such a gap.
+    fn has_rolled_unlisted(&self, gap: &Range<Offset>) -> bool {
+        let is_own = self.peers.is_some_and(|it| it.distrusts_final_gap);
+        // An interrupted truncation may have removed any of the later segments.
+        let is_truncated = (self.inventory.segments.last()).is_some_and(|it| it.bytes == 0);
+        let is_wide = gap.start.plus(WIDE_GAP) <= gap.end;
+        is_own && self.was_durable_to() < gap.end && !is_truncated && !is_wide
     }
 
     /// Reads a hole that may be one batch with a corrupt header, or handles it as it is.

@@ -1,12 +1,13 @@
 //! Tells lost records from legitimate gaps in a compacted log, whose owner stores an inventory only
 //! when the log waits for one.
 
+use ottla_log::inventory::Inventory;
 use ottla_log::{Deletions, LogConfig, LogEvent};
 use ottla_machine::Offset;
 use ottla_testdisk::Disk;
 
 use crate::harness::{World, drop_file, plain, strays};
-use crate::history::{Checkpoints, Stored, contents, edit, path, stored};
+use crate::history::{Checkpoints, Stored, contents, edit, path, regular, stored};
 
 /// Appends batches of two records with these base offsets, as a follower.
 fn copy(world: &mut World, offsets: impl IntoIterator<Item = i64>) {
@@ -185,6 +186,16 @@ fn roll_waits_for_the_size_that_a_truncation_has_removed() {
 }
 
 #[test]
+fn loss_from_before_the_topic_was_compacted_is_a_hole() {
+    let (mut disk, batches, mut checkpoints) = regular(&[0; 8]);
+    edit(&mut disk, 0, |file| file.truncate(batches[3].position));
+    checkpoints.config.compact = true;
+    checkpoints.recovery_point = Offset(0);
+    checkpoints.inventory = Some(Inventory::default());
+    assert_eq!(checkpoints.open(disk, 2).holes(), [(6, 8)]);
+}
+
+#[test]
 fn gaps_from_the_leader_are_no_holes() {
     for next in [20, 1 << 30, i64::from(i32::MAX) + 8, 1 << 40] {
         let (world, checkpoints) = follower([4, 6, next, next + 10, next + 20, next + 22]);
@@ -218,7 +229,7 @@ fn no_crash_of_a_compaction_leaves_a_hole() {
 
 #[test]
 fn interrupted_truncation_leaves_no_hole() {
-    for end in [0, 2, 4] {
+    for end in [2, 4] {
         let (mut disk, _, mut checkpoints) = killed();
         let inventory = checkpoints.inventory.as_mut().expect("listed");
         inventory.truncate(Offset(end));

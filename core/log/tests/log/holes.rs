@@ -1,7 +1,8 @@
 //! Opens logs with a doubtful start or end or with unreadable pages, and truncates near holes.
 
+use ottla_log::remote::{Manifest, RemoteSegment};
 use ottla_log::{LogConfig, LogPhase};
-use ottla_machine::{Fault, Offset, ProducerId};
+use ottla_machine::{Fault, LeaderEpoch, Offset, ProducerId};
 use ottla_testdisk::Disk;
 
 use crate::harness::{World, drop_file, idempotent, plain, strays};
@@ -409,4 +410,32 @@ fn producers_survive_the_deletion_of_a_skipped_hole() {
             assert!(world.log.is_in_transaction(ProducerId(6), 0));
         }
     }
+}
+
+#[test]
+fn manifest_restores_the_leader_epochs_in_a_hole() {
+    let (mut disk, batches, mut checkpoints) = regular(&[1, 2, 3, 3, 3, 3]);
+    batches[..2].iter().for_each(|it| it.corrupt(&mut disk));
+    drop_file(&mut disk, "t-0/leader-epoch-checkpoint");
+    (checkpoints.inventory, checkpoints.recovery_point) = (None, Offset(0));
+    (checkpoints.config.tiered, checkpoints.config.uploads) = (true, true);
+    let mut world = checkpoints.open(disk, 2);
+    assert_eq!(world.log.epoch_at(Offset(0)), LeaderEpoch::NONE);
+    let epochs = [(1, 0), (2, 2), (3, 4)].map(|(epoch, at)| (LeaderEpoch(epoch), Offset(at)));
+    let segment = RemoteSegment {
+        base: Offset(0),
+        end: Offset(8),
+        epoch: LeaderEpoch(3),
+        id: 1,
+        size: 0,
+        index_size: 0,
+        max_timestamp: 0,
+        uploaded_ms: 0,
+    };
+    world.log.cover_holes(&Manifest {
+        epochs: epochs.to_vec(),
+        segments: vec![segment],
+        ..Manifest::default()
+    });
+    assert_eq!(world.log.epochs_in(Offset(0)..Offset(12)), epochs);
 }
