@@ -14,6 +14,7 @@
 //! Invariants
 //! - Bounded memory: a chunk is charged before its download starts. It waits while the cache is
 //!   full, unless it would be the only chunk. Indexes never wait, because a reader needs both.
+//!   Instead they replace other indexes whose segments have no chunk here.
 //! - No thrashing: a lease lasts twice as long as readers pause between fetches, and its end evicts
 //!   a chunk only for a reader that is waiting then. A replay of more partitions than the cache has
 //!   chunks therefore finishes some chunks before it starts others.
@@ -98,6 +99,7 @@ struct Entry {
     is_awaited: bool,
     /// The number of chunks to read ahead of this one. It doubles while a reader keeps up.
     depth: usize,
+    used_at: Time,
 }
 
 /// A download that has ended.
@@ -210,8 +212,10 @@ impl RemoteCache {
 
     /// Records a use of an entry. If the reader `is_done` with it, its lease ends.
     pub fn touch(&mut self, now: Time, key: Key, is_done: bool) {
-        let state = self.entries.get(&key).map(|it| &it.state);
-        if let Some(State::Ready(_)) = state {
+        if let Some(entry) = self.entries.get_mut(&key)
+            && matches!(entry.state, State::Ready(_))
+        {
+            entry.used_at = now;
             self.leased.set(key, (!is_done).then_some(now));
             self.finished.set(key, is_done.then_some(now));
             (self.expiries).set(key, Some(now.after_ms(limits::REMOTE_IDLE_MS)));
@@ -336,6 +340,7 @@ impl RemoteCache {
             waiters: BTreeSet::new(),
             is_awaited: false,
             depth,
+            used_at: Time::ZERO,
         })
     }
 
@@ -350,9 +355,13 @@ impl RemoteCache {
                 self.start_at = Some(until);
                 return;
             }
-            if !self.make_room(size) && is_chunk && 0 < self.chunks {
+            let fits = self.make_room(size);
+            if !fits && is_chunk && 0 < self.chunks {
                 sometimes!(fx, "a remote read waited for memory");
                 return;
+            }
+            if !fits && !is_chunk {
+                self.evict_idle_index();
             }
             self.queue.pop_front();
             self.start(now, key, fx);
@@ -399,6 +408,23 @@ impl RemoteCache {
             }
         }
         true
+    }
+
+    /// Evicts the least recently used index whose segment has no chunk here, despite its lease.
+    fn evict_idle_index(&mut self) {
+        let idle = self.entries.iter().filter(|(key, entry)| match **key {
+            Key::Index(id) if matches!(entry.state, State::Ready(_)) => {
+                let chunks = Key::Chunk(id, 0)..=Key::Chunk(id, usize::MAX);
+                self.entries.range(chunks).next().is_none()
+            }
+            _ => false,
+        });
+        // The readers of the latest downloads may not have asked for their chunks yet.
+        if 2 * self.settings.downloads < idle.clone().count()
+            && let Some((&key, _)) = idle.min_by_key(|(_, entry)| entry.used_at)
+        {
+            self.remove(key);
+        }
     }
 
     fn remove(&mut self, key: Key) {
