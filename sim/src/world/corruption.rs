@@ -155,9 +155,13 @@ impl World {
             .intact(&before)
             .into_iter()
             .filter(|it| !left.contains(it));
+        // The inventory lists a segment before the log rolls, but omits those under compaction.
+        let entry = on_disk::inventory_entry(&before.durable_image(), &dir);
+        let is_omitted = |at: &i64| entry.as_ref().is_none_or(|it| *at < it.log.end.0);
+        let may_look_compacted = corruption.is_traceless && self.is_compacted(partition);
         let gap = lost
             .next()
-            .filter(|_| corruption.is_traceless && self.is_compacted(partition));
+            .filter(|at| may_look_compacted && is_omitted(at));
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.unlisted_gap = gap;
             loss.of_replica = Some(partition);
@@ -207,7 +211,7 @@ impl World {
         let gap = Offset(gap);
         let is_inside = (log.local_start()..log.assigned()).contains(&gap);
         if is_inside && !log.holes().any(|it| it.contains(&gap)) {
-            self.stop_observing("a compacted log lost a segment that its inventory did not list");
+            self.stop_observing("a compacted log lost a segment that its inventory omitted");
         }
         self.observer.losses[index(id)] = loss.map(|it| Loss {
             unlisted_gap: None,

@@ -33,6 +33,8 @@ const UNCLEAN: i8 = 1;
 /// Why only an operator can end a hole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Hopeless {
+    /// An earlier leader has deleted its records, and this one has missed that.
+    Deleted,
     /// Other replicas have its records, but none can replace the whole compacted log. Taking them
     /// anyway may revive a deleted key, and must lose no record.
     Compacted,
@@ -57,6 +59,11 @@ impl World {
             return;
         }
         for ((id, partition, topic), hole) in self.hopeless_replicas() {
+            let replica = (self.view(id).broker).and_then(|it| it.replica(partition.id()));
+            if hole < Hopeless::Destroyed && !replica.is_some_and(|it| it.has_failed_repair) {
+                // The node may still fill it.
+                continue;
+            }
             self.reached("an operator accepted the loss of a hole");
             self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             let truth = self.observer.partitions.get(&partition);
@@ -64,7 +71,7 @@ impl World {
             match hole {
                 Hopeless::Compacted => self.excuse_rollback(partition),
                 Hopeless::Destroyed if is_checked => self.give_up(partition, &topic),
-                Hopeless::Destroyed => {}
+                Hopeless::Destroyed | Hopeless::Deleted => {}
             }
             // The command also ends the wait of a leader that needs this replica's records.
             let leader = self
@@ -189,11 +196,15 @@ impl World {
         found
     }
 
-    /// Why the manual leaves this hole to an operator, if every eligible replica is corrupt or in
-    /// doubt. None can then replace a compacted log, or show that a lost batch was not committed.
+    /// Why the manual leaves a hole to an operator that has no lost batch. If every eligible
+    /// replica is corrupt or in doubt, none can replace a compacted log, or show that a batch was
+    /// not committed.
     fn undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> Option<Hopeless> {
         let truth = self.observer.partitions.get(&partition)?;
         let assignment = self.observer.assignment(partition)?;
+        if hole.end <= truth.highest_start && assignment.leader == id {
+            return Some(Hopeless::Deleted);
+        }
         let is_unreliable = |id: &NodeId| {
             self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
                 || self

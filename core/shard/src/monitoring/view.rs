@@ -27,6 +27,8 @@ pub struct ReplicaView<'a> {
     pub damaged: bool,
     /// Whether a truncation has closed its log, or is about to.
     pub truncating: bool,
+    /// Whether repeated attempts have failed to fill its holes.
+    pub has_failed_repair: bool,
     /// The `flush.on.ack` of the configuration that this node has applied to the replica.
     pub flush_on_ack: bool,
     /// The log's phase; `None` if it has no log yet.
@@ -60,6 +62,7 @@ impl<'a> ReplicaView<'a> {
             leaving: partition.leaving,
             damaged: partition.is_damaged(),
             truncating: partition.truncation.is_some(),
+            has_failed_repair: partition.failed_repair.is_some(),
             flush_on_ack: partition.settings.durability.records == Promise::Flushed,
             phase: partition.phase(),
             leader_epoch: replica

@@ -159,6 +159,8 @@ fn add_flaws(
     if batch_ends(&content, i64::MAX).pop()? <= last {
         return None;
     }
+    // An empty stray write tells the disk that a repair may overwrite bytes of this file.
+    media.raw.stray(file, 0, &[]).ok()?;
     for (at, byte) in changes {
         media.flaws.add(file, at, byte);
     }

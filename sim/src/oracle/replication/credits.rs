@@ -3,9 +3,9 @@
 //!
 //! A credit is compared with the follower's own state while both are in the same leader epoch. A
 //! replica that has been reopened in that epoch is exempt, because the credit may be for its
-//! earlier log. So is a node that has lost its disk or metadata files.
+//! earlier log. So is a node that has lost its disk or metadata files, until it has caught up.
 //!
-//! If a voter's first corruption takes committed records that it was credited with, the voter knows
+//! If corruption takes committed records that an intact voter was credited with, the voter knows
 //! of the loss when it opens its log. It could otherwise elect a leader that lacks them.
 
 use std::collections::BTreeMap;
@@ -131,11 +131,13 @@ impl Credits {
             let Some(follower) = view.and_then(|it| it.broker?.raft()) else {
                 continue;
             };
-            if follower.epoch() == leader.epoch()
-                && !self.has_lost_metadata[index(node)]
-                && let Some(log) = follower.member_log()
-                && log.flushed() < credited
-            {
+            let log = follower.member_log();
+            let Some(log) = log.filter(|_| follower.epoch() == leader.epoch()) else {
+                continue;
+            };
+            let has_lost = &mut self.has_lost_metadata[index(node)];
+            *has_lost &= scene.observer.losses[index(node)].is_some() || log.flushed() < credited;
+            if !*has_lost && log.flushed() < credited {
                 return fired!(
                     "quorum leader {} credits node {node} with offset {credited}, but it has flushed up to {}",
                     scene.node,

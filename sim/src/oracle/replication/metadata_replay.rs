@@ -2,22 +2,18 @@
 //! after it. This applies to older snapshots too, because a restart uses them if the newest is
 //! corrupt. Every `.checkpoint` file is complete, and some snapshot reaches the log start offset.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla_machine::{LeaderEpoch, NodeId, Offset};
+use ottla_machine::{LeaderEpoch, Offset};
 use ottla_metadata::{Image, ImageBuilder};
 use ottla_record::{Batches, SNAPSHOT_FOOTER, control_kind};
 
-use crate::history::Seen;
 use crate::oracle::{Oracle, Scene, Verdict, Violation, fired, require, security};
 use crate::readers::observer;
 use crate::readers::on_disk::{self, METADATA_DIR as DIR};
 
 #[derive(Clone, Debug, Default)]
-pub struct MetadataReplay {
-    /// The nodes that may have a corrupt or missing snapshot that they do not need.
-    corrupted: BTreeSet<NodeId>,
-}
+pub struct MetadataReplay;
 
 const NAME: &str = "metadata-replay";
 
@@ -29,13 +25,6 @@ struct Snapshot {
 }
 
 impl Oracle for MetadataReplay {
-    fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
-        if matches!(seen, Seen::MetadataCorrupted) {
-            self.corrupted.insert(scene.node);
-        }
-        Ok(())
-    }
-
     fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
         let image = scene.broker.and_then(|it| it.committed_image());
         let (Some(view), Some(image)) = (scene.metadata_log(), image) else {
@@ -53,9 +42,12 @@ impl Oracle for MetadataReplay {
         } else {
             view.high_watermark
         };
-        let is_corrupted = self.corrupted.contains(&scene.node);
-        let snapshots =
-            snapshots(scene, is_corrupted).map_err(|what| Violation::new(NAME, what))?;
+        // A node need not notice the damage to a snapshot that it does not read.
+        let node = scene.view(scene.node);
+        let damage = scene.observer.damage_of(node);
+        let names = damage.filter_map(|it| it.path.strip_prefix(DIR)?.strip_prefix('/'));
+        let damaged = Vec::from_iter(names.filter(|it| it.ends_with(".checkpoint")));
+        let snapshots = snapshots(scene, &damaged).map_err(|what| Violation::new(NAME, what))?;
         let segments = on_disk::segments(scene.media, DIR);
         let begins = segments.keys().next().copied().unwrap_or(0);
         let reaching = snapshots.iter().filter(|snapshot| snapshot.end >= begins);
@@ -69,14 +61,14 @@ impl Oracle for MetadataReplay {
             }
         }
         require!(
-            reached || is_corrupted,
+            reached || !damaged.is_empty(),
             "the metadata log starts at {begins}, where no snapshot reaches"
         )
     }
 }
 
 /// Reads all finished snapshots.
-fn snapshots(scene: &Scene<'_>, skips_corrupt: bool) -> Result<Vec<Snapshot>, String> {
+fn snapshots(scene: &Scene<'_>, damaged: &[&str]) -> Result<Vec<Snapshot>, String> {
     let mut snapshots = Vec::new();
     for name in on_disk::names(scene.media, DIR) {
         let Some((end, epoch)) = name
@@ -87,7 +79,7 @@ fn snapshots(scene: &Scene<'_>, skips_corrupt: bool) -> Result<Vec<Snapshot>, St
         };
         let bytes = on_disk::content(scene.media, DIR, &name);
         let values = match values(&bytes) {
-            Err(_) if skips_corrupt => continue,
+            Err(_) if damaged.contains(&name.as_str()) => continue,
             values => values.map_err(|why| format!("{name} is incomplete: {why}"))?,
         };
         snapshots.push(Snapshot {

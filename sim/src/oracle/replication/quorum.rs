@@ -49,7 +49,9 @@ pub struct Quorum {
     /// How far each node's log is known to match the committed one, and to be durable.
     matching: [LogCursor; MAX_NODES],
     durable: [LogCursor; MAX_NODES],
-    /// Whether a node has ever lost its disk, with the votes and batches on it.
+    /// The epoch and candidate of each voter's last vote, unless a fault has hit its disk since.
+    kept: [Option<(i32, NodeId)>; MAX_NODES],
+    /// Whether a node has lost its disk, with the votes on it, and has not caught up since.
     has_lost_disk: [bool; MAX_NODES],
     /// When each node's disk was emptied, and the end of the committed log at that time.
     emptied: [Option<(Nanos, i64)>; MAX_NODES],
@@ -68,13 +70,10 @@ impl Oracle for Quorum {
                 return self.on_commit(scene, commit.end);
             }
             Seen::Started { .. } => self.matching[node] = LogCursor::default(),
-            Seen::Ready { .. } | Seen::Died { .. } if !self.has_lost_disk[node] => {
-                return self.check_vote_kept(scene);
-            }
+            Seen::Ready { .. } | Seen::Died { .. } => return self.check_vote_kept(scene),
             Seen::DiskLost => {
                 self.votes.retain(|(voter, _), _| *voter != scene.node);
-                self.durable[node] = LogCursor::default();
-                self.has_lost_disk[node] = true;
+                self.on_damage(node);
                 let is_empty = on_disk::directory_id(scene.media).is_none();
                 self.emptied[node] =
                     is_empty.then(|| (scene.at, scene.observer.metadata.log.end()));
@@ -82,8 +81,7 @@ impl Oracle for Quorum {
             Seen::MetadataCorrupted => {
                 // It has caught up since its disk was emptied, and now votes as it has promised.
                 self.emptied[node] = None;
-                self.durable[node] = LogCursor::default();
-                self.has_lost_disk[node] = true;
+                self.on_damage(node);
             }
             Seen::Tick => {
                 self.check_voter_change(scene)?;
@@ -124,6 +122,12 @@ impl Oracle for Quorum {
 }
 
 impl Quorum {
+    fn on_damage(&mut self, node: usize) {
+        self.durable[node] = LogCursor::default();
+        self.kept[node] = None;
+        self.has_lost_disk[node] = true;
+    }
+
     fn on_rpc(&mut self, scene: &Scene<'_>, rpc: &Rpc) -> Verdict {
         let (from, to) = (rpc.from, rpc.to);
         match rpc.event {
@@ -147,11 +151,13 @@ impl Quorum {
                 {
                     return fired!("node {to} lost its disk and voted, but its metadata log {why}");
                 }
-                if self.has_lost_disk[index(to)] && scene.observer.losses[index(to)].is_some() {
+                self.has_lost_disk[index(to)] &= scene.observer.losses[index(to)].is_some();
+                if self.has_lost_disk[index(to)] {
                     // The vote may be from before the loss.
                     return Ok(());
                 }
                 self.vote(to, epoch, from)?;
+                self.kept[index(to)] = self.kept[index(to)].max(Some((epoch, from)));
                 let is_rival = |(id, it): &(NodeId, i32)| *it == epoch && *id != from;
                 if !self.received.keys().any(is_rival) && !self.leaders.contains_key(&epoch) {
                     check_candidate(scene, rpc, vote)?;
@@ -168,13 +174,12 @@ impl Quorum {
     /// Compares the node's `quorum-state` with the last vote that another node received from it.
     fn check_vote_kept(&self, scene: &Scene<'_>) -> Verdict {
         let node = scene.node;
-        let mut votes = self.votes.range((node, 0)..=(node, i32::MAX));
-        let Some(((_, epoch), candidate)) = votes.rfind(|(_, it)| **it != node) else {
+        let Some((epoch, candidate)) = self.kept[index(node)] else {
             return Ok(());
         };
         let [stored, voted, _] = election_state(scene.media);
         require!(
-            stored > *epoch || (stored, voted) == (*epoch, candidate.0),
+            stored > epoch || (stored, voted) == (epoch, candidate.0),
             "node {node} has forgotten its vote for {candidate} in epoch {epoch}"
         )
     }

@@ -210,6 +210,11 @@ fn readable(
     if is_remote || crate::oracle::storage::tiered::is_tiered(scene, partition) {
         return None;
     }
+    // A filled hole holds back the last stable offset until its replay.
+    let log = replica.and_then(|it| it.replica()).map(|it| it.log());
+    if sent.reads_committed() && log.is_some_and(|it| it.needs_replay()) {
+        return None;
+    }
     let book = scene.ledger.books.get(&partition)?;
     let struck = book.struck.is_some_and(|struck| struck >= sent.at);
     let damaged = scene.fault_log.is_damaged(partition);

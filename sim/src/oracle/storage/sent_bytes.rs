@@ -1,7 +1,7 @@
 //! Bytes that a node has sent from a file never change in its page cache, where a socket may still
 //! reference them.
 //!
-//! Exception: recovery may repair a file that a fault has corrupted.
+//! Exception: a node may repair a file that a fault has corrupted.
 
 use crate::environment::storage::Storage;
 use crate::oracle::Violation;
