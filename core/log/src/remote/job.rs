@@ -47,7 +47,10 @@ impl RemoteJob {
                 RemoteProduct::Scanned(scanner, output)
             }
             RemoteJob::Index(object, id) => {
-                RemoteProduct::Index(SegmentIndex::parse(&object, id).map_err(describe)?.into())
+                let mut index = SegmentIndex::parse(&object, id).map_err(describe)?;
+                // No reader needs the producers, which would keep the whole object in the cache.
+                index.producers = Bytes::new();
+                RemoteProduct::Index(index.into())
             }
             RemoteJob::Chunk(object, entry) => {
                 RemoteProduct::Chunk(Chunk::parse(object, &entry).map_err(describe)?.into())

@@ -14,7 +14,6 @@
 //! Invariants
 //! - Bounded memory: a chunk is charged before its download starts. It waits while the cache is
 //!   full, unless it would be the only chunk. Indexes never wait, because a reader needs both.
-//!   Instead they replace other indexes whose segments have no chunk here.
 //! - No thrashing: a lease lasts twice as long as readers pause between fetches, and its end evicts
 //!   a chunk only for a reader that is waiting then. A replay of more partitions than the cache has
 //!   chunks therefore finishes some chunks before it starts others.
@@ -99,7 +98,6 @@ struct Entry {
     is_awaited: bool,
     /// The number of chunks to read ahead of this one. It doubles while a reader keeps up.
     depth: usize,
-    used_at: Time,
 }
 
 /// A download that has ended.
@@ -212,10 +210,8 @@ impl RemoteCache {
 
     /// Records a use of an entry. If the reader `is_done` with it, its lease ends.
     pub fn touch(&mut self, now: Time, key: Key, is_done: bool) {
-        if let Some(entry) = self.entries.get_mut(&key)
-            && matches!(entry.state, State::Ready(_))
-        {
-            entry.used_at = now;
+        let state = self.entries.get(&key).map(|it| &it.state);
+        if let Some(State::Ready(_)) = state {
             self.leased.set(key, (!is_done).then_some(now));
             self.finished.set(key, is_done.then_some(now));
             (self.expiries).set(key, Some(now.after_ms(limits::REMOTE_IDLE_MS)));
@@ -309,9 +305,10 @@ impl RemoteCache {
             + match &result {
                 Ok(RemoteProduct::Chunk(chunk)) => chunk.size(),
                 Ok(RemoteProduct::Times(times)) => times.len(),
-                // The entries of an index take as much memory as the object.
-                Ok(_) => 2 * entry.wanted.size(),
-                Err(_) => 0,
+                Ok(RemoteProduct::Index(index)) => {
+                    size_of_val(&*index.chunks) + size_of_val(&*index.aborted)
+                }
+                Ok(RemoteProduct::Scanned(..)) | Err(_) => 0,
             };
         self.used = self.used + charge - std::mem::replace(&mut entry.charge, charge);
         // A batch would keep its chunk in memory.
@@ -340,7 +337,6 @@ impl RemoteCache {
             waiters: BTreeSet::new(),
             is_awaited: false,
             depth,
-            used_at: Time::ZERO,
         })
     }
 
@@ -355,13 +351,9 @@ impl RemoteCache {
                 self.start_at = Some(until);
                 return;
             }
-            let fits = self.make_room(size);
-            if !fits && is_chunk && 0 < self.chunks {
+            if !self.make_room(size) && is_chunk && 0 < self.chunks {
                 sometimes!(fx, "a remote read waited for memory");
                 return;
-            }
-            if !fits && !is_chunk {
-                self.evict_idle_index();
             }
             self.queue.pop_front();
             self.start(now, key, fx);
@@ -408,23 +400,6 @@ impl RemoteCache {
             }
         }
         true
-    }
-
-    /// Evicts the least recently used index whose segment has no chunk here, despite its lease.
-    fn evict_idle_index(&mut self) {
-        let idle = self.entries.iter().filter(|(key, entry)| match **key {
-            Key::Index(id) if matches!(entry.state, State::Ready(_)) => {
-                let chunks = Key::Chunk(id, 0)..=Key::Chunk(id, usize::MAX);
-                self.entries.range(chunks).next().is_none()
-            }
-            _ => false,
-        });
-        // The readers of the latest downloads may not have asked for their chunks yet.
-        if 2 * self.settings.downloads < idle.clone().count()
-            && let Some((&key, _)) = idle.min_by_key(|(_, entry)| entry.used_at)
-        {
-            self.remove(key);
-        }
     }
 
     fn remove(&mut self, key: Key) {
