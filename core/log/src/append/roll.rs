@@ -108,11 +108,11 @@ impl Log {
         let text = format!("rolling a new segment at offset {base}");
         self.note(Level::Debug, &text, fx);
         self.writer.step = WriteStep::Rolling;
+        let is_listed_first = self.could_hide_lost_segment();
         let unsynced = self.writer.unsynced.iter().find(|u| u.to > self.flushed);
-        if let Some(unsynced) = unsynced.copied().filter(|_| self.config.compact) {
+        if let Some(unsynced) = unsynced.copied().filter(|_| is_listed_first) {
             sometimes!(fx, "a compacted log was synced before it rolled");
-            // A compacted log may have gaps between segments, so recovery could not tell that a
-            // crash caused one.
+            // Recovery could not tell that a crash had caused a gap here.
             let (op, to) = match unsynced.named {
                 true => (DiskOp::Sync(unsynced.file), unsynced.to),
                 // Its records are not flushed until its name is. The roll then starts again.
@@ -120,8 +120,8 @@ impl Log {
             };
             return self.ops.issue(PendingOp::Sealed { base, to }, op, fx);
         }
-        if self.config.compact && self.is_active_unlisted() {
-            sometimes!(fx, "a compacted log was listed before it rolled");
+        if is_listed_first && self.is_active_unlisted() {
+            sometimes!(fx, "a log was listed before it rolled");
             self.writer.step = WriteStep::Listing(base);
             return;
         }

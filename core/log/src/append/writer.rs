@@ -7,7 +7,7 @@
 //! Idle -> CreatingDirectory -> Idle     durably create the directory and partition.metadata
 //! Idle -> Clearing -> Idle              remove the active segment's stale index files
 //! Idle -> Rolling -> Idle               create the next segment's file
-//! Rolling -> Listing -> Rolling         wait until the inventory lists a compacted log's segment
+//! Rolling -> Listing -> Rolling         wait until the inventory lists the active segment
 //! Idle -> Allocating -> Idle            preallocate space for the write
 //! Idle -> Writing -> Idle               write the batches
 //! Writing -Full-> Truncating -> Idle    undo the appends, truncate the file to the written size

@@ -9,7 +9,8 @@
 //! - Lowered before written: an open log that has lost its end writes again only once no stored
 //!   inventory ends beyond it. Recovery would take the new records for durable, and not sync them.
 //! - Listed before sealed: an open compacted log rolls only once every stored inventory has the
-//!   size of its active segment. Nothing else tells the loss of a sealed one from compaction.
+//!   size of its active segment. Nothing else tells the loss of a sealed one from compaction. The
+//!   same holds for a tiered log until its first segment is listed.
 
 mod file;
 
@@ -247,6 +248,14 @@ impl Log {
 
     pub(crate) fn writes_below_listed_end(&self) -> bool {
         self.flushed < self.pins.end && self.wants_write()
+    }
+
+    /// Whether the loss of a segment that is sealed now could pass for compaction, or for the local
+    /// retention of a tiered log. A listed first segment rules out the latter.
+    pub(crate) fn could_hide_lost_segment(&self) -> bool {
+        let first = self.segments.keys().next();
+        let is_first_unlisted = first.is_some_and(|base| self.pins.listed_to.0 <= *base);
+        self.config.compact || self.config.tiered && is_first_unlisted
     }
 
     /// Whether only a new inventory would have the size of the flushed active segment.

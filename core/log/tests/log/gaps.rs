@@ -196,6 +196,24 @@ fn loss_from_before_the_topic_was_compacted_is_a_hole() {
 }
 
 #[test]
+fn tiered_log_waits_for_the_inventory_only_at_its_first_roll() {
+    let mut world = World::new(LogConfig {
+        segment_bytes: plain(2, 40, 999_000).len() as u64,
+        tiered: true,
+        ..LogConfig::default()
+    });
+    let mut checkpoints = Checkpoints::of(&world);
+    list(&mut world, &mut checkpoints);
+    copy(&mut world, [0, 2, 4]);
+    assert_eq!(world.log.written(), Offset(2));
+    list(&mut world, &mut checkpoints);
+    assert_eq!(world.log.written(), Offset(6));
+    let mut disk = world.disk.killed();
+    drop_segment(&mut disk, 0);
+    assert_eq!(checkpoints.open(disk, 2).holes(), [(0, 2)]);
+}
+
+#[test]
 fn gaps_from_the_leader_are_no_holes() {
     for next in [20, 1 << 30, i64::from(i32::MAX) + 8, 1 << 40] {
         let (world, checkpoints) = follower([4, 6, next, next + 10, next + 20, next + 22]);
