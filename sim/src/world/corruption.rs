@@ -117,7 +117,7 @@ impl World {
         let partition = *stream.pick(&partitions);
         let log = &self.observer.partitions[&partition].log;
         let (dir, committed) = (log.dir.clone(), log.end());
-        if !is_running {
+        if !is_running || self.view(id).broker.is_none() {
             self.stop_for_editing(id);
         }
         let intact = self.intact_batches(partition);

@@ -33,8 +33,6 @@ const UNCLEAN: i8 = 1;
 /// Why only an operator can end a hole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Hopeless {
-    /// An earlier leader has deleted its records, and this one has missed that.
-    Deleted,
     /// Other replicas have its records, but none can replace the whole compacted log. Taking them
     /// anyway may revive a deleted key, and must lose no record.
     Compacted,
@@ -59,8 +57,7 @@ impl World {
             return;
         }
         for ((id, partition, topic), hole) in self.hopeless_replicas() {
-            let replica = (self.view(id).broker).and_then(|it| it.replica(partition.id()));
-            if hole < Hopeless::Destroyed && !replica.is_some_and(|it| it.has_failed_repair) {
+            if hole == Hopeless::Compacted && !self.has_failed_repair(id, partition) {
                 // The node may still fill it.
                 continue;
             }
@@ -71,7 +68,7 @@ impl World {
             match hole {
                 Hopeless::Compacted => self.excuse_rollback(partition),
                 Hopeless::Destroyed if is_checked => self.give_up(partition, &topic),
-                Hopeless::Destroyed | Hopeless::Deleted => {}
+                Hopeless::Destroyed => {}
             }
             // The command also ends the wait of a leader that needs this replica's records.
             let leader = self
@@ -202,9 +199,6 @@ impl World {
     fn undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> Option<Hopeless> {
         let truth = self.observer.partitions.get(&partition)?;
         let assignment = self.observer.assignment(partition)?;
-        if hole.end <= truth.highest_start && assignment.leader == id {
-            return Some(Hopeless::Deleted);
-        }
         let is_unreliable = |id: &NodeId| {
             self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
                 || self
@@ -229,6 +223,11 @@ impl World {
         self.is_compacted(partition).then_some(Hopeless::Compacted)
     }
 
+    fn has_failed_repair(&self, id: NodeId, partition: Partition) -> bool {
+        let replica = (self.view(id).broker).and_then(|it| it.replica(partition.id()));
+        replica.is_some_and(|it| it.has_failed_repair)
+    }
+
     fn log_of(&self, id: NodeId, partition: Partition) -> Option<&Log> {
         let replica = self.view(id).broker?.replica(partition.id())?;
         Some(replica.replica()?.log())
@@ -251,9 +250,10 @@ impl World {
             .replicas
             .iter()
             .filter_map(|it| self.log_of(*it, partition));
-        let start = logs
-            .map(|it| it.cleaned().0)
-            .fold(truth.highest_start, i64::max);
+        // The leader may have missed that an earlier one has deleted these records.
+        let is_stuck = self.has_failed_repair(id, partition);
+        let deleted = if is_stuck { 0 } else { truth.highest_start };
+        let start = logs.map(|it| it.cleaned().0).fold(deleted, i64::max);
         let intact = self.intact_batches(partition);
         let mut committed = truth.log.bases(hole.start.max(start)..hole.end);
         committed.any(|it| !intact.contains(&it))

@@ -18,13 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_broker::ReplicaView;
 use ottla_machine::{NodeId, Offset};
 use ottla_metadata::Resource;
-use ottla_record::Header;
+use ottla_record::{Batches, Header};
 
 use crate::history::{Partition, Seen};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
 use crate::readers::observer::{
     ClusterEvent, LogCursor, ReplicaState, Requirement, StoredBatch, describe_assignment,
 };
+use crate::readers::on_disk;
 use crate::script::FLUSH_ON_ACK;
 use crate::script::topology::index;
 
@@ -221,7 +222,15 @@ impl Replication {
             return violation(scene, node, partition, &why);
         }
         let committed = replica.local_start..replica.high_watermark.min(replica.written);
-        let is_in_hole = |offset: i64| log.holes().any(|it| it.contains(&Offset(offset)));
+        // A partial repair leaves invalid bytes, which the next process finds when it reads them.
+        let has_bad_bytes = |Offset(base)| {
+            let file = on_disk::content(scene.media, &truth.log.dir, &format!("{base:020}.log"));
+            Batches::new(&file).any(|it| it.is_err())
+        };
+        let is_in_hole = |offset: i64| {
+            log.holes().any(|it| it.contains(&Offset(offset)))
+                || log.segment_base(Offset(offset)).is_some_and(has_bad_bytes)
+        };
         let missing = truth.log.missing(scene.media, committed);
         match missing.into_iter().find(|it| !is_in_hole(*it)) {
             Some(offset) => {

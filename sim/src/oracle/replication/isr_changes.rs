@@ -93,7 +93,12 @@ impl IsrChanges {
         let truth = scene.truth(partition);
         let is_disqualified = |id: &NodeId| {
             let epoch = |image: &Image| image.broker(*id).map(|it| it.epoch);
-            !after.replicas.contains(id) || epoch(&self.previous) != epoch(&self.image)
+            let dir = |it: &Assignment| {
+                let at = it.replicas.iter().position(|it| it == id);
+                at.map(|at| it.directories.get(at).copied())
+            };
+            // It was removed, has lost its log directory, or has registered again.
+            dir(before) != dir(after) || epoch(&self.previous) != epoch(&self.image)
         };
         let is_eligible = before.elr.contains(&after.leader)
             || before.elr.iter().all(is_disqualified) && before.last_known_elr == [after.leader]

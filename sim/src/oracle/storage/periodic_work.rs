@@ -197,6 +197,11 @@ fn check_retention(
     let lately = deletes && aged && rest.half() - newest <= most_ms;
     // Retention rolls an expired active segment once the older ones are gone, and deletes it later.
     let was_active = late.start && sizes.len() == 2 && sizes[1].0 == 0;
+    // A removal waits for the checkpoints in progress, and then for an inventory.
+    let is_slow = rest.lasted / 2 < 8 * scene.script.weather.sync.most();
+    if is_slow && held.replica().is_some_and(|it| it.log().is_dropping()) {
+        return Ok(());
+    }
     // A tiered backlog is uploaded and expires one segment at a time.
     let why = if lately || was_active || late.start && layers.is("remote.storage.enable") {
         return Ok(());
