@@ -253,8 +253,7 @@ impl Log {
     /// Whether the loss of a segment that is sealed now could pass for compaction, or for the local
     /// retention of a tiered log. A listed first segment rules out the latter.
     pub(crate) fn could_hide_lost_segment(&self) -> bool {
-        let first = self.segments.keys().next();
-        let is_first_unlisted = first.is_some_and(|base| self.pins.listed_to.0 <= *base);
+        let is_first_unlisted = self.pins.listed_to <= self.start;
         self.config.compact || self.config.tiered && is_first_unlisted
     }
 

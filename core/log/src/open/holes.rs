@@ -64,7 +64,18 @@ impl Opening {
     /// Whether the log has rolled at this gap without waiting for its own inventory, as it does
     /// while it closes and before its topic is compacted. Only a loss leaves such a gap.
     fn has_rolled_unlisted(&self, gap: &Range<Offset>) -> bool {
-        let is_own = self.peers.is_some_and(|it| it.distrusts_final_gap);
+        let Some(peers) = self.peers else {
+            return false;
+        };
+        if self.marked_hole == Some(gap.start) {
+            // An earlier recovery has found the loss.
+            return true;
+        }
+        // Kafka rolls after a gap, and may crash before it has outdated the inventory. It gives its
+        // active segment an index.
+        let index = self.bases().next_back().map(FileName::OffsetIndex);
+        let is_kafkas = index.is_some_and(|it| self.found.contains_key(&it));
+        let is_own = peers.distrusts_final_gap && !is_kafkas;
         // An interrupted truncation may have removed any of the later segments.
         let is_truncated = (self.inventory.segments.last()).is_some_and(|it| it.bytes == 0);
         let is_wide = gap.start.plus(WIDE_GAP) <= gap.end;

@@ -6,7 +6,7 @@ use ottla_log::{Deletions, LogConfig, LogEvent};
 use ottla_machine::Offset;
 use ottla_testdisk::Disk;
 
-use crate::harness::{World, drop_file, plain, strays};
+use crate::harness::{World, drop_file, plain, put, strays};
 use crate::history::{Checkpoints, Stored, contents, edit, path, regular, stored};
 
 /// Appends batches of two records with these base offsets, as a follower.
@@ -192,7 +192,13 @@ fn loss_from_before_the_topic_was_compacted_is_a_hole() {
     checkpoints.config.compact = true;
     checkpoints.recovery_point = Offset(0);
     checkpoints.inventory = Some(Inventory::default());
-    assert_eq!(checkpoints.open(disk, 2).holes(), [(6, 8)]);
+    let mut from_kafka = disk.clone();
+    put(&mut from_kafka, &path(8, "index"), &[0; 80]);
+    open_intact(&checkpoints, from_kafka);
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.holes(), [(6, 8)]);
+    checkpoints.inventory = None;
+    assert_eq!(checkpoints.open(world.disk.killed(), 2).holes(), [(6, 8)]);
 }
 
 #[test]

@@ -183,7 +183,8 @@ impl Checkpoints {
 
     /// Whether the log start offsets are complete. Kafka omits those at a segment's base offset.
     pub fn records_log_starts(&self) -> bool {
-        !self.is_from_kafka
+        // Only the first log directory's recovery points have the metadata log's line.
+        !self.is_from_kafka || self.has_current_inventory
     }
 
     /// Whether the inventory has an entry of an earlier topic with a replica's name.
