@@ -53,6 +53,7 @@ pub struct Chances {
 
 /// A scheduled fault.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(deny_unknown_fields)]
 pub struct TimedFault {
     /// When it is injected, or starts to wait for its trigger.
     #[serde(with = "crate::nanos")]

@@ -37,6 +37,9 @@ fn validate(script: &Script) -> Result<(), String> {
             "topology needs 1 to {MAX_NODES} nodes, including a broker and a controller"
         ));
     }
+    if script.weather.turn == 0 {
+        return Err("weather.turn must be at least 1".to_owned());
+    }
     let of_nodes = topology.nodes.iter().flat_map(|node| &node.settings);
     for (name, value) in script.settings.iter().chain(of_nodes) {
         let set = StaticConfig::new().set(name, value);
