@@ -92,6 +92,11 @@ impl Partition {
         waiver != Waiver::None && self.failed_repair.is_some()
     }
 
+    /// Whether a hole is filled, but the log has not been opened again since.
+    pub fn needs_replay(&self) -> bool {
+        self.open_log().is_some_and(Log::needs_replay)
+    }
+
     /// Whether the log should be opened again to learn the producer state of its filled holes. A
     /// new leader state would know neither a proposal nor a handover.
     pub fn can_replay(&self) -> bool {

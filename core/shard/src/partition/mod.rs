@@ -105,9 +105,9 @@ pub(crate) enum Wait {
 /// The reason why the attempts to repair a log have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailedRepair {
-    /// Another replica did not respond, and may return.
-    ReplicaUnreachable,
-    /// All other replicas have responded.
+    /// Another replica did not respond, or a hole has not been tried.
+    Inconclusive,
+    /// All other replicas have responded for all holes.
     Unrepairable,
 }
 

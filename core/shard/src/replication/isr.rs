@@ -109,6 +109,10 @@ impl IsrTracker {
             .map(|last| last + 1);
         for slot in slots {
             self.maybe_propose(now, slot, partitions, fx);
+            if partitions.get(slot).is_some_and(Partition::needs_replay) {
+                // Only a fetch ends an abandoned handover, and sessions skip idle partitions.
+                partitions.wake_followers(slot, fx);
+            }
         }
     }
 

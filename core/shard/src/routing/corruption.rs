@@ -7,6 +7,7 @@ use ottla_protocol::ErrorCode;
 
 use crate::integrity::repair::RepairAction;
 use crate::integrity::scrubber::ScrubResult;
+use crate::partition::FailedRepair;
 use crate::partition::query::{PendingQuery, QueryBlocker, VerifiedRange};
 use crate::partition::truncation::TruncationTarget;
 use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
@@ -200,6 +201,9 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         partition.has_holes = true;
         partition.searched = None;
+        partition.failed_repair = partition
+            .failed_repair
+            .and(Some(FailedRepair::Inconclusive));
         partition.accepts_loss = false;
         let checkpoints = &mut self.dirs[partition.dir].checkpoints;
         checkpoints.rewind_scrub_position(&partition.key(), first.offsets.start);

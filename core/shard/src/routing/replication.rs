@@ -182,7 +182,8 @@ impl Shard {
         self.compare_start(now, slot, read.log_start..read.from, false, fx);
         let (partitions, timers) = (&mut self.partitions, &mut self.timers);
         (self.isr).maybe_expand(now, slot, partitions, follower.node, timers, fx);
-        if effect == FetchEffect::Progress {
+        // The fetch may have ended a handover, for which a replay waits.
+        if effect == FetchEffect::Progress || self.partitions[slot].needs_replay() {
             self.partitions.mark_dirty(slot);
         }
         self.retry_deletions(now, slot, fx);

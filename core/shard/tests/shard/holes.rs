@@ -513,4 +513,11 @@ fn acks_all_is_rejected_while_a_skipped_hole_may_return() {
     world.serve(40, &[(2, &other), (3, &other)]);
     assert_eq!(world.holes(), [(3, 6)]);
     assert_eq!(produce(&mut world, -1), Ok(END + 1));
+    // An attempt that a full disk ends shows nothing about the other replicas.
+    world.serve(1, &[(2, &other), (3, &other)]);
+    world.disk.write_fails = Some((0, ottla_machine::Fault::Full));
+    while world.disk.write_fails.is_some() {
+        world.serve(1, &[(2, &intact()), (3, &other)]);
+    }
+    assert_eq!(produce(&mut world, -1), Err(ErrorCode::NotEnoughReplicas));
 }

@@ -9,6 +9,7 @@
 //! - An open replica is given up only if an in-sync replica has just shown that it has intact
 //!   batches for all committed offsets.
 //! - Attempts never stop while a replicated log has holes, because another replica may return.
+//! - A log is unrepairable only if its last attempt has asked every replica for every known hole.
 //! - A loss is accepted only after the repair has failed, and only on an operator's request.
 
 mod attempt;
@@ -303,7 +304,8 @@ impl Repairer<'_> {
         incident.has_replaced_segment |= attempt.has_replaced_segment;
         incident.has_lost_records |= attempt.has_replaced_segment && attempt.accepts_loss;
         // A hole that was found during the attempt has not been tried.
-        if !attempt.is_incomplete && incident.findings == running.findings {
+        let has_tried_all = !attempt.is_incomplete && incident.findings == running.findings;
+        if has_tried_all {
             let with_divergence = |it: &NodeId| (*it, attempt.diverged.get(it).copied());
             let responded = attempt
                 .peers
@@ -327,8 +329,8 @@ impl Repairer<'_> {
             let is_final = !partition.is_replicated() && partition.searched.is_some();
             if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
                 let may_return = attempt.silent.iter().any(|it| *it != partition.node);
-                partition.failed_repair = Some(match may_return {
-                    true => FailedRepair::ReplicaUnreachable,
+                partition.failed_repair = Some(match may_return || !has_tried_all {
+                    true => FailedRepair::Inconclusive,
                     false => FailedRepair::Unrepairable,
                 });
                 if !std::mem::replace(&mut incident.needs_operator, true) && !is_given_up {
