@@ -83,6 +83,14 @@ pub fn content(media: &Storage, dir: &str, name: &str) -> Bytes {
     file(media, &format!("{dir}/{name}")).unwrap_or_default()
 }
 
+/// Whether the segment with this offset has bytes that are no batch. A partial repair leaves such
+/// bytes, which the next process finds only when it reads them.
+pub fn has_invalid_bytes(media: &Storage, dir: &str, offset: i64) -> bool {
+    let segments = segments(media, dir);
+    let name = segments.range(..=offset).next_back().map(|it| it.1);
+    name.is_some_and(|it| Batches::new(&content(media, dir, it)).any(|it| it.is_err()))
+}
+
 /// The name of a replica's directory.
 pub fn dir_name(replica: &ReplicaView<'_>) -> String {
     format!("{}-{}", replica.topic, replica.id.index)

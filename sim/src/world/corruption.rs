@@ -263,6 +263,11 @@ impl World {
                     return true;
                 }
                 let truth = &self.observer.partitions[partition];
+                let kept = truth.highest_start..truth.log.end();
+                let is_hole = |at| on_disk::has_invalid_bytes(view.media, &truth.log.dir, at);
+                if truth.log.missing(view.media, kept).into_iter().any(is_hole) {
+                    return false;
+                }
                 match damage {
                     replica::Latent::Flawed => {
                         // No repair removes bad bytes below the log start offset.

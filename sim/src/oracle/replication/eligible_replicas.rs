@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_broker::ReplicaView;
 use ottla_machine::{NodeId, Offset};
 use ottla_metadata::Resource;
-use ottla_record::{Batches, Header};
+use ottla_record::Header;
 
 use crate::history::{Partition, Seen};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
@@ -169,7 +169,9 @@ impl Replication {
         if self.written.insert((node, partition), written) != Some(written)
             && let Some(assignment) = scene.assignment(partition)
         {
-            let tail = cursor.clone().read(scene.media, &truth.log.dir, written);
+            let mut tail = cursor.clone().read(scene.media, &truth.log.dir, written);
+            // A partial repair copies the corrupt bytes of the holes that remain.
+            tail.retain(|it| it.is_intact(scene.media));
             let newest = tail.iter().map(|it| it.header.partition_leader_epoch).max();
             if let Some(epoch) = newest.filter(|it| *it > assignment.leader_epoch.0) {
                 let why = format!("this replica has a batch of leader epoch {epoch}");
@@ -222,14 +224,9 @@ impl Replication {
             return violation(scene, node, partition, &why);
         }
         let committed = replica.local_start..replica.high_watermark.min(replica.written);
-        // A partial repair leaves invalid bytes, which the next process finds when it reads them.
-        let has_bad_bytes = |Offset(base)| {
-            let file = on_disk::content(scene.media, &truth.log.dir, &format!("{base:020}.log"));
-            Batches::new(&file).any(|it| it.is_err())
-        };
         let is_in_hole = |offset: i64| {
             log.holes().any(|it| it.contains(&Offset(offset)))
-                || log.segment_base(Offset(offset)).is_some_and(has_bad_bytes)
+                || on_disk::has_invalid_bytes(scene.media, &truth.log.dir, offset)
         };
         let missing = truth.log.missing(scene.media, committed);
         match missing.into_iter().find(|it| !is_in_hole(*it)) {
