@@ -30,6 +30,7 @@ pub(crate) const MISPLACED: &str = "the batch's offsets are out of order or out 
 pub(crate) const MISSING: &str = "the file is missing";
 pub(crate) const TRUNCATED: &str = "the file has been truncated";
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is wrong";
+const FUTURE_EPOCH: &str = "the batch's leader epoch is above the partition's";
 const CRC_MISMATCH: &str = "CRC mismatch";
 const UNOPENED: &str = "the file cannot be opened";
 const UNREADABLE: &str = "the disk cannot read it";
@@ -83,6 +84,8 @@ pub struct Expectations {
     pub epochs: Option<Vec<(LeaderEpoch, Offset)>>,
     /// The offset from which `epochs` may be incomplete. Only neighbors contradict a later batch.
     pub epochs_end: Offset,
+    /// The partition's current leader epoch, which contradicts a higher one that nothing confirms.
+    pub current_epoch: Option<LeaderEpoch>,
 }
 
 impl Expectations {
@@ -97,6 +100,7 @@ impl Expectations {
             boundary: None,
             epochs: None,
             epochs_end: Offset(i64::MAX),
+            current_epoch: None,
         }
     }
 }
@@ -424,6 +428,9 @@ impl Verifier {
         }
         match self.has_wrong_epoch(&header, next) {
             true => Verdict::CorruptBatch(WRONG_EPOCH, header),
+            false if self.has_future_epoch(&header, next) => {
+                Verdict::CorruptBatch(FUTURE_EPOCH, header)
+            }
             false => Verdict::Intact(batch),
         }
     }
@@ -466,6 +473,14 @@ impl Verifier {
         let known = self.expected_epoch(header);
         let is_outlier = next_epoch.is_some() && next_epoch == self.previous_epoch;
         known != LeaderEpoch(epoch) && (is_outlier || known != LeaderEpoch::NONE)
+    }
+
+    /// Restored metadata may have an earlier epoch, so a neighbor or a known epoch outweighs it.
+    fn has_future_epoch(&self, header: &Header, next: Option<Header>) -> bool {
+        let epoch = header.partition_leader_epoch;
+        let is_confirmed = next.is_some_and(|it| epoch <= it.partition_leader_epoch)
+            || self.expected_epoch(header).0 == epoch;
+        !is_confirmed && self.expects.current_epoch.is_some_and(|it| it.0 < epoch)
     }
 
     fn expected_epoch(&self, header: &Header) -> LeaderEpoch {

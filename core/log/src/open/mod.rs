@@ -30,7 +30,7 @@ mod unreadable;
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{
-    DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, Name, Offset, sometimes,
+    DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, LeaderEpoch, Name, Offset, sometimes,
 };
 
 use crate::disk::DirectoryState;
@@ -92,6 +92,8 @@ pub struct Peers {
     pub distrusts_final_gap: bool,
     /// Whether the owner stores the log start offset before the log deletes a segment.
     pub has_recorded_start: bool,
+    /// The partition's current leader epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Log {

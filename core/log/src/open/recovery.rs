@@ -151,6 +151,10 @@ impl Opening {
             // The scan rebuilds the epochs that the inventory does not list.
             epochs: Some(self.inventory.epochs.clone()),
             epochs_end: self.epochs_certain_to(),
+            // Only an inventory of this log shows that the later batches are from this cluster.
+            current_epoch: (self.peers)
+                .filter(|it| it.distrusts_final_gap && !self.was_clean)
+                .and_then(|it| it.leader_epoch),
             ..Expectations::of_file(Offset(base), self.found[&FileName::Segment(base)])
         };
         Verifier::new(expects, SLICE_BYTES.of(self.log.switch))

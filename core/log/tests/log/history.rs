@@ -170,6 +170,7 @@ impl Checkpoints {
             world.log.rely_on(Peers {
                 distrusts_final_gap: self.inventory.is_some(),
                 has_recorded_start: true,
+                leader_epoch: None,
             });
         }
         world

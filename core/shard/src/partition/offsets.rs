@@ -84,6 +84,7 @@ impl Partition {
         (self.is_replicated() && !extends).then(|| Peers {
             distrusts_final_gap: self.distrusts_final_gap(dirs),
             has_recorded_start: is_own && !self.settings.log.tiered,
+            leader_epoch: Some(self.metadata.leader_epoch),
         })
     }
 

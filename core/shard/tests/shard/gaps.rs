@@ -182,6 +182,15 @@ fn corrupt_header_after_an_unlisted_gap_leaves_the_end_in_doubt() {
 }
 
 #[test]
+fn unlisted_last_batch_with_a_raised_leader_epoch_leaves_the_end_in_doubt() {
+    let mut world = following(1);
+    save_inventory(&mut world);
+    replicate(&mut world, &[0, 1]);
+    let epoch = led(0, 1, &["a"]).len() + 12;
+    assert_set_aside_and_in_doubt(&crash(world, |it| it[epoch] ^= 0x10), 1);
+}
+
+#[test]
 fn only_member_of_the_isr_sets_a_batch_with_a_raised_offset_aside() {
     let mut world = following(1);
     world.cluster.broker(2, "rack");
