@@ -4,8 +4,10 @@ export type Guarantee = 'at-least-once' | 'at-most-once' | 'exactly-once' | 'ord
 export interface ChaosOptions {
   /** The service's program and arguments. It finds the cluster in `KAFKA_BOOTSTRAP_SERVERS`. */
   command: readonly string[]
-  /** The topic that the service reads. It is required, unless `plan` names it. */
-  input?: string
+  /** The topics that the service reads. It is required, unless `plan` names it or there is a `feed`. */
+  input?: string | readonly string[]
+  /** A shell command that gives the record on its standard input to the service, and exits with 0 once the service has accepted it. */
+  feed?: string
   /** The topics that the service writes. */
   output?: string | readonly string[]
   /** The guarantees to check. The default is `at-least-once`. */
@@ -28,9 +30,31 @@ export interface ChaosOptions {
   instances?: number
   /** A shell command that prints the input's id for each row that the service has stored. */
   stored?: string
+  /** The shell command of `--check`. It runs after each fault, and exits with 0 if the results are correct. */
+  checkCommand?: string
+  /** The fields of the outputs that are not compared, such as `value.total`. */
+  ignoreField?: string | readonly string[]
+  /** More faults: `repeat`, `malformed` and `registry`. */
+  inject?: string | readonly string[]
+  /** Databases and HTTP servers to make fail, each as `NAME=ADDRESS`. The service gets a proxy's address in that variable. */
+  dependency?: string | readonly string[]
+  /** The password with which the service logs in, if it uses SCRAM. */
+  scramPassword?: string
   /** A shell command to run before each run, for example to empty a database. */
   setup?: string
-  /** The longest that the test takes, in milliseconds. The default is 180,000. */
+  /** The most runs at a time. The default is 4 to 6, or 1 if runs may share state. */
+  jobs?: number
+  /** Reports every violation, not only the first. */
+  keepGoing?: boolean
+  /** The faults to leave out, each as words such as `kill EndTxn`. */
+  skip?: string | readonly string[]
+  /** The faults whose violations are reported, but do not fail the test. */
+  accept?: string | readonly string[]
+  /** A TOML file with the lists `skip` and `accept`. */
+  config?: string
+  /** Where to write the result as JUnit XML. */
+  junit?: string
+  /** The longest that the test takes, in milliseconds. By default, it takes as long as its faults need, up to 900,000. */
   time?: number
   /** How long the service may make no progress, in milliseconds. The default is 65,000. */
   patience?: number
@@ -65,7 +89,11 @@ export interface ChaosRecord {
 
 /** A failed run, with the smallest plan that was found for it. A file is missing only if it could not be written. */
 export interface ChaosViolation {
-  readonly kind: 'lost' | 'duplicated' | 'reordered' | 'aborted' | 'stuck'
+  readonly kind: 'lost' | 'duplicated' | 'reordered' | 'aborted' | 'stuck' | 'wrong-value' | 'check-failed'
+  /** The violation in one sentence. */
+  readonly summary: string
+  /** Whether `accept` names its fault, so that it does not fail the test. */
+  readonly accepted: boolean
   readonly records: readonly ChaosRecord[]
   /** A description of each fault of the plan. It is empty if the service fails without any. */
   readonly faults: readonly string[]
@@ -104,6 +132,8 @@ export interface ChaosReport {
   readonly summary: string
   /** The details, if the verdict is `violated`. */
   readonly violation: ChaosViolation | null
+  /** `violation`, the further ones of `keepGoing`, and the accepted ones. */
+  readonly violations: readonly ChaosViolation[]
   /** Risks that the test saw, whatever the verdict is. */
   readonly warnings: readonly ChaosWarning[]
   readonly runs: number

@@ -49,7 +49,8 @@ function environment(name, value) {
 
 const chaosOptions = object({
   command: list(string),
-  input: optional(string),
+  input: oneOrMore(string),
+  feed: optional(string),
   output: oneOrMore(string),
   expect: oneOrMore(guarantee),
   records: optional(string),
@@ -61,7 +62,18 @@ const chaosOptions = object({
   partitions: optional(positive),
   instances: optional(positive),
   stored: optional(string),
+  checkCommand: optional(string),
+  ignoreField: oneOrMore(string),
+  inject: oneOrMore(string),
+  dependency: oneOrMore(string),
+  scramPassword: optional(string),
   setup: optional(string),
+  jobs: optional(positive),
+  keepGoing: optional(boolean),
+  skip: oneOrMore(string),
+  accept: oneOrMore(string),
+  config: optional(string),
+  junit: optional(string),
   time: optional(seconds),
   patience: optional(seconds),
   outage: optional(seconds),
@@ -140,9 +152,9 @@ function runEngine(json, { signal, onProgress }) {
 }
 
 async function chaos(...given) {
-  const [{ signal, onProgress, check = true, ...options }] = parameters('chaos', given, { options: chaosOptions })
+  const [{ signal, onProgress, check = true, checkCommand, input, ...options }] = parameters('chaos', given, { options: chaosOptions })
   signal?.throwIfAborted()
-  const fields = Object.entries(options).map(([name, value]) => [snakeCase(name), value])
+  const fields = Object.entries({ ...options, check: checkCommand, input: input?.join(',') }).map(([name, value]) => [snakeCase(name), value])
   const json = await runEngine(JSON.stringify(Object.fromEntries(fields)), { signal, onProgress })
   const report = JSON.parse(json)
   report.passed = report.verdict === 'passed'

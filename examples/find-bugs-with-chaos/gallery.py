@@ -6,12 +6,15 @@ than nine of ten runs. Ctrl-C and SIGTERM discard the runs in progress, and prin
 """
 
 import argparse
+import contextlib
 import importlib.util
 import json
 import os
+import random
 import shlex
 import shutil
 import signal
+import socket
 import statistics
 import subprocess
 import sys
@@ -27,13 +30,13 @@ JARS = TARGET / "jars"
 CLASSES = TARGET / "classes"
 # These flags save CPU time in a JVM that lives for seconds. A killed JVM would leave its performance data in /tmp.
 JVM_FLAGS = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-Xshare:auto", "-XX:-UsePerfData")
-# `ottla chaos` ends within three minutes, so it hangs if it takes this long.
-TIMEOUT_SECONDS = 300
+# `ottla chaos` ends within 15 minutes, so it hangs if it takes this long.
+TIMEOUT_SECONDS = 960
 # The time in which it must stop its services after SIGTERM.
 STOP_SECONDS = 30
 
 Client = Literal["confluent_kafka", "aiokafka", "ottla", "kafkajs", "java"]
-Kind = Literal["lost", "duplicated", "reordered", "aborted", "stuck"]
+Kind = Literal["lost", "duplicated", "reordered", "aborted", "stuck", "wrong-value"]
 Version = Literal["wrong", "right"]
 Words = tuple[str, ...]
 
@@ -54,6 +57,11 @@ EXACTLY_ONCE = ("--output", "invoices", "--expect", "exactly-once")
 IN_ORDER = ("--output", "invoices", "--expect", "at-least-once,order")
 STORED_ONCE = ("--expect", "exactly-once", "--stored",
                'sqlite3 -cmd ".timeout 5000" "$OTTLA_CHAOS_DIR/billing.db" "SELECT order_id FROM invoices"')
+# Each run replaces it with a free port.
+DATABASE_PORT = "{database-port}"
+STORED_REMOTELY = (*STORED_ONCE, "--dependency", f"DATABASE_URL=http://127.0.0.1:{DATABASE_PORT}",
+                   "--setup", shlex.join([sys.executable, str(HERE / "swallowed-database-error" / "database.py")]))
+POSTED = (*AT_LEAST_ONCE, "--feed", "curl -fsS --noproxy '*' --data-binary @- http://127.0.0.1:{free-port}/orders")
 
 CASES = (
     Case("commit-before-flush", "confluent_kafka", "wrong.py", "right.py", AT_LEAST_ONCE, "lost"),
@@ -62,6 +70,12 @@ CASES = (
     Case("offsets-outside-transaction", "confluent_kafka", "wrong.py", "right.py", EXACTLY_ONCE, "duplicated"),
     Case("abort-without-rewind", "confluent_kafka", "wrong.py", "right.py", EXACTLY_ONCE, "lost"),
     Case("plain-insert", "confluent_kafka", "wrong.py", "right.py", STORED_ONCE, "duplicated"),
+    Case("delayed-retry", "confluent_kafka", "wrong.py", "right.py", AT_LEAST_ONCE, "lost"),
+    Case("slow-start", "confluent_kafka", "wrong.py", "right.py", EXACTLY_ONCE, "duplicated"),
+    Case("running-total", "confluent_kafka", "wrong.py", "right.py", EXACTLY_ONCE, "wrong-value"),
+    Case("marker-before-send", "confluent_kafka", "wrong.py", "right.py", AT_LEAST_ONCE, "lost"),
+    Case("swallowed-database-error", "confluent_kafka", "wrong.py", "right.py", STORED_REMOTELY, "lost"),
+    Case("outbox-behind-http", "confluent_kafka", "wrong.py", "right.py", POSTED, "lost"),
     Case("acks-one", "aiokafka", "wrong.py", "right.py", AT_LEAST_ONCE, "lost"),
     Case("start-at-latest", "aiokafka", "wrong.py", "right.py", AT_LEAST_ONCE, "lost"),
     Case("read-uncommitted", "aiokafka", "wrong.py", "right.py", (*AT_LEAST_ONCE, "--transactional-input"), "aborted"),
@@ -72,6 +86,15 @@ CASES = (
     Case("kafka-streams", "java", None, "StreamsBilling.java", EXACTLY_ONCE, None),
     Case("spring-kafka", "java", None, "SpringBilling.java", IN_ORDER, None),
 )
+
+
+def free_port() -> int:
+    """Returns a port below those of `ottla chaos` and of connections, which could take it between two runs."""
+    for port in random.sample(range(10_000, 20_000), 100):
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    sys.exit("error: cannot find a free port on 127.0.0.1")
 
 
 class Service(NamedTuple):
@@ -92,7 +115,9 @@ class Service(NamedTuple):
                 return (sys.executable, str(self.file))
 
     def chaos_command(self, *options: str) -> Words:
-        return ("ottla", "chaos", *options, "--input", "orders", *self.case.flags, "--", *self.command())
+        source = () if "--feed" in self.case.flags else ("--input", "orders")
+        flags = (it.replace(DATABASE_PORT, str(free_port())) for it in self.case.flags)
+        return ("ottla", "chaos", *options, *source, *flags, "--", *self.command())
 
 
 class Result(NamedTuple):
@@ -163,6 +188,8 @@ def prepare(cases: list[Case]) -> None:
             sys.exit(f"error: {sys.executable} cannot find the module {module}; see {HERE / 'README.md'}")
     if any("--stored" in case.flags for case in cases):
         need("sqlite3")
+    if any("--feed" in case.flags for case in cases):
+        need("curl")
     if "kafkajs" in clients:
         need("node")
         if subprocess.run(["node", "-e", "require.resolve('kafkajs')"], cwd=HERE, stderr=subprocess.DEVNULL).returncode:
@@ -280,7 +307,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--right", type=int, default=1, metavar="N", help="runs of each correct version (default: 1)")
     parser.add_argument("--seed", type=int, default=1, metavar="N",
                         help="the seed of each service's first run; each further run adds 1 (default: 1)")
-    parser.add_argument("--jobs", type=int, default=2, metavar="J", help="runs at a time (default: 2)")
+    parser.add_argument("--jobs", type=int, default=1, metavar="J", help="services at a time (default: 1)")
     parser.add_argument("--out", type=Path, default=TARGET / "runs", metavar="DIR",
                         help="where to put reports.jsonl and each run's files (default: target/runs in the gallery)")
     parser.add_argument("--commands", action="store_true", help="build, and print the `ottla chaos` commands instead of running them")

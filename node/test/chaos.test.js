@@ -44,7 +44,10 @@ describe('chaos', { concurrency: true, timeout: 60_000 }, () => {
       ...options, output: ['invoices', 'refunds'], expect: ['at-most-once', 'order'], records: missing, schema: missing, id: 'key',
       outputId: 'header.id', outputsPerInput: 1, transactionalInput: true, partitions: 1, instances: 1, stored: 'true', setup: 'true',
       time: 60_000, patience: 1500, outage: 1000, seed: 2 ** 32 - 1, plan: missing, env: { lowerCase: '1' }, check: false,
+      input: ['orders', 'payments'], feed: 'true', checkCommand: 'true', ignoreField: 'key', inject: ['repeat'], dependency: 'A=127.0.0.1:1',
+      scramPassword: 'secret', jobs: 1, keepGoing: true, skip: 'kill', accept: ['freeze'], config: missing, junit: `${missing}.xml`,
     })
+    assert.ok(existsSync(`${missing}.xml`))
     assert.deepEqual([report.verdict, report.passed], ['undecided', false])
     assert.ok(report.summary.includes(missing), report.summary)
   })

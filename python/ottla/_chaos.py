@@ -28,7 +28,7 @@ class ChaosRecord(NamedTuple):
 class ChaosViolation(NamedTuple):
     """A failed run, with the smallest plan that was found for it. A file is missing only if it could not be written."""
 
-    kind: Literal["lost", "duplicated", "reordered", "aborted", "stuck"]
+    kind: Literal["lost", "duplicated", "reordered", "aborted", "stuck", "wrong-value", "check-failed"]
     records: tuple[ChaosRecord, ...]
     faults: tuple[str, ...]
     """A description of each fault of the plan. It is empty if the service fails without any."""
@@ -48,6 +48,10 @@ class ChaosViolation(NamedTuple):
     """The service's standard output and error."""
     repeat: str | None
     """The shell command that runs the plan again."""
+    summary: str = ""
+    """The violation in one sentence."""
+    accepted: bool = False
+    """Whether ``accept`` names its fault, so that it does not fail the test."""
 
 
 class ChaosWarning(NamedTuple):
@@ -74,6 +78,8 @@ class ChaosReport(NamedTuple):
     seed: int
     text: str
     """The text that ``ottla chaos`` prints. `str` returns it too."""
+    violations: tuple[ChaosViolation, ...] = ()
+    """`violation`, the further ones of ``keep_going``, and the accepted ones."""
 
     @property
     def passed(self) -> bool:
@@ -115,7 +121,8 @@ class ChaosUndecidedError(ChaosError):
 def chaos(
     command: Sequence[str | os.PathLike[str]],
     *,
-    input: str | None = None,
+    input: str | Sequence[str] | None = None,
+    feed: str | None = None,
     output: str | Sequence[str] = (),
     expect: Guarantee | Sequence[Guarantee] = (),
     records: str | os.PathLike[str] | None = None,
@@ -127,7 +134,18 @@ def chaos(
     partitions: int | None = None,
     instances: int | None = None,
     stored: str | None = None,
+    check_command: str | None = None,
+    ignore_field: str | Sequence[str] = (),
+    inject: str | Sequence[str] = (),
+    dependency: str | Sequence[str] = (),
+    scram_password: str | None = None,
     setup: str | None = None,
+    jobs: int | None = None,
+    keep_going: bool = False,
+    skip: str | Sequence[str] = (),
+    accept: str | Sequence[str] = (),
+    config: str | os.PathLike[str] | None = None,
+    junit: str | os.PathLike[str] | None = None,
     time: Duration | None = None,
     patience: Duration | None = None,
     outage: Duration | None = None,
@@ -144,7 +162,8 @@ def chaos(
     once the service's processes have ended.
 
     :param command: the service's program and arguments. It finds the cluster in ``KAFKA_BOOTSTRAP_SERVERS``.
-    :param input: the topic that the service reads. It is required, unless `plan` names it.
+    :param input: the topics that the service reads. It is required, unless `plan` names it or there is a `feed`.
+    :param feed: a shell command that gives the record on its standard input to the service, and exits with 0 once the service has accepted it.
     :param output: the topics that the service writes.
     :param expect: the guarantees to check. The default is ``"at-least-once"``.
     :param records: a file with one JSON value or record per line. By default, the input is generated.
@@ -156,8 +175,19 @@ def chaos(
     :param partitions: the number of partitions of each topic. The default is 3.
     :param instances: the most instances that run at a time. The default is 2.
     :param stored: a shell command that prints the input's id for each row that the service has stored.
+    :param check_command: the shell command of ``--check``. It runs after each fault, and exits with 0 if the results are correct.
+    :param ignore_field: the fields of the outputs that are not compared, such as ``value.total``.
+    :param inject: more faults: ``"repeat"``, ``"malformed"`` and ``"registry"``.
+    :param dependency: databases and HTTP servers to make fail, each as ``NAME=ADDRESS``. The service gets a proxy's address in that variable.
+    :param scram_password: the password with which the service logs in, if it uses SCRAM.
     :param setup: a shell command to run before each run, for example to empty a database.
-    :param time: the longest that the test takes. The default is 180 seconds.
+    :param jobs: the most runs at a time. The default is 4 to 6, or 1 if runs may share state.
+    :param keep_going: reports every violation, not only the first.
+    :param skip: the faults to leave out, each as words such as ``"kill EndTxn"``.
+    :param accept: the faults whose violations are reported, but do not fail the test.
+    :param config: a TOML file with the lists ``skip`` and ``accept``.
+    :param junit: where to write the result as JUnit XML.
+    :param time: the longest that the test takes. By default, it takes as long as its faults need, up to 900 seconds.
     :param patience: how long the service may make no progress. The default is 65 seconds.
     :param outage: the length of the longest outage. The default is 33 seconds.
     :param seed: the seed of the random faults.
@@ -173,7 +203,8 @@ def chaos(
     __tracebackhide__ = True
     options = {
         "command": _command(command),
-        "input": _arguments.optional_string("input", input),
+        "input": None if input is None else ",".join(_one_or_more("input", input)),
+        "feed": _arguments.optional_string("feed", feed),
         "output": _one_or_more("output", output),
         "expect": _guarantees(expect),
         "records": _arguments.path("records", records),
@@ -185,7 +216,18 @@ def chaos(
         "partitions": _arguments.optional_integer("partitions", partitions, 1),
         "instances": _arguments.optional_integer("instances", instances, 1),
         "stored": _arguments.optional_string("stored", stored),
+        "check": _arguments.optional_string("check_command", check_command),
+        "ignore_field": _one_or_more("ignore_field", ignore_field),
+        "inject": _one_or_more("inject", inject),
+        "dependency": _one_or_more("dependency", dependency),
+        "scram_password": _arguments.optional_string("scram_password", scram_password),
         "setup": _arguments.optional_string("setup", setup),
+        "jobs": _arguments.optional_integer("jobs", jobs, 1),
+        "keep_going": _arguments.boolean("keep_going", keep_going),
+        "skip": _one_or_more("skip", skip),
+        "accept": _one_or_more("accept", accept),
+        "config": _arguments.path("config", config),
+        "junit": _arguments.path("junit", junit),
         "time": _duration("time", time),
         "patience": _duration("patience", patience),
         "outage": _duration("outage", outage),
@@ -247,6 +289,7 @@ def _environment(value: object) -> dict[str, str]:
 def _report(fields: dict[str, Any]) -> ChaosReport:
     if fields["violation"] is not None:
         fields["violation"] = _violation(fields["violation"])
+    fields["violations"] = tuple(_violation(it) for it in fields["violations"])
     fields["warnings"] = tuple(ChaosWarning(**it) for it in fields["warnings"])
     return ChaosReport(**fields)
 

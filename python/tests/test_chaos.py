@@ -38,6 +38,7 @@ def test_violation_fails_the_test_with_the_report(tmp_path: Path) -> None:
     assert (report.verdict, report.passed, report.seed) == ("violated", False, 7)
     violation = report.violation
     assert violation and (violation.kind, violation.faults) == ("duplicated", ())
+    assert report.violations == (violation,) and violation.summary == report.summary
     assert len(violation.records[0].outputs) == 2
     assert violation.timeline and violation.timeline.is_file() and violation.timeline.is_relative_to(tmp_path)
     assert lines
@@ -53,10 +54,13 @@ def test_service_that_exits_is_undecided(tmp_path: Path) -> None:
 
 def test_engine_accepts_every_option_and_check_false_returns_the_report(tmp_path: Path) -> None:
     missing = tmp_path / "missing"
-    report = ottla.chaos(["true"], input="orders", output=["invoices", "refunds"], expect=["at-most-once", "order"], records=missing,
+    report = ottla.chaos(["true"], input=["orders", "payments"], output=["invoices", "refunds"], expect=["at-most-once", "order"], records=missing,
                          schema=missing, id="key", output_id="header.id", outputs_per_input=1, transactional_input=True, partitions=1,
                          instances=1, stored="true", setup="true", time=60, patience=1.5, outage=1, seed=2**32 - 1, plan=missing,
-                         report_dir=tmp_path, env={"DIR": tmp_path}, check=False)
+                         report_dir=tmp_path, env={"DIR": tmp_path}, check=False, feed="true", check_command="true", ignore_field="key",
+                         inject=["repeat"], dependency="A=127.0.0.1:1", scram_password="secret", jobs=1, keep_going=True, skip="kill",
+                         accept=["freeze"], config=missing, junit=tmp_path / "junit.xml")
+    assert str(missing) in (tmp_path / "junit.xml").read_text()
     assert report.verdict == "undecided" and str(missing) in report.summary
 
 

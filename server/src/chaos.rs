@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::{ArgAction, ArgMatches, Args, FromArgMatches};
 use ottla_chaos::{Observer, Options, Verdict};
 use ottla_runtime::node::Failure;
 
@@ -16,7 +16,8 @@ Starts a temporary cluster and the service, feeds the input topic, injects fault
 requests, and checks the output. The service gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS,
 or in place of {bootstrap} in its arguments. It is restarted whenever it exits. Likewise,
 SCHEMA_REGISTRY_URL or {registry} is a Schema Registry, OTTLA_CHAOS_INSTANCE or {instance} is the
-instance's number, and OTTLA_CHAOS_DIR or {dir} is a directory that is new in each run.
+instance's number, OTTLA_CHAOS_PORT or {free-port} is a port for it, and OTTLA_CHAOS_DIR or {dir} is
+a directory that is new in each run.
 
 By default the input is JSON records with a unique integer id, and an output belongs to the input
 with the same id.
@@ -25,6 +26,7 @@ Examples:
   ottla chaos --input orders --output invoices --expect exactly-once -- python billing.py
   ottla chaos --input orders --output invoices --expect at-least-once,order -- ./billing {bootstrap}
   ottla chaos --input orders --stored 'cat {dir}/ids.txt' -- node archive.js
+  ottla chaos --input orders --output invoices --keep-going --junit chaos.xml -- ./billing
   ottla chaos --plan ottla-chaos/chaos-4711.json -- python billing.py
 
 Exit codes: 0 if the expectations held, 1 for a violation, and 2 if the command could not judge.";
@@ -42,6 +44,7 @@ pub(crate) fn definition() -> clap::Command {
     Flags::augment_args(clap::Command::new("chaos"))
         .about("Find lost and duplicated records in your service, by running it under faults")
         .after_help(HELP)
+        .mut_arg("input", |it| it.action(ArgAction::Append))
 }
 
 /// Progress goes to standard error, and a signal cancels the test.
@@ -70,8 +73,11 @@ pub(crate) fn run(flags: &ArgMatches) -> u8 {
     verdict.exit_code()
 }
 
-fn test(flags: &ArgMatches) -> Result<Verdict, String> {
-    let flags = Flags::from_arg_matches(flags).map_err(|why| why.to_string())?;
+fn test(matches: &ArgMatches) -> Result<Verdict, String> {
+    let mut flags = Flags::from_arg_matches(matches).map_err(|why| why.to_string())?;
+    // The field is one string, but the flag can be repeated as `--output` can.
+    let inputs = matches.get_many::<String>("input");
+    flags.options.input = inputs.map(|it| it.cloned().collect::<Vec<_>>().join(","));
     let terminal = Terminal {
         is_signalled: Arc::default(),
     };

@@ -1,38 +1,57 @@
 //! The rules: compares the outputs that a run has with those that it should have.
 //!
-//! An input is identified by its index, which is also the order in which the run fed it.
+//! An input is identified by its index, which is also the order in which the run fed it. Its id is
+//! followed through every topic that the service writes:
+//!
+//! | Topic | Recognized by | A record in it |
+//! |---|---|---|
+//! | Output | `--output` | is counted |
+//! | Stage, such as a retry topic | the service also reads it | is pending |
+//! | Side topic, such as an audit log | the first run wrote it in addition to an output | means nothing |
+//! | End, such as a dead letter topic | its name, or it is none of those | needs no output |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use serde_json::Value;
 
+use crate::history::Position;
 use crate::report::Kind;
 use crate::spec::Guarantees;
 
-/// An input that is in the input topic.
+/// Such a topic is an end even if the service reads it, as Spring does to log its records.
+pub fn is_named_dead_letters(topic: &str) -> bool {
+    let topic = topic.to_ascii_lowercase();
+    let mut words = topic.split(['.', '_', '-']);
+    words.any(|it| matches!(it, "dlq" | "dlt" | "dead" | "deadletter" | "deadletters"))
+}
+
+/// An input that the run has fed.
 #[derive(Clone, Debug, Default)]
 pub struct Fed {
     pub id: String,
     pub key: Option<Vec<u8>>,
-    pub partition: i32,
-    pub offset: i64,
+    pub position: Position,
+    /// Its partners in other input topics, and its repetitions.
+    pub copies: Vec<Position>,
+    pub at: Duration,
     pub is_aborted: bool,
+    /// Whether `--feed` has yet to succeed for it.
+    pub is_queued: bool,
+    /// Whether `--feed` has failed for it. The service may have received it more than once.
+    pub is_retried: bool,
 }
 
 /// A committed record of an output topic.
 #[derive(Clone, Debug, Default)]
 pub struct Output {
     pub input: usize,
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
+    pub position: Position,
     pub key: Option<Bytes>,
-}
-
-impl Output {
-    pub fn position(&self) -> String {
-        format!("{}-{}@{}", self.topic, self.partition, self.offset)
-    }
+    /// Its decoded key and value.
+    pub content: Arc<Value>,
 }
 
 /// The outputs of one input.
@@ -76,21 +95,60 @@ pub struct Found {
     pub outputs: Vec<Output>,
     /// The input of each stored row.
     pub stored: Vec<usize>,
-    /// The inputs that went to a topic which the first run did not use, and that topic.
-    pub diverted: BTreeMap<usize, String>,
+    /// The records in stages, by input.
+    pub staged: BTreeMap<usize, Vec<Position>>,
+    /// The ends that each input has reached.
+    pub diverted: BTreeMap<usize, BTreeSet<String>>,
     /// The inputs with an output that is in an open transaction, or behind one.
     pub hidden: BTreeSet<usize>,
     /// A description of an output that belongs to no input.
     pub unmatched: Option<String>,
+    /// Whether an output has an id that this run does not know.
+    pub has_foreign_id: bool,
 }
 
 impl Found {
+    /// The stages through which an input has gone.
+    pub fn stages(&self, input: usize) -> impl Iterator<Item = &Position> {
+        self.staged.get(&input).into_iter().flatten()
+    }
+
+    /// All records of an input that the service has to read.
+    pub fn stops<'a>(&'a self, fed: &'a [Fed], input: usize) -> Vec<&'a Position> {
+        let own = &fed[input];
+        let written = [&own.position].into_iter().chain(&own.copies);
+        written.chain(self.stages(input)).collect()
+    }
+
+    /// The inputs that each topic has a record of.
+    pub fn routes(&self) -> BTreeMap<String, BTreeSet<usize>> {
+        let mut routes: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+        let mut add = |topic: &str, input| routes.entry(topic.into()).or_default().insert(input);
+        for output in &self.outputs {
+            add(output.position.topic(), output.input);
+        }
+        for (input, positions) in &self.staged {
+            for position in positions {
+                add(position.topic(), *input);
+            }
+        }
+        for (input, topics) in &self.diverted {
+            for topic in topics {
+                add(topic, *input);
+            }
+        }
+        routes
+    }
+
     pub fn counts(&self, inputs: usize) -> Vec<Count> {
         let mut counts = vec![Count::default(); inputs];
         for output in &self.outputs {
             let count = &mut counts[output.input];
             count.written += 1;
-            *count.by_topic.entry(output.topic.clone()).or_default() += 1;
+            *count
+                .by_topic
+                .entry(output.position.topic().into())
+                .or_default() += 1;
         }
         for input in &self.stored {
             counts[*input].stored += 1;
@@ -107,6 +165,10 @@ pub struct Failure {
     pub inputs: Vec<usize>,
     /// For each of them that is out of order, the later input that has overtaken it.
     pub overtaken_by: BTreeMap<usize, usize>,
+    /// For each of them that has a wrong value, the value and the expected one.
+    pub differences: BTreeMap<usize, String>,
+    /// The field with the wrong values, or the message of `--check`.
+    pub subject: String,
 }
 
 impl Failure {
@@ -115,6 +177,8 @@ impl Failure {
             kind,
             inputs,
             overtaken_by: BTreeMap::new(),
+            differences: BTreeMap::new(),
+            subject: String::new(),
         })
     }
 }
@@ -145,8 +209,8 @@ impl<'a> Ledger<'a> {
     /// The inputs that lack outputs, which may still come.
     pub fn missing(&self) -> Vec<usize> {
         self.select(|it| {
-            self.counts[it].falls_short_of(&self.expected[it])
-                && !self.found.diverted.contains_key(&it)
+            let is_short = self.counts[it].falls_short_of(&self.expected[it]);
+            self.fed[it].is_queued || (is_short && !self.found.diverted.contains_key(&it))
         })
     }
 
@@ -155,7 +219,9 @@ impl<'a> Ledger<'a> {
         let aborted = self.select(|it| self.fed[it].is_aborted && 0 < self.counts[it].total());
         let mut failure = Failure::of(Kind::Aborted, aborted);
         if guarantees.no_duplicates {
-            let excess = self.select(|it| self.counts[it].exceeds(&self.expected[it]));
+            let excess = self.select(|it| {
+                !self.fed[it].is_retried && self.counts[it].exceeds(&self.expected[it])
+            });
             failure = failure.or(Failure::of(Kind::Duplicated, excess));
         }
         if guarantees.order {
@@ -164,29 +230,39 @@ impl<'a> Ledger<'a> {
         failure
     }
 
-    /// Whether a later input of the same partition has an output, and has the same key if asked.
-    pub fn is_overtaken(&self, input: usize, needs_same_key: bool) -> bool {
-        let own = &self.fed[input];
-        let mut later = (input + 1..self.fed.len()).filter(|it| 0 < self.counts[*it].total());
-        later.any(|it| {
-            let other = &self.fed[it];
-            other.partition == own.partition && (!needs_same_key || other.key == own.key)
-        })
+    /// The later inputs of the same partition that have an output.
+    fn overtakers(&self, input: usize) -> impl Iterator<Item = &Fed> {
+        let later = (input + 1..self.fed.len()).filter(|it| 0 < self.counts[*it].total());
+        let partition = &self.fed[input].position.partition;
+        let later = later.map(|it| &self.fed[it]);
+        later.filter(move |it| it.position.partition == *partition)
     }
 
-    /// Whether each partition that should have outputs from `first` on has at least one.
+    pub fn is_overtaken(&self, input: usize) -> bool {
+        self.overtakers(input).next().is_some()
+    }
+
+    pub fn is_overtaken_by_its_key(&self, input: usize) -> bool {
+        self.overtakers(input)
+            .any(|it| it.key == self.fed[input].key)
+    }
+
+    /// Whether each partition that should have outputs from `first` on has handled an input.
     pub fn has_resumed(&self, first: usize) -> bool {
-        let partitions = |counts: &[Count]| -> BTreeSet<i32> {
-            let inputs = (first..self.fed.len()).filter(|it| 0 < counts[*it].total());
-            inputs.map(|it| self.fed[it].partition).collect()
-        };
-        partitions(self.expected).is_subset(&partitions(&self.counts))
+        let partition = |input: usize| &self.fed[input].position.partition;
+        let is_handled =
+            |it: &usize| 0 < self.counts[*it].total() || self.found.diverted.contains_key(it);
+        let inputs = first..self.fed.len();
+        let handled: BTreeSet<_> = inputs.clone().filter(is_handled).map(partition).collect();
+        let mut expected = inputs.filter(|it| 0 < self.expected[*it].total());
+        expected.all(|it| handled.contains(partition(it)))
     }
 
     /// The outputs with the same result have an order.
     fn sequence(&self, output: &'a Output) -> impl Ord + use<'a> {
         let input = &self.fed[output.input];
-        (input.partition, &input.key, &output.topic, &output.key)
+        let topic = output.position.topic();
+        (&input.position.partition, &input.key, topic, &output.key)
     }
 
     /// Whether any two outputs have an order that could be wrong.
@@ -205,11 +281,11 @@ impl<'a> Ledger<'a> {
         let mut overtaken_by = BTreeMap::new();
         for output in &self.found.outputs {
             let input = &self.fed[output.input];
-            if !seen.insert((output.input, &output.topic, &output.key)) {
+            if !seen.insert((output.input, output.position.topic(), &output.key)) {
                 continue;
             }
             let latest = latest.entry(self.sequence(output)).or_insert(output);
-            let is_apart = latest.partition != output.partition;
+            let is_apart = latest.position.partition != output.position.partition;
             if is_apart && input.key.is_none() {
                 *latest = output;
             } else if is_apart || output.input < latest.input {
@@ -299,26 +375,26 @@ mod tests {
     #[test]
     fn key_in_two_partitions_has_no_order() {
         let mut spread = found(&[0, 1, 3, 2]);
-        spread.outputs[3].partition = 1;
+        spread.outputs[3].position.partition.index = 1;
         assert_eq!(violation(&spread, ALL), Some((Kind::Reordered, vec![0])));
     }
 
     #[test]
     fn filtered_and_diverted_inputs_are_not_missing() {
         let mut found = found(&[2]);
-        found.diverted.insert(1, "dead-letters".into());
+        found.diverted.insert(1, ["dead-letters".into()].into());
         let (fed, expected) = (fed(), [ONE, ONE, ONE, Count::default()]);
         let ledger = Ledger::new(&fed, &expected, &found);
         assert_eq!(ledger.missing(), [0]);
-        assert!(ledger.is_overtaken(0, true));
-        assert!(!ledger.is_overtaken(1, true));
-        assert!(ledger.is_overtaken(1, false));
+        assert!(ledger.is_overtaken_by_its_key(0));
+        assert!(!ledger.is_overtaken_by_its_key(1));
+        assert!(ledger.is_overtaken(1));
     }
 
     #[test]
     fn record_in_one_topic_does_not_replace_that_in_another() {
         let mut both = found(&[0, 0]);
-        both.outputs[1].topic = "audit".into();
+        both.outputs[1].position.partition.topic = "audit".into();
         let (fed, expected) = (fed(), both.counts(4));
         let twice = found(&[0, 0]);
         let ledger = Ledger::new(&fed, &expected, &twice);
@@ -332,6 +408,37 @@ mod tests {
         assert!(Ledger::new(&fed(), &[ONE; 4], &found).has_sequence());
         found.outputs[0].key = Some("other".into());
         assert!(!Ledger::new(&fed(), &[ONE; 4], &found).has_sequence());
+    }
+
+    #[test]
+    fn dead_letter_topic_is_recognized_by_a_whole_word() {
+        assert!(
+            ["orders.DLT", "dlq_orders", "dead-letters"]
+                .into_iter()
+                .all(is_named_dead_letters)
+        );
+        assert!(
+            !["orders-retry", "deadlines"]
+                .into_iter()
+                .any(is_named_dead_letters)
+        );
+    }
+
+    #[test]
+    fn record_in_a_stage_is_still_missing() {
+        let mut found = found(&[0, 1, 2]);
+        found.staged.insert(3, vec![Position::default()]);
+        assert_eq!(Ledger::new(&fed(), &[ONE; 4], &found).missing(), [3]);
+        assert_eq!(found.stops(&fed(), 3).len(), 2);
+    }
+
+    #[test]
+    fn input_that_was_fed_again_may_have_two_outputs() {
+        let mut fed = fed();
+        fed[0].is_retried = true;
+        let found = found(&[0, 0, 1, 1]);
+        let failure = Ledger::new(&fed, &[ONE; 4], &found).violation(ALL);
+        assert_eq!(failure.unwrap().inputs, [1]);
     }
 
     #[test]

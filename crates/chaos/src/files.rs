@@ -16,7 +16,7 @@ const DEFAULT_DIRECTORY: &str = "ottla-chaos";
 /// Also sets the violation's paths, and the command that repeats it.
 pub fn write(
     spec: &Spec,
-    seed: u32,
+    name: &str,
     outcome: &Outcome,
     violation: &mut Violation,
 ) -> Result<(), String> {
@@ -27,7 +27,7 @@ pub fn write(
         format!("cannot write to {directory}: {why}. Choose another --report-dir.")
     };
     let write = |extension: &str, content: &[u8]| -> Result<PathBuf, String> {
-        let path = directory.join(format!("chaos-{seed}.{extension}"));
+        let path = directory.join(format!("{name}.{extension}"));
         fs::write(&path, content).map_err(failed)?;
         Ok(path)
     };
@@ -48,13 +48,19 @@ fn repeat_command(spec: &Spec, plan: &Path) -> String {
     let options = &spec.options;
     let seconds = |it: std::time::Duration| format!("{}s", it.as_secs());
     let mut words = vec!["ottla".to_owned(), "chaos".to_owned()];
-    for (flag, value) in [
+    let flags = [
         ("--plan", Some(plan.display().to_string())),
         ("--setup", options.setup.clone()),
+        ("--feed", options.feed.clone()),
         ("--stored", options.stored.clone()),
+        ("--check", options.check.clone()),
+        ("--scram-password", options.scram_password.clone()),
         ("--time", options.time.map(seconds)),
         ("--patience", options.patience.map(seconds)),
-    ] {
+    ];
+    let dependencies = options.dependency.iter();
+    let dependencies = dependencies.map(|it| ("--dependency", Some(it.clone())));
+    for (flag, value) in flags.into_iter().chain(dependencies) {
         if let Some(value) = value {
             words.extend([flag.to_owned(), value]);
         }

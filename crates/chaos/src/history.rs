@@ -3,6 +3,7 @@
 //! Times are measured from the start of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -10,10 +11,63 @@ use ottla_operations::units::count;
 use ottla_protocol::ErrorCode;
 
 use crate::identity::Payload;
-use crate::plan::Point;
+use crate::plan::{Api, Point};
 
 /// An index into [`History::processes`].
 pub type ProcessId = usize;
+
+/// A topic and one of its partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Partition {
+    pub topic: String,
+    pub index: i32,
+}
+
+impl Partition {
+    pub fn new(topic: &str, index: i32) -> Partition {
+        let topic = topic.to_owned();
+        Partition { topic, index }
+    }
+
+    pub fn at(self, offset: i64) -> Position {
+        Position {
+            partition: self,
+            offset,
+        }
+    }
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
+/// The place of a record. An input of `--feed` has no topic, and its number as the offset.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub partition: Partition,
+    pub offset: i64,
+}
+
+impl Position {
+    pub fn topic(&self) -> &str {
+        &self.partition.topic
+    }
+
+    pub fn is_within(&self, partition: &Partition, offsets: &RangeInclusive<i64>) -> bool {
+        self.partition == *partition && offsets.contains(&self.offset)
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.topic() {
+            "" => write!(f, "input {}", self.offset),
+            _ => write!(f, "{}@{}", self.partition, self.offset),
+        }
+    }
+}
 
 /// One start of an instance, with the facts that its requests have shown.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +80,7 @@ pub struct Process {
     pub last_request: Option<Duration>,
     pub last_fetch: Option<Duration>,
     /// When it last requested or received each partition of the input.
-    pub reads: BTreeMap<i32, Duration>,
+    pub reads: BTreeMap<Partition, Duration>,
     /// Its groups and member ids.
     pub members: BTreeSet<(String, String)>,
     pub session_timeout: Option<Duration>,
@@ -67,37 +121,46 @@ pub struct Write {
     pub transaction: Option<String>,
 }
 
-/// An OffsetCommit or TxnOffsetCommit for the input.
+/// An OffsetCommit or TxnOffsetCommit.
 #[derive(Clone, Debug, Default)]
 pub struct Commit {
-    pub offsets: BTreeMap<i32, i64>,
+    pub offsets: BTreeMap<Partition, i64>,
     pub transaction: Option<String>,
     pub has_generation: bool,
 }
 
+impl Commit {
+    /// Whether the group then no longer reads the record.
+    pub fn is_beyond(&self, record: &Position) -> bool {
+        Some(&record.offset) < self.offsets.get(&record.partition)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub enum What {
-    /// The process received these input records.
+    /// The process received these records.
     Fetched {
-        partition: i32,
+        partition: Partition,
         offsets: RangeInclusive<i64>,
     },
     /// It requested the start or the end of an input partition.
     Listed {
-        partition: i32,
+        partition: Partition,
         is_end: bool,
     },
     Write(Write),
     Commit(Commit),
     /// A share consumer accepts these input records.
     Accept {
-        partition: i32,
+        partition: Partition,
         offsets: RangeInclusive<i64>,
     },
     EndTxn {
         transaction: String,
         commits: bool,
     },
+    /// It sent a request to this dependency.
+    Call(String),
     /// The process ended, in this way.
     Ended(String),
     /// The test did this. A fault lasts until the event's `ended`.
@@ -124,16 +187,25 @@ pub struct Event {
 }
 
 impl Event {
+    fn transaction(&self) -> Option<&String> {
+        match &self.what {
+            What::Write(Write { transaction, .. }) | What::Commit(Commit { transaction, .. }) => {
+                transaction.as_ref()
+            }
+            _ => None,
+        }
+    }
+
     /// A sentence without its subject, which is the process.
-    pub fn describe(&self, input: &str) -> String {
+    pub fn describe(&self) -> String {
         let request = match &self.what {
             What::Fetched { partition, offsets } => {
                 let (first, last) = (offsets.start(), offsets.end());
-                return format!("receives {input}-{partition}@{first} to {last}");
+                return format!("receives {partition}@{first} to {last}");
             }
             What::Listed { partition, is_end } => {
                 let which = if *is_end { "end" } else { "start" };
-                return format!("requests the {which} offset of {input}-{partition}");
+                return format!("requests the {which} offset of {partition}");
             }
             What::Ended(how) => return how.clone(),
             What::Fault(text) => return format!("fault: {text}"),
@@ -143,7 +215,7 @@ impl Event {
             }
             What::Commit(it) => {
                 let offsets = it.offsets.iter();
-                let offsets: Vec<_> = offsets.map(|(p, at)| format!("{input}-{p}@{at}")).collect();
+                let offsets: Vec<_> = offsets.map(|(p, at)| format!("{p}@{at}")).collect();
                 let inside = it
                     .transaction
                     .as_ref()
@@ -152,8 +224,9 @@ impl Event {
             }
             What::Accept { partition, offsets } => {
                 let (first, last) = (offsets.start(), offsets.end());
-                format!("acknowledges {input}-{partition}@{first} to {last}")
+                format!("acknowledges {partition}@{first} to {last}")
             }
+            What::Call(name) => format!("calls {name}"),
             What::EndTxn { commits: true, .. } => "commits its transaction".into(),
             What::EndTxn { commits: false, .. } => "aborts its transaction".into(),
         };
@@ -182,6 +255,8 @@ pub struct History {
     pub fetched_topics: BTreeSet<String>,
     pub reads_uncommitted: bool,
     pub requires_stable_offsets: bool,
+    /// Why the proxy last could not serve a connection, and what to do.
+    pub connection_error: Option<String>,
 }
 
 impl History {
@@ -204,30 +279,32 @@ impl History {
     }
 
     /// The input partitions that running processes have read since a time.
-    pub fn partitions_read(&self, since: Duration, except: Option<ProcessId>) -> BTreeSet<i32> {
+    pub fn partitions_read(
+        &self,
+        since: Duration,
+        except: Option<ProcessId>,
+    ) -> BTreeSet<&Partition> {
         let others = self.running().filter(|(id, _)| Some(*id) != except);
         let reads = others.flat_map(|(_, it)| &it.reads);
         reads
             .filter(|(_, at)| since <= **at)
-            .map(|(partition, _)| *partition)
+            .map(|(partition, _)| partition)
             .collect()
     }
 
-    /// The highest offset of an input partition that any process had received at a time.
-    pub fn last_fetched(&self, of: i32, at: Duration) -> Option<i64> {
+    /// The highest offset of a partition that any process had received at a time.
+    pub fn last_fetched(&self, of: &Partition, at: Duration) -> Option<i64> {
         let earlier = self.events.iter().take_while(|it| it.at <= at);
         let ends = earlier.filter_map(|event| match &event.what {
-            What::Fetched { partition, offsets } if *partition == of => Some(*offsets.end()),
+            What::Fetched { partition, offsets } if partition == of => Some(*offsets.end()),
             _ => None,
         });
         ends.max()
     }
 
     pub fn written_topics(&self) -> BTreeSet<String> {
-        self.points
-            .iter()
-            .filter_map(|it| it.topic.clone())
-            .collect()
+        let writes = self.points.iter().filter(|it| it.api == Api::Produce);
+        writes.filter_map(|it| it.topic.clone()).collect()
     }
 
     /// Why the service does not read all partitions of the input, and what to do.
@@ -281,26 +358,19 @@ impl History {
         })
     }
 
+    /// The request that ended the transaction of a write or a commit.
+    pub fn end_of_transaction(&self, event: &Event) -> Option<&Event> {
+        let id = event.transaction()?;
+        self.events.iter().find(|it| {
+            let is_end = matches!(&it.what, What::EndTxn { transaction, .. } if transaction == id);
+            is_end && it.is_applied && it.process == event.process && event.at <= it.at
+        })
+    }
+
     /// Whether a write or a commit was applied, and then committed if it was in a transaction.
     pub fn took_effect(&self, event: &Event) -> bool {
-        let id = match &event.what {
-            What::Write(Write { transaction, .. }) | What::Commit(Commit { transaction, .. }) => {
-                transaction.as_ref()
-            }
-            _ => None,
-        };
-        let Some(id) = id else {
-            return event.is_applied;
-        };
-        let is_later = |it: &&Event| it.process == event.process && event.at <= it.at;
-        let mut later = self.events.iter().filter(is_later);
-        let end = later.find_map(|it| match &it.what {
-            What::EndTxn {
-                transaction,
-                commits,
-            } if transaction == id && it.is_applied => Some(*commits),
-            _ => None,
-        });
-        event.is_applied && end == Some(true)
+        let is_commit = |it: &Event| matches!(it.what, What::EndTxn { commits: true, .. });
+        let is_committed = || self.end_of_transaction(event).is_some_and(is_commit);
+        event.is_applied && (event.transaction().is_none() || is_committed())
     }
 }

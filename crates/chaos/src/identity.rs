@@ -1,4 +1,4 @@
-//! Finds the id in a record.
+//! Finds the id in a record, and decodes its content.
 
 use std::fmt;
 
@@ -17,6 +17,29 @@ pub struct Payload {
 impl Payload {
     fn header(&self, name: &str) -> Option<&[u8]> {
         self.headers.iter().rfind(|it| it.0 == name)?.1.as_deref()
+    }
+
+    /// The key or the value, as JSON if it names a schema. Fails only without the registry.
+    fn decoded(&self, part: Part, schemas: Option<&Deserializer>) -> Result<Option<Bytes>, String> {
+        let bytes = match part {
+            Part::Key => &self.key,
+            Part::Value => &self.value,
+        };
+        let (Some(encoded), Some(schemas)) = (bytes, schemas) else {
+            return Ok(bytes.clone());
+        };
+        let decoded = decode(schemas, encoded, self.header(part.header()))?;
+        Ok(decoded.map(Bytes::from).or_else(|| bytes.clone()))
+    }
+
+    /// An object with `key` and `value`. Each is JSON if it can be parsed, and else a string.
+    pub fn to_json(&self, schemas: Option<&Deserializer>) -> Result<Value, String> {
+        let parse = |bytes: Bytes| {
+            serde_json::from_slice(&bytes).unwrap_or_else(|_| Value::from(id_of_bytes(&bytes)))
+        };
+        let key = self.decoded(Part::Key, schemas)?.map(parse);
+        let value = self.decoded(Part::Value, schemas)?.map(parse);
+        Ok(serde_json::json!({"key": key, "value": value}))
     }
 }
 
@@ -54,28 +77,38 @@ impl Place {
             Place::Header(name) => return Ok(record.header(name).map(id_of_bytes)),
             Place::Field(part, path) => (*part, path),
         };
-        let bytes = match part {
-            Part::Key => record.key.as_deref(),
-            Part::Value => record.value.as_deref(),
-        };
-        let Some(bytes) = bytes else {
+        let Some(bytes) = record.decoded(part, schemas)? else {
             return Ok(None);
         };
-        let decoded = match schemas {
-            Some(schemas) => decode(schemas, bytes, record.header(part.header()))?,
-            None => None,
-        };
-        let bytes = decoded.as_ref().map_or(bytes, String::as_bytes);
         if path.is_empty() {
-            return Ok(Some(id_of_bytes(bytes)));
+            return Ok(Some(id_of_bytes(&bytes)));
         }
-        let json: Option<Value> = serde_json::from_slice(bytes).ok();
-        let mut field = json.as_ref();
-        for step in path {
-            field = field.and_then(|it| it.get(step));
-        }
-        Ok(field.filter(|it| !it.is_null()).map(id_of_json))
+        let json = serde_json::from_slice(&bytes).unwrap_or_default();
+        Ok(id_at(&json, path))
     }
+
+    /// The ids of the records that a value wraps, as objects or as JSON in a string. Retries and
+    /// dead letters often have such an envelope.
+    pub fn find_wrapped(&self, value: &Value) -> Vec<String> {
+        let Place::Field(Part::Value, path) = self else {
+            return Vec::new();
+        };
+        match value {
+            Value::Object(fields) if !path.is_empty() => {
+                let inner = fields.values().flat_map(|it| self.find_wrapped(it));
+                id_at(value, path).into_iter().chain(inner).collect()
+            }
+            Value::String(text) if text.starts_with('{') => {
+                self.find_wrapped(&serde_json::from_str(text).unwrap_or_default())
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn id_at(json: &Value, path: &[String]) -> Option<String> {
+    let field = path.iter().try_fold(json, |it, step| it.get(step))?;
+    (!field.is_null()).then(|| id_of_json(field))
 }
 
 impl fmt::Display for Place {
@@ -160,6 +193,13 @@ mod tests {
         for value in ["not JSON", "[1]", r#"{"id":null}"#] {
             assert_eq!(find("value.id", value), None);
         }
+    }
+
+    #[test]
+    fn id_is_found_inside_an_envelope() {
+        let place = Place::parse("value.id").unwrap();
+        let envelope = serde_json::json!({"a": {"id": 1}, "b": "{\"id\": 2}", "c": "{3"});
+        assert_eq!(place.find_wrapped(&envelope), ["1", "2"]);
     }
 
     #[test]

@@ -29,12 +29,37 @@ const ID_SERIES: u64 = 85_000;
 #[derive(Clone, Debug)]
 pub struct Input {
     pub id: String,
+    /// Empty with `--feed`.
+    pub topic: String,
     pub draft: Draft,
+    /// The records with the same id in other input topics, as for a join.
+    pub partners: Vec<(String, Draft)>,
 }
+
+/// Where the inputs go, and where they have their ids.
+#[derive(Clone, Copy)]
+pub struct Layout<'a> {
+    pub topics: &'a [String],
+    pub partitions: usize,
+    pub id: &'a Place,
+}
+
+impl Layout<'_> {
+    /// The topics take turns, each with one record for every partition.
+    fn topic_of(&self, index: usize) -> String {
+        let turn = index / self.partitions % self.topics.len().max(1);
+        self.topics.get(turn).cloned().unwrap_or_default()
+    }
+}
+
+/// A record, with the number of its line and its topic.
+type Line = (usize, String, Draft);
 
 /// Generates the records of one run. Each `series` has other ids, so that a service which
 /// remembers ids does not skip them.
-pub fn generate(series: u64, partitions: usize, place: &Place) -> Result<Vec<Input>, String> {
+pub fn generate(series: u64, layout: Layout<'_>) -> Result<Vec<Input>, String> {
+    let partitions = layout.partitions;
+    let place = layout.id;
     let first = (series % ID_SERIES + 1) * ID_STRIDE;
     let keys = KEYS.next_multiple_of(partitions);
     let mut all = Vec::new();
@@ -50,7 +75,7 @@ pub fn generate(series: u64, partitions: usize, place: &Place) -> Result<Vec<Inp
             partition: Some((index % partitions) as i32),
             ..Draft::default()
         };
-        all.push((index + 1, draft));
+        all.push((index + 1, layout.topic_of(index), draft));
     }
     identify(all, place).map_err(|_| {
         format!("the generated records have no unique id at {place}: pass --records, or omit --id")
@@ -58,7 +83,8 @@ pub fn generate(series: u64, partitions: usize, place: &Place) -> Result<Vec<Inp
 }
 
 /// Reads the first records of a file.
-pub fn read(path: &Path, partitions: usize, place: &Place) -> Result<Vec<Input>, String> {
+pub fn read(path: &Path, layout: Layout<'_>) -> Result<Vec<Input>, String> {
+    let partitions = layout.partitions;
     let at = |(line, why): (usize, String)| format!("{}, line {line}: {why}", path.display());
     let mut drafts = Vec::new();
     for (number, line) in read_lines(path)? {
@@ -66,17 +92,19 @@ pub fn read(path: &Path, partitions: usize, place: &Place) -> Result<Vec<Input>,
             continue;
         }
         let mut draft = parse_line(&line, partitions).map_err(|why| at((number, why)))?;
+        let topic = named_topic(&line, layout).map_err(|why| at((number, why)))?;
         if draft.key.is_none() {
             draft
                 .partition
                 .get_or_insert((drafts.len() % partitions) as i32);
         }
-        drafts.push((number, draft));
+        let topic = topic.unwrap_or_else(|| layout.topic_of(drafts.len()));
+        drafts.push((number, topic, draft));
         if drafts.len() == MOST_RECORDS {
             break;
         }
     }
-    let inputs = identify(drafts, place).map_err(at)?;
+    let inputs = identify(drafts, layout.id).map_err(at)?;
     if inputs.len() < FEWEST_RECORDS {
         return Err(format!(
             "{} has too few records: the test needs at least {FEWEST_RECORDS}, not {}",
@@ -87,19 +115,35 @@ pub fn read(path: &Path, partitions: usize, place: &Place) -> Result<Vec<Input>,
     Ok(inputs)
 }
 
+/// The input topic that a record names. With one input, it may come from a dump of any topic.
+fn named_topic(line: &str, layout: Layout<'_>) -> Result<Option<String>, String> {
+    let json: Value = serde_json::from_str(line).unwrap_or_default();
+    let is_relevant = 1 < layout.topics.len() && is_record(&json);
+    match json["topic"].as_str() {
+        Some(topic) if is_relevant && layout.topics.iter().any(|it| it == topic) => {
+            Ok(Some(topic.to_owned()))
+        }
+        Some(topic) if is_relevant => Err(format!("the topic {topic:?} is not in --input")),
+        _ => Ok(None),
+    }
+}
+
+fn is_record(json: &Value) -> bool {
+    json.as_object().is_some_and(|fields| {
+        let has_value = fields
+            .keys()
+            .any(|it| it == "value" || it == "value_base64");
+        has_value && fields.keys().all(|it| is_record_field(it))
+    })
+}
+
 /// A line is a record in the form of `ottla produce --json`, or else only a value.
 fn parse_line(line: &str, partitions: usize) -> Result<Draft, String> {
     let json: Value = serde_json::from_str(line).map_err(|why| {
         let why = why.to_string().replace(" at line 1 column", " at column");
         format!("invalid JSON: {why}; write each record on one line")
     })?;
-    let is_record = json.as_object().is_some_and(|fields| {
-        let has_value = fields
-            .keys()
-            .any(|it| it == "value" || it == "value_base64");
-        has_value && fields.keys().all(|it| is_record_field(it))
-    });
-    if !is_record {
+    if !is_record(&json) {
         return Ok(Draft {
             value: Some(line.trim().into()),
             ..Draft::default()
@@ -130,25 +174,33 @@ fn is_record_field(name: &str) -> bool {
 }
 
 /// Finds each record's id. An error has the number of the line.
-fn identify(drafts: Vec<(usize, Draft)>, place: &Place) -> Result<Vec<Input>, (usize, String)> {
+fn identify(drafts: Vec<Line>, place: &Place) -> Result<Vec<Input>, (usize, String)> {
     let mut lines = BTreeMap::new();
-    let mut inputs = Vec::new();
-    for (line, draft) in drafts {
+    let mut inputs: Vec<Input> = Vec::new();
+    for (line, topic, draft) in drafts {
         let id = place.find(&payload(&draft), None);
         let Some(id) = id.map_err(|why| (line, why))? else {
             let why = format!("the record has no id at {place}: say where it is with --id");
             return Err((line, why));
         };
-        if let Some(first) = lines.insert(id.clone(), line) {
+        if let Some(first) = lines.insert((topic.clone(), id.clone()), line) {
             let why = format!("line {first} has the same id {id:?} at {place}: ids must be unique");
             return Err((line, why));
         }
-        inputs.push(Input { id, draft });
+        match inputs.iter_mut().find(|it| it.id == id) {
+            Some(first) => first.partners.push((topic, draft)),
+            None => inputs.push(Input {
+                id,
+                topic,
+                draft,
+                partners: Vec::new(),
+            }),
+        }
     }
     Ok(inputs)
 }
 
-fn payload(draft: &Draft) -> Payload {
+pub fn payload(draft: &Draft) -> Payload {
     let headers = draft.headers.iter().map(|(name, value)| {
         let name = String::from_utf8_lossy(name).into_owned();
         (name, value.clone().map(Into::into))
@@ -229,7 +281,7 @@ mod tests {
             if let (Ok(draft), Ok(parsed)) = (parse_line(&line, 3), Place::parse(&place)) {
                 assert_eq!(parsed.to_string(), place);
                 assert!(draft.partition.is_none_or(|it| (0..3).contains(&it)));
-                match identify(vec![(7, draft)], &parsed) {
+                match identify(vec![(7, String::new(), draft)], &parsed) {
                     Ok(inputs) => assert_eq!(inputs.len(), 1),
                     Err((line, _)) => assert_eq!(line, 7),
                 }
@@ -242,7 +294,12 @@ mod tests {
         let place = Place::parse("value.id").unwrap();
         for partitions in 1..=12 {
             let mut homes = BTreeMap::new();
-            for input in generate(ID_SERIES - 1, partitions, &place).unwrap() {
+            let layout = Layout {
+                topics: &[],
+                partitions,
+                id: &place,
+            };
+            for input in generate(ID_SERIES - 1, layout).unwrap() {
                 assert!(input.id.parse::<i32>().is_ok());
                 let home = homes
                     .entry(input.draft.key)

@@ -13,24 +13,27 @@
 //!
 //! | Purpose | Modules |
 //! |---|---|
-//! | The test to perform | `options`, `spec`, `input`, `identity` |
+//! | The test to perform | `options`, `spec`, `input`, `identity`, `dependency`, `exceptions` |
 //! | Choose the faults | `profile`, `plan`, `planner` |
-//! | A sequence of runs: learn, search, shrink | `search` |
+//! | A sequence of runs: learn, explore, shrink | `search` |
 //! | One run, on a new cluster | `run` |
 //! | See and hold the service's requests | `proxy`, `history` |
-//! | Judge and explain a run; these do no I/O | `check`, `explain` |
-//! | The results | `report`, `files`, `timeline` |
+//! | Judge and explain a run; these do no I/O | `check`, `values`, `explain` |
+//! | The results | `report`, `files`, `timeline`, `junit` |
 //!
 //! Invariant: a run injects only what a real cluster and a real scheduler can do. If a violation
 //! could have another cause than the service, the verdict is [`Verdict::Undecided`].
 #![forbid(unsafe_code)]
 
 mod check;
+mod dependency;
+mod exceptions;
 mod explain;
 mod files;
 mod history;
 mod identity;
 mod input;
+mod junit;
 mod options;
 mod plan;
 mod planner;
@@ -44,8 +47,9 @@ mod search;
 mod session;
 mod spec;
 mod timeline;
+mod values;
 
-pub use options::{Expect, Options};
+pub use options::{Expect, Injection, Options};
 pub use report::{Affected, Kind, Report, Verdict, Violation, Warning};
 pub use session::Observer;
 
@@ -56,7 +60,7 @@ pub fn run(options: Options) -> Report {
 
 /// Like [`run`], with progress reports and cancellation.
 pub fn run_observed(options: Options, observer: &dyn Observer) -> Report {
-    search::search(options, observer)
+    session::observe(observer, |caller| search::search(options, caller))
 }
 
 /// Like [`run_observed`], for other languages: the options and the report are JSON. Fails only if

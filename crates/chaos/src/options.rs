@@ -24,6 +24,19 @@ pub enum Expect {
     Order,
 }
 
+/// A fault of the application that a test injects only on request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Injection {
+    /// Some inputs arrive a second time
+    Repeat,
+    /// Some inputs cannot be parsed
+    Malformed,
+    /// The Schema Registry is unavailable
+    Registry,
+}
+
 /// The options of `ottla chaos`. In JSON, a field has the name that it has here, and a duration is a
 /// number of seconds or a string such as `"3m"`.
 #[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
@@ -31,9 +44,14 @@ pub enum Expect {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Options {
-    /// The topic that the service reads
+    /// The topics that the service reads, separated by commas
     #[arg(long, value_name = "TOPIC")]
     pub input: Option<String>,
+    /// Instead of --input: a shell command that gives the record on its standard input to the
+    /// service, and exits with 0 once the service has accepted it
+    #[arg(long, value_name = "COMMAND")]
+    #[serde(skip_serializing)]
+    pub feed: Option<String>,
     /// A topic that the service writes; can be repeated
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     pub output: Vec<String>,
@@ -69,11 +87,57 @@ pub struct Options {
     #[arg(long, value_name = "COMMAND")]
     #[serde(skip_serializing)]
     pub stored: Option<String>,
+    /// A shell command that runs after each fault, and exits with 0 if the results are correct
+    #[arg(long, value_name = "COMMAND")]
+    #[serde(skip_serializing)]
+    pub check: Option<String>,
+    /// Do not compare this field of the outputs, such as value.total; can be repeated
+    #[arg(long, value_name = "PLACE", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ignore_field: Vec<String>,
+    /// More faults, separated by commas
+    #[arg(long, value_name = "FAULT", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inject: Vec<Injection>,
+    /// Make a database or an HTTP server fail: the service gets its URL or HOST:PORT in the
+    /// variable NAME, with the address of a proxy; can be repeated
+    #[arg(long, value_name = "NAME=ADDRESS")]
+    #[serde(skip_serializing)]
+    pub dependency: Vec<String>,
+    /// The password with which the service logs in, if it uses SCRAM
+    #[arg(long, value_name = "PASSWORD")]
+    #[serde(skip_serializing)]
+    pub scram_password: Option<String>,
     /// A shell command to run before each run, for example to empty a database
     #[arg(long, value_name = "COMMAND")]
     #[serde(skip_serializing)]
     pub setup: Option<String>,
-    /// End within this time [default: 3m]
+    /// The most runs at a time, up to 16 [default: 4 to 6, or 1 if runs may share state]
+    #[arg(long, value_name = "N")]
+    #[serde(skip_serializing)]
+    pub jobs: Option<usize>,
+    /// Report every violation, not only the first
+    #[arg(long)]
+    #[serde(skip_serializing)]
+    pub keep_going: bool,
+    /// Leave out the faults that have all these words, such as 'freeze' or 'kill EndTxn'; can be
+    /// repeated
+    #[arg(long, value_name = "WORDS")]
+    #[serde(skip_serializing)]
+    pub skip: Vec<String>,
+    /// Report the violations of such faults, but do not fail for them; can be repeated
+    #[arg(long, value_name = "WORDS")]
+    #[serde(skip_serializing)]
+    pub accept: Vec<String>,
+    /// A TOML file with the lists skip and accept
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip_serializing)]
+    pub config: Option<PathBuf>,
+    /// Write the result as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip_serializing)]
+    pub junit: Option<PathBuf>,
+    /// End within this time [default: as long as the faults need, up to 15m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     #[serde(skip_serializing, deserialize_with = "duration")]
     pub time: Option<Duration>,
@@ -117,8 +181,8 @@ impl Options {
         }
     }
 
-    /// Takes the missing options from a plan file. It never takes a command, because a file that
-    /// a user was sent must not choose what to execute.
+    /// Takes the missing options from a plan file. It never takes a command or an address, because
+    /// a file that a user was sent must not choose what to execute or to connect to.
     pub(crate) fn complete_with(&mut self, stored: Options) {
         if self.output.is_empty() {
             self.output = stored.output;
@@ -126,6 +190,10 @@ impl Options {
         if self.expect.is_empty() {
             self.expect = stored.expect;
         }
+        if self.inject.is_empty() {
+            self.inject = stored.inject;
+        }
+        self.ignore_field.extend(stored.ignore_field);
         self.input = self.input.take().or(stored.input);
         self.records = self.records.take().or(stored.records);
         self.schema = self.schema.take().or(stored.schema);

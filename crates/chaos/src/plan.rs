@@ -21,6 +21,29 @@ pub enum Api {
     TxnOffsetCommit,
     EndTxn,
     ShareAcknowledge,
+    /// No request: the test writes input.
+    Feed,
+    /// No request: the service's database starts to change.
+    Store,
+    /// A request to a `--dependency`.
+    Dependency,
+}
+
+impl Api {
+    pub fn is_commit(self) -> bool {
+        use Api::{EndTxn, OffsetCommit, ShareAcknowledge, TxnOffsetCommit};
+        matches!(
+            self,
+            OffsetCommit | TxnOffsetCommit | EndTxn | ShareAcknowledge
+        )
+    }
+
+    pub fn of(self, topic: &str) -> Point {
+        Point {
+            api: self,
+            topic: Some(topic.to_owned()),
+        }
+    }
 }
 
 /// A kind of request that the service sends.
@@ -28,7 +51,8 @@ pub enum Api {
 #[serde(deny_unknown_fields)]
 pub struct Point {
     pub api: Api,
-    /// The topic of a Produce.
+    /// The topic of a Produce, or the name of a dependency. A Fetch or a commit has a topic unless
+    /// it concerns the input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
 }
@@ -113,6 +137,9 @@ pub enum Action {
     Blackout { seconds: u32 },
     IsolateBroker,
     CrashBroker,
+    Repeat,
+    Malformed,
+    Fail { seconds: u32 },
 }
 
 /// An action at the `nth` request of a kind, counted from the end of the previous fault.
@@ -123,15 +150,44 @@ pub struct Fault {
     pub moment: Moment,
     pub point: Point,
     pub nth: usize,
+    /// A fault that happens just before, and sends the service down the path that has the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trigger: Option<Box<Fault>>,
 }
 
 impl Fault {
+    pub fn new(action: Action, moment: Moment, point: Point) -> Fault {
+        Fault {
+            action,
+            moment,
+            point,
+            nth: 1,
+            trigger: None,
+        }
+    }
+
+    /// Whether its effect depends on timing that the proxy cannot control.
+    pub fn is_racy(&self) -> bool {
+        matches!(self.point.api, Api::Fetch | Api::Dependency)
+            || matches!(self.moment, Moment::LaterMs(_))
+            || self.action == Action::IsolateBroker
+    }
+
+    /// Whether the service's own code has to handle a failure.
+    pub fn reaches_handler(&self) -> bool {
+        match self.action {
+            Action::Reject(error) => error.is_permanent(),
+            Action::Malformed | Action::Fail { .. } => true,
+            _ => false,
+        }
+    }
+
     /// The least time that it takes.
     pub fn duration(&self) -> Duration {
         match self.action {
-            Action::Outage { seconds, .. } | Action::Blackout { seconds } => {
-                Duration::from_secs(seconds.into())
-            }
+            Action::Outage { seconds, .. }
+            | Action::Blackout { seconds }
+            | Action::Fail { seconds } => Duration::from_secs(seconds.into()),
             _ => Duration::ZERO,
         }
     }
@@ -140,25 +196,64 @@ impl Fault {
     pub fn is_possible(&self) -> bool {
         let api = self.point.api;
         let is_held = !matches!(self.moment, Moment::LaterMs(_));
-        let action = match self.action {
-            Action::Reject(error) | Action::Outage { error, .. } => {
+        let is_before = self.moment == Moment::Before;
+        let action = match (self.action, api) {
+            (Action::Repeat | Action::Malformed, _) => api == Api::Feed && is_before,
+            (Action::Fail { .. }, _) => api == Api::Dependency && is_before,
+            (Action::Kill, Api::Store) => !is_held,
+            (Action::Kill | Action::Disconnect, Api::Dependency) => is_held,
+            (_, Api::Feed | Api::Store | Api::Dependency) => false,
+            (Action::Reject(error) | Action::Outage { error, .. }, _) => {
                 error.is_possible(api, self.moment)
             }
-            Action::StallAndKill => api == Api::Produce && self.moment == Moment::Before,
-            Action::Disconnect => is_held,
+            (Action::StallAndKill, _) => api == Api::Produce && is_before,
+            (Action::Disconnect, _) => is_held,
             _ => true,
         };
-        let is_visible = api != Api::Fetch || self.moment != Moment::Before;
-        let has_topic = self.point.topic.is_some();
-        action
-            && is_visible
-            && (1..=MOST_NTH).contains(&self.nth)
-            && has_topic == (api == Api::Produce)
+        let topic = match api {
+            Api::Produce | Api::Dependency => self.point.topic.is_some(),
+            Api::Fetch | Api::OffsetCommit | Api::TxnOffsetCommit => true,
+            _ => self.point.topic.is_none(),
+        };
+        let trigger = self.trigger.as_ref().is_none_or(|first| {
+            let is_request = !matches!(api, Api::Feed | Api::Store);
+            is_request && first.trigger.is_none() && first.is_possible()
+        });
+        let is_visible = api != Api::Fetch || !is_before;
+        action && topic && trigger && is_visible && (1..=MOST_NTH).contains(&self.nth)
+    }
+
+    fn write_point(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let api = self.point.api;
+        let mut receiver = "the broker";
+        let mut request = match (self.nth, api) {
+            (1, Api::Dependency) => "a request".into(),
+            (nth, Api::Dependency) => format!("the last of {nth} requests"),
+            (1, Api::OffsetCommit | Api::EndTxn) => format!("an {api:?}"),
+            (1, _) => format!("a {api:?}"),
+            (nth, _) => format!("the last of {nth} {api:?} requests"),
+        };
+        match (api, &self.point.topic) {
+            (Api::Dependency, Some(name)) => receiver = name,
+            (Api::Produce, Some(topic)) => request += &format!(" to {topic}"),
+            (_, Some(topic)) => request += &format!(" for {topic}"),
+            (_, None) => {}
+        }
+        match (self.moment, api) {
+            (_, Api::Feed) => Ok(()),
+            (Moment::LaterMs(ms), Api::Store) => write!(f, " {ms} ms after it starts to store"),
+            (Moment::Before, _) => write!(f, " before {receiver} receives {request}"),
+            (Moment::After, _) => write!(f, " after {receiver} handles {request}"),
+            (Moment::LaterMs(ms), _) => write!(f, " {ms} ms after the response to {request}"),
+        }
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(trigger) = &self.trigger {
+            write!(f, "{trigger}, and then ")?;
+        }
         match self.action {
             Action::Kill => write!(f, "kill the instance"),
             Action::StallAndKill => write!(f, "stall the instance's writes, and then kill it,"),
@@ -179,21 +274,11 @@ impl fmt::Display for Fault {
             Action::Blackout { seconds } => write!(f, "cut the network for {seconds} s, starting"),
             Action::IsolateBroker => write!(f, "isolate the broker, until it is replaced,"),
             Action::CrashBroker => write!(f, "crash the broker"),
+            Action::Repeat => write!(f, "repeat some inputs"),
+            Action::Malformed => write!(f, "write a malformed record to each partition"),
+            Action::Fail { seconds } => write!(f, "fail all requests for {seconds} s, starting"),
         }?;
-        let api = self.point.api;
-        let mut request = match (self.nth, api) {
-            (1, Api::OffsetCommit | Api::EndTxn) => format!("an {api:?}"),
-            (1, _) => format!("a {api:?}"),
-            (nth, _) => format!("the last of {nth} {api:?} requests"),
-        };
-        if let Some(topic) = &self.point.topic {
-            request += &format!(" to {topic}");
-        }
-        match self.moment {
-            Moment::Before => write!(f, " before the broker receives {request}"),
-            Moment::After => write!(f, " after the broker handles {request}"),
-            Moment::LaterMs(ms) => write!(f, " {ms} ms after the response to {request}"),
-        }
+        self.write_point(f)
     }
 }
 

@@ -1,11 +1,12 @@
 //! How the service behaves without faults, as the first run has shown.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::check::Count;
 use crate::history::{History, What};
 use crate::plan::{Api, Point};
+use crate::values::Reference;
 
 /// A commit that comes later than this after the process's previous event is driven by a timer.
 const PROMPT_COMMIT: Duration = Duration::from_millis(250);
@@ -14,7 +15,14 @@ const PROMPT_COMMIT: Duration = Duration::from_millis(250);
 pub struct Profile {
     /// The outputs of each input. A run feeds no more inputs than this has.
     pub expected: Vec<Count>,
+    pub values: Reference,
     pub points: BTreeSet<Point>,
+    /// The inputs that go to each output, stage and end; see [`crate::check`].
+    pub routes: BTreeMap<String, BTreeSet<usize>>,
+    pub stages: BTreeSet<String>,
+    pub side_topics: BTreeSet<String>,
+    /// Whether some outputs have ids of no input.
+    pub has_foreign_ids: bool,
     /// Whether a group assigns the input, so that instances can share it.
     pub has_group: bool,
     pub waits_for_all_replicas: bool,
@@ -25,13 +33,14 @@ pub struct Profile {
     pub latency: Duration,
     /// The time for each further record.
     pub per_record: Duration,
+    /// The longest time that a record spent in stages.
+    pub delay: Duration,
 }
 
 impl Profile {
     /// Sets the fields that the requests show.
     pub fn observe(&mut self, history: &History) {
         self.points = history.points.clone();
-
         self.waits_for_all_replicas = history.writes().all(|(_, it)| it.acks == -1);
         self.commits_by_timer = history.events.windows(2).any(|pair| {
             matches!(pair[1].what, What::Commit(_)) && pair[0].ended + PROMPT_COMMIT < pair[1].at
@@ -52,10 +61,9 @@ impl Profile {
         commits.into_iter().any(|it| self.has(it))
     }
 
-    pub fn writes(&self, topic: &str) -> bool {
-        self.points
-            .iter()
-            .any(|it| it.topic.as_deref() == Some(topic))
+    /// Whether the first run took this input to this topic.
+    pub fn is_usual_route(&self, topic: &str, input: usize) -> bool {
+        self.routes.get(topic).is_some_and(|it| it.contains(&input))
     }
 
     /// The records that a run feeds at a time.

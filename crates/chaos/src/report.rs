@@ -40,6 +40,10 @@ pub enum Kind {
     Aborted,
     /// The service made no progress after a fault had ended.
     Stuck,
+    /// A field of an output differs from runs without faults.
+    WrongValue,
+    /// The command of `--check` failed.
+    CheckFailed,
 }
 
 /// An input record that shows a violation.
@@ -62,6 +66,10 @@ pub struct Affected {
 pub struct Violation {
     /// The way in which it failed.
     pub kind: Kind,
+    /// The violation in one sentence.
+    pub summary: String,
+    /// Whether `--accept` names its fault, so that it does not fail the test.
+    pub accepted: bool,
     /// The records that show it.
     pub records: Vec<Affected>,
     /// The faults of the plan, in words. It is empty if the service fails without any.
@@ -111,6 +119,8 @@ pub struct Report {
     pub summary: String,
     /// The details, if the verdict is [`Verdict::Violated`].
     pub violation: Option<Violation>,
+    /// That violation, the further ones of `--keep-going`, and the accepted ones.
+    pub violations: Vec<Violation>,
     /// Risks that were seen, whatever the verdict is.
     pub warnings: Vec<Warning>,
     /// The number of runs.
@@ -155,7 +165,12 @@ impl Report {
         };
         let summary = format!("{label}: {}", self.summary);
         let mut lines: Vec<String> = summary.lines().map(String::from).collect();
-        if let Some(violation) = &self.violation {
+        for (index, violation) in self.violations.iter().enumerate() {
+            if violation.accepted {
+                lines.push(format!("accepted: {}", violation.summary));
+            } else if 0 < index {
+                lines.push(format!("{label}: {}", violation.summary));
+            }
             lines.extend(violation.lines());
         }
         for warning in &self.warnings {
@@ -166,7 +181,7 @@ impl Report {
 }
 
 impl Violation {
-    fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let mut add = |label: &str, text: &str| lines.push(format!("  {label:<10}{text}"));
         for (index, record) in self.records.iter().take(RECORDS_SHOWN).enumerate() {
@@ -208,19 +223,26 @@ impl Violation {
     }
 }
 
+/// Escapes the characters with which ids and the service's log could control a terminal, or make
+/// XML invalid.
+pub(crate) fn printable(line: &str) -> String {
+    let mut text = String::new();
+    for c in line.chars() {
+        match is_control(c) || matches!(c, '\u{fffe}' | '\u{ffff}') {
+            true => text.extend(c.escape_default()),
+            false => text.push(c),
+        }
+    }
+    text
+}
+
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, line) in self.lines().iter().enumerate() {
             if 0 < index {
                 writeln!(f)?;
             }
-            // Ids and the service's log could otherwise control the terminal.
-            for c in line.chars() {
-                match is_control(c) {
-                    true => write!(f, "{}", c.escape_default())?,
-                    false => write!(f, "{c}")?,
-                }
-            }
+            write!(f, "{}", printable(line))?;
         }
         Ok(())
     }

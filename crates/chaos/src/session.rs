@@ -1,7 +1,11 @@
 //! What all runs of one test share: the caller, the deadline and the reasons to end early.
 
+use std::panic::resume_unwind;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::task::Poll;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use ottla::client::Blocking;
@@ -20,6 +24,48 @@ pub trait Observer {
 pub(crate) struct Silent;
 
 impl Observer for Silent {}
+
+/// The observer, as the threads of the runs reach it.
+pub(crate) struct Caller<'a> {
+    lines: Sender<String>,
+    is_cancelled: &'a AtomicBool,
+}
+
+/// Sets a flag when it is dropped, so that other threads end even after a panic.
+pub(crate) struct Alarm<'a>(pub &'a AtomicBool);
+
+impl Drop for Alarm<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Runs a test on another thread, and serves its observer on this one.
+pub(crate) fn observe<T: Send>(
+    observer: &dyn Observer,
+    test: impl FnOnce(&Caller<'_>) -> T + Send,
+) -> T {
+    let is_cancelled = &AtomicBool::new(observer.is_cancelled());
+    let (lines, received) = mpsc::channel();
+    thread::scope(|scope| {
+        let _alarm = Alarm(is_cancelled);
+        let test = scope.spawn(move || {
+            test(&Caller {
+                lines,
+                is_cancelled,
+            })
+        });
+        loop {
+            match received.recv_timeout(Session::POLL) {
+                Ok(line) => observer.progress(&line),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+            is_cancelled.fetch_or(observer.is_cancelled(), Ordering::Relaxed);
+        }
+        test.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
 
 /// The reason for which a run ends without a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +91,11 @@ impl From<ottla::Error> for Halt {
 /// The caller and the clock.
 #[derive(Clone, Copy)]
 pub(crate) struct Session<'a> {
-    observer: &'a dyn Observer,
+    caller: &'a Caller<'a>,
+    /// Cancels only some runs.
+    is_stopped: Option<&'a AtomicBool>,
+    /// The number of the run, or 0 between runs.
+    run: usize,
     started: Instant,
     limit: Duration,
 }
@@ -55,12 +105,24 @@ impl<'a> Session<'a> {
     const RESERVE: Duration = Duration::from_secs(3);
     const POLL: Duration = Duration::from_millis(50);
 
-    pub fn new(observer: &'a dyn Observer, time: Duration) -> Session<'a> {
+    pub fn new(caller: &'a Caller<'a>, time: Duration) -> Session<'a> {
         Session {
-            observer,
+            caller,
+            is_stopped: None,
+            run: 0,
             started: Instant::now(),
             limit: time.saturating_sub(Session::RESERVE),
         }
+    }
+
+    /// A session that is also cancelled by this flag.
+    pub fn until(mut self, is_stopped: &'a AtomicBool) -> Session<'a> {
+        self.is_stopped = Some(is_stopped);
+        self
+    }
+
+    pub fn for_run(self, run: usize) -> Session<'a> {
+        Session { run, ..self }
     }
 
     pub fn elapsed(&self) -> Duration {
@@ -73,7 +135,11 @@ impl<'a> Session<'a> {
 
     /// Fails if the test must end now.
     pub fn check(&self) -> Result<(), Halt> {
-        if self.observer.is_cancelled() {
+        let mut flags = self
+            .is_stopped
+            .into_iter()
+            .chain([self.caller.is_cancelled]);
+        if flags.any(|it| it.load(Ordering::Relaxed)) {
             return Err(Halt::Cancelled);
         }
         if self.left().is_zero() {
@@ -95,6 +161,11 @@ impl<'a> Session<'a> {
 
     pub fn progress(&self, line: &str) {
         let seconds = self.elapsed().as_secs();
-        self.observer.progress(&format!("{seconds:>3} s  {line}"));
+        let line = match self.run {
+            0 => format!("{seconds:>3} s  {line}"),
+            run => format!("{seconds:>3} s  run {run}: {line}"),
+        };
+        // This fails only after the observer has panicked.
+        let _ = self.caller.lines.send(line);
     }
 }

@@ -36,18 +36,10 @@ pub fn page(spec: &Spec, outcome: &Outcome, violation: &Violation) -> String {
         .as_ref()
         .expect("only a failed run has a timeline");
     let summary = explain::summary(spec, outcome);
-    let input = &spec.input;
     let story = Story::new(spec, outcome, failure.inputs[0]);
     let events = &outcome.history.events;
     let events = &events[events.len().saturating_sub(MOST_EVENTS)..];
-    let since = story.fetches.first().map_or(Duration::ZERO, |it| it.at);
-    let is_notable = |it: &&Event| {
-        let is_turn = matches!(
-            it.what,
-            What::Fault(_) | What::Ended(_) | What::EndTxn { .. }
-        );
-        story.includes(it) || is_turn && since <= it.ended
-    };
+    let own = story.events();
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -58,7 +50,7 @@ pub fn page(spec: &Spec, outcome: &Outcome, violation: &Violation) -> String {
             h1 { (summary) }
             (facts(violation))
             h2 { "Timeline" }
-            (picture(input, &story, events))
+            (picture(&story, &own, events))
             p {
                 span.read { "■" } " input received " span.write { "■" } " output sent "
                 span.commit { "■" } " commit " span.failed { "■" } " failure or exit "
@@ -66,10 +58,10 @@ pub fn page(spec: &Spec, outcome: &Outcome, violation: &Violation) -> String {
                 ". Point at a mark to see its request."
             }
             h2 { "What happened to " (story.position) }
-            (table(input, outcome, events.iter().filter(is_notable).take(RECORDS_SHOWN * 2)))
+            (table(outcome, story.with_faults(&own).into_iter().take(RECORDS_SHOWN * 2)))
             details {
                 summary { "All " (events.len()) " events" }
-                (table(input, outcome, events.iter()))
+                (table(outcome, events.iter()))
             }
         }
     };
@@ -99,7 +91,7 @@ fn look(event: &Event) -> (&'static str, usize) {
         What::Fetched { .. } | What::Listed { .. } => return ("read", 0),
         What::Fault(_) => return ("fault", 0),
         What::Ended(_) => return ("failed", 0),
-        What::Write(_) => ("write", 1),
+        What::Write(_) | What::Call(_) => ("write", 1),
         What::Commit(_) | What::Accept { .. } | What::EndTxn { .. } => ("commit", 2),
     };
     (
@@ -112,7 +104,7 @@ fn look(event: &Event) -> (&'static str, usize) {
     )
 }
 
-fn picture(input: &str, story: &Story<'_>, events: &[Event]) -> Markup {
+fn picture(story: &Story<'_>, own: &[&Event], events: &[Event]) -> Markup {
     let processes = &story.history.processes;
     // The wait at the end of a run has nothing to show.
     let last = events.iter().map(|it| it.ended).max().unwrap_or_default();
@@ -140,25 +132,25 @@ fn picture(input: &str, story: &Story<'_>, events: &[Event]) -> Markup {
             @for event in events {
                 @let (class, row) = look(event);
                 @let is_tall = matches!(event.what, What::Fault(_) | What::Ended(_));
-                rect.(class).own[story.includes(event)]
+                rect.(class).own[own.iter().any(|it| std::ptr::eq(*it, event))]
                     x=(x(event.at))
                     y=(event.process * LANE_HEIGHT + row * ROW_HEIGHT)
                     width=((x(event.ended) - x(event.at)).max(4.0))
                     height=(if is_tall { 3 * ROW_HEIGHT } else { ROW_HEIGHT - 2 })
-                { title { (event.describe(input)) } }
+                { title { (event.describe()) } }
             }
         }
     }
 }
 
-fn table<'a>(input: &str, outcome: &Outcome, events: impl Iterator<Item = &'a Event>) -> Markup {
+fn table<'a>(outcome: &Outcome, events: impl Iterator<Item = &'a Event>) -> Markup {
     html! {
         table.events {
             @for event in events {
                 tr {
                     td { (format!("{:.3} s", event.at.as_secs_f64())) }
                     td { (outcome.history.processes[event.process].name()) }
-                    td { span.(look(event).0) { "■ " } (event.describe(input)) }
+                    td { span.(look(event).0) { "■ " } (event.describe()) }
                 }
             }
         }

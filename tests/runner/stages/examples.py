@@ -38,12 +38,12 @@ def jvm_examples() -> None:
 @stage("examples/find-bugs-with-chaos/*", "crates/chaos/src/*", uses=(*HARNESS, *builds.RELEASED_SERVER, *builds.PYTHON_PACKAGE), kind="long")
 def chaos_gallery() -> None:
     """`ottla chaos` finds each bug of the gallery once, and accuses none of the correct services"""
-    programs("sqlite3")
+    programs("curl", "sqlite3")
     node_modules()
     builds.python_package()
     server = Path(builds.optimized_server())
     reports = CACHE / "chaos-gallery"
     shutil.rmtree(reports, ignore_errors=True)
-    # Four at a time, the 28 runs of up to three minutes take at most 21 minutes.
-    run(PYTHON, "-B", ROOT / "examples" / "find-bugs-with-chaos" / "gallery.py", "--jobs", 4, "--out", reports,
+    # Each of the 40 tests has several runs at a time itself.
+    run(PYTHON, "-B", ROOT / "examples" / "find-bugs-with-chaos" / "gallery.py", "--jobs", 2, "--out", reports,
         PATH=f"{server.absolute().parent}:{os.environ['PATH']}", NODE_PATH=str(TESTS / "node" / "node_modules"))

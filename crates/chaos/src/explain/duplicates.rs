@@ -9,7 +9,23 @@ pub const SEND_OFFSETS: &str = "commit the offsets in the transaction, with \
 pub fn cause(story: &Story<'_>) -> Option<Cause> {
     let mut writes = story.writes.clone();
     writes.retain(|(event, _)| story.history.took_effect(event));
-    resent(story, &writes).or_else(|| read_again(story, &writes))
+    repeated(story)
+        .or_else(|| resent(story, &writes))
+        .or_else(|| story.stops().iter().find_map(|it| read_again(it, &writes)))
+}
+
+fn repeated(story: &Story<'_>) -> Option<Cause> {
+    let position = story.position;
+    let copy = story
+        .fed
+        .copies
+        .iter()
+        .find(|it| it.topic() == position.topic())?;
+    Cause::new(
+        format!("{position} arrived again as {copy}, and the service processed both."),
+        "store each id in the same transaction as its output, and skip the ids that are stored. \
+         Kafka's transactions do not remove the duplicates of a producer upstream.",
+    )
 }
 
 pub fn aborted_input(story: &Story<'_>) -> Option<Cause> {
@@ -117,8 +133,9 @@ fn off_by_one(story: &Story<'_>, first: &Event, again: &Event) -> Option<Cause> 
     let mut commits = history
         .commits()
         .filter(|(it, _)| it.at < again.at && history.took_effect(it));
-    let (event, commit) = commits.rfind(|(_, it)| it.offsets.contains_key(&story.fed.partition))?;
-    let is_own_offset = commit.offsets[&story.fed.partition] == story.fed.offset;
+    let (event, commit) =
+        commits.rfind(|(_, it)| it.offsets.contains_key(&story.position.partition))?;
+    let is_own_offset = commit.offsets[&story.position.partition] == story.position.offset;
     let is_done = story
         .writes
         .iter()
@@ -128,7 +145,7 @@ fn off_by_one(story: &Story<'_>, first: &Event, again: &Event) -> Option<Cause> 
         commit
             .offsets
             .iter()
-            .any(|(partition, offset)| history.last_fetched(*partition, it.at) < Some(*offset))
+            .any(|(partition, offset)| history.last_fetched(partition, it.at) < Some(*offset))
     });
     if !is_own_offset || !is_done || reaches_end || event.process != first.process {
         return None;

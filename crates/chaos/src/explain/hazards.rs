@@ -1,7 +1,7 @@
 //! Risky behavior that the requests show, whether or not the run has failed.
 
 use super::story::Story;
-use crate::history::{History, Reply, What};
+use crate::history::{History, What};
 use crate::report::Warning;
 use crate::run::Outcome;
 use crate::spec::Spec;
@@ -81,17 +81,10 @@ fn starts_at_end(history: &History) -> bool {
     has(true) && !has(false)
 }
 
-/// Whether a commit was sent before the record's first write was acknowledged.
+/// A service with an outbox rightly commits before it sends.
 fn commits_early(spec: &Spec, outcome: &Outcome) -> bool {
     (0..outcome.fed.len()).any(|input| {
         let story = Story::new(spec, outcome, input);
-        let mut writes = story.writes.iter();
-        let acknowledged = writes.find(|(it, _)| it.reply == Reply::Success);
-        match (acknowledged, story.commits.first()) {
-            (Some((write, _)), Some((event, commit))) => {
-                commit.transaction.is_none() && event.at < write.ended
-            }
-            _ => false,
-        }
+        !story.may_have_outbox() && story.stops().iter().any(Story::is_committed_early)
     })
 }

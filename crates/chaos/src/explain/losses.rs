@@ -2,14 +2,21 @@
 
 use super::story::{Cause, Story};
 use crate::history::{Event, Reply, What, error_name};
+use crate::plan::{Action, Api};
 
 pub fn cause(story: &Story<'_>) -> Option<Cause> {
+    // The record was lost at the last place that it reached.
+    let story = &story.stops().pop()?;
     unreplicated(story)
         .or_else(|| started_at_end(story))
         .or_else(|| aborted(story))
+        .or_else(|| ignored_call(story))
         .or_else(|| ignored_error(story))
+        .or_else(|| skipped_as_seen(story))
+        .or_else(|| left_in_outbox(story))
         .or_else(|| committed_early(story))
         .or_else(|| accepted_early(story))
+        .or_else(|| responded_early(story))
 }
 
 fn unreplicated(story: &Story<'_>) -> Option<Cause> {
@@ -33,8 +40,10 @@ fn unreplicated(story: &Story<'_>) -> Option<Cause> {
 
 fn started_at_end(story: &Story<'_>) -> Option<Cause> {
     let history = story.history;
-    let listing = |event: &Event| match event.what {
-        What::Listed { partition, is_end } if partition == story.fed.partition => Some(is_end),
+    let listing = |event: &Event| match &event.what {
+        What::Listed { partition, is_end } if *partition == story.position.partition => {
+            Some(*is_end)
+        }
         _ => None,
     };
     // A service that reports its lag requests the end too, but also needs the start.
@@ -47,7 +56,7 @@ fn started_at_end(story: &Story<'_>) -> Option<Cause> {
         .rfind(|it| listing(it) == Some(true))?;
     let has_offset = history.commits().any(|(event, it)| {
         let is_earlier = event.at < skip.at && history.took_effect(event);
-        is_earlier && it.offsets.contains_key(&story.fed.partition)
+        is_earlier && it.offsets.contains_key(&story.position.partition)
     });
     if has_offset
         || story
@@ -104,7 +113,7 @@ fn ignored_error(story: &Story<'_>) -> Option<Cause> {
     let Reply::Error(code) = write.reply else {
         return None;
     };
-    if commit.at < write.ended {
+    if commit.at < write.ended || commit.process != write.process {
         return None;
     }
     Cause::new(
@@ -116,6 +125,91 @@ fn ignored_error(story: &Story<'_>) -> Option<Cause> {
         ),
         "check the result of every send before you commit; a flush does not report failures. If \
          one has failed, send it again or exit.",
+    )
+}
+
+/// The process went on after a fault had failed its call to a dependency.
+fn ignored_call(story: &Story<'_>) -> Option<Cause> {
+    let fault = story.outcome.plan.faults.last()?;
+    let (commit, _) = story.passing_commit()?;
+    let has_failed_call = fault.point.api == Api::Dependency && fault.action != Action::Kill;
+    let is_failed = |it: &Event| {
+        let is_call = matches!(it.what, What::Call(_)) && it.process == commit.process;
+        is_call && it.reply != Reply::Success && it.at < commit.at
+    };
+    if !has_failed_call || !story.history.events.iter().any(is_failed) {
+        return None;
+    }
+    Cause::new(
+        format!(
+            "a call to {} failed, and {} committed the offset of {} anyway.",
+            fault.point.topic.as_ref()?,
+            story.actor(commit),
+            story.position
+        ),
+        "do not catch the error and continue. Retry the call, send the record to a dead letter \
+         topic, or exit without a commit.",
+    )
+}
+
+/// One process began the record. Another one read it again, and only committed it.
+fn skipped_as_seen(story: &Story<'_>) -> Option<Cause> {
+    let (commit, _) = story.passing_commit()?;
+    let earlier = story
+        .fetches
+        .iter()
+        .find(|it| it.process != commit.process)?;
+    let has_read = story.fetches.iter().any(|it| it.process == commit.process);
+    let has_sent = story
+        .sends
+        .iter()
+        .any(|(it, _)| it.process == commit.process);
+    // A process that ended may only have had no time to send.
+    let has_chosen = !story.has_ended(commit) || !story.sends.is_empty();
+    if !has_read || has_sent || !has_chosen {
+        return None;
+    }
+    Cause::new(
+        format!(
+            "{} did not finish {}. Then {} read it again, and committed its offset without an \
+             output, as if it were a duplicate.",
+            story.actor(earlier),
+            story.position,
+            story.actor(commit)
+        ),
+        "mark a record as seen only after its output is acknowledged, or in the same database \
+         transaction as its output or its row in an outbox.",
+    )
+}
+
+fn left_in_outbox(story: &Story<'_>) -> Option<Cause> {
+    let (write, _) = story.last_lost_write()?;
+    let is_accepted = story.position.topic().is_empty() || story.passing_commit().is_some();
+    if !story.may_have_outbox() || !is_accepted || write.reply == Reply::Success {
+        return None;
+    }
+    Cause::new(
+        format!(
+            "the service accepted {}, but {} got no acknowledgement for its output, and no process \
+             sent it again.",
+            story.position,
+            story.actor(write)
+        ),
+        "mark or delete a row of an outbox only after its send is acknowledged. Without an outbox, \
+         wait for that before you accept the record.",
+    )
+}
+
+fn responded_early(story: &Story<'_>) -> Option<Cause> {
+    if !story.position.topic().is_empty() || story.sends.iter().any(|(it, _)| it.is_applied) {
+        return None;
+    }
+    Cause::new(
+        format!(
+            "--feed succeeded for {}, but its output was never written.",
+            story.position
+        ),
+        "respond only after the output is acknowledged or stored, or is in an outbox until then.",
     )
 }
 

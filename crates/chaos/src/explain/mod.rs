@@ -12,6 +12,7 @@ mod story;
 use ottla_operations::units::count;
 
 pub use self::hazards::hazards;
+use self::story::Cause;
 pub use self::story::Story;
 use crate::check::Failure;
 use crate::report::{Affected, Kind, Violation};
@@ -30,7 +31,7 @@ pub fn summary(spec: &Spec, outcome: &Outcome) -> String {
     let records = format!(
         "{} of {}",
         count(failure.inputs.len(), "record"),
-        spec.input
+        spec.source()
     );
     let were = if failure.inputs.len() == 1 {
         "was"
@@ -43,6 +44,8 @@ pub fn summary(spec: &Spec, outcome: &Outcome) -> String {
         Kind::Reordered => format!("{records} came out of order"),
         Kind::Aborted => format!("{records} {were} aborted, but processed"),
         Kind::Stuck => format!("the service got stuck, with {records} left"),
+        Kind::WrongValue => format!("{records} got a wrong {}", failure.subject),
+        Kind::CheckFailed => format!("--check failed: {}", failure.subject),
     }
 }
 
@@ -52,21 +55,33 @@ pub fn violation(spec: &Spec, outcome: &Outcome) -> Violation {
     let story = |input: usize| Story::new(spec, outcome, input);
     let mut records = Vec::new();
     let mut cause = None;
-    for input in &failure.inputs {
+    // The input of a failed check only marks the time.
+    let inputs = match failure.kind {
+        Kind::CheckFailed => &[][..],
+        _ => &failure.inputs,
+    };
+    for input in inputs {
         let own = story(*input);
         let later = failure.overtaken_by.get(input).map(|it| story(*it));
         cause = cause.or_else(|| match (failure.kind, &later) {
             (Kind::Lost, _) => losses::cause(&own),
             (Kind::Duplicated, _) => duplicates::cause(&own),
             (Kind::Reordered, Some(later)) => order::cause(&own, later),
-            (Kind::Reordered, None) => None,
+            (Kind::Reordered, None) | (Kind::CheckFailed, _) => None,
+            (Kind::WrongValue, _) => other_state(&own),
             (Kind::Aborted, _) => duplicates::aborted_input(&own),
             (Kind::Stuck, _) => stalls::cause(outcome),
         });
-        records.push(affected(&own, later.as_ref()));
+        let mut record = affected(&own, later.as_ref());
+        if let Some(difference) = failure.differences.get(input) {
+            record.description += &format!(", with {difference}");
+        }
+        records.push(record);
     }
     Violation {
         kind: failure.kind,
+        summary: summary(spec, outcome),
+        accepted: false,
         records,
         faults: outcome.plan.describe(),
         attempts: 1,
@@ -80,11 +95,28 @@ pub fn violation(spec: &Spec, outcome: &Outcome) -> Violation {
     }
 }
 
+/// A wrong value from a process that has taken over.
+fn other_state(story: &Story<'_>) -> Option<Cause> {
+    let (write, _) = story.writes.last().filter(|(it, _)| it.process != 0)?;
+    Cause::new(
+        format!(
+            "{} took over, and computed another value for {} than runs without faults do.",
+            story.actor(write),
+            story.position
+        ),
+        "store the state in the same transaction as the offsets, and load it whenever a partition \
+         is assigned. If the field may differ, pass --ignore-field.",
+    )
+}
+
 fn affected(story: &Story<'_>, later: Option<&Story<'_>>) -> Affected {
     let became = |story: &Story<'_>| {
         let record = format!("{} (id {})", story.position, story.fed.id);
         match &story.output_positions()[..] {
-            [] => format!("{record} has no output"),
+            [] => match story.outcome.found.stages(story.input).last() {
+                Some(stage) => format!("{record} reached {stage}, but has no output"),
+                None => format!("{record} has no output"),
+            },
             all if all.iter().all(|it| it == "stored") => {
                 format!("{record} has {}", count(all.len(), "stored row"))
             }
@@ -97,7 +129,7 @@ fn affected(story: &Story<'_>, later: Option<&Story<'_>>) -> Affected {
     }
     Affected {
         id: story.fed.id.clone(),
-        input: story.position.clone(),
+        input: story.position.to_string(),
         outputs: story.output_positions(),
         description,
     }

@@ -7,12 +7,23 @@ use ottla_operations::units::count;
 
 use super::story::Cause;
 use crate::history::{Event, Reply, What, error_name};
+use crate::plan::Action;
 use crate::run::Outcome;
 
 /// The time before the end of the run that shows the service's state.
 const RECENT: Duration = Duration::from_secs(10);
 
 pub fn cause(outcome: &Outcome) -> Option<Cause> {
+    match outcome.plan.faults.last().map(|it| it.action) {
+        Some(Action::Malformed) => Cause::new(
+            "the service does not get past a malformed record.".into(),
+            "catch the error of the parser, and skip the record or send it to a dead letter topic.",
+        ),
+        _ => last_activity(outcome),
+    }
+}
+
+fn last_activity(outcome: &Outcome) -> Option<Cause> {
     let history = &outcome.history;
     let fault = history
         .events

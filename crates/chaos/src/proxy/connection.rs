@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use ottla_protocol::messages::refusal;
 use ottla_protocol::{ApiKey, ErrorCode, Reader, RequestHeader, ResponseHeader};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::addresses;
 use super::observe::Exchange;
+use super::security::{Login, Security};
 use super::tap::{Block, Release, Tap};
 use crate::history::ProcessId;
 use crate::plan::{Api, Moment};
@@ -19,8 +20,12 @@ use crate::plan::{Api, Moment};
 const LARGEST_FRAME: usize = 100 << 20;
 /// A client that waits longer for records is slow to notice a rebalance.
 const LONGEST_FETCH_WAIT_MS: i32 = 500;
-/// The first bytes of a TLS ClientHello.
-const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
+/// The first byte of a TLS ClientHello. A frame that started with it would be too large.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// The way from one process to one node.
 pub struct Route {
@@ -30,6 +35,7 @@ pub struct Route {
     pub broker: SocketAddr,
     /// The process's ports for nodes 1 and up.
     pub ports: Vec<u16>,
+    pub security: Arc<Security>,
 }
 
 /// Why a connection ends.
@@ -53,35 +59,6 @@ fn unsupported(why: impl ToString) -> End {
     ))
 }
 
-fn needs_plaintext(what: &str) -> End {
-    End::Unsupported(format!(
-        "the service uses {what}, which the test cluster does not have: set its security.protocol \
-         to PLAINTEXT"
-    ))
-}
-
-/// Serves a port until its process has ended.
-pub async fn accept(listener: TcpListener, route: Arc<Route>) {
-    let mut block = route.tap.block.subscribe();
-    while !route.tap.has_ended(route.process) {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = block.changed() => continue,
-        };
-        let client = match accepted {
-            Ok((client, _)) => client,
-            Err(why) if why.kind() == io::ErrorKind::ConnectionAborted => continue,
-            Err(why) => return route.fail(format!("cannot accept a connection: {why}")),
-        };
-        let route = route.clone();
-        tokio::spawn(async move {
-            if let Err(End::Unsupported(why)) = route.serve(client).await {
-                route.fail(why);
-            }
-        });
-    }
-}
-
 /// A request's frame, without its length.
 struct Request {
     frame: Vec<u8>,
@@ -96,9 +73,6 @@ impl Request {
         let mut reader = Reader::new(&frame);
         let header = RequestHeader::read(&mut reader).map_err(unsupported)?;
         let key = ApiKey::from_i16(header.request_api_key).expect("the header has a known key");
-        if key == ApiKey::SaslHandshake {
-            return Err(needs_plaintext("SASL"));
-        }
         Ok(Request {
             key,
             version: header.request_api_version,
@@ -140,31 +114,65 @@ impl Request {
 }
 
 impl Route {
-    fn fail(&self, why: String) {
-        self.tap.state().failure.get_or_insert(why);
+    pub async fn serve(self: Arc<Self>, client: TcpStream) {
+        if let Err(End::Unsupported(why)) = self.accept(client).await {
+            self.tap.state().failure.get_or_insert(why);
+        }
     }
 
-    async fn serve(&self, mut client: TcpStream) -> Result<(), End> {
-        let mut broker = TcpStream::connect(self.broker).await?;
+    async fn accept(&self, client: TcpStream) -> Result<(), End> {
         client.set_nodelay(true)?;
+        let mut first = [0];
+        client.peek(&mut first).await?;
+        if first != [TLS_HANDSHAKE] {
+            return self.converse(client).await;
+        }
+        match self.security.tls.accept(client).await {
+            Ok(client) => self.converse(client).await,
+            // A killed process also ends its handshakes, so this is no reason to end the test.
+            Err(why) => {
+                self.tap.state().history.connection_error = Some(format!(
+                    "the service's TLS handshake failed: {why}. It must trust the certificate in \
+                     OTTLA_CHAOS_CA_FILE."
+                ));
+                Err(End::Closed)
+            }
+        }
+    }
+
+    async fn converse(&self, mut client: impl Stream) -> Result<(), End> {
+        let mut broker = TcpStream::connect(self.broker).await?;
         broker.set_nodelay(true)?;
+        let mut login = Login::new(&self.security);
         loop {
             let mut unexpected = [0];
             let frame = tokio::select! {
                 frame = read_frame(&mut client) => frame?,
                 // A broker sends nothing unless it is asked, so it has closed the connection.
                 _ = broker.read(&mut unexpected) => return Err(End::Closed),
-
             };
-            self.relay(Request::parse(frame)?, &mut client, &mut broker)
-                .await?;
+            if login.expects_bare_token() {
+                let token = login.step(&frame).map_err(End::Unsupported)?;
+                write_frame(&mut client, &token).await?;
+                continue;
+            }
+            let request = Request::parse(frame)?;
+            if matches!(
+                request.key,
+                ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+            ) {
+                let body = login.respond(request.key, request.version, request.body());
+                respond(&mut client, &request, &body.map_err(End::Unsupported)?).await?;
+                continue;
+            }
+            self.relay(request, &mut client, &mut broker).await?;
         }
     }
 
     async fn relay(
         &self,
         mut request: Request,
-        client: &mut TcpStream,
+        client: &mut impl Stream,
         broker: &mut TcpStream,
     ) -> Result<(), End> {
         request.shorten_wait();
@@ -198,12 +206,8 @@ impl Route {
         if self.tap.has_ended(self.process) {
             return Err(End::Closed);
         }
-        let frame = ottla_protocol::response(key, version, request.correlation_id, |writer| {
-            writer.raw(&body);
-            Ok(())
-        });
         exchange.delivered(&body).map_err(unsupported)?;
-        client.write_all(&frame.map_err(unsupported)?.bytes).await?;
+        respond(client, &request, &body).await?;
         self.tap.catch(
             &exchange.points,
             Moment::LaterMs(0),
@@ -213,15 +217,10 @@ impl Route {
         Ok(())
     }
 
-    /// Waits for the run, if its fault is aimed at this moment of this request.
     async fn hold(&self, exchange: &Exchange<'_>, moment: Moment) -> Release {
-        match self
-            .tap
-            .catch(&exchange.points, moment, self.process, self.node)
-        {
-            Some(released) => released.await.unwrap_or(Release::Drop),
-            None => Release::Pass,
-        }
+        self.tap
+            .hold(&exchange.points, moment, self.process, self.node)
+            .await
     }
 
     async fn apply_block(&self, exchange: &Exchange<'_>) -> Result<Release, End> {
@@ -250,12 +249,19 @@ impl Route {
     }
 }
 
-async fn read_frame(from: &mut TcpStream) -> Result<Vec<u8>, End> {
+async fn respond(client: &mut impl Stream, request: &Request, body: &[u8]) -> Result<(), End> {
+    let id = request.correlation_id;
+    let frame = ottla_protocol::response(request.key, request.version, id, |writer| {
+        writer.raw(body);
+        Ok(())
+    });
+    client.write_all(&frame.map_err(unsupported)?.bytes).await?;
+    Ok(client.flush().await?)
+}
+
+async fn read_frame(from: &mut impl Stream) -> Result<Vec<u8>, End> {
     let mut prefix = [0; 4];
     from.read_exact(&mut prefix).await?;
-    if prefix.starts_with(&TLS_HANDSHAKE) {
-        return Err(needs_plaintext("TLS"));
-    }
     let length = u32::from_be_bytes(prefix) as usize;
     if LARGEST_FRAME < length {
         return Err(End::Closed);
@@ -268,9 +274,10 @@ async fn read_frame(from: &mut TcpStream) -> Result<Vec<u8>, End> {
     Ok(frame)
 }
 
-async fn write_frame(to: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
+async fn write_frame(to: &mut impl Stream, frame: &[u8]) -> io::Result<()> {
     let length = (frame.len() as u32).to_be_bytes();
-    to.write_all(&[&length, frame].concat()).await
+    to.write_all(&[&length, frame].concat()).await?;
+    to.flush().await
 }
 
 /// Reads the response to a request, and removes its header.

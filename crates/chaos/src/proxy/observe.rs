@@ -18,7 +18,7 @@ use ottla_record::{Batch, Batches};
 
 use super::shares;
 use super::tap::{State, Tap};
-use crate::history::{Commit, ProcessId, Reply, Transactional, What, Write};
+use crate::history::{Commit, Partition, ProcessId, Reply, Transactional, What, Write};
 use crate::identity::Payload;
 use crate::plan::{Api, Point};
 
@@ -39,8 +39,8 @@ pub struct Exchange<'a> {
     events: Vec<usize>,
     /// The group that it joins.
     group: String,
-    /// The input records in its response, by partition.
-    fetched: Vec<(i32, RangeInclusive<i64>)>,
+    /// The records in its response.
+    fetched: Vec<(Partition, RangeInclusive<i64>)>,
     pub points: Vec<Point>,
     pub has_response: bool,
 }
@@ -127,10 +127,6 @@ impl<'a> Exchange<'a> {
         self.points.push(point);
     }
 
-    fn is_input(&self, state: &State, name: &str, id: Uuid) -> bool {
-        topic_name(state, name, id) == self.tap.input
-    }
-
     fn produce(&mut self, state: &mut State, request: &ProduceRequest<'_>) {
         self.has_response = request.acks != 0;
         for topic in &request.topic_data {
@@ -147,11 +143,7 @@ impl<'a> Exchange<'a> {
                     write.is_idempotent = batch.header().has_producer_id();
                     write.records.extend(payloads(&batch));
                 }
-                let point = Point {
-                    api: Api::Produce,
-                    topic: Some(name.clone()),
-                };
-                self.add(state, What::Write(write), point);
+                self.add(state, What::Write(write), Api::Produce.of(&name));
             }
         }
     }
@@ -161,57 +153,74 @@ impl<'a> Exchange<'a> {
         state.history.processes[self.process].last_fetch = Some(now);
         for topic in &request.topics {
             let name = topic_name(state, &topic.topic, topic.topic_id);
-            if name == self.tap.input {
+            if self.tap.is_input(&name) {
                 state.history.reads_uncommitted |= request.isolation_level == 0;
                 let reads = &mut state.history.processes[self.process].reads;
-                reads.extend(topic.partitions.iter().map(|it| (it.partition, now)));
+                let partitions = topic.partitions.iter();
+                reads.extend(partitions.map(|it| (Partition::new(&name, it.partition), now)));
             }
             state.history.fetched_topics.insert(name);
         }
     }
 
     fn list(&mut self, state: &mut State, request: &ListOffsetsRequest<'_>) {
-        let topics = request.topics.iter().filter(|it| it.name == self.tap.input);
-        for partition in topics.flat_map(|it| &it.partitions) {
-            if [EARLIEST, LATEST].contains(&partition.timestamp) {
-                let what = What::Listed {
-                    partition: partition.partition_index,
-                    is_end: partition.timestamp == LATEST,
-                };
-                state.history.add(self.tap.now(), self.process, what);
+        for topic in request
+            .topics
+            .iter()
+            .filter(|it| self.tap.is_input(&it.name))
+        {
+            for partition in &topic.partitions {
+                if [EARLIEST, LATEST].contains(&partition.timestamp) {
+                    let what = What::Listed {
+                        partition: Partition::new(&topic.name, partition.partition_index),
+                        is_end: partition.timestamp == LATEST,
+                    };
+                    state.history.add(self.tap.now(), self.process, what);
+                }
             }
         }
     }
 
     fn commit(&mut self, state: &mut State, request: &OffsetCommitRequest<'_>) {
-        let topics = request.topics.iter();
-        let topics = topics.filter(|it| self.is_input(state, &it.name, it.topic_id));
-        let partitions = topics.flat_map(|it| &it.partitions);
-        let commit = Commit {
-            offsets: partitions
-                .map(|it| (it.partition_index, it.committed_offset))
-                .collect(),
-            transaction: None,
+        let mut commit = Commit {
             has_generation: 0 <= request.generation_id_or_member_epoch,
+            ..Commit::default()
         };
-        if !commit.offsets.is_empty() {
-            self.add(state, What::Commit(commit), Api::OffsetCommit.into());
+        for topic in &request.topics {
+            let name = topic_name(state, &topic.name, topic.topic_id);
+            for it in &topic.partitions {
+                let partition = Partition::new(&name, it.partition_index);
+                commit.offsets.insert(partition, it.committed_offset);
+            }
         }
+        self.add_commit(state, commit, Api::OffsetCommit);
     }
 
     fn commit_in_transaction(&mut self, state: &mut State, request: &TxnOffsetCommitRequest<'_>) {
-        let topics = request.topics.iter();
-        let topics = topics.filter(|it| self.is_input(state, &it.name, it.topic_id));
-        let partitions = topics.flat_map(|it| &it.partitions);
-        let commit = Commit {
-            offsets: partitions
-                .map(|it| (it.partition_index, it.committed_offset))
-                .collect(),
+        let mut commit = Commit {
             transaction: Some(request.transactional_id.to_string()),
             has_generation: 0 <= request.generation_id_or_member_epoch,
+            ..Commit::default()
         };
+        for topic in &request.topics {
+            let name = topic_name(state, &topic.name, topic.topic_id);
+            for it in &topic.partitions {
+                let partition = Partition::new(&name, it.partition_index);
+                commit.offsets.insert(partition, it.committed_offset);
+            }
+        }
+        self.add_commit(state, commit, Api::TxnOffsetCommit);
+    }
+
+    fn add_commit(&mut self, state: &mut State, commit: Commit, api: Api) {
+        let partitions = commit.offsets.keys();
+        self.points
+            .extend(partitions.map(|it| self.tap.point(api, &it.topic)));
         if !commit.offsets.is_empty() {
-            self.add(state, What::Commit(commit), Api::TxnOffsetCommit.into());
+            let event = state
+                .history
+                .add(self.tap.now(), self.process, What::Commit(commit));
+            self.events.push(event);
         }
     }
 
@@ -220,14 +229,12 @@ impl<'a> Exchange<'a> {
             self.points.push(Api::ShareAcknowledge.into());
         }
         for it in shares::accepted(self.key, self.version, body)? {
-            if self.is_input(state, "", it.topic) {
-                let what = What::Accept {
-                    partition: it.partition,
-                    offsets: it.offsets,
-                };
-                self.events
-                    .push(state.history.add(self.tap.now(), self.process, what));
-            }
+            let what = What::Accept {
+                partition: Partition::new(&topic_name(state, "", it.topic), it.partition),
+                offsets: it.offsets,
+            };
+            self.events
+                .push(state.history.add(self.tap.now(), self.process, what));
         }
         Ok(())
     }
@@ -296,23 +303,22 @@ impl<'a> Exchange<'a> {
             }
             _ => {}
         }
-        if !self.fetched.is_empty() {
-            self.points.push(Api::Fetch.into());
+        for (partition, _) in &self.fetched {
+            self.points.push(tap.point(Api::Fetch, &partition.topic));
         }
         Ok(())
     }
 
     fn find_records(&mut self, state: &State, response: &FetchResponse<'_>) {
         for topic in &response.responses {
-            if !self.is_input(state, &topic.topic, topic.topic_id) {
-                continue;
-            }
+            let name = topic_name(state, &topic.topic, topic.topic_id);
             for partition in &topic.partitions {
                 let headers = batches(partition.records).map(|it| *it.header());
                 let headers: Vec<_> = headers.filter(|it| !it.is_control()).collect();
                 if let (Some(first), Some(last)) = (headers.first(), headers.last()) {
                     let offsets = first.base_offset..=last.last_offset();
-                    self.fetched.push((partition.partition_index, offsets));
+                    self.fetched
+                        .push((Partition::new(&name, partition.partition_index), offsets));
                 }
             }
         }
@@ -323,18 +329,23 @@ impl<'a> Exchange<'a> {
         let now = self.tap.now();
         state.history.processes[self.process].last_fetch = Some(now);
         for topic in &response.responses {
-            if !self.is_input(state, "", topic.topic_id) {
-                continue;
+            let name = topic_name(state, "", topic.topic_id);
+            for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+                let partition = Partition::new(&name, it.partition_index);
+                self.note_read(state, &partition);
+                for acquired in &it.acquired_records {
+                    let offsets = acquired.first_offset..=acquired.last_offset;
+                    self.fetched.push((partition.clone(), offsets));
+                }
             }
-            for partition in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                let index = partition.partition_index;
-                state.history.processes[self.process]
-                    .reads
-                    .insert(index, now);
-                let acquired = partition.acquired_records.iter();
-                self.fetched
-                    .extend(acquired.map(|it| (index, it.first_offset..=it.last_offset)));
-            }
+            state.history.fetched_topics.insert(name);
+        }
+    }
+
+    fn note_read(&self, state: &mut State, partition: &Partition) {
+        if self.tap.is_input(&partition.topic) {
+            let reads = &mut state.history.processes[self.process].reads;
+            reads.insert(partition.clone(), self.tap.now());
         }
     }
 
@@ -351,10 +362,8 @@ impl<'a> Exchange<'a> {
                 Reply::Error(code)
             };
         }
-        for (partition, offsets) in self.fetched.drain(..) {
-            state.history.processes[self.process]
-                .reads
-                .insert(partition, now);
+        for (partition, offsets) in std::mem::take(&mut self.fetched) {
+            self.note_read(state, &partition);
             state
                 .history
                 .add(now, self.process, What::Fetched { partition, offsets });

@@ -45,11 +45,13 @@ impl Caught {
 }
 
 /// A fault that waits for its request.
-struct Trigger {
+struct Trap {
     point: Point,
     moment: Moment,
     /// The matching requests that still have to come.
     remaining: usize,
+    /// A service may poll a dependency, so only requests that follow new input count.
+    awaits_input: bool,
     caught: mpsc::Sender<Caught>,
 }
 
@@ -62,11 +64,13 @@ pub struct State {
     pub changes: u64,
     /// Why the proxy cannot go on.
     pub failure: Option<String>,
-    trigger: Option<Trigger>,
+    /// The dependency whose requests all fail.
+    pub failing: Option<String>,
+    trap: Option<Trap>,
 }
 
 pub struct Tap {
-    pub(super) input: String,
+    inputs: Vec<String>,
     started: Instant,
     state: Mutex<State>,
     /// Also notifies the connections when a process has ended.
@@ -74,12 +78,24 @@ pub struct Tap {
 }
 
 impl Tap {
-    pub fn new(input: &str) -> Tap {
+    pub fn new(inputs: &[String]) -> Tap {
         Tap {
-            input: input.to_owned(),
+            inputs: inputs.to_vec(),
             started: Instant::now(),
             state: Mutex::default(),
             block: watch::Sender::new(Block::None),
+        }
+    }
+
+    pub(super) fn is_input(&self, topic: &str) -> bool {
+        self.inputs.iter().any(|it| it == topic)
+    }
+
+    /// The point of a Fetch or a commit for this topic.
+    pub(super) fn point(&self, api: Api, topic: &str) -> Point {
+        match self.is_input(topic) {
+            true => api.into(),
+            false => api.of(topic),
         }
     }
 
@@ -102,7 +118,9 @@ impl Tap {
     /// Waits for the fault's request from now on, and delivers it through the channel.
     pub fn arm(&self, fault: &Fault) -> mpsc::Receiver<Caught> {
         let (caught, receiver) = mpsc::channel();
-        self.state().trigger = Some(Trigger {
+        let is_call = fault.point.api == Api::Dependency;
+        self.state().trap = Some(Trap {
+            awaits_input: is_call && fault.trigger.is_none() && !self.inputs.is_empty(),
             point: fault.point.clone(),
             moment: fault.moment,
             remaining: fault.nth,
@@ -112,7 +130,7 @@ impl Tap {
     }
 
     pub fn disarm(&self) {
-        self.state().trigger = None;
+        self.state().trap = None;
     }
 
     pub fn add_process(&self, process: Process) -> ProcessId {
@@ -146,19 +164,34 @@ impl Tap {
         let mut state = self.state();
         state.history.points.extend(points.iter().cloned());
         let has_ended = state.history.processes[process].ended.is_some();
-        let trigger = state.trigger.as_mut()?;
-        let is_moment = std::mem::discriminant(&trigger.moment) == std::mem::discriminant(&moment);
-        if has_ended || !is_moment || !points.contains(&trigger.point) {
+        let trap = state.trap.as_mut()?;
+        trap.awaits_input &= !points.contains(&Api::Fetch.into());
+        let is_moment = std::mem::discriminant(&trap.moment) == std::mem::discriminant(&moment);
+        if has_ended || trap.awaits_input || !is_moment || !points.contains(&trap.point) {
             return None;
         }
-        trigger.remaining -= 1;
-        let trigger = state.trigger.take_if(|it| it.remaining == 0)?;
+        trap.remaining -= 1;
+        let trap = state.trap.take_if(|it| it.remaining == 0)?;
         let (release, released) = oneshot::channel();
         let caught = Caught {
             process,
             node,
             release,
         };
-        trigger.caught.send(caught).ok().map(|()| released)
+        trap.caught.send(caught).ok().map(|()| released)
+    }
+
+    /// Waits for the run, if its fault is aimed at this moment of this request.
+    pub(super) async fn hold(
+        &self,
+        points: &[Point],
+        moment: Moment,
+        process: ProcessId,
+        node: i32,
+    ) -> Release {
+        match self.catch(points, moment, process, node) {
+            Some(released) => released.await.unwrap_or(Release::Drop),
+            None => Release::Pass,
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The first run, which has no faults. It shows the service's requests, speed and outputs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_operations::units::count;
@@ -7,10 +8,11 @@ use ottla_operations::units::count;
 use super::{Outcome, Run};
 use crate::check::Count;
 use crate::history::History;
-use crate::plan::Plan;
+use crate::plan::{Api, Plan};
 use crate::profile::Profile;
-use crate::report::Warning;
+use crate::report::{Kind, Warning};
 use crate::session::Halt;
+use crate::values::Reference;
 
 /// The inputs of the first round. Each later one has at least as many, or those that the service
 /// can process in `ROUND_TIME`.
@@ -27,26 +29,28 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(6);
 const NO_SEQUENCE: &str = "--expect order has nothing to compare. Kafka keeps the order only within \
     a key, so some inputs must share a key, and their outputs must share one too.";
 
-/// When the first and the last output of some inputs were seen.
-struct Arrivals {
-    first: Duration,
-    last: Duration,
-}
-
 impl Run<'_> {
     pub fn learn(mut self) -> Result<(Profile, Outcome), Halt> {
         self.start_service(1)?;
         self.feed_for_a_while()?;
         let has_committed = |it: &History| it.commits().any(|(event, _)| it.took_effect(event));
-        self.wait_until(COMMIT_TIMEOUT, has_committed)?;
-        self.refresh()?;
+        if !self.spec.topics.is_empty() {
+            self.wait_until(COMMIT_TIMEOUT, has_committed)?;
+        }
+        self.learn_topics()?;
         self.profile.expected = self.expected_counts()?;
-        self.profile.observe(&self.tap.state().history);
+        self.learn_points()?;
         let groups = self.broker.groups()?;
         let members = groups.iter().flat_map(|it| &it.members);
         let mut assigned = members.flat_map(|it| &it.partitions);
-        self.profile.has_group = assigned.any(|(topic, _)| *topic == self.spec.input);
-        let failure = self.verify(None)?;
+        self.profile.has_group = assigned.any(|(topic, _)| self.spec.topics.contains(topic));
+        let ignored = &self.spec.options.ignore_field;
+        self.profile.values =
+            Reference::learn(&self.feeder.fed, &self.reader.found.outputs, ignored);
+        let failure = self.drain()?;
+        if let Some(failed) = failure.as_ref().filter(|it| it.kind == Kind::CheckFailed) {
+            return Err(self.blame_check(&failed.subject));
+        }
         if failure.is_none() && self.spec.guarantees.order && !self.ledger().has_sequence() {
             return Err(Halt::Undecided(NO_SEQUENCE.into()));
         }
@@ -54,25 +58,88 @@ impl Run<'_> {
         Ok((profile, self.finish(Plan::with(Vec::new()), failure)?))
     }
 
+    /// Tells the side topics from the ends, and measures the stages.
+    fn learn_topics(&mut self) -> Result<(), Halt> {
+        self.refresh()?;
+        let found = &self.reader.found;
+        let counts = found.counts(self.feeder.fed.len());
+        let routes = found.routes();
+        let (mut stages, mut ends) = self.followed_topics();
+        let has_output = |input: &usize| 0 < counts[*input].total();
+        // Without outputs to compare with, nothing shows that a topic is an alternative to them.
+        let is_side =
+            |inputs: &BTreeSet<usize>| !self.spec.has_outputs() || inputs.iter().any(has_output);
+        ends.retain(|topic| routes.get(topic).is_some_and(is_side));
+        stages.retain(|topic| routes.contains_key(topic));
+        let waits = found
+            .staged
+            .keys()
+            .filter_map(|it| self.time_to_output(*it));
+        self.profile.delay = waits.max().unwrap_or_default();
+        self.profile.has_foreign_ids = found.has_foreign_id;
+        self.profile.routes = routes;
+        self.profile.stages = stages;
+        self.profile.side_topics = ends;
+        self.refresh()
+    }
+
+    fn learn_points(&mut self) -> Result<(), Halt> {
+        self.profile.observe(&self.tap.state().history);
+        if !self.spec.topics.is_empty() {
+            self.profile.points.insert(Api::Feed.into());
+        }
+        if self.spec.options.stored.is_some() || !self.launcher.store_files().is_empty() {
+            self.profile.points.insert(Api::Store.into());
+        }
+        let mut names = self.proxy.dependencies().iter().map(|it| &it.name);
+        match names.find(|it| !self.profile.points.contains(&Api::Dependency.of(it))) {
+            Some(name) => Err(self.undecided(&format!(
+                "the service sends no request to the address in {name}, so the test cannot make it \
+                 fail. The service must take that address from the variable."
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn time_to_output(&self, input: usize) -> Option<Duration> {
+        let arrival = self.reader.arrivals.get(&input)?;
+        Some(arrival.saturating_sub(self.feeder.fed[input].at))
+    }
+
     /// Feeds as much as the service can process in a few seconds. A JVM gets faster meanwhile.
     fn feed_for_a_while(&mut self) -> Result<(), Halt> {
-        let capacity = self.feeder.capacity();
-        let mut count = SAMPLE.min(capacity);
+        let capacity = self.feeder.inputs.len();
+        let mut count = SAMPLE;
         for round in 1..=ROUNDS {
             let started = self.tap.now();
-            let end = self.feeder.fed.len() + count;
-            self.feeder.feed_until(end, self.session)?;
+            let first = self.feeder.fed.len();
+            let end = capacity.min(first + count);
+            self.feeder.feed_until(end, started, self.session)?;
             let is_final = round == ROUNDS || end == capacity;
-            let arrivals = self.settle(is_final)?;
-            if round == 1 {
-                self.profile.latency = arrivals.first.saturating_sub(started);
+            // The time in a stage says little about the speed, unless all records go there.
+            let mut times = Vec::new();
+            if self.spec.has_outputs() {
+                self.settle(is_final)?;
+                let direct = (first..end).filter(|it| !self.reader.found.staged.contains_key(it));
+                times.extend(direct.filter_map(|it| self.time_to_output(it)));
+                if times.is_empty() {
+                    times.extend((first..end).filter_map(|it| self.time_to_output(it)));
+                }
+            } else {
+                self.await_first_check()?;
+                times.extend([Duration::ZERO, self.tap.now() - started]);
             }
-            self.profile.per_record = (arrivals.last - arrivals.first) / count as u32;
+            if let (Some(least), Some(most)) = (times.iter().min(), times.iter().max()) {
+                if round == 1 {
+                    self.profile.latency = *least;
+                }
+                self.profile.per_record = (*most - *least) / (end - first) as u32;
+            }
             if is_final {
                 break;
             }
             let affordable = ROUND_TIME.as_micros() / self.profile.per_record.as_micros().max(1);
-            count = (affordable as usize).max(SAMPLE).min(capacity - end);
+            count = (affordable as usize).max(SAMPLE);
         }
         Ok(())
     }
@@ -86,50 +153,80 @@ impl Run<'_> {
     }
 
     /// Waits until no more outputs come. Unless `is_final`, the first few are enough if they stop.
-    fn settle(&mut self, is_final: bool) -> Result<Arrivals, Halt> {
-        let size = |run: &Run<'_>| run.reader.found.outputs.len() + run.reader.found.stored.len();
-        let mut known = size(self);
-        let mut first = None;
+    fn settle(&mut self, is_final: bool) -> Result<(), Halt> {
+        let mut known = 0;
         let mut last = self.tap.now();
         loop {
             self.refresh()?;
-            let now = self.tap.now();
-            if known != size(self) {
-                known = size(self);
-                first.get_or_insert(now);
-                last = now;
+            let found = &self.reader.found;
+            let outputs = found.outputs.len() + found.stored.len();
+            let moves = found.staged.values().flatten().count() + found.diverted.len();
+            let accepted = self.feeder.fed.iter().filter(|it| !it.is_queued).count();
+            if known != outputs + moves + accepted {
+                known = outputs + moves + accepted;
+                last = self.tap.now();
             }
-            let quiet = now - last;
-            if known == 0 {
+            let quiet = self.tap.now() - last;
+            if accepted < self.feeder.fed.len() {
+                self.check_feed_works(quiet)?;
+            } else if outputs == 0 {
                 self.check_may_still_work(quiet)?;
-            } else if self.is_settled(quiet, is_final) {
-                let first = first.unwrap_or(last);
-                return Ok(Arrivals { first, last });
+            } else if self.is_settled(quiet, is_final)? {
+                return Ok(());
             }
         }
     }
 
-    /// `quiet` is the time since the last output.
-    fn is_settled(&self, quiet: Duration, is_final: bool) -> bool {
+    /// `quiet` is the time since the last record moved.
+    fn is_settled(&self, quiet: Duration, is_final: bool) -> Result<bool, Halt> {
         let pending = self.without_output();
         if pending.is_empty() {
-            return !is_final || QUIET_IF_COMPLETE < quiet;
+            return Ok(!is_final || QUIET_IF_COMPLETE < quiet);
         }
         if !is_final {
-            return QUIET_IF_COMPLETE * 2 < quiet;
+            return Ok(QUIET_IF_COMPLETE * 2 < quiet);
         }
-        let quiet = quiet.saturating_sub(self.profile.latency);
-        QUIET_OTHERWISE < quiet || (QUIET_IF_COMMITTED < quiet && self.are_passed(&pending))
+        let quiet = quiet.saturating_sub(self.profile.latency + self.stage_time(&pending));
+        if QUIET_IF_COMMITTED < quiet && self.are_passed(&pending) {
+            return Ok(true);
+        }
+        let found = &self.reader.found;
+        let mut waiting = pending.iter().filter(|it| !found.diverted.contains_key(it));
+        let Some(stage) = waiting.find_map(|it| found.stages(*it).last()) else {
+            return Ok(QUIET_OTHERWISE < quiet);
+        };
+        if quiet < QUIET_OTHERWISE {
+            return Ok(false);
+        }
+        Err(self.undecided(&format!(
+            "without a fault, records stay in {}. Shorten the service's delay for the test, or \
+             raise --patience above it.",
+            stage.topic()
+        )))
     }
 
-    fn are_passed(&self, inputs: &[usize]) -> bool {
-        self.passed(inputs).len() == inputs.len()
+    /// How long the stages may hold these inputs. A stage can also be a filter, but only the
+    /// records that have left it show for how long to wait.
+    fn stage_time(&self, pending: &[usize]) -> Duration {
+        let found = &self.reader.found;
+        let waiting = pending.iter().filter(|it| !found.diverted.contains_key(it));
+        let stages = waiting.flat_map(|it| found.stages(*it).map(|it| it.topic()));
+        let time_of = |stage: &str| {
+            let has_entered = |input: &usize| found.stages(*input).any(|it| it.topic() == stage);
+            let inputs = found.staged.keys().copied().filter(has_entered);
+            let times = inputs.filter_map(|it| self.time_to_output(it));
+            times.max().unwrap_or(self.spec.patience)
+        };
+        let stages: BTreeSet<&str> = stages.collect();
+        stages.into_iter().map(time_of).max().unwrap_or_default()
     }
 
     /// Fails if a service that has had no output for this long will never have one.
     fn check_may_still_work(&self, quiet: Duration) -> Result<(), Halt> {
         let is_unmatched = self.reader.found.unmatched.is_some() && QUIET_IF_COMMITTED < quiet;
-        let is_dropped = QUIET_OTHERWISE < quiet && self.are_passed(&self.without_output());
+        let may_hold = !self.reader.found.staged.is_empty() || self.launcher.has_files();
+        let is_dropped =
+            QUIET_OTHERWISE < quiet && !may_hold && self.are_passed(&self.without_output());
         if is_unmatched || is_dropped || self.spec.patience < quiet || self.keeps_failing() {
             return Err(self.undecided(&self.why_no_output()));
         }
@@ -142,13 +239,14 @@ impl Run<'_> {
 
     fn unchecked_topic(&self) -> Option<String> {
         let written = self.tap.state().history.written_topics();
-        written
-            .into_iter()
-            .find(|it| !self.spec.options.output.contains(it))
+        written.into_iter().find(|it| !self.spec.is_output(it))
     }
 
     fn why_no_output(&self) -> String {
         let place = &self.spec.output_id;
+        if let Some(why) = &self.tap.state().history.connection_error {
+            return why.clone();
+        }
         if let Some(sample) = &self.reader.found.unmatched {
             return format!(
                 "no output belongs to an input. For example, {sample}. A record must have its \
@@ -164,7 +262,7 @@ impl Run<'_> {
         };
         format!(
             "the service reads {}, but {exits}. If it needs other input, pass --records.",
-            self.spec.input
+            self.spec.source()
         )
     }
 
@@ -184,18 +282,21 @@ impl Run<'_> {
             has_one_each && usual.written <= it.written && usual.stored == it.stored
         };
         let mut unusual = 0;
-        for (count, input) in counts.iter_mut().zip(fed) {
+        let mut pending = 0;
+        for (index, (count, input)) in counts.iter_mut().zip(fed).enumerate() {
+            // A dead letter must again reach an end, or else have its output.
+            let is_diverted = self.reader.found.diverted.contains_key(&index);
             if input.is_aborted {
                 *count = Count::default();
-            } else if options.outputs_per_input.is_some() {
+            } else if options.outputs_per_input.is_some() || is_diverted {
                 *count = usual.clone();
             } else if !is_usual(count) {
                 unusual += 1;
+                pending += usize::from(count.total() == 0);
             }
         }
         if 0 < unusual {
             self.check_is_typical(&counts)?;
-            let pending = self.without_output().len();
             let mut message = format!(
                 "without faults, {pending} of {} had no output and {} had more than one. The test \
                  expects the same under faults. If that is wrong, pass --outputs-per-input 1.",

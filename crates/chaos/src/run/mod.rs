@@ -5,15 +5,22 @@
 //! the first violation, so its last fault is the likely cause. Everything waits through
 //! [`Run::pause`], which restarts instances and observes the deadline.
 
+mod container;
+mod courier;
 mod feeder;
 mod launcher;
 mod learn;
+mod offsets;
+mod provoke;
 mod reader;
 mod reaper;
+mod results;
 mod service;
+mod start;
 mod strike;
 mod verify;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -22,16 +29,19 @@ use std::time::Duration;
 use ottla::Broker;
 use ottla::schemas::{Registry, Settings};
 
+use self::courier::Courier;
 use self::feeder::Feeder;
 use self::launcher::Launcher;
 use self::reader::Reader;
 use self::reaper::Reaper;
 use self::service::Service;
 use crate::check::{Failure, Fed, Found};
+use crate::dependency::{self, Dependency};
 use crate::history::{History, What};
-use crate::plan::{Fault, Plan};
+use crate::options::Injection;
+use crate::plan::{Fault, Plan, Point};
 use crate::profile::Profile;
-use crate::proxy::{Proxy, Tap};
+use crate::proxy::{Proxy, Security, Tap};
 use crate::report::Warning;
 use crate::scratch::Directory;
 use crate::scratch::process::Group;
@@ -43,8 +53,6 @@ const TICK: Duration = Duration::from_millis(20);
 /// A fault is left out unless this much time remains to tell a recovery from a stall, after the
 /// fault itself and the service's restarts.
 const RECOVERY_TIME: Duration = Duration::from_secs(20);
-/// A start that takes longer is reported as progress.
-const SLOW_START: Duration = Duration::from_secs(10);
 const LAST_CHECK_TIME: Duration = Duration::from_secs(3);
 /// A fault needs this many waves of input.
 const WAVES_PER_FAULT: usize = 4;
@@ -60,6 +68,14 @@ pub struct Outcome {
     pub omitted: Vec<Fault>,
     /// Whether the run passed a check before it failed.
     pub has_worked: bool,
+    /// The requests that the first run did not have, each with the fault that brought it out.
+    pub discoveries: Vec<(Fault, Point)>,
+    /// The fields that differed from the first run before any fault.
+    pub unstable: BTreeSet<String>,
+    /// Whether the service has files in `{dir}`, or a `--dependency`.
+    pub has_store: bool,
+    /// The time that the service took to start, or that of the first run if it was longer.
+    pub startup: Duration,
     pub duration: Duration,
     pub history: History,
     pub fed: Vec<Fed>,
@@ -76,6 +92,8 @@ pub struct Setting {
     pub series: u64,
     /// Whether an earlier run has established the violation, so that this one needs less evidence.
     pub is_shrinking: bool,
+    /// Whether other runs are in progress, although the service is not known to permit that.
+    pub may_conflict: bool,
 }
 
 /// The fields are dropped in this order, so the service ends before its cluster.
@@ -83,7 +101,13 @@ pub struct Run<'a> {
     spec: &'a Spec,
     session: Session<'a>,
     profile: Profile,
-    is_shrinking: bool,
+    setting: Setting,
+    /// Whether a fault has been injected.
+    has_struck: bool,
+    known_points: BTreeSet<Point>,
+    /// `None` until the values have been compared without faults.
+    unstable: Option<BTreeSet<String>>,
+    courier: Courier,
     tap: Arc<Tap>,
     service: Service,
     /// The servers that `--setup` has left running.
@@ -111,20 +135,30 @@ impl<'a> Run<'a> {
             .schema_registry_url()
             .expect("the cluster has a registry");
         let registry = Registry::new(Settings::new(url)).map_err(|why| why.to_string())?;
-        let launcher = Launcher::new(spec, PathBuf::from(directory.path()), &broker)?;
+        let security = Security::new(spec.options.scram_password.as_deref())?;
+        let path = PathBuf::from(directory.path());
+        let launcher = Launcher::new(spec, path, &broker, &security.ca_certificate)?;
         let setup = launcher.run_setup(session)?;
-        let tap = Arc::new(Tap::new(&spec.input));
-        let nodes = broker.bootstrap().split(',').map(str::parse);
-        let nodes: Result<_, _> = nodes.collect();
-        let proxy = Proxy::start(tap.clone(), nodes.expect("the nodes listen on 127.0.0.1"));
+        let tap = Arc::new(Tap::new(&spec.topics));
+        let nodes: Result<_, _> = broker.bootstrap().split(',').map(str::parse).collect();
+        let nodes = nodes.expect("the nodes listen on 127.0.0.1");
+        let mut dependencies = spec.dependencies.clone();
+        if spec.injects(Injection::Registry) {
+            dependencies.push(Dependency::new(dependency::REGISTRY, url)?);
+        }
+        let proxy = Proxy::start(tap.clone(), nodes, dependencies, security);
         let inputs = spec.inputs(setting.series)?;
         let reader = Reader::new(&inputs, &registry);
         let feeder = Feeder::new(spec, &broker, &registry, inputs)?;
         Ok(Run {
             spec,
             session,
+            known_points: profile.points.clone(),
             profile,
-            is_shrinking: setting.is_shrinking,
+            setting,
+            has_struck: false,
+            unstable: None,
+            courier: Courier::default(),
             service: Service::new(tap.clone()),
             tap,
             _setup: setup,
@@ -154,6 +188,7 @@ impl<'a> Run<'a> {
             has_worked = failure.is_none();
         }
         let mut omitted = Vec::new();
+        let mut discoveries = Vec::new();
         let mut faults = plan.faults.iter();
         while failure.is_none()
             && (self.has_input_for_a_fault() || faults.len() == plan.faults.len())
@@ -164,10 +199,14 @@ impl<'a> Run<'a> {
                     done.faults.push(fault.clone());
                     has_worked |= result.is_none();
                     failure = result;
+                    discoveries.extend(self.new_points().into_iter().map(|it| (fault.clone(), it)));
                 }
                 Ok(None) | Err(Halt::OutOfTime) => omitted.push(fault.clone()),
                 Err(halt) => return Err(halt),
             }
+        }
+        if failure.is_none() && self.defers_stages() {
+            failure = self.drain()?;
         }
         if failure.is_none() && LAST_CHECK_TIME < self.session.left() {
             failure = self.find_late_violation()?;
@@ -176,7 +215,16 @@ impl<'a> Run<'a> {
         outcome.remaining = faults.cloned().collect();
         outcome.omitted = omitted;
         outcome.has_worked = has_worked;
+        outcome.discoveries = discoveries;
         Ok(outcome)
+    }
+
+    /// The requests that have appeared since the last call.
+    fn new_points(&mut self) -> Vec<Point> {
+        let all = self.tap.state().history.points.clone();
+        all.into_iter()
+            .filter(|it| self.known_points.insert(it.clone()))
+            .collect()
     }
 
     /// Returns the result of the check after the fault, or `None` if the fault did not happen.
@@ -192,7 +240,9 @@ impl<'a> Run<'a> {
         let mut history = self.tap.state().history.clone();
         for event in &mut history.events {
             if let What::Write(write) = &mut event.what {
-                write.inputs = self.reader.inputs_of(self.spec, &write.records)?;
+                write.inputs = self
+                    .reader
+                    .inputs_of(self.spec, &write.topic, &write.records)?;
             }
         }
         self.warnings.extend(self.service.warning());
@@ -203,6 +253,10 @@ impl<'a> Run<'a> {
             remaining: Vec::new(),
             omitted: Vec::new(),
             has_worked: false,
+            discoveries: Vec::new(),
+            unstable: self.unstable.unwrap_or_default(),
+            has_store: self.launcher.has_files() || !self.spec.dependencies.is_empty(),
+            startup: self.profile.startup,
             duration: self.tap.now(),
             history,
             fed: self.feeder.fed.clone(),
@@ -210,60 +264,6 @@ impl<'a> Run<'a> {
             log: self.launcher.log(),
             warnings: self.warnings,
         })
-    }
-
-    /// Starts the instances, and waits until they read every partition. A record that came earlier
-    /// could be skipped on purpose.
-    fn start_service(&mut self, instances: usize) -> Result<(), Halt> {
-        for _ in 0..instances {
-            self.service.add_instance();
-        }
-        self.tick()?;
-        self.reaper.create_coordinators(self.session)?;
-        let partitions = self.spec.partitions;
-        let is_ready = |it: &History| it.partitions_read(Duration::ZERO, None).len() == partitions;
-        let is_hopeless = |it: &History| {
-            let failed = it.processes.iter().filter(|it| it.ended.is_some());
-            3 * instances <= failed.filter(|it| it.reads.is_empty()).count()
-        };
-        let limit = self.spec.patience;
-        if !self.wait_until(limit.min(SLOW_START), |it| is_ready(it) || is_hopeless(it))? {
-            self.session.progress(&format!(
-                "  waiting for the service to read {}",
-                self.spec.input
-            ));
-            let limit = limit
-                .saturating_sub(SLOW_START)
-                .min(self.session.left().saturating_sub(TICK * 10));
-            self.wait_until(limit, |it| is_ready(it) || is_hopeless(it))?;
-        }
-        if !is_ready(&self.tap.state().history) {
-            let is_first_run = self.profile.points.is_empty();
-            if !is_first_run && self.session.left() < LAST_CHECK_TIME {
-                return Err(Halt::OutOfTime);
-            }
-            let why =
-                self.tap
-                    .state()
-                    .history
-                    .why_unready(&self.spec.input, partitions, self.tap.now());
-            return Err(self.undecided(&why));
-        }
-        self.profile.startup = self.profile.startup.max(self.tap.now());
-        self.await_instances()?;
-        self.reader
-            .check_store_is_empty(&self.launcher, self.session)
-    }
-
-    /// Gives all instances time to join their group. Some may get no partition.
-    fn await_instances(&mut self) -> Result<(), Halt> {
-        let since = self.tap.now();
-        let limit = self.rebalance_time();
-        self.wait_until(limit, |history| {
-            let mut running = history.running();
-            running.all(|(_, it)| it.last_fetch.is_some_and(|at| since < at + TICK * 30))
-        })?;
-        Ok(())
     }
 
     /// A start, and a heartbeat interval for each phase of a cooperative rebalance.
@@ -287,7 +287,7 @@ impl<'a> Run<'a> {
             .expected
             .len()
             .min(self.feeder.fed.len() + count);
-        self.feeder.feed_until(end, self.session)
+        self.feeder.feed_until(end, self.tap.now(), self.session)
     }
 
     fn tick(&mut self) -> Result<(), Halt> {
@@ -296,9 +296,33 @@ impl<'a> Run<'a> {
             return Err(Halt::Undecided(why));
         }
         self.service.notice_exits()?;
+        self.check_is_undisturbed()?;
+        self.courier
+            .advance(self.spec, &mut self.feeder, &self.launcher)?;
         self.reaper
             .clean_up(&self.broker, &self.tap, self.session)?;
         Ok(self.service.start_due(&self.launcher, &self.proxy)?)
+    }
+
+    /// Fails at the signs of a port, a lock or a queue that the service shares with another run.
+    fn check_is_undisturbed(&self) -> Result<(), Halt> {
+        if !self.setting.may_conflict {
+            return Ok(());
+        }
+        let has_exited = self
+            .tap
+            .state()
+            .history
+            .processes
+            .iter()
+            .any(|it| it.ended.is_some());
+        if has_exited && !self.has_struck {
+            return Err(Halt::Undecided("the service exited without a fault".into()));
+        }
+        if self.reader.found.has_foreign_id && !self.profile.has_foreign_ids {
+            return Err(Halt::Undecided("an output has an id of another run".into()));
+        }
+        Ok(())
     }
 
     fn pause(&mut self, duration: Duration) -> Result<(), Halt> {
@@ -327,7 +351,7 @@ impl<'a> Run<'a> {
 }
 
 pub fn time_for_a_fault(profile: &Profile) -> Duration {
-    RECOVERY_TIME + profile.startup * 2
+    RECOVERY_TIME + profile.startup * 2 + profile.delay
 }
 
 fn start_cluster(spec: &Spec) -> Result<Broker, Halt> {
@@ -344,7 +368,7 @@ fn start_cluster(spec: &Spec) -> Result<Broker, Halt> {
             "transaction.abort.timed.out.transaction.cleanup.interval.ms",
             "1000",
         );
-    for topic in spec.options.output.iter().chain([&spec.input]) {
+    for topic in spec.options.output.iter().chain(&spec.topics) {
         builder = builder.topic(topic, spec.partitions as i32);
     }
     let started = builder.start();

@@ -1,15 +1,19 @@
-//! Reads the service's outputs, from its topics and from `--stored`, and matches them to inputs.
+//! Reads the service's records, from its topics and from `--stored`, and matches them to inputs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla::schemas::{Deserializer, Registry};
 use ottla::{Broker, Record, RecordState};
+use serde_json::Value;
 
+use super::feeder;
 use super::launcher::Launcher;
 use crate::check::{Found, Output};
+use crate::history::{Partition, Position};
 use crate::identity::{Payload, id_of_bytes};
-use crate::input::Input;
+use crate::input::{self, Input};
 use crate::report::Warning;
 use crate::session::{Halt, Session};
 use crate::spec::Spec;
@@ -29,10 +33,20 @@ pub struct Sources<'a> {
     pub broker: &'a Broker,
     pub launcher: &'a Launcher<'a>,
     pub session: Session<'a>,
-    /// The topics that the service writes in this run, but did not in the first.
-    pub new_topics: BTreeSet<String>,
+    /// The topics that the service reads back, and the other ones that may end a record's way.
+    pub stages: BTreeSet<String>,
+    pub ends: BTreeSet<String>,
     /// The number of inputs that have been fed.
     pub fed: usize,
+}
+
+/// What a record has turned out to be.
+#[derive(Clone)]
+struct Match {
+    record: Payload,
+    input: Option<usize>,
+    has_id: bool,
+    content: Arc<Value>,
 }
 
 pub struct Reader {
@@ -40,8 +54,9 @@ pub struct Reader {
     pub found: Found,
     indexes: BTreeMap<String, usize>,
     schemas: Deserializer,
-    /// The input of each record, by topic, partition and offset.
-    matched: BTreeMap<(String, i32, i64), Option<usize>>,
+    /// When the first output of each input was seen.
+    pub arrivals: BTreeMap<usize, Duration>,
+    matched: BTreeMap<Position, Match>,
     read_at: Duration,
     changes: u64,
     changed_at: Duration,
@@ -54,6 +69,7 @@ impl Reader {
             found: Found::default(),
             indexes: inputs.iter().map(|it| it.id.clone()).zip(0..).collect(),
             schemas: Deserializer::new(registry),
+            arrivals: BTreeMap::new(),
             matched: BTreeMap::new(),
             read_at: Duration::ZERO,
             changes: 0,
@@ -81,6 +97,14 @@ impl Reader {
         self.read_at = now;
         match self.read_all(sources) {
             Ok(found) => {
+                for input in found
+                    .outputs
+                    .iter()
+                    .map(|it| &it.input)
+                    .chain(&found.stored)
+                {
+                    self.arrivals.entry(*input).or_insert(now);
+                }
                 self.found = found;
                 self.failing_since = None;
                 Ok(true)
@@ -96,31 +120,9 @@ impl Reader {
 
     fn read_all(&mut self, sources: &Sources<'_>) -> Result<Found, Halt> {
         let mut found = Found::default();
-        let outputs = &sources.spec.options.output;
-        let others = sources.new_topics.iter().filter(|it| !outputs.contains(it));
-        for topic in outputs.iter().chain(others) {
-            let is_output = outputs.contains(topic);
-            for (record, is_readable) in unaborted(sources.broker, topic)? {
-                let input = self.input_of(sources.spec, topic, &record)?;
-                match input.filter(|it| *it < sources.fed) {
-                    Some(input) if !is_readable => drop(found.hidden.insert(input)),
-                    Some(input) if is_output => found.outputs.push(Output {
-                        input,
-                        topic: topic.clone(),
-                        partition: record.partition,
-                        offset: record.offset,
-                        key: record.key,
-                    }),
-                    Some(input) => drop(found.diverted.insert(input, topic.clone())),
-                    None if is_output => {
-                        found.unmatched.get_or_insert_with(|| {
-                            let value = sample(&record.value_text());
-                            format!("{topic} has a record with the value {value}")
-                        });
-                    }
-                    None => {}
-                }
-            }
+        let outputs = sources.spec.options.output.iter();
+        for topic in outputs.chain(&sources.stages).chain(&sources.ends) {
+            self.read_topic(sources, topic, &mut found)?;
         }
         for line in sources.launcher.list_stored(sources.session)? {
             match self.input_of_line(&line).filter(|it| *it < sources.fed) {
@@ -132,6 +134,52 @@ impl Reader {
         Ok(found)
     }
 
+    fn read_topic(
+        &mut self,
+        sources: &Sources<'_>,
+        topic: &str,
+        found: &mut Found,
+    ) -> Result<(), Halt> {
+        let is_output = sources.spec.is_output(topic);
+        for (record, is_readable) in unaborted(sources.broker, topic)? {
+            let position = Partition::new(topic, record.partition).at(record.offset);
+            let known = self.identify(sources.spec, &position, &record)?;
+            match known.input.filter(|it| *it < sources.fed) {
+                Some(input) if !is_readable => drop(found.hidden.insert(input)),
+                Some(input) if is_output => found.outputs.push(Output {
+                    input,
+                    position,
+                    key: record.key,
+                    content: known.content.clone(),
+                }),
+                Some(input) if sources.stages.contains(topic) => {
+                    found.staged.entry(input).or_default().push(position);
+                }
+                Some(input) => drop(
+                    found
+                        .diverted
+                        .entry(input)
+                        .or_default()
+                        .insert(topic.into()),
+                ),
+                None if is_output => {
+                    found.has_foreign_id |= known.has_id;
+                    found.unmatched.get_or_insert_with(|| {
+                        let value = sample(&record.value_text());
+                        format!("{topic} has a record with the value {value}")
+                    });
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The number of these lines of `--stored` that name an input.
+    pub fn count_known(&self, lines: &[String]) -> usize {
+        lines.iter().filter_map(|it| self.input_of_line(it)).count()
+    }
+
     fn input_of_line(&self, line: &str) -> Option<usize> {
         let line = line.trim();
         let index = self.indexes.get(line);
@@ -140,35 +188,90 @@ impl Reader {
             .copied()
     }
 
-    fn input_of(
+    fn identify(
         &mut self,
         spec: &Spec,
-        topic: &str,
+        position: &Position,
         record: &Record,
-    ) -> Result<Option<usize>, Halt> {
-        let position = (topic.to_owned(), record.partition, record.offset);
-        if let Some(known) = self.matched.get(&position) {
-            return Ok(*known);
+    ) -> Result<&Match, Halt> {
+        // After a change of leader, the position may have another record.
+        let is_same = |it: &Match| it.record.key == record.key && it.record.value == record.value;
+        if !self.matched.get(position).is_some_and(is_same) {
+            let record = payload(record);
+            let ids = self.ids(spec, position.topic(), &record)?;
+            let new = Match {
+                input: self.first_known(&ids),
+                has_id: !ids.is_empty(),
+                content: Arc::new(self.decode(&record)?),
+                record,
+            };
+            self.matched.insert(position.clone(), new);
         }
-        let payload = Payload {
-            key: record.key.clone(),
-            value: record.value.clone(),
-            headers: record.headers.clone(),
-        };
-        let input = self.inputs_of(spec, &[payload])?.pop();
-        self.matched.insert(position, input);
-        Ok(input)
+        Ok(&self.matched[position])
     }
 
-    /// The inputs that these outputs belong to.
-    pub fn inputs_of(&self, spec: &Spec, outputs: &[Payload]) -> Result<Vec<usize>, Halt> {
+    fn decode(&self, record: &Payload) -> Result<Value, String> {
+        record.to_json(Some(&self.schemas)).map_err(undecodable)
+    }
+
+    /// An output has its id in one place. A record in another topic may be an input or an output,
+    /// and may be wrapped.
+    fn ids(&self, spec: &Spec, topic: &str, record: &Payload) -> Result<Vec<String>, String> {
+        let schemas = Some(&self.schemas);
+        let mut ids = Vec::from_iter(spec.output_id.find(record, schemas).map_err(undecodable)?);
+        if !spec.is_output(topic) && self.first_known(&ids).is_none() {
+            ids.extend(spec.id.find(record, schemas).map_err(undecodable)?);
+            let content = self.decode(record)?;
+            for place in [&spec.id, &spec.output_id] {
+                ids.extend(place.find_wrapped(&content["value"]));
+            }
+        }
+        Ok(ids)
+    }
+
+    fn first_known(&self, ids: &[String]) -> Option<usize> {
+        ids.iter().find_map(|it| self.indexes.get(it)).copied()
+    }
+
+    /// The inputs that these records belong to.
+    pub fn inputs_of(
+        &self,
+        spec: &Spec,
+        topic: &str,
+        records: &[Payload],
+    ) -> Result<Vec<usize>, Halt> {
         let mut inputs = Vec::new();
-        for output in outputs {
-            let id = spec.output_id.find(output, Some(&self.schemas));
-            let id = id.map_err(|why| format!("cannot decode an output: {why}"))?;
-            inputs.extend(id.and_then(|it| self.indexes.get(&it)));
+        for record in records {
+            inputs.extend(self.first_known(&self.ids(spec, topic, record)?));
         }
         Ok(inputs)
+    }
+
+    /// One JSON line for each record of these inputs.
+    pub fn list_inputs<'i>(&self, inputs: impl Iterator<Item = &'i Input>) -> Result<String, Halt> {
+        let records = inputs.flat_map(feeder::records);
+        records
+            .map(|(topic, it)| self.line(topic, &input::payload(it)))
+            .collect()
+    }
+
+    /// One JSON line for each record that a `read_committed` consumer can read in these topics.
+    pub fn list_topics(&self, broker: &Broker, topics: &BTreeSet<String>) -> Result<String, Halt> {
+        let mut lines = String::new();
+        for topic in topics {
+            for (record, is_readable) in unaborted(broker, topic)? {
+                if is_readable {
+                    lines += &self.line(topic, &payload(&record))?;
+                }
+            }
+        }
+        Ok(lines)
+    }
+
+    fn line(&self, topic: &str, record: &Payload) -> Result<String, Halt> {
+        let mut json = self.decode(record)?;
+        json["topic"] = topic.into();
+        Ok(format!("{json}\n"))
     }
 
     /// Rows of an earlier run would hide losses, or look like duplicates.
@@ -193,12 +296,24 @@ impl Reader {
     }
 
     pub fn warning(&self) -> Option<Warning> {
-        let (_, topic) = self.found.diverted.first_key_value()?;
+        let topic = self.found.diverted.values().flatten().next()?;
         let message = format!(
-            "after a fault, records went to {topic}. They do not count as lost. If that topic is an \
-             output too, add --output {topic}."
+            "records went to {topic}. They do not count as lost. If that topic is an output \
+             too, add --output {topic}."
         );
         Some(Warning::new("diverted", message))
+    }
+}
+
+fn undecodable(why: String) -> String {
+    format!("cannot decode an output: {why}")
+}
+
+fn payload(record: &Record) -> Payload {
+    Payload {
+        key: record.key.clone(),
+        value: record.value.clone(),
+        headers: record.headers.clone(),
     }
 }
 

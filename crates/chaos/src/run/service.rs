@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::launcher::{Launcher, describe_exit};
+use super::launcher::{Launched, Launcher, describe_exit};
 use crate::history::{Process, ProcessId};
 use crate::proxy::{Block, Proxy, Tap};
 use crate::report::Warning;
-use crate::scratch::process::Group;
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
@@ -18,7 +17,7 @@ const CONFLICT_FAILURES: u32 = 3;
 
 enum State {
     Due(Duration),
-    Running(ProcessId, Group),
+    Running(ProcessId, Launched),
     Retired,
 }
 
@@ -109,7 +108,7 @@ impl Service {
                 continue;
             };
             self.tap.end_process(*process, describe_exit(status));
-            let is_healthy = self.tap.block() == Block::None;
+            let is_healthy = self.tap.block() == Block::None && self.tap.state().failing.is_none();
             if has_company && is_healthy && !status.success() {
                 instance.conflicts = instance.conflicts.min(instance.exits) + 1;
             }
@@ -138,9 +137,9 @@ impl Service {
             };
             let name = process.name();
             let id = self.tap.add_process(process);
-            let bootstrap = proxy.listen(id);
-            let bootstrap = bootstrap.map_err(|why| format!("cannot open a port: {why}"))?;
-            let group = launcher.start_instance(number, &name, &bootstrap);
+            let endpoints = proxy.listen(id);
+            let endpoints = endpoints.map_err(|why| format!("cannot open a port: {why}"))?;
+            let group = launcher.start_instance(number, &name, &endpoints);
             let group =
                 group.map_err(|why| format!("cannot start {}: {why}", launcher.program()))?;
             instance.state = State::Running(id, group);

@@ -1,20 +1,16 @@
-//! Injects one fault: feeds input until its request comes, acts, and ends the fault again.
+//! Injects one fault: acts once its request has come, and ends the fault again.
 
-use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{Run, TICK, reaper};
+use super::provoke::{COMMIT_TIMER, REACTION};
+use super::{Run, reaper};
 use crate::history::{History, ProcessId, What};
 use crate::plan::{Action, Api, Fault, Moment, Rejection};
 use crate::proxy::{Block, Caught, Release};
 use crate::session::Halt;
 
-/// Longer than the clients' default `auto.commit.interval.ms`.
-const COMMIT_TIMER: Duration = Duration::from_secs(6);
-/// The time for a client to react to a response, on a busy machine.
-const REACTION: Duration = Duration::from_millis(1000);
 /// The time for a client to send another request behind one that is held.
 const PIPELINING: Duration = Duration::from_millis(300);
 const TERMINATION_GRACE: Duration = Duration::from_secs(10);
@@ -24,15 +20,86 @@ const FAILOVER: Duration = Duration::from_millis(2500);
 impl Run<'_> {
     /// Returns false if the fault's request does not come.
     pub(super) fn strike(&mut self, fault: &Fault) -> Result<bool, Halt> {
-        let Some(caught) = self.provoke(fault)? else {
+        let caught = match (&fault.trigger, fault.point.api) {
+            (Some(trigger), _) => return self.strike_after(trigger, fault),
+            (None, Api::Feed) => return self.spoil_input(fault).map(|()| true),
+            (None, Api::Store) => return self.kill_while_storing(fault),
+            (None, _) => self.provoke(fault)?,
+        };
+        match caught {
+            Some(caught) => self.act(fault, caught).map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// The proxy waits for the second request before the first fault can bring it out.
+    fn strike_after(&mut self, trigger: &Fault, fault: &Fault) -> Result<bool, Halt> {
+        let second = if trigger.point.api == Api::Feed {
+            let second = self.tap.arm(fault);
+            self.spoil_input(trigger)?;
+            second
+        } else {
+            let Some(first) = self.provoke(trigger)? else {
+                return Ok(false);
+            };
+            let second = self.tap.arm(fault);
+            self.act(trigger, first)?;
+            second
+        };
+        self.feed(self.profile.wave())?;
+        // The record may wait in a stage whose delay no run has measured.
+        let limit = match fault.point.api {
+            Api::Produce | Api::Dependency => self.rebalance_time() + self.profile.delay,
+            _ => self.spec.patience,
+        };
+        let caught = self.receive(&second, limit)?;
+        self.tap.disarm();
+        let Some(caught) = caught.or_else(|| second.try_recv().ok()) else {
             return Ok(false);
         };
+        self.act(fault, caught).map(|()| true)
+    }
+
+    /// Adds the fault to the history, and returns its event.
+    fn record(&mut self, fault: &Fault, process: ProcessId) -> usize {
+        self.has_struck = true;
+        self.session.progress(&fault.to_string());
+        let what = What::Fault(fault.to_string());
+        self.tap.state().history.add(self.tap.now(), process, what)
+    }
+
+    fn latest_process(&self) -> ProcessId {
+        self.tap.state().history.processes.len() - 1
+    }
+
+    fn spoil_input(&mut self, fault: &Fault) -> Result<(), Halt> {
+        self.record(fault, self.latest_process());
+        match fault.action {
+            Action::Repeat => self.feeder.repeat(self.profile.wave(), self.session),
+            _ => self.feeder.write_malformed(self.spec, self.session),
+        }
+    }
+
+    fn kill_while_storing(&mut self, fault: &Fault) -> Result<bool, Halt> {
+        if !self.provoke_storing()? {
+            return Ok(false);
+        }
+        if let Moment::LaterMs(ms) = fault.moment {
+            // A tick could take longer than the writes.
+            std::thread::sleep(Duration::from_millis(ms.into()).min(self.session.left()));
+        }
+        let process = self.latest_process();
+        self.record(fault, process);
+        self.service.kill(process);
+        Ok(true)
+    }
+
+    fn act(&mut self, fault: &Fault, caught: Caught) -> Result<(), Halt> {
         if let Moment::LaterMs(ms) = fault.moment {
             self.pause(Duration::from_millis(ms.into()))?;
         }
         let process = caught.process;
-        let what = What::Fault(fault.to_string());
-        let event = self.tap.state().history.add(self.tap.now(), process, what);
+        let event = self.record(fault, process);
         match fault.action {
             Action::Kill => self.service.kill(process),
             Action::StallAndKill => self.stall_and_kill(process)?,
@@ -60,6 +127,12 @@ impl Run<'_> {
                 caught.release(Release::Pass);
                 self.outlast(fault.duration())?;
             }
+            Action::Fail { .. } => {
+                self.tap.state().failing = fault.point.topic.clone();
+                caught.release(Release::Pass);
+                self.outlast(fault.duration())?;
+            }
+            Action::Repeat | Action::Malformed => unreachable!("they happen at no request"),
             Action::IsolateBroker => self.isolate_broker(caught, fault)?,
             Action::CrashBroker => {
                 let node = caught.node;
@@ -70,81 +143,6 @@ impl Run<'_> {
             }
         }
         self.tap.state().history.events[event].ended = self.tap.now();
-        self.session.progress(&format!("  {fault}"));
-        Ok(true)
-    }
-
-    /// Feeds waves until the service sends the fault's request.
-    fn provoke(&mut self, fault: &Fault) -> Result<Option<Caught>, Halt> {
-        let is_commit = !matches!(fault.point.api, Api::Fetch | Api::Produce);
-        let has_timer = is_commit && self.profile.commits_by_timer;
-        if has_timer && fault.action == Action::Kill && fault.moment == Moment::After {
-            self.await_timer()?;
-        }
-        let caught = self.tap.arm(fault);
-        let usual = self.profile.wave_time() * 2 + REACTION / 4;
-        let mut limit = if has_timer {
-            usual + COMMIT_TIMER
-        } else {
-            usual
-        };
-        let mut found = None;
-        for wave in 1..=fault.nth + 1 {
-            if self.profile.expected.len() < self.feeder.fed.len() + 2 * self.profile.wave() {
-                break;
-            }
-            self.feed(self.profile.wave())?;
-            if wave == fault.nth + 1 {
-                // The service may be in a rebalance.
-                limit += self.rebalance_time();
-            }
-            found = self.receive(&caught, limit)?;
-            if found.is_some() {
-                break;
-            }
-        }
-        self.tap.disarm();
-        Ok(found.or_else(|| caught.try_recv().ok()))
-    }
-
-    fn receive(
-        &mut self,
-        caught: &Receiver<Caught>,
-        limit: Duration,
-    ) -> Result<Option<Caught>, Halt> {
-        let end = self.tap.now() + limit;
-        while self.tap.now() < end {
-            if let Ok(caught) = caught.recv_timeout(TICK) {
-                return Ok(Some(caught));
-            }
-            self.tick()?;
-        }
-        Ok(None)
-    }
-
-    /// The proxy cannot stall a write to a database. This measures the commit timer instead, and
-    /// returns shortly before it fires, so that the next commit finds the service at work.
-    fn await_timer(&mut self) -> Result<(), Halt> {
-        if self.spec.options.stored.is_none() {
-            return Ok(());
-        }
-        let mut times = Vec::new();
-        for _ in 0..2 {
-            let since = self.tap.now();
-            self.feed(1)?;
-            let next = |it: &History| {
-                it.commits()
-                    .map(|(event, _)| event.at)
-                    .find(|at| since < *at)
-            };
-            self.wait_until(COMMIT_TIMER, |it| next(it).is_some())?;
-            times.extend(next(&self.tap.state().history));
-        }
-        if let [first, second] = times[..] {
-            let work = self.profile.per_record * self.profile.wave() as u32;
-            let start = (second + (second - first)).saturating_sub(work / 2 + TICK);
-            self.pause(start.saturating_sub(self.tap.now()))?;
-        }
         Ok(())
     }
 
@@ -194,7 +192,7 @@ impl Run<'_> {
         // Another instance shows that it has a partition by receiving these records.
         self.feed(self.profile.wave())?;
         if 1 < self.service.size() {
-            let partitions = self.spec.partitions;
+            let partitions = self.spec.input_partitions();
             let limit = self.rebalance_time();
             self.wait_until(limit, |it| {
                 it.partitions_read(since, Some(process)).len() == partitions
@@ -233,14 +231,11 @@ impl Run<'_> {
 
     /// Keeps the proxy's block for this long.
     fn outlast(&mut self, duration: Duration) -> Result<(), Halt> {
-        if REACTION * 10 < duration {
-            self.session
-                .progress(&format!("  an outage of {} s starts", duration.as_secs()));
-        }
         self.pause(duration / 2)?;
         self.feed(self.profile.wave())?;
         self.pause(duration / 2)?;
         self.tap.set_block(Block::None);
+        self.tap.state().failing = None;
         Ok(())
     }
 
@@ -248,15 +243,16 @@ impl Run<'_> {
         self.broker.isolate(caught.node)?;
         caught.release(Release::Pass);
         self.pause(FAILOVER)?;
-        let topic = fault
+        let written = fault
             .point
             .topic
             .as_ref()
-            .filter(|it| self.spec.options.output.contains(it));
-        for partition in 0..self.spec.partitions {
-            // This waits for a leader among the other nodes.
-            self.broker
-                .leader(topic.unwrap_or(&self.spec.input), partition as i32)?;
+            .filter(|it| self.spec.is_output(it));
+        if let Some(topic) = written.or(self.spec.topics.first()) {
+            for partition in 0..self.spec.partitions {
+                // This waits for a leader among the other nodes.
+                self.broker.leader(topic, partition as i32)?;
+            }
         }
         Ok(self.broker.heal()?)
     }

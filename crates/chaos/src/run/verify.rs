@@ -1,18 +1,20 @@
 //! Waits until the service has recovered from a fault, or has shown a violation.
 //!
 //! A duplicate is certain as soon as it is committed. A missing output is not, because it may be
-//! late. It counts as lost once the group has committed its offset, a later record has overtaken
-//! it, and nothing has happened for a while. Without that evidence, or if the service has state of
-//! its own, the run waits out its patience.
+//! late. It counts as lost once the groups have committed its offsets in the input and in every
+//! stage, a later record has overtaken it, and nothing has happened for a while. Without that
+//! evidence, or if the service has state of its own, the run waits out its patience.
+//!
+//! If a stage is slow, the next fault does not wait for the records in it. The end of the run does.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Run;
 use super::reader::Sources;
-use crate::check::{Failure, Ledger};
+use crate::check::{Failure, Ledger, is_named_dead_letters};
 use crate::history::What;
-use crate::plan::{Action, Fault};
+use crate::plan::{Action, Api, Fault};
 use crate::report::{Kind, Warning};
 use crate::session::Halt;
 
@@ -21,7 +23,7 @@ const POLL: Duration = Duration::from_millis(20);
 const STALL_INTERVAL: Duration = Duration::from_millis(700);
 /// More input follows after this time without progress, and then after twice as long each time.
 const FIRST_PROBE: Duration = Duration::from_millis(1400);
-const GRACE: Duration = Duration::from_secs(8);
+pub(super) const GRACE: Duration = Duration::from_secs(8);
 const SHRINKING_GRACE: Duration = Duration::from_millis(1500);
 /// Clients back off from one broker for up to 10 s, so weaker evidence of a loss needs this too.
 const EXTRA_GRACE: Duration = Duration::from_secs(11);
@@ -29,6 +31,8 @@ const EXTRA_GRACE: Duration = Duration::from_secs(11);
 const OPERATOR_DELAY: Duration = Duration::from_secs(10);
 /// A stall of this length prevents a pass, if the time ends during it.
 const SUSPICIOUS_STALL: Duration = Duration::from_secs(12);
+/// A stage that takes longer is slow.
+const SLOW_STAGE: Duration = Duration::from_secs(3);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time for the rest of a replay to arrive.
 const LINGER: Duration = Duration::from_millis(300);
@@ -43,6 +47,8 @@ struct Stall {
     quiet_since: Duration,
     complete: usize,
     examined_at: Duration,
+    /// The missing inputs that the groups had committed then.
+    passed: Vec<usize>,
     next_probe: Duration,
     next_report: Duration,
 }
@@ -56,6 +62,7 @@ impl Stall {
             quiet_since: now,
             complete: fed - missing,
             examined_at: now,
+            passed: Vec::new(),
             next_probe: FIRST_PROBE,
             next_report: REPORT_INTERVAL,
         }
@@ -85,18 +92,14 @@ impl Run<'_> {
             if !self.reader.is_due(self.spec, changes, self.tap.now()) {
                 continue;
             }
-            let mut new_topics = self.tap.state().history.written_topics();
-            new_topics.retain(|it| !self.profile.writes(it) && *it != self.spec.input);
-            if self.profile.points.is_empty() {
-                // This is the first run, in which every topic is new.
-                new_topics.clear();
-            }
+            let (stages, ends) = self.followed_topics();
             let sources = Sources {
                 spec: self.spec,
                 broker: &self.broker,
                 launcher: &self.launcher,
                 session: self.session,
-                new_topics,
+                stages,
+                ends,
                 fed: self.feeder.fed.len(),
             };
             if self.reader.read(&sources, self.tap.now())? {
@@ -105,11 +108,46 @@ impl Run<'_> {
         }
     }
 
-    /// Feeds a wave, and waits for all outputs. `fault` is the one that has just ended.
+    /// The stages and the ends; see [`crate::check`].
+    pub(super) fn followed_topics(&self) -> (BTreeSet<String>, BTreeSet<String>) {
+        let history = &self.tap.state().history;
+        let mut topics = history.written_topics();
+        // Kafka Streams reads a changelog only to restore its state.
+        topics.retain(|it| !self.spec.is_output(it) && !it.ends_with("-changelog"));
+        topics.retain(|it| !self.profile.side_topics.contains(it));
+        let is_read =
+            |it: &String| history.fetched_topics.contains(it) || self.profile.stages.contains(it);
+        topics
+            .into_iter()
+            .partition(|it| is_read(it) && !is_named_dead_letters(it))
+    }
+
+    pub(super) fn defers_stages(&self) -> bool {
+        SLOW_STAGE < self.profile.delay
+    }
+
+    /// Feeds a wave, and waits for its outputs. `fault` is the one that has just ended.
     pub(super) fn verify(&mut self, fault: Option<&Fault>) -> Result<Option<Failure>, Halt> {
-        let guarantees = self.spec.guarantees;
         let first_probe = self.feeder.fed.len();
         self.feed(self.profile.wave())?;
+        // The records in a stage are the likely victims of a fault at its consumer.
+        let is_at_stage = |it: &Fault| it.point.api != Api::Produce && it.point.topic.is_some();
+        let defers = self.defers_stages() && !fault.is_some_and(is_at_stage);
+        self.await_outputs(fault, first_probe, defers)
+    }
+
+    /// Waits for the records that are still in a stage.
+    pub(super) fn drain(&mut self) -> Result<Option<Failure>, Halt> {
+        self.await_outputs(None, self.feeder.fed.len(), false)
+    }
+
+    fn await_outputs(
+        &mut self,
+        fault: Option<&Fault>,
+        first_probe: usize,
+        defers: bool,
+    ) -> Result<Option<Failure>, Halt> {
+        let guarantees = self.spec.guarantees;
         let is_permanent =
             |it: &Fault| matches!(it.action, Action::Reject(error) if error.is_permanent());
         let mut may_restart = fault.is_some_and(is_permanent);
@@ -123,9 +161,15 @@ impl Run<'_> {
                 // The violation stands, even if the time ends before the rest of it arrives.
                 return Ok(self.find_late_violation().ok().flatten().or(Some(first)));
             }
-            let missing = ledger.missing();
+            let mut missing = ledger.missing();
             if missing.is_empty() || (!guarantees.no_loss && ledger.has_resumed(first_probe)) {
                 self.service.note_recovery();
+                return self.check_results(first_probe);
+            }
+            missing.retain(|it| !defers || !self.is_in_usual_stage(*it));
+            if missing.is_empty() {
+                self.service.note_recovery();
+                self.forget_unstable_fields();
                 return Ok(None);
             }
             stall.update(self.tap.now(), self.feeder.fed.len(), &missing);
@@ -138,10 +182,16 @@ impl Run<'_> {
             if !guarantees.no_loss && self.is_exhausted() && passed.len() == missing.len() {
                 return Ok(None);
             }
-            if let Some(failure) = self.judge_stall(&missing, &passed, &stall) {
+            if let Some(failure) = self.judge_stall(&missing, &stall)? {
                 return Ok(Some(failure));
             }
-            if may_restart && passed.is_empty() && OPERATOR_DELAY + self.profile.startup < stalled {
+            let is_staged = missing
+                .iter()
+                .all(|it| self.reader.found.staged.contains_key(it));
+            let has_stopped = passed.is_empty() && !is_staged;
+            // The next round reads the outputs first. One may have come just before its commit.
+            stall.passed = passed;
+            if may_restart && has_stopped && OPERATOR_DELAY + self.profile.startup < stalled {
                 may_restart = false;
                 self.restart_stopped_service();
             }
@@ -160,36 +210,19 @@ impl Run<'_> {
         self.feeder.fed.len() == self.profile.expected.len()
     }
 
-    /// Those of the inputs that the service will not read again, because its groups have committed
-    /// them. While a coordinator does not respond, there are none.
-    pub(super) fn passed(&self, inputs: &[usize]) -> Vec<usize> {
-        let mut groups = self.broker.groups().unwrap_or_default();
-        if groups.iter().any(|it| !it.members.is_empty()) {
-            groups.retain(|it| !it.members.is_empty());
-        }
-        let mut committed = Vec::new();
-        for group in &groups {
-            let mut assigned = group.members.iter().flat_map(|it| &it.partitions);
-            let own = group
-                .offsets
-                .iter()
-                .filter(|it| it.topic == self.spec.input);
-            let offsets: BTreeMap<i32, i64> = own.map(|it| (it.partition, it.offset)).collect();
-            if !offsets.is_empty() || assigned.any(|(topic, _)| *topic == self.spec.input) {
-                committed.push(offsets);
-            }
-        }
-        let is_passed = |input: &usize| {
-            let fed = &self.feeder.fed[*input];
-            let covers = |it: &BTreeMap<i32, i64>| Some(&fed.offset) < it.get(&fed.partition);
-            !committed.is_empty() && committed.iter().all(covers)
-        };
-        inputs.iter().copied().filter(is_passed).collect()
+    /// Whether an input has entered stages, and only those whose delay the first run has shown.
+    fn is_in_usual_stage(&self, input: usize) -> bool {
+        self.reader.found.staged.contains_key(&input) && self.unusual_stage(input).is_none()
+    }
+
+    fn unusual_stage(&self, input: usize) -> Option<&str> {
+        let mut topics = self.reader.found.stages(input).map(|it| it.topic());
+        topics.find(|it| !self.profile.stages.contains(*it))
     }
 
     /// How long a record that the service has passed may take to appear.
-    fn grace(&self) -> Duration {
-        if self.is_shrinking {
+    pub(super) fn grace(&self) -> Duration {
+        if self.setting.is_shrinking {
             return SHRINKING_GRACE;
         }
         // An outbox holds the record until its relay's lease expires.
@@ -200,30 +233,42 @@ impl Run<'_> {
         }
     }
 
-    fn judge_stall(&self, missing: &[usize], passed: &[usize], stall: &Stall) -> Option<Failure> {
+    fn judge_stall(&self, missing: &[usize], stall: &Stall) -> Result<Option<Failure>, Halt> {
         let ledger = self.ledger();
-        let grace = self.grace() + self.profile.latency * 2;
+        let found = &self.reader.found;
         let quiet = self.tap.now() - stall.quiet_since;
-        let is_over = self.spec.patience + self.profile.startup < self.tap.now() - stall.since;
+        let patience = self.spec.patience + self.profile.startup + self.profile.delay;
+        let is_over = patience < self.tap.now() - stall.since;
+        let grace = self.grace() + self.profile.latency * 2;
         let is_lost = |input: &usize| {
-            let is_passed = passed.contains(input);
-            let is_overtaken = ledger.is_overtaken(*input, false);
+            let is_passed = stall.passed.contains(input);
+            let is_staged = found.staged.contains_key(input);
+            let is_overtaken = ledger.is_overtaken(*input);
             if is_over {
-                return is_passed || is_overtaken;
+                return is_passed || (is_overtaken && !is_staged);
             }
-            if is_passed && ledger.is_overtaken(*input, true) {
+            if is_staged {
+                let is_due = self.is_in_usual_stage(*input) && grace + self.profile.delay < quiet;
+                return is_passed && is_due;
+            }
+            if is_passed && ledger.is_overtaken_by_its_key(*input) {
                 return grace < quiet;
             }
             is_overtaken && (is_passed || !self.profile.commits()) && grace + EXTRA_GRACE < quiet
         };
         let mut lost: Vec<usize> = missing.iter().copied().filter(is_lost).collect();
-        lost.retain(|it| !self.reader.found.hidden.contains(it));
-        if !self.spec.guarantees.no_loss {
-            lost.clear();
+        lost.retain(|it| self.spec.guarantees.no_loss && !found.hidden.contains(it));
+        if !lost.is_empty() || !is_over {
+            return Ok(Failure::of(Kind::Lost, lost));
         }
-        match Failure::of(Kind::Lost, lost) {
-            None if is_over => Failure::of(Kind::Stuck, missing.to_vec()),
-            failure => failure,
+        let stages: Option<Vec<&str>> = missing.iter().map(|it| self.unusual_stage(*it)).collect();
+        match stages.as_deref() {
+            Some([stage, ..]) => Err(Halt::Undecided(format!(
+                "records have waited in {stage} for {} s. Shorten the service's delay for the test, \
+                 or raise --patience above it.",
+                patience.as_secs()
+            ))),
+            _ => Ok(Failure::of(Kind::Stuck, missing.to_vec())),
         }
     }
 
@@ -238,13 +283,16 @@ impl Run<'_> {
             stall.next_report += REPORT_INTERVAL;
             self.reaper.forget_removals();
             self.session.progress(&format!(
-                "  waiting for the outputs of {} records, without progress for {} s",
+                "waiting for the outputs of {} records, without progress for {} s",
                 missing.len(),
                 stalled.as_secs()
             ));
         }
         let ledger = self.ledger();
-        let is_evident = missing.iter().all(|it| ledger.is_overtaken(*it, true));
+        let is_staged = |it: &usize| self.reader.found.staged.contains_key(it);
+        let is_evident = missing
+            .iter()
+            .all(|it| is_staged(it) || ledger.is_overtaken_by_its_key(*it));
         let recently = self.tap.now().saturating_sub(STALL_INTERVAL);
         let is_fetching = self
             .tap
@@ -252,7 +300,8 @@ impl Run<'_> {
             .history
             .running()
             .any(|(_, it)| Some(recently) < it.last_fetch);
-        if stall.next_probe < stalled && is_fetching && !is_evident {
+        let takes_input = is_fetching || self.spec.topics.is_empty();
+        if stall.next_probe < stalled && takes_input && !is_evident {
             stall.next_probe = stalled * 2;
             self.feed(self.profile.wave())?;
         }
@@ -282,7 +331,9 @@ impl Run<'_> {
 
     fn explain_timeout(&self, halt: Halt, stall: &Stall, fault: Option<&Fault>) -> Halt {
         let stalled = self.tap.now() - stall.since;
-        if halt != Halt::OutOfTime || stalled < SUSPICIOUS_STALL + self.profile.startup {
+        if halt != Halt::OutOfTime
+            || stalled < SUSPICIOUS_STALL + self.profile.startup + self.profile.delay
+        {
             return halt;
         }
         let after = fault.map_or("without a fault".into(), |it| {
