@@ -86,7 +86,7 @@ impl Observer for Watcher {
 }
 
 /// Runs a service under faults, and checks it for lost and duplicated records, as `ottla chaos`
-/// does. By default, this blocks for up to three minutes. It leaves no process behind. A violation
+/// does. By default, this blocks for up to 15 minutes. It leaves no process behind. A violation
 /// is not an error: check the report's verdict. A cancelled test is undecided.
 ///
 /// `options`: a JSON object with `command`, `env` and the flags of `ottla chaos` in snake case, as
