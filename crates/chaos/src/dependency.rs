@@ -39,6 +39,12 @@ impl Dependency {
         })
     }
 
+    /// Whether the value has no user, path or parameters, any of which may be a credential.
+    pub fn is_only_address(&self) -> bool {
+        let Range { start, end } = self.authority;
+        !self.value[..start].contains('@') && matches!(&self.value[end..], "" | "/")
+    }
+
     /// Its value, with this port of the proxy as the address.
     pub fn through(&self, port: u16) -> String {
         let mut value = self.value.clone();
@@ -49,7 +55,7 @@ impl Dependency {
 
 pub fn parse_all(texts: &[String]) -> Result<Vec<Dependency>, String> {
     let is_variable = |name: &str| {
-        !name.is_empty()
+        name.starts_with(|it: char| !it.is_ascii_digit())
             && name
                 .chars()
                 .all(|it| it.is_ascii_alphanumeric() || it == '_')

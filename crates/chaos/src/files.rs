@@ -54,17 +54,49 @@ fn repeat_command(spec: &Spec, plan: &Path) -> String {
         ("--feed", options.feed.clone()),
         ("--stored", options.stored.clone()),
         ("--check", options.check.clone()),
-        ("--scram-password", options.scram_password.clone()),
         ("--time", options.time.map(seconds)),
         ("--patience", options.patience.map(seconds)),
     ];
-    let dependencies = options.dependency.iter();
-    let dependencies = dependencies.map(|it| ("--dependency", Some(it.clone())));
-    for (flag, value) in flags.into_iter().chain(dependencies) {
+    for (flag, value) in flags {
         if let Some(value) = value {
-            words.extend([flag.to_owned(), value]);
+            words.extend([flag.to_owned(), shell::quote(&value)]);
         }
     }
-    words.push("--".into());
-    shell::join(words.iter().chain(&options.command))
+    // Reports end up in CI logs, so the command takes credentials from the user's environment.
+    if options.scram_password.is_some() {
+        words.push(r#"--scram-password "${SCRAM_PASSWORD:?}""#.into());
+    }
+    for dependency in &spec.dependencies {
+        let name = &dependency.name;
+        let argument = match dependency.is_only_address() {
+            true => shell::quote(&format!("{name}={}", dependency.value)),
+            false => format!(r#""{name}=${{{name}:?}}""#),
+        };
+        words.extend(["--dependency".to_owned(), argument]);
+    }
+    format!("{} -- {}", words.join(" "), shell::join(&options.command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Options;
+
+    #[test]
+    fn repeat_command_has_no_credentials() {
+        let mut options = Options::new(["./billing", "a b"], "orders");
+        options.stored = Some("cat {dir}/ids".into());
+        options.scram_password = Some("secret".into());
+        options.dependency = vec![
+            "A=http://127.0.0.1:1".into(),
+            "B=pg://user:secret@127.0.0.1:2".into(),
+            "C=http://127.0.0.1:3?token=secret".into(),
+        ];
+        assert_eq!(
+            repeat_command(&Spec::new(options).unwrap(), Path::new("a.json")),
+            "ottla chaos --plan a.json --stored 'cat {dir}/ids' \
+             --scram-password \"${SCRAM_PASSWORD:?}\" --dependency A=http://127.0.0.1:1 \
+             --dependency \"B=${B:?}\" --dependency \"C=${C:?}\" -- ./billing 'a b'"
+        );
+    }
 }
