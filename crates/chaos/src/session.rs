@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use ottla::client::Blocking;
 
+use crate::report::printable;
+
 /// Watches a test. Its methods are called on the thread that runs the test.
 pub trait Observer {
     /// Receives a line about each run and each fault.
@@ -161,6 +163,8 @@ impl<'a> Session<'a> {
 
     pub fn progress(&self, line: &str) {
         let seconds = self.elapsed().as_secs();
+        // It may quote `--check`, or a field of an output.
+        let line = printable(line);
         let line = match self.run {
             0 => format!("{seconds:>3} s  {line}"),
             run => format!("{seconds:>3} s  run {run}: {line}"),
