@@ -63,6 +63,8 @@ def invoice(order):
 
 
 def is_wanted(order):
+    if order.key() == b"heartbeat":
+        return False
     if "parses" in traits:
         json.loads(order.value())
     if "audits" in traits:
@@ -100,7 +102,10 @@ def relay():
     outbox.executemany("DELETE FROM outbox WHERE key = ? AND value = ?", rows)
 
 
-consumer.subscribe(["orders", "payments"] if traits & {"two-inputs", "joins"} else ["orders"])
+source = "dead-letters" if "reprocesses" in traits else "orders"
+consumer.subscribe([source, "payments"] if traits & {"two-inputs", "joins"} else [source])
+if "reprocesses" in traits:
+    send("heartbeat", "{}", source)
 while True:
     orders = consumer.consume(100, 0.1)
     if orders and "commits-first" in traits:

@@ -192,6 +192,13 @@ def test_record_in_an_audit_topic_is_still_lost(ottla):
 
 
 @pytest.mark.nightly
+def test_input_with_the_name_of_a_dead_letter_topic_is_still_lost(ottla):
+    report = chaos(ottla, "--input", "dead-letters", "--output", "invoices", *plan(ottla, "stall-and-kill", "before"),
+                   "--", *SERVICE, "reprocesses", "commits-first", code=1)
+    assert report["violation"]["kind"] == "lost"
+
+
+@pytest.mark.nightly
 def test_path_that_only_an_error_takes_gets_faults_too(ottla):
     report = chaos(ottla, *TOPICS, *FEW_FAULTS, "--skip=kill", "--skip=stall-and-kill", "--skip=TOPIC_AUTHORIZATION_FAILED",
                    "--", *SERVICE, "dead-letters", "ignores-failed-dead-letter", code=1)

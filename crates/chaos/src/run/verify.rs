@@ -117,9 +117,11 @@ impl Run<'_> {
         topics.retain(|it| !self.profile.side_topics.contains(it));
         let is_read =
             |it: &String| history.fetched_topics.contains(it) || self.profile.stages.contains(it);
-        topics
-            .into_iter()
-            .partition(|it| is_read(it) && !is_named_dead_letters(it))
+        // An input has every record, so as an end it would excuse every loss.
+        let is_stage = |it: &String| {
+            self.spec.topics.contains(it) || (is_read(it) && !is_named_dead_letters(it))
+        };
+        topics.into_iter().partition(is_stage)
     }
 
     pub(super) fn defers_stages(&self) -> bool {
