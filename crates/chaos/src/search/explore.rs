@@ -186,11 +186,12 @@ impl<'a> Explorer<'a> {
         let session = self.runner.session;
         let is_late = self.runner.spec.options.time.is_none() && USUAL_TIME < session.elapsed();
         let has_time = self.runner.has_time() && session.check().is_ok();
-        let is_wanted = self.queue.front()?.role != Role::Random || !is_late;
-        if self.is_over() || !has_time || !is_wanted {
+        if self.is_over() || !has_time {
             return None;
         }
-        self.queue.pop_front()
+        // A random job that a conflict has interrupted may be ahead of fixed ones.
+        let planned = self.queue.iter().position(|it| it.role != Role::Random);
+        self.queue.remove(planned.or((!is_late).then_some(0))?)
     }
 
     fn run_jobs(&mut self) {
