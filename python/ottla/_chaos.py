@@ -48,10 +48,6 @@ class ChaosViolation(NamedTuple):
     """The service's standard output and error."""
     repeat: str | None
     """The shell command that runs the plan again."""
-    summary: str = ""
-    """The violation in one sentence."""
-    accepted: bool = False
-    """Whether ``accept`` names its fault, so that it does not fail the test."""
 
 
 class ChaosWarning(NamedTuple):
@@ -78,8 +74,6 @@ class ChaosReport(NamedTuple):
     seed: int
     text: str
     """The text that ``ottla chaos`` prints. `str` returns it too."""
-    violations: tuple[ChaosViolation, ...] = ()
-    """`violation`, the further ones of ``keep_going``, and the accepted ones."""
 
     @property
     def passed(self) -> bool:
@@ -289,7 +283,8 @@ def _environment(value: object) -> dict[str, str]:
 def _report(fields: dict[str, Any]) -> ChaosReport:
     if fields["violation"] is not None:
         fields["violation"] = _violation(fields["violation"])
-    fields["violations"] = tuple(_violation(it) for it in fields["violations"])
+    # Programs may unpack these tuples, so they cannot gain fields. The text has every violation.
+    del fields["violations"]
     fields["warnings"] = tuple(ChaosWarning(**it) for it in fields["warnings"])
     return ChaosReport(**fields)
 
@@ -300,7 +295,7 @@ def _violation(fields: dict[str, Any]) -> ChaosViolation:
     for name in ("plan", "timeline", "log"):
         if fields[name] is not None:
             fields[name] = Path(fields[name])
-    return ChaosViolation(**fields)
+    return ChaosViolation(*(fields[name] for name in ChaosViolation._fields))
 
 
 def _record(fields: dict[str, Any]) -> ChaosRecord:

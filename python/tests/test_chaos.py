@@ -38,7 +38,6 @@ def test_violation_fails_the_test_with_the_report(tmp_path: Path) -> None:
     assert (report.verdict, report.passed, report.seed) == ("violated", False, 7)
     violation = report.violation
     assert violation and (violation.kind, violation.faults) == ("duplicated", ())
-    assert report.violations == (violation,) and violation.summary == report.summary
     assert len(violation.records[0].outputs) == 2
     assert violation.timeline and violation.timeline.is_file() and violation.timeline.is_relative_to(tmp_path)
     assert lines
