@@ -105,9 +105,9 @@ pub(crate) enum Wait {
 /// The reason why the attempts to repair a log have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailedRepair {
-    /// Another replica did not respond, or a hole has not been tried.
+    /// Another replica did not respond or has batches that do not fit, or a hole has not been tried.
     Inconclusive,
-    /// All other replicas have responded for all holes.
+    /// No other replica has any batch of the holes.
     Unrepairable,
 }
 

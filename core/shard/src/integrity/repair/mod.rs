@@ -328,7 +328,9 @@ impl Repairer<'_> {
             incident.failures += 1;
             let is_final = !partition.is_replicated() && partition.searched.is_some();
             if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
-                let may_return = attempt.silent.iter().any(|it| *it != partition.node);
+                // An operator can still accept the batches that do not fit.
+                let may_return = attempt.silent.iter().any(|it| *it != partition.node)
+                    || !attempt.different.is_empty();
                 partition.failed_repair = Some(match may_return || !has_tried_all {
                     true => FailedRepair::Inconclusive,
                     false => FailedRepair::Unrepairable,
