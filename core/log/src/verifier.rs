@@ -479,6 +479,7 @@ impl Verifier {
     fn has_future_epoch(&self, header: &Header, next: Option<Header>) -> bool {
         let epoch = header.partition_leader_epoch;
         let is_confirmed = next.is_some_and(|it| epoch <= it.partition_leader_epoch)
+            || self.previous_epoch == Some(epoch)
             || self.expected_epoch(header).0 == epoch;
         !is_confirmed && self.expects.current_epoch.is_some_and(|it| it.0 < epoch)
     }

@@ -153,7 +153,7 @@ impl Opening {
             epochs_end: self.epochs_certain_to(),
             // Only an inventory of this log shows that the later batches are from this cluster.
             current_epoch: (self.peers)
-                .filter(|it| it.distrusts_final_gap && !self.was_clean)
+                .filter(|_| distrusts_gaps && !self.was_clean)
                 .and_then(|it| it.leader_epoch),
             ..Expectations::of_file(Offset(base), self.found[&FileName::Segment(base)])
         };

@@ -50,6 +50,8 @@ pub struct Fill {
     epochs: LeaderEpochs,
     /// The epoch and offset of the next intact batch, if the hole's own epochs are a guess.
     anchor: Option<(LeaderEpoch, Offset)>,
+    /// The epoch of the last batch so far. A guessed one may be lower.
+    least_epoch: LeaderEpoch,
     may_be_compacted: bool,
     is_partial: bool,
     diverges_at: Option<Offset>,
@@ -76,6 +78,7 @@ impl Log {
             next: start.max(self.start),
             epochs: self.epochs.known().clone(),
             anchor: anchor.map(|it| (self.epoch_at(it), it)),
+            least_epoch: self.epoch_at(start.plus(-1)),
             may_be_compacted: self.config.compact || start < self.compaction.cleaned,
             is_partial: false,
             diverges_at: None,
@@ -106,8 +109,12 @@ impl Fill {
         self.anchor.map(|(_, offset)| offset)
     }
 
-    /// Whether the records at that offset show that the replica has this log's history.
+    /// Whether the records at that offset show that the replica has this log's history. A replica
+    /// that ends earlier cannot, but its batches are better than an accepted loss.
     pub fn is_anchor(&self, records: &[u8]) -> bool {
+        if records.is_empty() {
+            return self.accepts_loss;
+        }
         let first = Verifier::intact_prefix(records).first().copied();
         first.is_some_and(|it| {
             let epoch = LeaderEpoch(it.partition_leader_epoch);
@@ -156,6 +163,10 @@ impl Fill {
             self.diverges_at = Some(self.next);
             return Err(Unusable::Different);
         }
+        let anchor = self.anchor.filter(|_| offsets.start < end);
+        if anchor.is_some_and(|(next, _)| !(self.least_epoch..=next).contains(&epoch)) {
+            return Err(Unusable::Absent);
+        }
         if is_filler(header) && offsets.start < end {
             // That replica's hole may have been larger.
             offsets = offsets.start.max(self.filled_to)..offsets.end.min(end);
@@ -170,6 +181,7 @@ impl Fill {
         self.filled_to = self.next;
         if offsets.start < end {
             self.size += batch.len() as u64;
+            self.least_epoch = epoch;
             parts.push(FillPart::Batches(batch));
         }
         Ok(())
@@ -261,7 +273,10 @@ impl Fill {
             let mut starts = self.epochs.entries().iter().map(|(_, start)| *start);
             let next_epoch = starts.find(|it| rest.start < *it);
             let offsets = rest.start..next_epoch.map_or(rest.end, |it| it.min(rest.end));
-            let batch = filler(&offsets, self.epochs.at(offsets.start));
+            let batch = filler(
+                &offsets,
+                self.epochs.at(offsets.start).max(self.least_epoch),
+            );
             parts.push(FillPart::Batches(batch));
             rest.start = offsets.end;
         }

@@ -350,6 +350,19 @@ fn divergence_that_depends_on_a_guessed_epoch_is_not_decided() {
 }
 
 #[test]
+fn accepted_loss_takes_the_batches_of_a_replica_that_ends_before_the_anchor() {
+    let (world, batches) = with_hole(&[0, 1, 3, 3, 4, 4], |it| it.inventory = None);
+    let mut fill = world.begin_first_fill(true);
+    assert!(fill.is_anchor(&[]));
+    let (_, later, _) = regular(&[0, 4]);
+    assert_eq!(fill.accept(&response(&later[1..])), Err(Unusable::Absent));
+    let accepted = fill.accept(&response(&batches[1..2]));
+    assert_eq!(accepted, Ok(parts(&batches[1..2])));
+    let filler = FillPart::Batches(empty_batch(4..6, 1));
+    assert_eq!(fill.finish(), Ok(vec![filler]));
+}
+
+#[test]
 fn adjacent_holes_share_a_guessed_epoch() {
     let (mut disk, batches, mut checkpoints) = regular(&[0, 0, 0, 1, 1, 1]);
     (checkpoints.inventory, checkpoints.recovery_point) = (None, Offset(0));

@@ -105,7 +105,7 @@ pub(crate) enum Wait {
 /// The reason why the attempts to repair a log have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailedRepair {
-    /// Another replica did not respond or has batches that do not fit, or a hole has not been tried.
+    /// A replica did not respond or has batches that do not fit, or a hole has not been tried.
     Inconclusive,
     /// No other replica has any batch of the holes.
     Unrepairable,

@@ -75,6 +75,8 @@ pub(super) struct Attempt {
     pub diverged: BTreeMap<NodeId, Offset>,
     /// The replicas that did not tell whether they have the batches.
     pub silent: BTreeSet<NodeId>,
+    /// Whether a replica has, or may have, batches that only an accepted loss would take.
+    pub has_unused_batches: bool,
     /// Whether a local obstacle has kept it from trying some hole.
     pub is_incomplete: bool,
     pub has_replaced_segment: bool,
@@ -98,6 +100,7 @@ impl Attempt {
             different: BTreeSet::new(),
             diverged: BTreeMap::new(),
             silent: BTreeSet::new(),
+            has_unused_batches: false,
             is_incomplete: false,
             has_replaced_segment: false,
             next_base: Offset(0),
@@ -262,7 +265,10 @@ impl Attempt {
                 self.different.insert(self.peers[peer]);
                 self.stage = AttemptStage::Searching(search);
             }
-            Err(_) => copy.keep_hole(&hole),
+            Err(_) => {
+                copy.keep_hole(&hole);
+                self.has_unused_batches |= search.fill.has_batches();
+            }
         }
     }
 
@@ -295,6 +301,7 @@ impl Attempt {
             self.silent.insert(node);
         }
         let parts = search.on_response(response);
+        self.has_unused_batches |= !search.is_asked_anchored();
         if let Some(offset) = search.fill.take_divergence() {
             self.diverged.entry(node).or_insert(offset);
         }

@@ -330,7 +330,8 @@ impl Repairer<'_> {
             if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
                 // An operator can still accept the batches that do not fit.
                 let may_return = attempt.silent.iter().any(|it| *it != partition.node)
-                    || !attempt.different.is_empty();
+                    || !attempt.different.is_empty()
+                    || attempt.has_unused_batches;
                 partition.failed_repair = Some(match may_return || !has_tried_all {
                     true => FailedRepair::Inconclusive,
                     false => FailedRepair::Unrepairable,

@@ -3,6 +3,7 @@
 
 use ottla_log::{Fill, FillPart, Unusable};
 use ottla_machine::Offset;
+use ottla_protocol::ErrorCode;
 
 use crate::RepairResponse;
 
@@ -69,10 +70,21 @@ impl Search {
         self.asked
     }
 
+    /// Whether that replica is known to have this log's history.
+    pub fn is_asked_anchored(&self) -> bool {
+        self.sources[self.asked].is_anchored
+    }
+
     /// Handles its response. Returns the next contents of the hole.
     pub fn on_response(&mut self, response: RepairResponse) -> Result<Vec<FillPart>, Unusable> {
         let source = &mut self.sources[self.asked];
         let next = self.fill.next_offset().expect("a request has an offset");
+        let response = match response {
+            RepairResponse::Error(ErrorCode::OffsetOutOfRange) if !source.is_anchored => {
+                RepairResponse::Records(Default::default())
+            }
+            other => other,
+        };
         let result = match response {
             RepairResponse::Records(records) if !source.is_anchored => {
                 source.is_anchored = self.fill.is_anchor(&records);
