@@ -75,7 +75,7 @@ pub(super) struct Attempt {
     pub diverged: BTreeMap<NodeId, Offset>,
     /// The replicas that did not tell whether they have the batches.
     pub silent: BTreeSet<NodeId>,
-    /// Whether a replica has, or may have, batches that only an accepted loss would take.
+    /// Whether a replica has batches that only an accepted loss would take.
     pub has_unused_batches: bool,
     /// Whether a local obstacle has kept it from trying some hole.
     pub is_incomplete: bool,
@@ -301,7 +301,6 @@ impl Attempt {
             self.silent.insert(node);
         }
         let parts = search.on_response(response);
-        self.has_unused_batches |= !search.is_asked_anchored();
         if let Some(offset) = search.fill.take_divergence() {
             self.diverged.entry(node).or_insert(offset);
         }

@@ -70,11 +70,6 @@ impl Search {
         self.asked
     }
 
-    /// Whether that replica is known to have this log's history.
-    pub fn is_asked_anchored(&self) -> bool {
-        self.sources[self.asked].is_anchored
-    }
-
     /// Handles its response. Returns the next contents of the hole.
     pub fn on_response(&mut self, response: RepairResponse) -> Result<Vec<FillPart>, Unusable> {
         let source = &mut self.sources[self.asked];
