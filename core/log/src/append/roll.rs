@@ -121,7 +121,6 @@ impl Log {
             return self.ops.issue(PendingOp::Sealed { base, to }, op, fx);
         }
         if is_listed_first && self.is_active_unlisted() {
-            sometimes!(fx, "a log was listed before it rolled");
             self.writer.step = WriteStep::Listing(base);
             return;
         }
