@@ -59,6 +59,8 @@ pub(super) struct Heartbeats {
     interval_ms: i64,
     /// Whether the coordinator may lack the member's state, so that a full heartbeat is due.
     needs_full: bool,
+    /// Whether the coordinator has yet to respond to such a heartbeat.
+    awaits_full: bool,
     /// Whether a heartbeat has been sent since the member last left.
     may_be_member: bool,
     /// The partition count of the subscribed topics.
@@ -81,15 +83,16 @@ impl Heartbeats {
             responded_at: Time::ZERO,
             interval_ms: 0,
             needs_full: true,
+            awaits_full: false,
             may_be_member: false,
             partition_count: 0,
             rng,
         }
     }
 
-    /// Whether the member is in the group, and has nothing to tell the coordinator.
+    /// Whether the member is in the group, and the coordinator has confirmed its state.
     pub(super) fn is_settled(&self) -> bool {
-        0 < self.epoch && !self.needs_full
+        0 < self.epoch && !self.needs_full && !self.awaits_full
     }
 
     pub(super) fn is_in_flight(&self) -> bool {
@@ -150,7 +153,8 @@ impl Heartbeats {
         }
         // Leave time to find a new coordinator before the session expires.
         let timeout_ms = cx.config.consumer.session_timeout_ms / 2;
-        let request = request(self, self.needs_full || self.epoch == 0);
+        self.awaits_full = self.needs_full || self.epoch == 0;
+        let request = request(self, self.awaits_full);
         let call = Call::new(request, cx.config.request_timeout_ms.min(timeout_ms));
         let id = cx.cluster.network.call(node, Lane::Coordinator, call);
         (self.call, self.needs_full, self.may_be_member) = (Some((id, cx.now)), false, true);
@@ -189,6 +193,10 @@ impl Heartbeats {
         }
         let (_, sent_at) = self.call.take_if(|(id, _)| *id == response.id)?;
         self.responded_at = cx.now;
+        if std::mem::take(&mut self.awaits_full) {
+            // The member may be ready now.
+            cx.notify();
+        }
         let confirmed = decode(group).and_then(|it| match &response.body {
             Ok(body) if it.epoch < 0 => Err(body.malformed("the member epoch is negative")),
             _ => Ok(it),
