@@ -6,6 +6,7 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Offset, sometimes};
 use crate::Start;
 use crate::disk::file_names::FileName;
 use crate::indexes::ABORTED_ENTRY;
+use crate::inventory::ListedSegment;
 use crate::open::Opening;
 use crate::segments::Segment;
 
@@ -52,7 +53,8 @@ impl Opening {
             self.merge_replaced_segments();
         }
         let listed = self.inventory.segments.iter();
-        let mut expected: Vec<(i64, u64)> = listed.map(|it| (it.base.0, it.bytes)).collect();
+        let listed = listed.map(|it| (it.base.0, self.least_size(it)));
+        let mut expected: Vec<(i64, u64)> = listed.collect();
         expected.extend(self.indexed_segments().map(|base| (base, 0)));
         expected.extend(self.emptied_segments().map(|base| (base, 1)));
         let last = self.bases().next_back();
@@ -71,6 +73,15 @@ impl Opening {
                 self.found.insert(FileName::Segment(base), bytes.max(1));
             }
         }
+    }
+
+    /// A segment without a listed size is being compacted or truncated. Only a truncation may empty
+    /// it, and the inventory then ends before the next segment.
+    fn least_size(&self, listed: &ListedSegment) -> u64 {
+        let mut next = self.found.range(FileName::Segment(listed.base.0 + 1)..);
+        let is_sealed = matches!(next.next(),
+            Some((FileName::Segment(base), _)) if *base <= self.inventory.end.0);
+        listed.bytes.max(u64::from(is_sealed))
     }
 
     /// Kafka or an earlier release may have compacted the log, and crashed before anything outdated

@@ -252,6 +252,17 @@ fn no_crash_of_a_compaction_leaves_a_hole() {
 }
 
 #[test]
+fn emptied_segment_that_was_being_compacted_is_a_hole() {
+    let (mut disk, _, mut checkpoints) = killed();
+    let inventory = checkpoints.inventory.as_mut().expect("listed");
+    inventory.segments[0].bytes = 0;
+    // An interrupted recovery leaves an empty file in place of a missing one.
+    edit(&mut disk, 0, Vec::clear);
+    checkpoints.recovery_point = Offset(0);
+    assert_eq!(checkpoints.open(disk, 2).holes(), [(0, 4)]);
+}
+
+#[test]
 fn interrupted_truncation_leaves_no_hole() {
     for end in [2, 4] {
         let (mut disk, _, mut checkpoints) = killed();
