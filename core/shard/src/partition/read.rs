@@ -422,14 +422,19 @@ impl QueryEvaluator<'_> {
     }
 }
 
+impl Partition {
+    /// Whether the elected replica compares its log with this one, or completes it.
+    pub fn is_fetch_by_leader(&self, read: &Read) -> bool {
+        let metadata = &self.metadata;
+        matches!(read.isolation, Isolation::Replica(by) if by.node == metadata.leader)
+            && read.current_leader_epoch == metadata.leader_epoch
+    }
+}
+
 /// The replicas that may serve a read. A follower also serves the comparisons and repairs of
 /// others.
 fn source_for(partition: &Partition, read: &Read) -> Source {
-    let metadata = &partition.metadata;
-    let is_by_leader =
-        matches!(read.isolation, Isolation::Replica(by) if by.node == metadata.leader);
-    let is_completion = is_by_leader && read.current_leader_epoch == metadata.leader_epoch;
-    match is_probe(read) || is_repair(read) || is_completion {
+    match is_probe(read) || is_repair(read) || partition.is_fetch_by_leader(read) {
         true => Source::Nearest(None),
         false => read.source,
     }

@@ -149,6 +149,10 @@ impl Shard {
                 self.report_holes(now, slot, fx);
             }
             Some(Verdict::Search) => self.repairs.hurry(now, partition.id, &mut self.timers),
+            Some(Verdict::Restore(near)) => {
+                let tiering = self.tiering.as_mut().expect("a tiered log has a store");
+                tiering.on_offset_moved(partition.id, near);
+            }
             Some(Verdict::Reopen(target)) => self.truncate(now, slot, target, fx),
             Some(Verdict::Incomplete(why)) => self.abandon_log(now, slot, &why, fx),
             Some(Verdict::Replaceable) => self.replace_lost(now, slot, fx),
@@ -176,6 +180,11 @@ impl Shard {
             self.repairs.hurry(now, partition.id, &mut self.timers);
         }
         let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());
+        if partition.is_fetch_by_leader(read) {
+            // The elected replica would adopt a start that this log has only reached by a loss.
+            let kept = read.log_start..Offset(i64::MAX);
+            self.compare_start(now, slot, kept, false, fx);
+        }
         if effect == FetchEffect::Ignored {
             return;
         }

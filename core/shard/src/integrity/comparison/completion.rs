@@ -31,6 +31,8 @@ pub(super) struct Progress {
     has_fetched: bool,
     /// The highest offset below which another replica knows all records to be committed.
     committed: Offset,
+    /// The end of a log whose next records are only in the object store.
+    restore_near: Option<Offset>,
 }
 
 /// Whether the replica is elected, and does not lead yet for lack of a comparison.
@@ -52,6 +54,10 @@ impl Comparison {
     ) -> Option<Verdict> {
         if self.finds_lost_start(view.partition) {
             return Some(Verdict::FoundHoles);
+        }
+        if let Some(end) = self.progress.restore_near.take() {
+            sometimes!(fx, "an elected replica lacked remote records");
+            return Some(Verdict::Restore(end));
         }
         let replica = view.partition.replica();
         let replica = replica.expect("an open partition has a log");
@@ -214,6 +220,10 @@ impl Comparison {
             Some(ErrorCode::OffsetOutOfRange) if from < part.log_start => {
                 source.start = part.log_start;
                 return;
+            }
+            Some(ErrorCode::OffsetMovedToTieredStorage) if partition.settings.log.tiered => {
+                self.progress.restore_near = Some(source.end);
+                return peer.set_supply(Supply::Blocked);
             }
             None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
                 return peer.set_supply(Supply::Diverged);

@@ -14,6 +14,7 @@ mod replacement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_log::Log;
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Spend, Time};
 use ottla_metadata::Image;
 
@@ -96,12 +97,24 @@ pub(crate) enum Verdict {
     FoundHoles,
     /// Its repair must try the replicas that have responded. The comparison continues.
     Search,
+    /// Another replica, which ends here, has moved the missing records to the object store. The log
+    /// must continue after them, as a follower's would. The comparison continues.
+    Restore(Offset),
     /// Its log must change in this way, and is then compared again.
     Reopen(TruncationTarget),
     /// It lacks committed records that it cannot fetch, as this message explains.
     Incomplete(String),
     /// It is lost, and the leader has a log from which it can be fetched again.
     Replaceable,
+}
+
+impl Verdict {
+    fn ends_comparison(&self) -> bool {
+        !matches!(
+            self,
+            Verdict::FoundHoles | Verdict::Search | Verdict::Restore(_)
+        )
+    }
 }
 
 impl Comparisons {
@@ -123,7 +136,7 @@ impl Comparisons {
             Purpose::Completion => comparison.complete(&mut view, &mut requests, fx),
             Purpose::Replacement => comparison.check_leader(&view),
         };
-        if !matches!(verdict, None | Some(Verdict::FoundHoles | Verdict::Search)) {
+        if verdict.as_ref().is_some_and(Verdict::ends_comparison) {
             self.end(slot, timers);
             return verdict;
         }
@@ -269,12 +282,13 @@ impl Comparisons {
 impl Comparison {
     /// Requests the log ends that are unknown from the brokers that can respond.
     fn probe(&mut self, view: &ComparisonView<'_>, requests: &mut Vec<(NodeId, FetchPosition)>) {
+        let log = view.partition.open_log();
         let position = FetchPosition {
             partition: view.partition.id,
             leader_epoch: self.leader_epoch,
             from: Offset(0),
             last_epoch: LOG_END_PROBE,
-            log_start: Offset(0),
+            log_start: log.map_or(Offset(0), Log::start_offset),
         };
         for (node, peer) in &mut self.peers {
             let is_running = view.image.broker(*node).is_some_and(|it| !it.fenced);
