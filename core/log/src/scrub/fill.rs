@@ -99,6 +99,18 @@ impl Fill {
         &self.hole
     }
 
+    /// The leader epoch of the last batch so far, or of the one before the hole.
+    pub fn last_epoch(&self) -> LeaderEpoch {
+        self.least_epoch
+    }
+
+    /// Keeps guessed epochs from falling below that of an earlier hole, which has been filled.
+    pub fn follow_epoch(&mut self, earlier: LeaderEpoch) {
+        if self.anchor.is_some() {
+            self.least_epoch = self.least_epoch.max(earlier);
+        }
+    }
+
     /// The offset to fetch, or `None` once every offset is filled or skipped.
     pub fn next_offset(&self) -> Option<Offset> {
         (self.next < self.hole.offsets.end).then_some(self.next)

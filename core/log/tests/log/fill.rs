@@ -378,6 +378,11 @@ fn adjacent_holes_share_a_guessed_epoch() {
     assert!(fill.is_anchor(&response(&batches[5..])));
     let accepted = fill.accept(&response(&batches[3..]));
     assert_eq!(accepted, Ok(parts(&batches[3..4])));
+    let (_, second) = world.log.corrupt_ranges().nth(1).expect("two holes");
+    let mut given_up = world.log.begin_fill(second, true);
+    given_up.follow_epoch(fill.last_epoch());
+    let filler = FillPart::Batches(empty_batch(8..10, 1));
+    assert_eq!(given_up.finish(), Ok(vec![filler]));
 }
 
 #[test]

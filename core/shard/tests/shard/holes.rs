@@ -480,6 +480,22 @@ fn follower_takes_a_missing_first_segment_for_lost_only_if_its_leader_has_it() {
 }
 
 #[test]
+fn follower_shows_an_elected_replica_no_start_that_only_a_loss_explains() {
+    for (log_start, holes) in [(0, &[(0, 3)][..]), (3, &[])] {
+        let mut world = without_first_segment_and_inventory(stopped(true));
+        let probe = Read {
+            last_fetched_epoch: LOG_END_PROBE,
+            current_leader_epoch: LeaderEpoch(1),
+            log_start: Offset(log_start),
+            ..replicating(2, 0)
+        };
+        let answer = world.answer_read(probe).expect("a response");
+        assert_eq!(answer.log_start_offset, Offset(log_start));
+        assert_eq!(world.holes(), holes);
+    }
+}
+
+#[test]
 fn truncation_waits_for_the_disk_operation_of_a_repair() {
     let (mut disk, mut cluster) = stopped(false);
     flip(&mut disk, 4);
@@ -496,6 +512,26 @@ fn truncation_waits_for_the_disk_operation_of_a_repair() {
     world.end_stall();
     assert!(!world.replica().truncating);
     assert_eq!(world.replica().assigned, Offset(3));
+}
+
+#[test]
+fn hole_with_guessed_epochs_is_not_final_while_a_lagging_replica_has_it() {
+    let (mut disk, cluster) = elected(false);
+    flip(&mut disk, 0);
+    for file in [ottla_log::inventory::FILE, "t-0/leader-epoch-checkpoint"] {
+        disk.media.unlink(file).expect("a file");
+    }
+    let mut world = start(disk, cluster, false);
+    let (lagging, other) = (without(&[1, 2, 3, 4, 5, 6, 7, 8]), without(&[0]));
+    world.serve(60, &[(2, &lagging), (3, &other)]);
+    assert_eq!(world.holes(), [(0, 1)]);
+    let ticket = world.produce(1, 0, -1, "next");
+    world.run();
+    let rejected = Err(ErrorCode::NotEnoughReplicas);
+    assert_eq!(world.produce_result(ticket), Some(rejected));
+    world.query(1, 0, Query::AcceptLoss);
+    world.serve(3, &[(2, &lagging), (3, &other)]);
+    assert_eq!(world.batches("t-0"), intact());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_log::limits::REPAIR_BYTES;
 use ottla_log::{Audit, CorruptRange, FillPart, Log, Unusable};
-use ottla_machine::{DiskOp, DiskOutput, Fault, NodeId, Offset};
+use ottla_machine::{DiskOp, DiskOutput, Fault, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::ErrorCode;
 
 use super::copy::{CopyFailure, SegmentCopy};
@@ -82,6 +82,8 @@ pub(super) struct Attempt {
     pub has_replaced_segment: bool,
     /// The base offset from which segments have not been tried.
     next_base: Offset,
+    /// The leader epoch with which the earlier holes end. The log learns it only in a replay.
+    filled_epoch: LeaderEpoch,
     copy: Option<SegmentCopy>,
     /// The segment's holes that have not been started.
     holes: VecDeque<CorruptRange>,
@@ -104,6 +106,7 @@ impl Attempt {
             is_incomplete: false,
             has_replaced_segment: false,
             next_base: Offset(0),
+            filled_epoch: LeaderEpoch::NONE,
             copy: None,
             holes: VecDeque::new(),
             stage: AttemptStage::Replacing,
@@ -176,7 +179,8 @@ impl Attempt {
                 AttemptStage::BetweenHoles => match self.holes.pop_front() {
                     Some(hole) => {
                         copy.begin_hole(&hole);
-                        let fill = cx.log.begin_fill(&hole, self.accepts_loss);
+                        let mut fill = cx.log.begin_fill(&hole, self.accepts_loss);
+                        fill.follow_epoch(self.filled_epoch);
                         let is_committed = hole.offsets.end <= cx.log.high_watermark();
                         let has_history = |it| is_committed && self.eligible.contains(it);
                         let search = Search::new(fill, self.peers.iter().map(has_history));
@@ -242,7 +246,9 @@ impl Attempt {
     fn add(&mut self, search: &Search, parts: Vec<FillPart>) -> bool {
         let (fill, copy) = (&search.fill, self.copy_mut());
         let is_whole = fill.next_offset().is_none() && copy.overwrite(fill.hole(), &parts);
-        if !is_whole && !parts.is_empty() {
+        if is_whole {
+            self.filled_epoch = fill.last_epoch();
+        } else if !parts.is_empty() {
             copy.append(fill.hole(), parts);
         }
         is_whole
@@ -259,6 +265,7 @@ impl Attempt {
             Ok(parts) => {
                 copy.append(&hole, parts);
                 copy.replace_hole(&hole);
+                self.filled_epoch = search.fill.last_epoch();
             }
             Err(Unusable::Different) if let Some(peer) = search.exclude_contributor() => {
                 copy.rewind();
@@ -268,6 +275,7 @@ impl Attempt {
             Err(_) => {
                 copy.keep_hole(&hole);
                 self.has_unused_batches |= search.fill.has_batches();
+                self.has_unused_batches |= search.has_unconfirmed_batches;
             }
         }
     }

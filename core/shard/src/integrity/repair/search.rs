@@ -19,14 +19,24 @@ pub(super) struct Search {
     /// The replica of the last request, and the first one whose batches were accepted.
     asked: usize,
     contributor: Option<usize>,
+    /// Whether a replica with an unconfirmed history has batches of the hole.
+    pub has_unconfirmed_batches: bool,
+}
+
+/// Whether a replica has this log's history; see [`Fill::anchor_offset`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum History {
+    Unknown,
+    Same,
+    /// It ends before the anchor, so only an accepted loss takes its batches.
+    Unconfirmed,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Source {
     /// The offset from which it may have batches.
     from: Offset,
-    /// Whether it has shown that it has this log's history; see [`Fill::anchor_offset`].
-    is_anchored: bool,
+    history: History,
     /// Whether its batches do not fit.
     is_excluded: bool,
 }
@@ -36,7 +46,10 @@ impl Search {
     pub fn new(fill: Fill, has_history: impl Iterator<Item = bool>) -> Search {
         let source = |has_history| Source {
             from: Offset(0),
-            is_anchored: has_history || fill.anchor_offset().is_none(),
+            history: match has_history || fill.anchor_offset().is_none() {
+                true => History::Same,
+                false => History::Unknown,
+            },
             is_excluded: false,
         };
         Search {
@@ -45,6 +58,7 @@ impl Search {
             fill,
             asked: 0,
             contributor: None,
+            has_unconfirmed_batches: false,
         }
     }
 
@@ -58,7 +72,7 @@ impl Search {
             return None;
         }
         self.asked = peer;
-        if !source.is_anchored {
+        if source.history == History::Unknown {
             return Some((peer, self.fill.anchor_offset()?));
         }
         self.fill.skip_to(source.from.max(next));
@@ -74,21 +88,32 @@ impl Search {
     pub fn on_response(&mut self, response: RepairResponse) -> Result<Vec<FillPart>, Unusable> {
         let source = &mut self.sources[self.asked];
         let next = self.fill.next_offset().expect("a request has an offset");
+        let is_for_anchor = source.history == History::Unknown;
         let response = match response {
-            RepairResponse::Error(ErrorCode::OffsetOutOfRange) if !source.is_anchored => {
+            RepairResponse::Error(ErrorCode::OffsetOutOfRange) if is_for_anchor => {
                 RepairResponse::Records(Default::default())
             }
             other => other,
         };
         let result = match response {
-            RepairResponse::Records(records) if !source.is_anchored => {
-                source.is_anchored = self.fill.is_anchor(&records);
-                source.is_anchored.then(Vec::new).ok_or(Unusable::Absent)
+            RepairResponse::Records(records) if is_for_anchor => {
+                if self.fill.is_anchor(&records) {
+                    source.history = History::Same;
+                } else if records.is_empty() {
+                    source.history = History::Unconfirmed;
+                }
+                let may_help = source.history != History::Unknown;
+                may_help.then(Vec::new).ok_or(Unusable::Absent)
+            }
+            RepairResponse::Records(records) if source.history == History::Unconfirmed => {
+                let mut trial = self.fill.clone();
+                self.has_unconfirmed_batches |= trial.accept(&records).is_ok();
+                Err(Unusable::Absent)
             }
             RepairResponse::Records(records) => self.fill.accept(&records).inspect(|_| {
                 self.contributor.get_or_insert(self.asked);
             }),
-            RepairResponse::HoleUntil(end) if source.is_anchored && next < end => {
+            RepairResponse::HoleUntil(end) if !is_for_anchor && next < end => {
                 source.from = end;
                 Ok(Vec::new())
             }
