@@ -193,6 +193,8 @@ impl Compaction {
         };
         self.step = CleanerStep::Working;
         let rules = Arc::clone(&self.rules);
+        // Kafka leaves empty segments. The new one must keep a batch, or it would look lost.
+        let has_batches = |base: &&i64| log.segments.get(base).is_some_and(|it| 0 < it.size);
         self.work = Some(match &self.group {
             None => LogJob::Map(Box::new(Mapping {
                 map,
@@ -208,7 +210,7 @@ impl Compaction {
                 chunk,
                 upto: self.upto,
                 with_data: std::mem::take(&mut self.with_data),
-                last: group.bases.last() == Some(&source.base),
+                last: group.bases.iter().rfind(has_batches) == Some(&source.base),
                 horizon: None,
             })),
         });

@@ -416,8 +416,11 @@ impl Opening {
             );
             self.log.note(Level::Warn, &text, fx);
         }
+        // A restart skips deleted or remote records, and does not give up the later ones.
+        let restarts = self.end == Offset(0) && (Offset(0) < end || self.remote.is_some());
         self.log.doubts.durable_end = match self.marked_end {
             _ if has_lost_end => Some(known_end),
+            Some(marked) if restarts => Some(marked),
             Some(marked) => Some(marked.min(known_end)),
             None => self.doubts_end.then_some(known_end),
         };

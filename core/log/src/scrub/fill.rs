@@ -118,15 +118,13 @@ impl Fill {
 
     /// The offset that a replica must return before its batches count; see [`Fill::is_anchor`].
     pub fn anchor_offset(&self) -> Option<Offset> {
-        self.anchor.map(|(_, offset)| offset)
+        // Batches of any possible history are better than an accepted loss.
+        let anchor = self.anchor.filter(|_| !self.accepts_loss);
+        anchor.map(|(_, offset)| offset)
     }
 
-    /// Whether the records at that offset show that the replica has this log's history. A replica
-    /// that ends earlier cannot, but its batches are better than an accepted loss.
+    /// Whether the records at that offset show that the replica has this log's history.
     pub fn is_anchor(&self, records: &[u8]) -> bool {
-        if records.is_empty() {
-            return self.accepts_loss;
-        }
         let first = Verifier::intact_prefix(records).first().copied();
         first.is_some_and(|it| {
             let epoch = LeaderEpoch(it.partition_leader_epoch);
@@ -271,11 +269,19 @@ impl Fill {
         for (offset, marker) in &self.markers {
             if rest.contains(offset) {
                 self.add_fillers(rest.start..*offset, parts);
-                parts.push(FillPart::Batches(marker.clone()));
+                parts.push(FillPart::Batches(self.with_least_epoch(marker)));
                 rest.start = offset.plus(1);
             }
         }
         self.add_fillers(rest, parts);
+    }
+
+    /// A restored marker has a guessed epoch, which must not be below that of earlier batches.
+    fn with_least_epoch(&self, marker: &[u8]) -> Bytes {
+        let mut header = Header::parse(marker).expect("the log has built the marker");
+        header.partition_leader_epoch = header.partition_leader_epoch.max(self.least_epoch.0);
+        let header = header.to_bytes();
+        [&header[..], &marker[header.len()..]].concat().into()
     }
 
     fn add_fillers(&self, mut rest: Range<Offset>, parts: &mut Vec<FillPart>) {

@@ -353,7 +353,7 @@ fn divergence_that_depends_on_a_guessed_epoch_is_not_decided() {
 fn accepted_loss_takes_the_batches_of_a_replica_that_ends_before_the_anchor() {
     let (world, batches) = with_hole(&[0, 1, 3, 3, 4, 4], |it| it.inventory = None);
     let mut fill = world.begin_first_fill(true);
-    assert!(fill.is_anchor(&[]));
+    assert_eq!(fill.anchor_offset(), None);
     let (_, later, _) = regular(&[0, 4]);
     assert_eq!(fill.accept(&response(&later[1..])), Err(Unusable::Absent));
     let accepted = fill.accept(&response(&batches[1..2]));

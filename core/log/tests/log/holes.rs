@@ -222,6 +222,22 @@ fn truncation_into_a_hole_leaves_the_end_unconfirmed() {
 }
 
 #[test]
+fn restart_after_remote_records_keeps_the_durable_end() {
+    let (mut disk, batches, checkpoints) = regular(&EPOCHS);
+    batches[11].corrupt(&mut disk);
+    let disk = checkpoints.open(disk, 2).disk.killed();
+    let mut world = checkpoints.begin_truncated(disk, 0);
+    world.log.continue_after(ottla_log::RemoteState {
+        end: Offset(20),
+        epochs: vec![(LeaderEpoch(0), Offset(0))],
+        producers: Default::default(),
+    });
+    let world = world.until_open();
+    assert_eq!(world.log.assigned(), Offset(20));
+    assert_eq!(world.log.unconfirmed_end(), Some(Offset(24)));
+}
+
+#[test]
 fn truncation_after_a_hole_keeps_it() {
     for (end, kept) in [(12, 6), (13, 6), (14, 7), (16, 8)] {
         let (mut world, batches) = truncated_to(end);

@@ -214,6 +214,10 @@ impl Comparison {
         else {
             return peer.set_supply(Supply::Blocked);
         };
+        // A replica checks for divergence only among its local records. The store may lack this
+        // log's records if they are from a later epoch.
+        let latest_epoch = partition.open_log().map(Log::latest_epoch);
+        let may_restore = partition.settings.log.tiered && latest_epoch <= Some(source.epoch);
         match part.error {
             None if part.diverging.is_none() => {}
             // Retention has run since the probe.
@@ -221,7 +225,7 @@ impl Comparison {
                 source.start = part.log_start;
                 return;
             }
-            Some(ErrorCode::OffsetMovedToTieredStorage) if partition.settings.log.tiered => {
+            Some(ErrorCode::OffsetMovedToTieredStorage) if may_restore => {
                 self.progress.restore_near = Some(source.end);
                 return peer.set_supply(Supply::Blocked);
             }

@@ -260,6 +260,7 @@ impl Attempt {
             true => Err(Unusable::Different),
             false => search.fill.finish(),
         };
+        self.has_unused_batches |= search.has_unconfirmed_batches;
         let copy = self.copy.as_mut().expect("a segment is being repaired");
         match parts {
             Ok(parts) => {
@@ -275,7 +276,6 @@ impl Attempt {
             Err(_) => {
                 copy.keep_hole(&hole);
                 self.has_unused_batches |= search.fill.has_batches();
-                self.has_unused_batches |= search.has_unconfirmed_batches;
             }
         }
     }

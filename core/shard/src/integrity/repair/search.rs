@@ -28,7 +28,7 @@ pub(super) struct Search {
 enum History {
     Unknown,
     Same,
-    /// It ends before the anchor, so only an accepted loss takes its batches.
+    /// It lacks the anchor, but may have diverged only after the hole.
     Unconfirmed,
 }
 
@@ -88,22 +88,14 @@ impl Search {
     pub fn on_response(&mut self, response: RepairResponse) -> Result<Vec<FillPart>, Unusable> {
         let source = &mut self.sources[self.asked];
         let next = self.fill.next_offset().expect("a request has an offset");
-        let is_for_anchor = source.history == History::Unknown;
-        let response = match response {
-            RepairResponse::Error(ErrorCode::OffsetOutOfRange) if is_for_anchor => {
-                RepairResponse::Records(Default::default())
-            }
-            other => other,
-        };
         let result = match response {
-            RepairResponse::Records(records) if is_for_anchor => {
-                if self.fill.is_anchor(&records) {
-                    source.history = History::Same;
-                } else if records.is_empty() {
-                    source.history = History::Unconfirmed;
-                }
-                let may_help = source.history != History::Unknown;
-                may_help.then(Vec::new).ok_or(Unusable::Absent)
+            RepairResponse::Error(it) if it != ErrorCode::OffsetOutOfRange => Err(Unusable::Absent),
+            response if source.history == History::Unknown => {
+                source.history = match response {
+                    RepairResponse::Records(it) if self.fill.is_anchor(&it) => History::Same,
+                    _ => History::Unconfirmed,
+                };
+                Ok(Vec::new())
             }
             RepairResponse::Records(records) if source.history == History::Unconfirmed => {
                 let mut trial = self.fill.clone();
@@ -113,7 +105,7 @@ impl Search {
             RepairResponse::Records(records) => self.fill.accept(&records).inspect(|_| {
                 self.contributor.get_or_insert(self.asked);
             }),
-            RepairResponse::HoleUntil(end) if !is_for_anchor && next < end => {
+            RepairResponse::HoleUntil(end) if next < end => {
                 source.from = end;
                 Ok(Vec::new())
             }
