@@ -25,11 +25,14 @@ fn apply(media: &mut Storage) -> (Vec<Node>, bool) {
             let Ok(segment) = media.raw.status(&raw_path(dir, &entry.path)) else {
                 continue;
             };
-            if media.read(segment.node, entry.at, entry.data.len()) != Ok(entry.data.clone()) {
+            let (at, len) = (entry.at, entry.data.len());
+            let differs = media.read(segment.node, at, len) != Ok(entry.data.clone());
+            // After a failed sync, the cache may have clean pages that never reached the disk.
+            if differs || media.durable(segment.node, at, at + len as u64) != Ok(true) {
                 let written = media.write(segment.node, entry.at, &entry.data);
                 written.expect("the disk was enlarged");
-                has_changed = true;
             }
+            has_changed |= differs;
             segments.push(segment.node);
         }
     }
