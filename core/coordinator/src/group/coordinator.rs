@@ -73,6 +73,7 @@ impl Replicated for Groups {
     }
 
     fn committed(&self, soft: &mut GroupSoftState, offset: Offset, calls: &mut Vec<Self::Call>) {
+        soft.classic.committed = offset;
         soft.share.committed(self, offset, calls);
     }
 
@@ -144,6 +145,7 @@ fn on_timer<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, timer: T
         Timer::Member(group, member) => classic::member_expired(classic, turn, &group, &member),
         Timer::Join(group) => classic::join_expired(classic, turn, &group),
         Timer::Sync(group) => classic::sync_expired(classic, turn, &group),
+        Timer::Assignment(group, at) => classic::assignment_due(classic, turn, group, at),
         Timer::Consumer(timer) => consumer::on_timer(&mut soft.consumer, classic, turn, timer),
         Timer::Conversion => {}
         Timer::Share(timer) => share::on_timer(&mut soft.share, turn, timer),

@@ -9,6 +9,10 @@ pub const NEW_MEMBER_MS: i64 = 5 * 60 * 1000;
 /// The delay before a record that no client retries is appended again, in milliseconds.
 pub const RETRY_MS: i64 = 1_000;
 
+/// The interval at which sessions restart while their SyncGroup responses wait for a commit, in
+/// milliseconds. A session can be this much shorter than its timeout.
+pub const ASSIGNMENT_CHECK_MS: i64 = 100;
+
 /// Groups restored per slice when a leader term starts.
 pub const RESTORED: Limit = Limit::new("groups revived", 256, 1);
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Rng, Switch, Ticket};
+use ottla_machine::{Offset, Rng, Switch, Ticket};
 use ottla_metadata::Image;
 use ottla_metadata::config::{GroupConfig, StaticConfig};
 
@@ -88,6 +88,8 @@ pub enum Timer {
     Join(Arc<str>),
     /// The end of a group's wait for SyncGroup requests.
     Sync(Arc<str>),
+    /// Checks whether a group's assignment is committed. It is at or below this offset, once known.
+    Assignment(Arc<str>, Option<Offset>),
     /// Follows a change of a group's protocol with a decision, which settles its soft state.
     Conversion,
     /// The next expiration check.

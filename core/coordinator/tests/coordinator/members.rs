@@ -40,6 +40,23 @@ fn new_member_must_rejoin_with_its_assigned_id() {
 }
 
 #[test]
+fn session_starts_when_a_slow_assignment_is_committed() {
+    for (idle_ms, result) in [(9_800, Ok(())), (10_001, Err(ErrorCode::UnknownMemberId))] {
+        let mut world = World::new(&[]);
+        let id = world.new_id();
+        let ticket = world.join(consumer(&id));
+        world.pass(0);
+        let generation = world.joined(ticket).generation;
+        let ticket = world.sync(&id, generation, &[(&id, "all")]);
+        world.pass(4_000);
+        world.commit();
+        assert!(world.synced(ticket).is_ok());
+        world.pass(idle_ms);
+        assert_eq!(world.heartbeat(&id, generation), result);
+    }
+}
+
+#[test]
 fn pending_member_id_expires() {
     let mut world = World::new(&[]);
     let id = world.new_id();

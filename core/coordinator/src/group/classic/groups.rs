@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_machine::{Emit, Rng, Ticket, sometimes};
+use ottla_machine::{Emit, Offset, Rng, Ticket, sometimes};
 use ottla_protocol::Uuid;
 
 use super::members::ClassicGroup;
@@ -19,6 +19,8 @@ pub(in crate::group) struct ClassicGroups {
     rng: Rng,
     /// The group whose protocol the previous decision has tried to change.
     pub(super) converting: Option<Arc<str>>,
+    /// The offset of the last committed record.
+    pub(in crate::group) committed: Offset,
 }
 
 impl ClassicGroups {
@@ -27,6 +29,7 @@ impl ClassicGroups {
             by_id: BTreeMap::new(),
             rng,
             converting: None,
+            committed: Offset(-1),
         }
     }
 

@@ -40,4 +40,4 @@ pub(super) use leave::leave;
 pub(super) use members::ClassicGroup;
 pub(super) use subscriptions::{SubscribedTopics, last_assigned};
 pub(super) use sync::sync;
-pub(super) use timeouts::{join_expired, member_expired, sync_expired};
+pub(super) use timeouts::{assignment_due, join_expired, member_expired, sync_expired};

@@ -10,6 +10,7 @@ use ottla_protocol::ErrorCode;
 
 use super::groups::ClassicGroups;
 use super::members::ClassicGroup;
+use crate::group::limits::ASSIGNMENT_CHECK_MS;
 use crate::group::messages::{ClassicGroupState, Response, SyncGroup, SyncGroupResult};
 use crate::group::turn::Turn;
 use crate::group::view::Timer;
@@ -127,6 +128,8 @@ impl ClassicGroup {
         let assignment = |id: &str| assignments.get(id).copied().cloned().unwrap_or_default();
         let metadata = self.metadata(assignment);
         turn.store(&Arc::clone(&self.group), metadata);
+        let check = Timer::Assignment(Arc::clone(&self.group), None);
+        turn.schedule(check, ASSIGNMENT_CHECK_MS);
         let mut late = false;
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let given = assignment(&id);

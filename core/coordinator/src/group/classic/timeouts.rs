@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use ottla_machine::{Emit, sometimes};
+use ottla_machine::{Emit, Offset, sometimes};
 
 use super::groups::ClassicGroups;
 use super::members::{ClassicGroup, JoinPhase};
+use crate::group::limits::ASSIGNMENT_CHECK_MS;
 use crate::group::turn::Turn;
+use crate::group::view::Timer;
 
 /// Handles the expiration of a member's session, or of a pending member id.
 pub(in crate::group) fn member_expired<E: Emit>(
@@ -71,6 +73,26 @@ pub(in crate::group) fn sync_expired<E: Emit>(
     }
     live.check();
     classic.drop_if_idle(turn, group);
+}
+
+/// Restarts the sessions of the members that wait for the commit of their assignment. They cannot
+/// send heartbeats, so a slow commit would remove them in every generation.
+pub(in crate::group) fn assignment_due<E: Emit>(
+    classic: &ClassicGroups,
+    turn: &mut Turn<'_, E>,
+    group: Arc<str>,
+    at: Option<Offset>,
+) {
+    let at = at.or_else(|| Some(turn.stored(&group)?.changed));
+    let is_committed = at.is_none_or(|it| it <= classic.committed);
+    let live = classic.by_id.get(&group);
+    let Some(live) = live.filter(|it| !is_committed && it.phase == JoinPhase::Joined) else {
+        return;
+    };
+    for (id, _) in live.members.iter().filter(|(_, it)| !it.owes_sync) {
+        live.touch(turn, id);
+    }
+    turn.schedule(Timer::Assignment(group, at), ASSIGNMENT_CHECK_MS);
 }
 
 impl ClassicGroup {
