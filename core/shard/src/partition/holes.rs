@@ -24,6 +24,17 @@ impl Partition {
         holes.filter(|it| !it.is_empty())
     }
 
+    /// The start of a follower's first hole, if a crash may have torn it. Fetching the records from
+    /// there again is then as safe as after a torn tail.
+    pub fn torn_from(&self) -> Option<Offset> {
+        let replica = self
+            .replica()
+            .filter(|_| self.metadata.leader != self.node)?;
+        let certain_to = replica.log().unconfirmed_end()?;
+        let start = replica.log().holes().next()?.start;
+        (certain_to.max(replica.high_watermark()) <= start).then_some(start)
+    }
+
     /// Whether the replica could not serve all that it would promise as a member of the ISR.
     pub fn is_unfit_for_isr(&self, log: &Log) -> bool {
         let may_fill = self.failed_repair.is_none() || self.uncommitted_holes().next().is_some();

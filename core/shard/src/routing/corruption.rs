@@ -10,6 +10,7 @@ use crate::integrity::scrubber::ScrubResult;
 use crate::partition::FailedRepair;
 use crate::partition::query::{PendingQuery, QueryBlocker, VerifiedRange};
 use crate::partition::truncation::TruncationTarget;
+use crate::partition::truncation::TruncationTarget;
 use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
 use crate::state::operations::OpKind;
 use crate::{RepairResponse, Shard, ShardEffects};
@@ -257,6 +258,11 @@ impl Shard {
                 // The inventory has the sizes of the segments.
                 self.partitions.mark_offsets_changed(slot);
                 self.coordinator_host().on_corruption_changed(slot, fx);
+            }
+            Some(RepairAction::Replace(slot, _))
+                if let Some(start) = self.partitions[slot].torn_from() =>
+            {
+                self.truncate(now, slot, TruncationTarget::EndAt(start), fx);
             }
             Some(RepairAction::Replace(slot, node)) => {
                 let why = format!(
