@@ -1,9 +1,11 @@
 """Runs each `examples/run` command in the READMEs of examples/. The stages install what the commands need."""
 
 import contextlib
+import itertools
 import os
 import re
 import runpy
+import shlex
 import shutil
 import signal
 import subprocess
@@ -113,7 +115,9 @@ def test_every_folder_is_listed_and_every_program_has_a_command() -> None:
 def test_gallery_runs_and_lists_every_service() -> None:
     gallery = runpy.run_path(str(GALLERY / "gallery.py"))
     services = [service.file for case in gallery["CASES"] for service in gallery["services_of"](case)]
-    assert sorted([*services, GALLERY / "gallery.py"]) == sorted(sources(GALLERY))
+    setups = [value for case in gallery["CASES"] for flag, value in itertools.pairwise(case.flags) if flag == "--setup"]
+    servers = [Path(shlex.split(command)[-1]) for command in setups]
+    assert sorted([*services, *servers, GALLERY / "gallery.py"]) == sorted(sources(GALLERY))
     listed = re.findall(r"^\| \[.*?\]\(([a-z-]+)\)", (GALLERY / "README.md").read_text(), re.M)
     assert listed == [case.folder for case in gallery["CASES"]]
 
