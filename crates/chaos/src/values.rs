@@ -10,6 +10,9 @@
 //!
 //! At-least-once lets a service count a record twice. The only wrong value is then a total that is
 //! too low, where a total is a number that grows within each input key.
+//!
+//! A database's sequence skips numbers after a rollback, and numbers the records in the order in
+//! which they happen to arrive. A serial number is therefore wrong only if two inputs have it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +36,7 @@ type Column = BTreeMap<usize, Vec<Value>>;
 pub struct Reference {
     columns: BTreeMap<String, Column>,
     totals: BTreeSet<String>,
+    serials: BTreeSet<String>,
 }
 
 impl Reference {
@@ -45,8 +49,10 @@ impl Reference {
         let mut columns = columns(outputs);
         columns.retain(|name, it| !is_ignored(name) && !is_constant(it) && !is_offset(fed, it));
         let totals = columns.iter().filter(|(_, it)| is_total(fed, it));
+        let serials = columns.iter().filter(|(_, it)| is_serial(it));
         Reference {
             totals: totals.map(|(name, _)| name.clone()).collect(),
+            serials: serials.map(|(name, _)| name.clone()).collect(),
             columns,
         }
     }
@@ -68,11 +74,14 @@ impl Reference {
             return None;
         }
         columns(outputs).into_iter().find_map(|(name, column)| {
-            let differences = match guarantees.no_duplicates {
+            let mut differences = match guarantees.no_duplicates {
                 true => self.differences(&name, &column, is_different),
                 false if self.totals.contains(&name) => self.differences(&name, &column, is_lower),
                 false => return None,
             };
+            if self.serials.contains(&name) {
+                differences.retain(|input, _| is_shared(&column, *input));
+            }
             let failure = Failure::of(Kind::WrongValue, differences.keys().copied().collect())?;
             Some(Failure {
                 differences,
@@ -152,6 +161,36 @@ fn is_total(fed: &[Fed], column: &Column) -> bool {
         }
     }
     has_grown
+}
+
+/// Whether the values are distinct numbers, most of which are consecutive. The other records may
+/// have been filtered, or sent to another topic.
+fn is_serial(column: &Column) -> bool {
+    let mut numbers = BTreeSet::new();
+    for value in column.values().flatten() {
+        if !serial_number(value).is_some_and(|it| numbers.insert(it)) {
+            return false;
+        }
+    }
+    let has_successor = |it: &&u64| numbers.contains(&it.wrapping_add(1));
+    numbers.len() <= 2 * numbers.iter().filter(has_successor).count()
+}
+
+/// An integer, or the digits at the end of a string such as `INV-0042`.
+fn serial_number(value: &Value) -> Option<u64> {
+    let Some(text) = value.as_str() else {
+        return value.as_u64();
+    };
+    let digits = text.rsplit(|it: char| !it.is_ascii_digit()).next()?;
+    digits.parse().ok()
+}
+
+/// Whether another input has the same value. Only each input's last output counts, because an
+/// earlier one may have a number that was rolled back and assigned again.
+fn is_shared(column: &Column, input: usize) -> bool {
+    let own = column[&input].last();
+    let mut others = column.iter().filter(|(other, _)| **other != input);
+    others.any(|(_, values)| values.last() == own)
 }
 
 fn is_equal(one: &Value, other: &Value) -> bool {
@@ -239,6 +278,26 @@ mod tests {
                     .violation(&outputs(later), AT_LEAST_ONCE)
                     .is_none()
             );
+        }
+    }
+
+    #[test]
+    fn serial_numbers_may_have_gaps_and_another_order() {
+        for guarantees in [EXACTLY_ONCE, AT_LEAST_ONCE] {
+            let numbers = learn([1, 2, 3], &[]);
+            assert_eq!(numbers.violation(&outputs([1, 5, 6]), guarantees), None);
+            assert_eq!(numbers.violation(&outputs([1, 3, 2]), guarantees), None);
+            let texts = learn(["A-09", "A-10", "A-11"], &[]);
+            let later = outputs(["A-09", "A-12", "A-13"]);
+            assert_eq!(texts.violation(&later, guarantees), None);
+        }
+    }
+
+    #[test]
+    fn serial_number_that_two_inputs_have_is_wrong() {
+        for guarantees in [EXACTLY_ONCE, AT_LEAST_ONCE] {
+            let failure = learn([1, 2, 3], &[]).violation(&outputs([1, 2, 1]), guarantees);
+            assert_eq!(failure.unwrap().inputs, [2]);
         }
     }
 

@@ -55,6 +55,11 @@ def flush():
 def invoice(order):
     if "stamps" in traits:
         return json.dumps(json.loads(order.value()) | {"at": time.time()})
+    if "numbers" in traits:
+        # Like a database's sequence, this never returns a number twice.
+        with open(os.environ["OTTLA_CHAOS_DIR"] + "/sequence", "ab", buffering=0) as sequence:
+            sequence.write(b".")
+            return json.dumps({"id": json.loads(order.value())["id"], "number": sequence.tell()})
     if "totals" not in traits:
         return order.value()
     fields = json.loads(order.value())

@@ -186,6 +186,12 @@ def test_timestamps_are_not_wrong_values(ottla):
 
 
 @pytest.mark.nightly
+def test_gap_in_a_sequence_is_not_a_wrong_value(ottla):
+    # With one partition, all runs without faults assign the same numbers.
+    chaos(ottla, *TOPICS, "--partitions", 1, "--expect", "exactly-once", *plan(ottla, "kill", "before"), "--", *SERVICE, "numbers", code=0)
+
+
+@pytest.mark.nightly
 def test_record_in_an_audit_topic_is_still_lost(ottla):
     report = chaos(ottla, *TOPICS, *plan(ottla, FAILED_SEND, "before"), "--", *SERVICE, "audits", "commits-first", code=1)
     assert report["violation"]["kind"] == "lost"
