@@ -25,12 +25,23 @@ struct Case {
     details: String,
 }
 
+/// Empties the file. A path that cannot be written then fails before the runs, and a test that is
+/// killed does not leave the result of an earlier one.
+pub fn clear(path: &Path) -> Result<(), String> {
+    replace(path, "")
+}
+
 pub fn write(path: &Path, report: &Report, faults: &Faults) -> Result<(), String> {
+    let document = document(report, &cases(report, faults));
+    replace(path, &document.into_string())
+}
+
+fn replace(path: &Path, content: &str) -> Result<(), String> {
     let failed = |why| format!("cannot write --junit {}: {why}", path.display());
     if let Some(directory) = path.parent() {
         fs::create_dir_all(directory).map_err(failed)?;
     }
-    fs::write(path, document(report, &cases(report, faults)).into_string()).map_err(failed)
+    fs::write(path, content).map_err(failed)
 }
 
 fn cases(report: &Report, faults: &Faults) -> Vec<Case> {

@@ -91,6 +91,7 @@ def test_invalid_options_are_undecided(ottla):
         ((*TOPICS, "--skip", "kil"), '--skip: "kil" names no fault'),
         ((*TOPICS, "--config", "broken.jsonl"), "broken.jsonl, line 1: "),
         ((*TOPICS, "--dependency", "DATABASE=127.0.0.1"), "needs a known host and a port"),
+        ((*TOPICS, "--junit", "broken.jsonl/chaos.xml"), "cannot write --junit broken.jsonl/chaos.xml"),
     ]:
         report = chaos(ottla, *arguments, "--", "true", code=2)
         assert why in report["summary"] and report["runs"] == 0
@@ -189,6 +190,13 @@ def test_timestamps_are_not_wrong_values(ottla):
 def test_gap_in_a_sequence_is_not_a_wrong_value(ottla):
     # With one partition, all runs without faults assign the same numbers.
     chaos(ottla, *TOPICS, "--partitions", 1, "--expect", "exactly-once", *plan(ottla, "kill", "before"), "--", *SERVICE, "numbers", code=0)
+
+
+@pytest.mark.nightly
+def test_pass_without_its_junit_file_is_undecided(ottla):
+    arguments = (*TOPICS, *records(ottla, range(20)), *plan(ottla, "disconnect", "after"), "--junit", "chaos.xml")
+    report = chaos(ottla, *arguments, "--setup", "rm -r chaos.xml && mkdir chaos.xml", "--", *SERVICE, code=2)
+    assert "held in 4 runs" in report["summary"] and "cannot write --junit chaos.xml" in report["summary"]
 
 
 @pytest.mark.nightly

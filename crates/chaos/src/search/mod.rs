@@ -42,7 +42,12 @@ pub fn search(options: Options, caller: &Caller<'_>) -> Report {
     };
     let junit = options.junit.clone();
     let mut faults = Faults::new();
-    match Spec::new(options) {
+    let spec = Spec::new(options);
+    if let Some(Err(why)) = junit.as_deref().map(junit::clear) {
+        report.summary = why;
+        return report;
+    }
+    match spec {
         Ok(spec) => test(
             &spec,
             Session::new(caller, spec.time),
@@ -52,7 +57,16 @@ pub fn search(options: Options, caller: &Caller<'_>) -> Report {
         Err(why) => report.summary = why,
     }
     if let Some(Err(why)) = junit.map(|path| junit::write(&path, &report, &faults)) {
-        report.warnings.push(Warning::new("no-files", why));
+        match report.verdict {
+            // CI would take the missing file for a test without failures.
+            Verdict::Passed => {
+                report.verdict = Verdict::Undecided;
+                report.summary = format!("{}, but the test {why}", report.summary);
+            }
+            Verdict::Violated | Verdict::Undecided => {
+                report.warnings.push(Warning::new("no-files", why));
+            }
+        }
     }
     report
 }
