@@ -32,8 +32,8 @@ def fault(action, moment, point=PRODUCE, trigger=None):
     return {"action": action, "moment": moment, "point": point, "nth": 1, **({"trigger": trigger} if trigger else {})}
 
 
-def plan(ottla, *arguments):
-    content = {"version": 1, "plan": {"instances": 1, "first_start": False, "faults": [fault(*arguments)]}, "options": {}}
+def plan(ottla, *arguments, then=()):
+    content = {"version": 1, "plan": {"instances": 1, "first_start": False, "faults": [fault(*arguments), *then]}, "options": {}}
     (ottla.home / "plan.json").write_text(json.dumps(content))
     return ("--plan", "plan.json")
 
@@ -228,6 +228,14 @@ def test_record_is_followed_through_a_retry_topic(ottla, version, code):
     report = chaos(ottla, *TOPICS, *at_retry, *records(ottla, range(40)), "--", sys.executable, GALLERY / "delayed-retry" / f"{version}.py", code=code)
     assert warnings(report) == ({"early-commit"} if code else set())
     assert not code or "reached orders-retry-" in report["violation"]["records"][0]["description"]
+
+
+@pytest.mark.nightly
+def test_loss_in_a_slow_retry_topic_is_not_blamed_on_a_later_fault(ottla):
+    ottla.env["RETRY_DELAY_SECONDS"] = "4"
+    faults = plan(ottla, "kill", {"later-ms": 1500}, {"api": "Produce", "topic": "orders-retry"}, then=[fault("disconnect", "after")])
+    report = chaos(ottla, *TOPICS, *faults, *records(ottla, range(40)), "--", sys.executable, GALLERY / "delayed-retry" / "wrong.py", code=1)
+    assert report["violation"]["faults"] == ["kill the instance 1500 ms after the response to a Produce to orders-retry"]
 
 
 @pytest.mark.nightly

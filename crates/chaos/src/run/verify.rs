@@ -6,9 +6,12 @@
 //! evidence, or if the service has state of its own, the run waits out its patience.
 //!
 //! If a stage is slow, the next fault does not wait for the records in it. The end of the run does.
+//! It does wait for those that are already committed, so that no later fault is blamed for a loss.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+use ottla_operations::units::count;
 
 use super::Run;
 use super::reader::Sources;
@@ -155,6 +158,7 @@ impl Run<'_> {
         let mut may_restart = fault.is_some_and(is_permanent);
         let fed = self.feeder.fed.len();
         let mut stall = Stall::new(self.tap.now(), fed, fed);
+        let mut suspects = Vec::new();
         loop {
             let refreshed = self.refresh();
             refreshed.map_err(|halt| self.explain_timeout(halt, &stall, fault))?;
@@ -163,13 +167,19 @@ impl Run<'_> {
                 // The violation stands, even if the time ends before the rest of it arrives.
                 return Ok(self.find_late_violation().ok().flatten().or(Some(first)));
             }
-            let mut missing = ledger.missing();
+            let missing = ledger.missing();
             if missing.is_empty() || (!guarantees.no_loss && ledger.has_resumed(first_probe)) {
                 self.service.note_recovery();
                 return self.check_results(first_probe);
             }
-            missing.retain(|it| !defers || !self.is_in_usual_stage(*it));
+            let may_wait =
+                |it: &usize| defers && self.is_in_usual_stage(*it) && !suspects.contains(it);
+            let (deferred, missing): (Vec<_>, Vec<_>) = missing.into_iter().partition(may_wait);
             if missing.is_empty() {
+                suspects = self.passed(&deferred);
+                if !suspects.is_empty() {
+                    continue;
+                }
                 self.service.note_recovery();
                 self.forget_unstable_fields();
                 return Ok(None);
@@ -285,8 +295,8 @@ impl Run<'_> {
             stall.next_report += REPORT_INTERVAL;
             self.reaper.forget_removals();
             self.session.progress(&format!(
-                "waiting for the outputs of {} records, without progress for {} s",
-                missing.len(),
+                "waiting for the outputs of {}, without progress for {} s",
+                count(missing.len(), "record"),
                 stalled.as_secs()
             ));
         }
