@@ -154,9 +154,11 @@ impl<'a> Planner<'a> {
 
     /// The fixed faults, in plans for this many runs at a time.
     pub fn fixed(&self, lanes: usize, warnings: &[Warning]) -> Vec<Plan> {
+        let (long, short) = self.outages();
         let mut quick = match lanes {
             1 => alternate(self.crashes(), self.errors()),
-            _ => [self.crashes(), self.errors()].concat(),
+            // A run of its own would cost the short outage a start of the cluster and the service.
+            _ => [self.crashes(), self.errors(), short.clone()].concat(),
         };
         quick.sort_by_key(|it| !is_suspected(it, warnings));
         // A lane is left for the long outage, which sets the duration of the test.
@@ -164,26 +166,28 @@ impl<'a> Planner<'a> {
         let dealt =
             (0..hands).map(|hand| quick.iter().skip(hand).step_by(hands).cloned().collect());
         let mut plans: Vec<Plan> = dealt.map(Plan::with).collect();
-        let (long, short) = self.outages();
-        if 1 < lanes {
-            plans.push(Plan::with(long.clone()));
-        }
-        plans.push(Plan {
+        let first_start = Plan {
             first_start: true,
             ..Plan::with(at(&self.fetch, Kill, After))
-        });
-        plans.extend(self.requested().into_iter().map(Plan::with));
-        plans.extend(
-            self.rebalances()
-                .chunks(4 / lanes.min(2))
-                .map(|it| Plan::with(it.into())),
-        );
-        plans.push(Plan::with(match lanes {
-            1 => [long, short].concat(),
-            _ => short,
-        }));
-        plans.retain(|it| !it.faults.is_empty());
+        };
+        let requested = self.requested().into_iter().map(Plan::with);
+        let rebalances = self.rebalances();
+        if lanes == 1 {
+            plans.push(first_start);
+            plans.extend(requested);
+            plans.extend([rebalances, [&long[..], &short].concat()].map(Plan::with));
+        } else {
+            // The longest runs start first, so that all lanes end at about the same time.
+            plans.extend(requested);
+            plans.extend(rebalances.chunks(2).map(|it| Plan::with(it.into())));
+            plans.push(first_start);
+        }
         plans.sort_by_key(|plan| !plan.faults.iter().any(|it| is_suspected(it, warnings)));
+        if 1 < lanes {
+            // Suspected and accepted faults would otherwise take its lane.
+            plans.insert(0, Plan::with(long));
+        }
+        plans.retain(|it| !it.faults.is_empty());
         plans
     }
 
@@ -482,6 +486,15 @@ mod tests {
                 "{fault}"
             );
         }
+    }
+
+    #[test]
+    fn long_outage_starts_first_beside_the_suspected_faults() {
+        let (spec, profile) = transactional();
+        let warnings = [Warning::new("unfenced-offsets", "")];
+        let plans = Planner::new(&spec, &profile, 1).fixed(2, &warnings);
+        assert_eq!(plans[0].faults[0].duration(), spec.outage);
+        assert!(plans[1].faults.iter().any(|it| it.action == Freeze));
     }
 
     #[test]
