@@ -152,6 +152,15 @@ def test_committing_first_is_at_most_once_but_not_at_least_once(ottla):
 
 
 @pytest.mark.nightly
+def test_offset_that_is_off_by_one_is_explained_if_it_precedes_its_outputs(ottla):
+    source = (GALLERY / "offsets-outside-transaction" / "right.py").read_text()
+    lingering = source.replace('"transactional.id"', '"linger.ms": 5000, "transactional.id"')
+    (ottla.home / "service.py").write_text(lingering.replace("offset + 1", "offset"))
+    arguments = (*TOPICS, "--expect", "exactly-once", *records(ottla, range(40)), *plan(ottla, "kill", "after", {"api": "EndTxn"}))
+    assert "plus one" in chaos(ottla, *arguments, "--", sys.executable, "service.py", code=1)["violation"]["fix"]
+
+
+@pytest.mark.nightly
 def test_one_stuck_partition_is_found_while_the_others_work(ottla):
     # The patience ends before the test would restart the service.
     arguments = (*TOPICS, "--patience", "8s", *plan(ottla, FAILED_SEND, "before"))

@@ -136,10 +136,12 @@ fn off_by_one(story: &Story<'_>, first: &Event, again: &Event) -> Option<Cause> 
     let (event, commit) =
         commits.rfind(|(_, it)| it.offsets.contains_key(&story.position.partition))?;
     let is_own_offset = commit.offsets[&story.position.partition] == story.position.offset;
+    // In a transaction, the offsets may be sent before the outputs.
+    let done_at = history.end_of_transaction(event).unwrap_or(event).at;
     let is_done = story
         .writes
         .iter()
-        .any(|(it, _)| it.reply == Reply::Success && it.ended < event.at);
+        .any(|(it, _)| it.reply == Reply::Success && it.ended < done_at);
     // A service that works ahead commits such offsets too, but reaches the end when it is idle.
     let reaches_end = history.commits().any(|(it, commit)| {
         commit
