@@ -32,8 +32,8 @@ def fault(action, moment, point=PRODUCE, trigger=None):
     return {"action": action, "moment": moment, "point": point, "nth": 1, **({"trigger": trigger} if trigger else {})}
 
 
-def plan(ottla, *arguments):
-    content = {"version": 1, "plan": {"instances": 1, "first_start": False, "faults": [fault(*arguments)]}, "options": {}}
+def plan(ottla, *arguments, then=()):
+    content = {"version": 1, "plan": {"instances": 1, "first_start": False, "faults": [fault(*arguments), *then]}, "options": {}}
     (ottla.home / "plan.json").write_text(json.dumps(content))
     return ("--plan", "plan.json")
 
@@ -91,6 +91,7 @@ def test_invalid_options_are_undecided(ottla):
         ((*TOPICS, "--skip", "kil"), '--skip: "kil" names no fault'),
         ((*TOPICS, "--config", "broken.jsonl"), "broken.jsonl, line 1: "),
         ((*TOPICS, "--dependency", "DATABASE=127.0.0.1"), "needs a known host and a port"),
+        ((*TOPICS, "--junit", "broken.jsonl/chaos.xml"), "cannot write --junit broken.jsonl/chaos.xml"),
     ]:
         report = chaos(ottla, *arguments, "--", "true", code=2)
         assert why in report["summary"] and report["runs"] == 0
@@ -151,6 +152,15 @@ def test_committing_first_is_at_most_once_but_not_at_least_once(ottla):
 
 
 @pytest.mark.nightly
+def test_offset_that_is_off_by_one_is_explained_if_it_precedes_its_outputs(ottla):
+    source = (GALLERY / "offsets-outside-transaction" / "right.py").read_text()
+    lingering = source.replace('"transactional.id"', '"linger.ms": 5000, "transactional.id"')
+    (ottla.home / "service.py").write_text(lingering.replace("offset + 1", "offset"))
+    arguments = (*TOPICS, "--expect", "exactly-once", *records(ottla, range(40)), *plan(ottla, "kill", "after", {"api": "EndTxn"}))
+    assert "plus one" in chaos(ottla, *arguments, "--", sys.executable, "service.py", code=1)["violation"]["fix"]
+
+
+@pytest.mark.nightly
 def test_one_stuck_partition_is_found_while_the_others_work(ottla):
     # The patience ends before the test would restart the service.
     arguments = (*TOPICS, "--patience", "8s", *plan(ottla, FAILED_SEND, "before"))
@@ -186,6 +196,19 @@ def test_timestamps_are_not_wrong_values(ottla):
 
 
 @pytest.mark.nightly
+def test_gap_in_a_sequence_is_not_a_wrong_value(ottla):
+    # With one partition, all runs without faults assign the same numbers.
+    chaos(ottla, *TOPICS, "--partitions", 1, "--expect", "exactly-once", *plan(ottla, "kill", "before"), "--", *SERVICE, "numbers", code=0)
+
+
+@pytest.mark.nightly
+def test_pass_without_its_junit_file_is_undecided(ottla):
+    arguments = (*TOPICS, *records(ottla, range(20)), *plan(ottla, "disconnect", "after"), "--junit", "chaos.xml")
+    report = chaos(ottla, *arguments, "--setup", "rm -r chaos.xml && mkdir chaos.xml", "--", *SERVICE, code=2)
+    assert "held in 4 runs" in report["summary"] and "cannot write --junit chaos.xml" in report["summary"]
+
+
+@pytest.mark.nightly
 def test_record_in_an_audit_topic_is_still_lost(ottla):
     report = chaos(ottla, *TOPICS, *plan(ottla, FAILED_SEND, "before"), "--", *SERVICE, "audits", "commits-first", code=1)
     assert report["violation"]["kind"] == "lost"
@@ -214,6 +237,14 @@ def test_record_is_followed_through_a_retry_topic(ottla, version, code):
     report = chaos(ottla, *TOPICS, *at_retry, *records(ottla, range(40)), "--", sys.executable, GALLERY / "delayed-retry" / f"{version}.py", code=code)
     assert warnings(report) == ({"early-commit"} if code else set())
     assert not code or "reached orders-retry-" in report["violation"]["records"][0]["description"]
+
+
+@pytest.mark.nightly
+def test_loss_in_a_slow_retry_topic_is_not_blamed_on_a_later_fault(ottla):
+    ottla.env["RETRY_DELAY_SECONDS"] = "4"
+    faults = plan(ottla, "kill", {"later-ms": 1500}, {"api": "Produce", "topic": "orders-retry"}, then=[fault("disconnect", "after")])
+    report = chaos(ottla, *TOPICS, *faults, *records(ottla, range(40)), "--", sys.executable, GALLERY / "delayed-retry" / "wrong.py", code=1)
+    assert report["violation"]["faults"] == ["kill the instance 1500 ms after the response to a Produce to orders-retry"]
 
 
 @pytest.mark.nightly
