@@ -10,7 +10,6 @@ use crate::integrity::scrubber::ScrubResult;
 use crate::partition::FailedRepair;
 use crate::partition::query::{PendingQuery, QueryBlocker, VerifiedRange};
 use crate::partition::truncation::TruncationTarget;
-use crate::partition::truncation::TruncationTarget;
 use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
 use crate::state::operations::OpKind;
 use crate::{RepairResponse, Shard, ShardEffects};
