@@ -126,7 +126,9 @@ impl World {
         let Some(corruption) = edit(media, &dir, committed, &mut stream) else {
             return;
         };
-        if self.is_corrupt_anywhere(partition) {
+        // A node's `Loss` names only its latest replica.
+        let has_damage = self.observer.damaged.iter().any(|it| it.dir() == dir);
+        if has_damage || self.is_corrupt_anywhere(partition) {
             if !self.intact_batches(partition).is_superset(&intact) {
                 self.env.node(id).media = before;
                 return;

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use ottla_broker::ReplicaView;
 use ottla_log::Log;
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, Offset};
 use ottla_protocol::ACCEPT_LOSS;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -33,9 +33,9 @@ const UNCLEAN: i8 = 1;
 /// Why only an operator can end a hole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Hopeless {
-    /// Other replicas have its records, but none can replace the whole compacted log. Taking them
-    /// anyway may revive a deleted key, and must lose no record.
-    Compacted,
+    /// Other replicas have its records, but none can replace the whole compacted log, or confirm
+    /// guessed epochs. Taking them anyway may revive a deleted key, and must lose no record.
+    Unconfirmed,
     /// No replica has its records.
     Destroyed,
 }
@@ -57,7 +57,7 @@ impl World {
             return;
         }
         for ((id, partition, topic), hole) in self.hopeless_replicas() {
-            if hole == Hopeless::Compacted && !self.has_failed_repair(id, partition) {
+            if hole == Hopeless::Unconfirmed && !self.has_failed_repair(id, partition) {
                 // The node may still fill it.
                 continue;
             }
@@ -66,7 +66,7 @@ impl World {
             let truth = self.observer.partitions.get(&partition);
             let is_checked = self.script.is_cluster() && truth.is_some_and(|it| !it.unclean);
             match hole {
-                Hopeless::Compacted => self.excuse_rollback(partition),
+                Hopeless::Unconfirmed => self.excuse_rollback(partition),
                 Hopeless::Destroyed if is_checked => self.give_up(partition, &topic),
                 Hopeless::Destroyed => {}
             }
@@ -220,7 +220,10 @@ impl World {
         if !uncommitted.is_empty() && !others.clone().any(has_them) {
             return Some(Hopeless::Destroyed);
         }
-        self.is_compacted(partition).then_some(Hopeless::Compacted)
+        let log = self.log_of(id, partition)?;
+        let fill = log.begin_fill(log.hole_at(Offset(hole.start))?, false);
+        let is_guess = fill.anchor_offset().is_some();
+        (is_guess || self.is_compacted(partition)).then_some(Hopeless::Unconfirmed)
     }
 
     fn has_failed_repair(&self, id: NodeId, partition: Partition) -> bool {

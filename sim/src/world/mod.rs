@@ -397,6 +397,10 @@ impl World {
                 self.lines.trace(self.now, Lane::Fault, || {
                     format!("node {}: {what}", node.id)
                 });
+                // A starting node replaces an inventory that it cannot read, and with it the trace.
+                if let Some(loss) = &mut self.observer.losses[index(node.id)] {
+                    loss.is_traceless |= !node.ready && what.ends_with(ottla_log::inventory::FILE);
+                }
                 self.fault_log
                     .record_for(node.id, self.now, Entry::Failed { what });
             }

@@ -535,6 +535,30 @@ fn hole_with_guessed_epochs_is_not_final_while_a_lagging_replica_has_it() {
 }
 
 #[test]
+fn follower_truncates_at_a_torn_write_that_its_leader_has_compacted() {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.broker(2, "a");
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    world.cluster.config("t", "cleanup.policy", "compact");
+    world.cluster.elect(1, 0, 2);
+    world.cluster.isr(1, 0, &[2]);
+    let mut world = world.up();
+    let mut leader = without(&[3, 4, 5, 6, 7, 8]);
+    for (offset, batch) in leader.clone() {
+        give(&mut world, offset, |it| it.records = batch);
+    }
+    let (mut disk, cluster) = end(world, false);
+    flip(&mut disk, 1);
+    let mut world = start(disk, cluster, false);
+    assert_eq!(world.holes(), [(1, 2)]);
+    leader.insert(1, led(1, 1, &["another size"]));
+    world.serve_repairs(5, &[(2, &leader)]);
+    assert_eq!(world.placed, [], "the replica is not lost");
+    assert_eq!(world.holes(), []);
+    assert_eq!(world.replica().assigned, Offset(1));
+}
+
+#[test]
 fn acks_all_is_rejected_while_a_skipped_hole_may_return() {
     let mut world = leader_after(|it| remove_segment(it, 3), false);
     let produce = |world: &mut World, acks| {

@@ -328,8 +328,12 @@ impl CommittedLog {
         let mut moved = cursor.clone();
         for batch in moved.read(media, &self.dir, required.to) {
             let (base, found) = (batch.header.base_offset, Stamp::of(&batch.header));
+            // A filler may replace batches that compaction has removed on another replica.
+            let is_empty = batch.header.records_count == 0 && !batch.header.has_producer_id();
+            let is_gap = required.compacted && is_empty;
             let matches = |it: &Stamp| {
-                (it.next_offset, it.leader_epoch) == (found.next_offset, found.leader_epoch)
+                (is_gap || it.next_offset == found.next_offset)
+                    && it.leader_epoch == found.leader_epoch
                     && (required.compacted || it.crc == found.crc)
             };
             let committed = self.batches.get(&base);
