@@ -9,7 +9,7 @@
 //! A record has the lowest version whose readers understand it, so an earlier release keeps
 //! running until a statement uses something that it would misread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use crate::clauses::{OnError, QueryOptions};
 use crate::error::{Error, Result};
 use crate::iceberg::Iceberg;
 use crate::name::Name;
-use crate::relation::Relation;
+use crate::relation::{Kind, Relation};
 use crate::sink_tables::SinkTables;
 use crate::statement::{Control, Sink};
 use crate::swap::Swap;
@@ -216,6 +216,12 @@ impl Query {
     /// The properties of a sink that writes an Iceberg table.
     pub fn iceberg(&self) -> Option<&Iceberg> {
         self.sink.as_ref()?.iceberg.as_ref()
+    }
+
+    /// Whether it joins a stream with a table.
+    pub fn looks_up(&self) -> bool {
+        let has = |kind| self.sources.iter().any(|it| it.kind == kind);
+        has(Kind::Stream) && has(Kind::Table)
     }
 
     pub(crate) fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
@@ -442,6 +448,28 @@ impl Catalog {
             .queries()
             .filter(|it| it.name != relation.name && it.uses(relation));
         users.map(|it| it.name.as_str()).collect()
+    }
+
+    /// Whether the order and the intermediate rows of a query's output can change the results of
+    /// later queries. A join of a stream with a table sees each version of a row, and so does a
+    /// query that reads a table's topic as a stream.
+    pub fn depends_on_history_of(&self, writer: &Query) -> bool {
+        let mut reached = BTreeSet::from([&writer.output.topic]);
+        let mut pending = vec![&writer.output];
+        while let Some(written) = pending.pop() {
+            for reader in self.queries() {
+                for source in reader.sources.iter().filter(|it| it.topic == written.topic) {
+                    let reads_changes = (written.kind, source.kind) == (Kind::Table, Kind::Stream);
+                    if reader.looks_up() || reads_changes {
+                        return true;
+                    }
+                    if reached.insert(&reader.output.topic) {
+                        pending.push(&reader.output);
+                    }
+                }
+            }
+        }
+        false
     }
 
     /// Like `users`, for the relation with this exact name, if there is one.

@@ -354,6 +354,7 @@ fn sink_difference(previous: &Query, query: &Query) -> Option<&'static str> {
 fn continue_from(previous: &Query, query: &mut Query) {
     query.id.clone_from(&previous.id);
     query.options.start = previous.options.start;
+    query.options.preload_until_ms = previous.options.preload_until_ms;
     query.start_offsets.clone_from(&previous.start_offsets);
     query.narrower.clone_from(&previous.narrower);
     if let Some((old, new)) = previous.iceberg().zip(query.iceberg_mut()) {

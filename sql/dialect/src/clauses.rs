@@ -108,6 +108,10 @@ pub struct QueryOptions {
     pub preload: bool,
     /// The session's `auto.offset.reset` when the query was created.
     pub start: Start,
+    /// The wall clock of the statement that created a join of a stream with a table. `PRELOAD`
+    /// ends at a newer row, so the result is the same however late a worker starts the query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preload_until_ms: Option<i64>,
 }
 
 impl Default for QueryOptions {
@@ -117,6 +121,7 @@ impl Default for QueryOptions {
             idle_timeout_ms: Some(10_000),
             preload: true,
             start: Start::Earliest,
+            preload_until_ms: None,
         }
     }
 }

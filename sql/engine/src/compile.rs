@@ -18,7 +18,7 @@ use crate::input::Source;
 use crate::join::{Join, MAX_JOINS, Side};
 use crate::merge::{Rules, key_columns};
 use crate::operators::{Last, Operators};
-use crate::options::Limits;
+use crate::options::Options;
 use crate::shape::{Shape, arrays, columns};
 use crate::stateless::{Explode, Filter, Select};
 use crate::upserts::{SHOWN_LAYOUT, Upserts};
@@ -39,7 +39,7 @@ struct Compiler<'a> {
     state: &'a SessionState,
     plan: &'a StreamingPlan,
     shape: Shape<'a>,
-    limits: &'a Limits,
+    options: &'a Options,
     layout: Vec<String>,
     fingerprint: Fingerprint,
 }
@@ -47,7 +47,7 @@ struct Compiler<'a> {
 pub(crate) fn compile(
     state: &SessionState,
     plan: &StreamingPlan,
-    limits: &Limits,
+    options: &Options,
 ) -> Result<Compiled> {
     let shape = Shape::of(plan)?;
     if MAX_JOINS < shape.joins.len() {
@@ -60,7 +60,7 @@ pub(crate) fn compile(
         state,
         plan,
         shape,
-        limits,
+        options,
         layout,
         fingerprint,
     };
@@ -75,7 +75,7 @@ pub(crate) fn compile(
         schema: plan.output.schema(),
         keeps_null_values: !plan.output.topic.is_empty(),
     };
-    let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind);
+    let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind, options);
     let rules = sources.iter().map(rules).collect();
     Ok(Compiled {
         key_places: places(plan, &compiler.shape, &sources),
@@ -115,7 +115,7 @@ impl Compiler<'_> {
                     .iter()
                     .position(|it| Some(&it.name) == time),
             );
-            if Rules::new(self.plan, &self.shape, relation.kind).needs_time {
+            if Rules::new(self.plan, &self.shape, relation.kind, self.options).needs_time {
                 // With `ROWTIME`, the decoder rejects a record without a valid time.
                 needed.insert(end - start - 4);
             }
@@ -258,7 +258,7 @@ impl Compiler<'_> {
         (self.fingerprint).add_grouping(self.plan, self.shape.aggregate.is_some());
         if let Some(node) = self.shape.aggregate {
             let rest = (self.filter(self.shape.having)?, self.select(true)?);
-            let aggregate = Aggregate::new(self.state, self.plan, node, rest, self.limits)?;
+            let aggregate = Aggregate::new(self.state, self.plan, node, rest, self.options)?;
             self.describe_aggregate(node, aggregate.signature()?)?;
             return Ok(Last::Aggregate(Box::new(aggregate)));
         }
@@ -268,7 +268,7 @@ impl Compiler<'_> {
                 .extend(has_filter.then(|| SHOWN_LAYOUT.to_owned()));
             return Ok(Last::Table(
                 self.select(true)?,
-                Box::new(Upserts::new(has_filter, self.limits)),
+                Box::new(Upserts::new(has_filter, self.options)),
             ));
         }
         Ok(Last::Stream(self.select(false)?))

@@ -92,7 +92,7 @@ impl Dataflow {
             layout,
             fingerprint,
             key_places,
-        } = compile(state, plan, &options.limits)?;
+        } = compile(state, plan, options)?;
         Ok(Dataflow {
             merge: Merge::new(sources, rules, &plan.options),
             delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
@@ -322,6 +322,23 @@ impl Dataflow {
         self.merge.confirm_promise(id, watermark_ms, end);
     }
 
+    /// Whether the query is a join whose result depends on how far the writers of its sources are.
+    pub fn needs_horizon(&self) -> bool {
+        self.merge.rules.iter().any(|it| it.needs_horizon)
+    }
+
+    /// Holds back the rows from an offset on, and with them all later rows of the merge. Move it
+    /// once the ends in `set_progress` include all that the writers make of the input that existed
+    /// with those rows. `None` means that no ends have done so yet, so `PRELOAD` cannot finish.
+    pub fn set_horizon(&mut self, id: PartitionId, offset: Option<i64>) {
+        self.merge.set_horizon(id, offset);
+    }
+
+    /// Whether the rows before the offsets have had all their immediate effects on the output.
+    pub fn is_settled(&self) -> bool {
+        !self.is_unfinished
+    }
+
     /// The event time that the output has reached. Call it directly after `checkpoint`, and report
     /// it only once that has committed.
     pub fn output_time(&self, disorder: &Disorder) -> OutputTime {
@@ -439,6 +456,10 @@ impl Dataflow {
             status.watermark_ms = Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN);
             status.watermark_partition = self.merge.watermark_partition();
             status.is_held_by_writers = self.merge.is_held_by_writers();
+        }
+        if let Some(awaited) = self.merge.awaited {
+            status.watermark_partition = Some(awaited);
+            status.is_held_by_writers = true;
         }
         status
     }

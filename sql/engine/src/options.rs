@@ -5,6 +5,9 @@
 pub struct Options {
     /// Whether checkpoints contain state entries. A push query needs none.
     pub is_durable: bool,
+    /// The result of `Catalog::depends_on_history_of`. A table then emits every change in the
+    /// order of its input, instead of the last change of each key at a checkpoint.
+    pub keeps_history: bool,
     /// The limits of the query.
     pub limits: Limits,
 }

@@ -1,5 +1,6 @@
 //! The output of a query over tables without an aggregate. It emits the last change of each key at
-//! the next checkpoint, or earlier if the changes take too much memory.
+//! the next checkpoint, or earlier if the changes take too much memory. A query that keeps its
+//! history emits all changes.
 
 use std::collections::HashMap;
 
@@ -7,7 +8,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::error::Result;
 use crate::headers::HeadersByRecord;
-use crate::options::Limits;
+use crate::options::Options;
 use crate::output::Output;
 use crate::rows::{Change, Rows};
 use crate::store::{FIRST_SLAB, Key, Map};
@@ -20,6 +21,7 @@ pub(crate) struct Upserts {
     pending_headers: HeadersByRecord,
     pending_bytes: usize,
     max_pending_bytes: usize,
+    keeps_history: bool,
     /// The keys that the output has, if `tracks_keys`. The other keys need no tombstone.
     pub(crate) shown: Map,
     /// Whether the query had a `WHERE` clause when its state was new.
@@ -27,12 +29,13 @@ pub(crate) struct Upserts {
 }
 
 impl Upserts {
-    pub(crate) fn new(has_filter: bool, limits: &Limits) -> Upserts {
+    pub(crate) fn new(has_filter: bool, options: &Options) -> Upserts {
         Upserts {
             pending: Vec::new(),
             pending_headers: HeadersByRecord::default(),
             pending_bytes: 0,
-            max_pending_bytes: limits.held_bytes(),
+            max_pending_bytes: options.limits.held_bytes(),
+            keeps_history: options.keeps_history,
             shown: Map::new(FIRST_SLAB),
             tracks_keys: has_filter,
         }
@@ -88,7 +91,8 @@ impl Upserts {
         for (batch, mut rows) in pending.into_iter().enumerate() {
             for (row, tag) in rows.tags.iter_mut().enumerate() {
                 let key = keys[batch].key(row);
-                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values())? {
+                let is_replaced = !self.keeps_history && last[key] != (batch, row);
+                if is_replaced || !self.is_needed(Key::new(key), tag.has_values())? {
                     tag.change = Change::Skip;
                 }
             }

@@ -6,6 +6,7 @@
 
 use ottla_client::ErrorCode;
 use ottla_client::admin::{DeleteTopic, TopicDescription};
+use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{
     Catalog, Change, Control, Declare, Destination, DropObject, Edit, Kind, Name, Persist, Query,
     Relation, Sink, Start, StartOffsets, Statement, StreamingPlan,
@@ -195,6 +196,9 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     let is_new = catalog.queries().all(|it| it.id != query.id);
     if is_new && query.options.start == Start::Latest {
         start_at_ends(task, query, &topics).await?;
+    }
+    if is_new && query.looks_up() {
+        query.options.preload_until_ms = Some(now_ms());
     }
     let object = match &statement.into {
         Destination::New(kind) => {

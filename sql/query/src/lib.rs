@@ -59,6 +59,6 @@ pub use resources::Resources;
 pub use service::Service;
 pub use session::{Events, Session};
 pub use sources::sample_topic;
-pub use status::{QueryReport, QueryState, QueryStatus};
+pub use status::{InputOffsets, QueryReport, QueryState, QueryStatus};
 pub use threads::runtime;
-pub use writers::{WriterWatch, Writers, writes_row_time};
+pub use writers::{Holder, Reported, Upstream, WriterWatch, Writers, writes_row_time};

@@ -37,9 +37,9 @@ pub(crate) async fn run(
     let mut dataflow = task.compile(plan)?;
     let feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
     let fields = &dataflow.schema().fields()[..plan.output.columns.len()];
-    let needs_watermark = dataflow.needs_watermark();
+    let needs_writers = dataflow.needs_watermark() || dataflow.needs_horizon();
     let mut known = Writers::default();
-    if needs_watermark {
+    if needs_writers {
         known = WriterWatch::new(&task.cluster).writers(catalog);
     }
     let (sender, writers) = watch::channel(known);
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     push.skipped.keeps_rows = push.on_error == OnError::Null;
     let result = tokio::select! {
         result = push.run() => result,
-        Err(error) = watch_writers(task, plan, &sender), if needs_watermark => Err(error),
+        Err(error) = watch_writers(task, plan, &sender), if needs_writers => Err(error),
     };
     task.warn(push.take_warnings()).await?;
     result
@@ -131,7 +131,7 @@ impl Push<'_> {
             // wait for the reader for idleness.
             let now_ms = now_ms();
             records += self.feed.pump(&mut self.dataflow, wait).await? as u64;
-            self.feed.follow(&self.writers.borrow(), &mut self.dataflow);
+            self.follow_writers().await?;
             while 0 < self.rows_left
                 && let Some(output) = self.dataflow.step(now_ms)?
             {
@@ -162,6 +162,18 @@ impl Push<'_> {
         Ok(())
     }
 
+    /// A caller that may not describe the input of the earlier queries continues without them.
+    async fn follow_writers(&mut self) -> Result {
+        let followed = self.feed.follow(&self.writers.borrow(), &mut self.dataflow);
+        if let Err(error) = followed {
+            self.writers = watch::channel(Writers::default()).1;
+            self.feed.follow(&Writers::default(), &mut self.dataflow)?;
+            let warning = format!("the query does not wait for earlier queries: {error}");
+            self.task.warn([warning]).await?;
+        }
+        Ok(())
+    }
+
     fn take_warnings(&mut self) -> Vec<String> {
         for (topic, fields) in self.feed.unknown_fields() {
             self.skipped.add_unknown_fields(topic, fields);
@@ -182,7 +194,7 @@ impl Push<'_> {
 
     /// Reports a writer of a source that holds the watermark back because it is not running.
     fn writer_warning(&mut self) -> Option<String> {
-        let holder = self.writers.borrow().holder(&self.dataflow, now_ms());
+        let holder = self.feed.holder(&self.writers.borrow(), &self.dataflow);
         let stopped = holder.filter(|it| !it.is_running).map(|it| it.to_string());
         let is_new = std::mem::replace(&mut self.stopped_writer, stopped.clone()) != stopped;
         let warning = format!("the watermark waits for query {}", stopped?);

@@ -40,8 +40,8 @@ impl Replay {
         ranges: &[Range<i64>],
     ) -> Result<Replay> {
         let options = Options {
-            is_durable: false,
             limits: resources.limits().engine(),
+            ..Options::default()
         };
         let mut dataflow = Dataflow::compile(&resources.state()?, plan, &options)?;
         dataflow.emit_all_tombstones();

@@ -140,6 +140,7 @@ pub(crate) fn reports<'a>(
     let report = |query: &Query| {
         let mut status = statuses.remove(&query.id).unwrap_or_default();
         status.output_time = None;
+        status.input_offsets = None;
         match (query.paused, status.state) {
             (true, _) => status.state = QueryState::Paused,
             (false, QueryState::Paused) => status.state = QueryState::Waiting,

@@ -78,7 +78,13 @@ pub struct QueryStatus {
     /// The event time that its committed output has reached. It is only for the output's readers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output_time: Option<OutputTime>,
+    /// The input whose results it has committed. It is only for the output's readers too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub input_offsets: Option<InputOffsets>,
 }
+
+/// The next offset in each partition, by the id of the topic.
+pub type InputOffsets = BTreeMap<String, Vec<i64>>;
 
 /// A persistent query with its status: an element of the response to `GET /queries`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

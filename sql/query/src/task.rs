@@ -50,8 +50,8 @@ impl Task {
     /// Compiles a dataflow that stores no state.
     pub(crate) fn compile(&self, plan: &StreamingPlan) -> Result<Dataflow> {
         let options = Options {
-            is_durable: false,
             limits: self.resources.limits().engine(),
+            ..Options::default()
         };
         Ok(Dataflow::compile(&self.resources.state()?, plan, &options)?)
     }

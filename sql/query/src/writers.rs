@@ -3,7 +3,7 @@
 //! The catalog names the writers, and the status topic has their [`OutputTime`]. An old report stays
 //! true, so a writer that is paused, has failed or has crashed holds its readers where it stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ottla_client::{Consumer, Polled, Recovery, Start, TopicPartition};
@@ -14,25 +14,66 @@ use ottla_sql_formats::Record;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::reader::POLL_RECORDS;
-use crate::status::{QueryState, QueryStatus};
+use crate::status::{InputOffsets, QueryState, QueryStatus};
 
 /// A running query reports every second. After this time without a report, it counts as stopped.
 const MAX_REPORT_AGE_MS: i64 = 5000;
 
 /// The writers of each topic at one moment.
 #[derive(Default)]
-pub struct Writers(BTreeMap<String, Vec<Writer>>);
+pub struct Writers {
+    by_topic: BTreeMap<String, Vec<Writer>>,
+    /// The topics that a persistent query joins.
+    joined: BTreeSet<String>,
+}
+
+/// The part of a query's status that concerns the readers of its output.
+#[derive(Clone, Default)]
+pub struct Reported {
+    /// What the query is doing.
+    pub state: QueryState,
+    /// The event time that its output has reached.
+    pub time: Option<OutputTime>,
+    /// The input whose results it has committed.
+    pub offsets: Option<InputOffsets>,
+}
+
+/// A topic whose records reach a query through other queries.
+pub struct Upstream<'a> {
+    /// The name of the topic.
+    pub topic: &'a str,
+    /// The queries on those paths that read it.
+    readers: Vec<&'a Writer>,
+}
+
+impl Upstream<'_> {
+    /// A query that has not committed its results for the records before these offsets, if any.
+    pub fn laggard(&self, topic_id: &str, ends: &[i64], now_ms: i64) -> Option<Holder> {
+        let has_read = |reader: &Writer| {
+            let offsets = reader.offsets.as_ref().and_then(|it| it.get(topic_id));
+            let offset = |partition: usize| offsets.and_then(|it| it.get(partition).copied());
+            let mut ends = ends.iter().enumerate();
+            ends.all(|(partition, end)| *end <= offset(partition).unwrap_or(0))
+        };
+        let reader = self.readers.iter().find(|it| !has_read(it))?;
+        Some(reader.holder(now_ms))
+    }
+}
 
 struct Writer {
     name: String,
     state: QueryState,
     time: Option<OutputTime>,
+    offsets: Option<InputOffsets>,
+    /// The topics whose records cause its output. Those of a table in a join with a stream do not.
+    inputs: Vec<String>,
     /// The `TIMESTAMP` columns of its sources.
     time_columns: Vec<String>,
     writes_row_time: bool,
 }
 
-/// A writer that holds a reader's watermark back. It prints as `NAME (paused)`.
+/// A writer that holds a reader's watermark or rows back. It prints as `NAME (paused)`.
+#[derive(Clone)]
 pub struct Holder {
     name: String,
     condition: &'static str,
@@ -59,21 +100,27 @@ pub fn writes_row_time(query: &Query) -> bool {
 }
 
 impl Writers {
-    /// Adds a query, with the state and the time that it has last reported.
-    pub fn add(&mut self, query: &Query, state: QueryState, time: Option<OutputTime>) {
+    /// Adds a query, with its last report.
+    pub fn add(&mut self, query: &Query, reported: Reported) {
+        if 1 < query.sources.len() {
+            (self.joined).extend(query.sources.iter().map(|it| it.topic.clone()));
+        }
+        let causes = (query.sources.iter()).filter(|it| it.kind == query.sources[0].kind);
         let writer = Writer {
             name: query.name.clone(),
             state: if query.paused {
                 QueryState::Paused
             } else {
-                state
+                reported.state
             },
-            time,
+            time: reported.time,
+            offsets: reported.offsets,
+            inputs: causes.map(|it| it.topic.clone()).collect(),
             time_columns: time_columns(query).cloned().collect(),
             writes_row_time: writes_row_time(query),
         };
         let topic = query.output.topic.clone();
-        self.0.entry(topic).or_default().push(writer);
+        self.by_topic.entry(topic).or_default().push(writer);
     }
 
     /// Whether a query writes the relation's topic.
@@ -85,11 +132,64 @@ impl Writers {
     pub fn promise(&self, relation: &Relation, now_ms: i64) -> Promise {
         let all = self.of(relation).iter();
         let promises = all.map(|it| it.promise(relation, now_ms));
-        promises.reduce(Promise::and).unwrap_or(Promise::NO_WRITER)
+        let mut promise = promises.reduce(Promise::and).unwrap_or(Promise::NO_WRITER);
+        // A writer's first report may precede that of the delaying query before it.
+        for upstream in self.upstream([relation]) {
+            let times = upstream.readers.iter().filter_map(|it| it.time);
+            promise.delay_ms = times.fold(promise.delay_ms, |most, it| most.max(it.delay_ms));
+        }
+        promise
+    }
+
+    /// The topics from which queries derive these sources. Each follows those that it stems from.
+    pub fn upstream<'a>(
+        &self,
+        sources: impl IntoIterator<Item = &'a Relation>,
+    ) -> Vec<Upstream<'_>> {
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        for source in sources {
+            self.add_upstream(&source.topic, &mut seen, &mut found);
+        }
+        found
+    }
+
+    fn add_upstream<'a>(
+        &'a self,
+        topic: &str,
+        seen: &mut BTreeSet<&'a str>,
+        found: &mut Vec<Upstream<'a>>,
+    ) {
+        let Some((topic, writers)) = self.by_topic.get_key_value(topic) else {
+            return;
+        };
+        if !seen.insert(topic) {
+            return;
+        }
+        for writer in writers {
+            for input in &writer.inputs {
+                self.add_upstream(input, seen, found);
+                match found.iter_mut().find(|it| it.topic == input) {
+                    Some(known) => known.readers.push(writer),
+                    None => found.push(Upstream {
+                        topic: input,
+                        readers: vec![writer],
+                    }),
+                }
+            }
+        }
+    }
+
+    /// Whether a join may wait for the reports of a query.
+    pub fn is_awaited(&self, query: &Query) -> bool {
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        for topic in &self.joined {
+            self.add_upstream(topic, &mut seen, &mut found);
+        }
+        seen.contains(query.output.topic.as_str())
     }
 
     /// The writer that holds a dataflow's watermark back, if one does.
-    pub fn holder(&self, dataflow: &Dataflow, now_ms: i64) -> Option<Holder> {
+    pub(crate) fn holder(&self, dataflow: &Dataflow, now_ms: i64) -> Option<Holder> {
         let status = dataflow.status();
         if !status.is_held_by_writers {
             return None;
@@ -97,26 +197,32 @@ impl Writers {
         let relation = &dataflow.sources()[status.watermark_partition?.source].relation;
         let all = self.of(relation).iter();
         let writer = all.min_by_key(|it| it.promise(relation, now_ms).watermark_ms)?;
-        let state = writer.state(now_ms);
+        Some(writer.holder(now_ms))
+    }
+
+    fn of(&self, relation: &Relation) -> &[Writer] {
+        self.by_topic
+            .get(&relation.topic)
+            .map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Writer {
+    fn holder(&self, now_ms: i64) -> Holder {
+        let state = self.state(now_ms);
         let is_running = state == QueryState::Running;
-        let is_behind = writer.time.is_some_and(|it| !it.is_caught_up);
-        Some(Holder {
-            name: writer.name.clone(),
+        let is_behind = self.time.is_some_and(|it| !it.is_caught_up);
+        Holder {
+            name: self.name.clone(),
             condition: if is_running && is_behind {
                 "behind"
             } else {
                 state.name()
             },
             is_running,
-        })
+        }
     }
 
-    fn of(&self, relation: &Relation) -> &[Writer] {
-        self.0.get(&relation.topic).map_or(&[], Vec::as_slice)
-    }
-}
-
-impl Writer {
     fn state(&self, now_ms: i64) -> QueryState {
         let is_recent = |it: OutputTime| now_ms.saturating_sub(it.now_ms) <= MAX_REPORT_AGE_MS;
         match self.state {
@@ -176,8 +282,8 @@ impl Writer {
 pub struct WriterWatch {
     cluster: Cluster,
     consumer: Option<Consumer>,
-    /// The last reported state and time of each query, by its id.
-    reports: BTreeMap<String, (QueryState, Option<OutputTime>)>,
+    /// By the id of the query.
+    reports: BTreeMap<String, Reported>,
 }
 
 impl WriterWatch {
@@ -201,8 +307,10 @@ impl WriterWatch {
     pub fn writers(&self, catalog: &Catalog) -> Writers {
         let mut writers = Writers::default();
         for query in catalog.queries() {
-            let (state, time) = self.reports.get(&query.id).copied().unwrap_or_default();
-            writers.add(query, state, time);
+            writers.add(
+                query,
+                self.reports.get(&query.id).cloned().unwrap_or_default(),
+            );
         }
         writers
     }
@@ -241,9 +349,10 @@ impl WriterWatch {
             self.reports.remove(&id);
             return;
         };
-        let (state, time) = self.reports.entry(id).or_default();
-        *state = status.state;
-        // A new owner has no time before its first commit.
-        *time = status.output_time.or(*time);
+        let reported = self.reports.entry(id).or_default();
+        reported.state = status.state;
+        // A new owner has neither before its first commit.
+        reported.time = status.output_time.or(reported.time);
+        reported.offsets = status.input_offsets.or(reported.offsets.take());
     }
 }

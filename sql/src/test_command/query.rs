@@ -11,7 +11,10 @@ use ottla_sql_engine::{
     BadRow, Dataflow, Disorder, Input, Limits, Options, Output, OutputTime, PartitionId, Promise,
 };
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
-use ottla_sql_query::{Cancel, Python, Replacer, Writers, writes_row_time};
+use ottla_sql_query::{
+    Cancel, InputOffsets, Python, QueryState, Replacer, Reported, Upstream, Writers,
+    writes_row_time,
+};
 
 use super::command::Pace;
 use super::failure::{Failure, Outcome};
@@ -49,6 +52,8 @@ impl Environment {
 
 pub(super) struct RunningQuery {
     pub(super) query: Query,
+    /// Whether later queries depend on the history of its output.
+    pub(super) keeps_history: bool,
     plan: StreamingPlan,
     dataflow: Dataflow,
     decoders: Vec<Decoder>,
@@ -61,7 +66,7 @@ pub(super) struct RunningQuery {
     promises: Vec<Promise>,
     disorder: Disorder,
     /// As of the last commit.
-    pub(super) output_time: Option<OutputTime>,
+    output_time: Option<OutputTime>,
 }
 
 /// The relation with a query's results. A sink writes JSON to a topic whose name no other has.
@@ -78,9 +83,10 @@ pub(super) fn output_of(query: &Query) -> Relation {
     }
 }
 
-fn compile(state: &SessionState, plan: &StreamingPlan) -> Outcome<Dataflow> {
+fn compile(state: &SessionState, plan: &StreamingPlan, keeps_history: bool) -> Outcome<Dataflow> {
     let options = Options {
         is_durable: true,
+        keeps_history,
         ..Options::default()
     };
     Ok(Dataflow::compile(state, plan, &options)?)
@@ -90,13 +96,14 @@ impl RunningQuery {
     /// Starts a query. It keeps the state of `previous`, which has the same id.
     pub(super) fn start(
         query: &Query,
+        keeps_history: bool,
         previous: Option<RunningQuery>,
         env: &Environment,
     ) -> Outcome<RunningQuery> {
         let mut functions = Functions::from(query.functions.clone());
         env.start(&mut functions)?;
         let plan = plan_running(&env.state, query, functions)?;
-        let dataflow = compile(&env.state, &plan)?;
+        let dataflow = compile(&env.state, &plan, keeps_history)?;
         let disorder = previous.as_ref().map_or(Disorder::NEW, |it| it.disorder);
         let output_time = previous.as_ref().and_then(|it| it.output_time);
         let generation = previous.as_ref().map(|it| it.query.narrower.len());
@@ -134,6 +141,7 @@ impl RunningQuery {
         let query = query.clone();
         let mut running = RunningQuery {
             query,
+            keeps_history,
             plan,
             promises: vec![Promise::NO_WRITER; decoders.len()],
             dataflow,
@@ -150,7 +158,7 @@ impl RunningQuery {
 
     /// Discards the memory, and continues from the last commit.
     pub(super) fn restart(&mut self, env: &Environment) -> Outcome {
-        self.dataflow = compile(&env.state, &self.plan)?;
+        self.dataflow = compile(&env.state, &self.plan, self.keeps_history)?;
         self.restore()
     }
 
@@ -165,6 +173,42 @@ impl RunningQuery {
         Ok(())
     }
 
+    /// The status that a worker would publish. The name of a topic stands for its id.
+    pub(super) fn report(&self) -> Reported {
+        let mut offsets = InputOffsets::new();
+        let sources = self.dataflow.sources();
+        for (id, (start, _)) in &self.offsets {
+            let source = &sources[id.source].relation;
+            if source.kind != sources[0].relation.kind {
+                continue;
+            }
+            let own = self.dataflow.offset(*id).unwrap_or(*start as i64);
+            let known = offsets.entry(source.topic.clone()).or_default();
+            match known.get_mut(id.partition as usize) {
+                Some(known) => *known = own.min(*known),
+                None => known.push(own),
+            }
+        }
+        Reported {
+            state: QueryState::Running,
+            time: self.output_time,
+            offsets: Some(offsets),
+        }
+    }
+
+    /// Whether it is paused, or is a join that waits for an earlier query to read its input.
+    fn is_stopped(&self, writers: &Writers, env: &Environment) -> bool {
+        let is_behind = |upstream: &Upstream<'_>| {
+            let ends = env.topics.ends(upstream.topic).into_iter();
+            let ends: Vec<i64> = ends.map(|it| it as i64).collect();
+            upstream
+                .laggard(upstream.topic, &ends, env.now_ms)
+                .is_some()
+        };
+        let waits = || writers.upstream(&self.query.sources).iter().any(is_behind);
+        self.query.paused || (self.dataflow.needs_horizon() && waits())
+    }
+
     /// Processes all records that are waiting, and the progress of the queries that write them.
     /// Returns whether there was any.
     pub(super) fn catch_up(
@@ -173,20 +217,20 @@ impl RunningQuery {
         writers: &Writers,
         env: &mut Environment,
     ) -> Outcome<bool> {
-        if self.query.paused {
+        if self.is_stopped(writers, env) {
             return Ok(false);
         }
         let sources = self.dataflow.sources().iter();
         let promises = sources.map(|it| writers.promise(&it.relation, env.now_ms));
         let previous = std::mem::replace(&mut self.promises, promises.collect());
-        let (mut has_worked, mut restored) = (false, None);
+        let mut has_worked = false;
         while self.fetch(pace.records, env)? {
             has_worked = true;
+            let before = self.committed();
             self.commit(env)?;
-            if pace.restarts {
+            // A restart discards the rows that wait for an earlier query, and would fetch them again.
+            if pace.restarts && self.committed() != before {
                 self.restart(env)?;
-                let previous = restored.replace(self.offsets.clone());
-                assert!(previous != restored, "each commit moves an offset");
             }
         }
         // The readers of an empty stream need a first report too.
@@ -197,9 +241,21 @@ impl RunningQuery {
         Ok(has_worked)
     }
 
+    fn committed(&self) -> Vec<Option<i64>> {
+        self.offsets
+            .keys()
+            .map(|it| self.dataflow.offset(*it))
+            .collect()
+    }
+
     /// Moves the watermark forward, which closes windows.
-    pub(super) fn advance(&mut self, time_ms: i64, env: &mut Environment) -> Outcome {
-        if self.query.paused {
+    pub(super) fn advance(
+        &mut self,
+        time_ms: i64,
+        writers: &Writers,
+        env: &mut Environment,
+    ) -> Outcome {
+        if self.is_stopped(writers, env) {
             return Ok(());
         }
         let output = self.dataflow.advance_watermark(time_ms)?;

@@ -13,7 +13,7 @@ use ottla_sql_dialect::{
     Variables, plan_persistent,
 };
 use ottla_sql_formats::{Encoder, Schemas, declared_relation};
-use ottla_sql_query::{Python, QueryState, Writers};
+use ottla_sql_query::{Python, Writers};
 
 use super::assertions::{self, Expected, check_definition};
 use super::command::{Command, Pace};
@@ -250,10 +250,13 @@ impl Sandbox {
         let mut before = take(&mut self.queries);
         for query in self.catalog.queries() {
             let previous = before.iter().position(|it| it.query.id == query.id);
+            let keeps_history = self.catalog.depends_on_history_of(query);
             self.queries
                 .push(match previous.map(|it| before.swap_remove(it)) {
-                    Some(same) if same.query == *query => same,
-                    previous => RunningQuery::start(query, previous, &self.env)?,
+                    Some(same) if same.query == *query && same.keeps_history == keeps_history => {
+                        same
+                    }
+                    previous => RunningQuery::start(query, keeps_history, previous, &self.env)?,
                 });
         }
         self.queries.sort_by_key(|it| it.query.revision);
@@ -296,15 +299,20 @@ impl Sandbox {
         Ok(())
     }
 
+    fn writers(&self) -> Writers {
+        let mut writers = Writers::default();
+        for it in &self.queries {
+            writers.add(&it.query, it.report());
+        }
+        writers
+    }
+
     /// Runs all queries until none has input. Each round serves one more link of a chain.
     fn catch_up(&mut self, pace: Pace) -> Outcome {
         for _ in 0..=self.queries.len() {
             let mut has_worked = false;
             for index in 0..self.queries.len() {
-                let mut writers = Writers::default();
-                for it in &self.queries {
-                    writers.add(&it.query, QueryState::Running, it.output_time);
-                }
+                let writers = self.writers();
                 has_worked |= self.queries[index].catch_up(pace, &writers, &mut self.env)?;
             }
             if !has_worked {
@@ -331,7 +339,8 @@ impl Sandbox {
                 !outputs.any(|topic| sources.iter().any(|it| it.topic == *topic))
             };
             let next = waiting.iter().position(is_ready).unwrap_or(0);
-            self.queries[waiting.remove(next)].advance(time_ms, &mut self.env)?;
+            let writers = self.writers();
+            self.queries[waiting.remove(next)].advance(time_ms, &writers, &mut self.env)?;
             self.catch_up(Pace::EACH_RECORD)?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::log;
 use crate::worker::Worker;
 
-/// A change of the state appears within this time.
+/// A change of the state, or of the offsets that a join waits for, appears within this time.
 const TICK: Duration = Duration::from_millis(100);
 /// Other changes wait for this long, because the lag changes all the time.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +71,7 @@ impl<'a> Publisher<'a> {
                 };
                 let is_caught_up = |it: &QueryStatus| it.output_time.map(|it| it.is_caught_up);
                 status.state != last.state
+                    || (report.is_awaited && status.input_offsets != last.input_offsets)
                     || is_caught_up(&status) != is_caught_up(last)
                     || delay <= at.elapsed()
             });

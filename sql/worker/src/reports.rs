@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_sql_engine::OutputTime;
-use ottla_sql_query::{QueryState, QueryStatus};
+use ottla_sql_query::{InputOffsets, QueryState, QueryStatus};
 
 /// The condition of one query. `None` is unknown. The counters start when the worker gets the query.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +25,9 @@ pub(crate) struct Report {
     pub watermark_held_by: Option<String>,
     /// As of the last commit.
     pub output_time: Option<OutputTime>,
+    pub input_offsets: Option<InputOffsets>,
+    /// Whether a join may wait for those offsets.
+    pub is_awaited: bool,
     /// The committed bad records since the query was created.
     pub errors: Option<u64>,
     pub last_bad_record: Option<String>,
@@ -51,7 +54,14 @@ impl Report {
             watermark_partition: self.watermark_partition.clone(),
             watermark_held_by: self.watermark_held_by.clone(),
             output_time: self.output_time,
+            input_offsets: self.input_offsets.clone(),
         }
+    }
+
+    /// Records how far a committed checkpoint is. Earlier offsets stay true if it has none.
+    pub fn reach(&mut self, time: Option<OutputTime>, offsets: Option<InputOffsets>) {
+        self.output_time = time;
+        self.input_offsets = offsets.or(self.input_offsets.take());
     }
 
     /// Records that the query has stopped running, and has released its state.

@@ -140,7 +140,7 @@ impl Properties {
             on_error: on_error.unwrap_or(defaults.on_error),
             idle_timeout_ms: idle_timeout_ms.unwrap_or(defaults.idle_timeout_ms),
             preload: self.boolean("PRELOAD")?.unwrap_or(defaults.preload),
-            start: defaults.start,
+            ..defaults
         })
     }
 

@@ -13,6 +13,8 @@ pub(super) struct Groups {
     /// The groups that have closed in this step, and whether each had changed since the last
     /// checkpoint. They are already removed.
     pub(super) closed: Vec<(Slot, bool)>,
+    /// The groups that the current row has changed or replaced, if the query emits every change.
+    pub(super) touched: Option<Vec<Slot>>,
 }
 
 /// An input row.
@@ -57,7 +59,14 @@ impl Groups {
         budget.work(self.slab.key(slot).len() + self.slab.value(slot).len());
     }
 
+    pub(super) fn touch(&mut self, slot: Slot) {
+        if let Some(touched) = self.touched.as_mut().filter(|it| it.last() != Some(&slot)) {
+            touched.push(slot);
+        }
+    }
+
     pub(super) fn update(&mut self, slot: Slot, row: &Row) -> Result<()> {
+        self.touch(slot);
         self.functions
             .update(&mut self.slab, slot, row.arguments, row.index, row.time)
     }

@@ -1,6 +1,7 @@
 //! `GROUP BY` over a stream, with or without windows, or over a table. With `EMIT CHANGES`, a
 //! changed group emits at the next checkpoint, or when its window closes if that is earlier. With
-//! `EMIT FINAL`, every group emits when its window closes.
+//! `EMIT FINAL`, every group emits when its window closes. A query that keeps its history emits
+//! the groups of each row instead.
 
 mod call;
 mod distinct;
@@ -24,15 +25,15 @@ use crate::codec::{Keys, signatures, write_i64};
 use crate::conversion::{Form, Part};
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
-use crate::options::Limits;
+use crate::options::{Limits, Options};
 use crate::output::Output;
 use crate::rows::{Change, Rows, Watermarks};
 use crate::stateless::{Filter, Select};
 use crate::store::{DISTINCT, FIRST_SLAB, Index, Key, Layout, Slab};
 use fixed::FixedWindows;
-use functions::{Functions, HIDDEN, SHOWN};
+use functions::{Functions, HIDDEN, SHOWN, TIME};
 use groups::{Groups, Rejection, Row};
-use results::{Bounds, Results};
+use results::{Bounds, Emission, Results};
 use sessions::Sessions;
 use table::TableGroups;
 
@@ -57,8 +58,9 @@ impl Aggregate {
         plan: &StreamingPlan,
         node: &AggregateNode,
         (having, select): (Option<Filter>, Select),
-        limits: &Limits,
+        options: &Options,
     ) -> Result<Aggregate> {
+        let limits = &options.limits;
         let is_table = plan.sources[0].relation.kind == Kind::Table;
         let (grouping, bounds) = match plan.window {
             None if is_table => (Grouping::Table(TableGroups::new()), Bounds::None),
@@ -86,6 +88,7 @@ impl Aggregate {
                 slab,
                 functions,
                 closed: Vec::new(),
+                touched: (options.keeps_history && plan.emit == Emit::Changes).then(Vec::new),
             },
             grouping,
             results: Results {
@@ -154,6 +157,7 @@ impl Aggregate {
         }
         let arguments = &self.groups.functions.arguments(&mut rows, &mut failures)?;
         rows.report(failures, &mut output.bad_rows);
+        let mut versions = Vec::new();
         for (index, tag) in rows.tags.iter().enumerate() {
             if tag.change != Change::Skip {
                 let (key, watermark) = (Key::new(keys.key(index)), watermarks.before(tag.tick));
@@ -167,8 +171,12 @@ impl Aggregate {
                 if let Some((cause, reason)) = self.add(&rows, &row)? {
                     output.bad_rows.push(tag.bad_row(cause, reason));
                 }
+                if self.groups.touched.is_some() {
+                    self.add_versions(&mut versions, budget, output)?;
+                }
             }
         }
+        self.results.emit(&mut self.groups, &versions, output)?;
         self.close(watermarks, budget, output)?;
         self.groups.functions.sets.sweep(budget)?;
         self.groups.functions.seal_if_many(&mut self.groups.slab)
@@ -200,6 +208,40 @@ impl Aggregate {
         Ok(None)
     }
 
+    /// Copies the groups that a row has changed, so that a step evaluates their results together.
+    fn add_versions(
+        &mut self,
+        versions: &mut Vec<Emission>,
+        budget: &mut Budget,
+        output: &mut Output,
+    ) -> Result<()> {
+        let groups = &mut self.groups;
+        for slot in groups.touched.replace(Vec::new()).unwrap_or_default() {
+            groups.functions.seal(&mut groups.slab, slot)?;
+            let value = groups.slab.value(slot);
+            budget.spend(1, value.len())?;
+            let exists = !groups.slab.is_removed(slot) && !groups.functions.is_empty(value);
+            if let Grouping::Sessions(_) = self.grouping {
+                // A session's tombstone depends on the row that was emitted before it.
+                let mut emissions = Vec::new();
+                self.results
+                    .plan(&groups.slab, slot, exists, &mut emissions);
+                self.results.emit(groups, &emissions, output)?;
+                continue;
+            }
+            versions.push(Emission {
+                slot,
+                exists,
+                version: Some(value.into()),
+            });
+            if !exists {
+                // The next row starts a new group, whether or not a checkpoint removes this one.
+                write_i64(groups.slab.value_mut(slot), TIME, 0);
+            }
+        }
+        Ok(())
+    }
+
     fn close(
         &mut self,
         watermarks: &Watermarks,
@@ -219,7 +261,7 @@ impl Aggregate {
         let (closed, mut emissions) = (std::mem::take(&mut groups.closed), Vec::new());
         for &(slot, is_changed) in &closed {
             groups.functions.seal(&mut groups.slab, slot)?;
-            if is_changed || self.emit == Emit::Final {
+            if (is_changed && groups.touched.is_none()) || self.emit == Emit::Final {
                 self.results.plan(&groups.slab, slot, true, &mut emissions);
             }
         }
@@ -241,6 +283,9 @@ impl Aggregate {
         }
         if let Grouping::Table(table) = &mut self.grouping {
             table.remove_empty(groups)?;
+        }
+        if groups.touched.is_some() {
+            return Ok(());
         }
         let (slab, mut emissions) = (&groups.slab, Vec::new());
         for &slot in slab.changed() {

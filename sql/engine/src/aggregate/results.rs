@@ -28,12 +28,19 @@ pub(super) enum Bounds {
 }
 
 /// A row to emit for a group.
-#[derive(Clone, Copy)]
-pub(super) enum Emission {
-    /// The current result, or a tombstone if that fails `HAVING`.
-    Current(Slot),
-    /// The tombstone of the last emitted row.
-    Tombstone(Slot),
+pub(super) struct Emission {
+    pub(super) slot: Slot,
+    /// True for the result, or a tombstone if that fails `HAVING`. False for the tombstone of the
+    /// last emitted row.
+    pub(super) exists: bool,
+    /// The group's value, if it may change again before the emission.
+    pub(super) version: Option<Box<[u8]>>,
+}
+
+impl Emission {
+    fn value<'a>(&'a self, slab: &'a Slab) -> &'a [u8] {
+        self.version.as_deref().unwrap_or(slab.value(self.slot))
+    }
 }
 
 pub(super) struct Results {
@@ -65,11 +72,16 @@ impl Results {
         emissions: &mut Vec<Emission>,
     ) {
         let shown = read_i64(slab.value(slot), SHOWN);
+        let emission = |exists| Emission {
+            slot,
+            exists,
+            version: None,
+        };
         if shown != HIDDEN && (!exists || shown != self.window(slab, slot).1) {
-            emissions.push(Emission::Tombstone(slot));
+            emissions.push(emission(false));
         }
         if exists {
-            emissions.push(Emission::Current(slot));
+            emissions.push(emission(true));
         }
     }
 
@@ -83,11 +95,10 @@ impl Results {
             let mut failures = Vec::new();
             let mut rows = self.keys(&groups.slab, emissions)?;
             let keys = rows.columns.clone();
-            let value = |it: &Emission| match it {
-                Emission::Current(slot) => Some(groups.slab.value(*slot)),
-                Emission::Tombstone(_) => None,
-            };
-            let values: Vec<_> = emissions.iter().map(value).collect();
+            let values = emissions
+                .iter()
+                .map(|it| it.exists.then(|| it.value(&groups.slab)));
+            let values: Vec<_> = values.collect();
             rows.columns
                 .extend(groups.functions.evaluate(&values, &mut failures)?);
             if !self.select.values.keeps_failed_rows() {
@@ -104,7 +115,7 @@ impl Results {
                     .push(rows.tags[row].bad_row(Cause::Failed, reason));
             }
             for (tag, emission) in rows.tags.iter_mut().zip(emissions) {
-                let (Emission::Current(slot) | Emission::Tombstone(slot)) = *emission;
+                let slot = emission.slot;
                 let end = self.window(&groups.slab, slot).1;
                 let value = groups.slab.value_mut(slot);
                 if tag.change == Change::Delete && read_i64(value, SHOWN) == HIDDEN {
@@ -130,11 +141,11 @@ impl Results {
         let mut keys = Decoder::new(&self.key_types);
         let (mut tags, mut starts, mut ends) = (Vec::new(), Vec::new(), Vec::new());
         for emission in emissions {
-            let (Emission::Current(slot) | Emission::Tombstone(slot)) = *emission;
-            let ((start, end), value) = (self.window(slab, slot), slab.value(slot));
-            let (change, end) = match emission {
-                Emission::Current(_) => (Change::Insert, end),
-                Emission::Tombstone(_) => (Change::Delete, read_i64(value, SHOWN)),
+            let slot = emission.slot;
+            let ((start, end), value) = (self.window(slab, slot), emission.value(slab));
+            let (change, end) = match emission.exists {
+                true => (Change::Insert, end),
+                false => (Change::Delete, read_i64(value, SHOWN)),
             };
             // A tombstone has the time of the session that it deletes, which may have grown since.
             let time = match self.bounds {

@@ -84,6 +84,7 @@ impl Sessions {
         });
         if let Some(later) = later {
             functions.merge(slab, slot, later)?;
+            groups.touch(later);
         }
         groups.update(slot, row)?;
         Ok(None)

@@ -37,6 +37,7 @@ impl TableGroups {
             groups
                 .functions
                 .retract(&mut groups.slab, slot, contribution, row.time)?;
+            groups.touch(slot);
         }
         if !exists {
             return self.members.set(member, None);

@@ -97,8 +97,11 @@ impl Clock {
         self.idle_at_ms = Some(now_ms.max(last));
     }
 
-    /// Moves the watermark as if all partitions had reached this time.
+    /// Moves the watermark as if all partitions without queued rows had reached this time.
     pub(super) fn advance(&mut self, partitions: &mut [Partition], watermark_ms: i64) {
+        let waiting =
+            (partitions.iter()).filter(|it| it.rules.sets_watermark && !it.chunks.is_empty());
+        let watermark_ms = waiting.fold(watermark_ms, |least, it| least.min(it.reached_ms(true)));
         self.is_restored &= watermark_ms <= self.watermark_ms;
         self.find_limit(partitions, false);
         self.raise(watermark_ms);
@@ -118,7 +121,8 @@ impl Clock {
     fn find_limit(&mut self, partitions: &mut [Partition], looks_ahead: bool) {
         self.limit_ms = i64::MAX;
         self.waking.follow_reports(partitions);
-        for (index, partition) in partitions.iter_mut().enumerate() {
+        let all = partitions.iter_mut().enumerate();
+        for (index, partition) in all.filter(|(_, it)| it.rules.sets_watermark) {
             let reached_ms = partition.reached_ms(looks_ahead);
             let promised_ms = partition.hold.limit(partition.progress.offset, reached_ms);
             let limit_ms = promised_ms.min(self.waking.limit(partition).max(self.watermark_ms));

@@ -2,6 +2,10 @@
 //! Ties go to tables, then to the earlier source and the lower partition. The merge waits for a
 //! partition with unread records, so the sequence does not depend on the timing of fetches.
 //! Only a query without a window or join passes over a partition that cannot be fetched.
+//!
+//! A topic that a query writes can be at its end although older rows will follow: the writer may
+//! be behind, or may hold rows back as an outer join does. A join waits for the first with a
+//! *horizon*, and for the second with the writer's promise.
 
 mod activity;
 mod clock;
@@ -25,9 +29,9 @@ use crate::codec::Keys;
 use crate::error::{Error, Result};
 use crate::headers::HeadersByRecord;
 use crate::input::{Input, PartitionId, Source};
-use crate::output::{BadRow, Position};
+use crate::output::BadRow;
 use crate::promise::{Delay, Disorder, OutputTime, Promise};
-use crate::rows::{Change, Rows, Tag, Watermarks, unused};
+use crate::rows::{Rows, Tag, Watermarks, unused};
 use crate::store::Writer;
 use clock::Clock;
 use partition::{Chunk, Head, Partition};
@@ -47,6 +51,8 @@ pub(crate) struct Merge {
     forgotten: Vec<PartitionId>,
     preloads: bool,
     clock: Clock,
+    /// The partition for whose held rows the last step has waited.
+    pub(crate) awaited: Option<PartitionId>,
 }
 
 /// The input of one step.
@@ -77,6 +83,7 @@ impl Merge {
             forgotten: Vec::new(),
             preloads: options.preload && has_stream,
             clock: Clock::new(options.idle_timeout_ms),
+            awaited: None,
         }
     }
 
@@ -133,9 +140,12 @@ impl Merge {
 
     pub(crate) fn set_promise(&mut self, id: PartitionId, promise: Promise) {
         let index = self.add(id);
-        if self.rules[id.source].sets_watermark {
-            self.partitions[index].hold.set_promise(promise);
-        }
+        self.partitions[index].hold.set_promise(promise);
+    }
+
+    pub(crate) fn set_horizon(&mut self, id: PartitionId, offset: Option<i64>) {
+        let index = self.add(id);
+        self.partitions[index].set_horizon(offset);
     }
 
     pub(crate) fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {
@@ -224,6 +234,7 @@ impl Merge {
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Merged>> {
         self.advance_offsets(bad_rows);
+        self.partitions.iter_mut().for_each(Partition::check_load);
         // The first tick has no row. It stands for the passing of time.
         let mut watermarks = vec![self.clock.watermark_ms];
         (self.clock).on_step(&mut self.partitions, now_ms, is_nearly_full);
@@ -235,6 +246,7 @@ impl Merge {
             &mut watermarks,
         );
         self.advance_offsets(bad_rows);
+        self.partitions.iter_mut().for_each(Partition::check_load);
         if watermarks.len() == 2 && watermarks[0] == watermarks[1] {
             return Ok(None);
         }
@@ -247,6 +259,23 @@ impl Merge {
             .for_each(|it| it.advance_offset(bad_rows));
     }
 
+    /// The partitions by the time of their next rows, or `None` if one of those is unknown. A
+    /// partition whose writers hold rows back has the least time that those can have.
+    fn heads(&mut self, is_loading: bool) -> Option<BinaryHeap<Reverse<(i64, bool, usize)>>> {
+        let mut heads = BinaryHeap::new();
+        for (index, partition) in self.partitions.iter_mut().enumerate() {
+            let time = match partition.head(is_loading) {
+                _ if is_loading && partition.progress.is_loaded => None,
+                Head::Row(time) => Some(time),
+                Head::Unread => return None,
+                Head::End if is_loading => None,
+                Head::End => partition.held_since_ms(),
+            };
+            heads.extend(time.map(|it| Reverse((it, partition.rules.is_stream, index))));
+        }
+        Some(heads)
+    }
+
     fn pick(
         &mut self,
         max_rows: usize,
@@ -255,15 +284,10 @@ impl Merge {
     ) -> Vec<Picked> {
         let mut picked: Vec<Picked> = self.sources.iter().map(|_| Picked::default()).collect();
         let is_loading = self.partitions.iter().any(|it| !it.progress.is_loaded);
-        let mut heads = BinaryHeap::new();
-        for (index, partition) in self.partitions.iter().enumerate() {
-            match partition.head(is_loading) {
-                _ if is_loading && partition.progress.is_loaded => {}
-                Head::Row(time) => heads.push(Reverse((time, partition.rules.is_stream, index))),
-                Head::Unread => return picked,
-                Head::End => {}
-            }
-        }
+        self.awaited = None;
+        let Some(mut heads) = self.heads(is_loading) else {
+            return picked;
+        };
         // The place of each partition's first chunk in `Picked::chunks`.
         let mut places = vec![None; self.partitions.len()];
         for tick in 1..=max_rows as u32 {
@@ -273,30 +297,24 @@ impl Merge {
             let Some(mut head) = heads.peek_mut() else {
                 break;
             };
-            let Reverse((_, is_stream, index)) = *head;
+            let Reverse((_, _, index)) = *head;
+            if self.partitions[index].chunks.is_empty() {
+                let has_rows = self.partitions.iter().any(|it| !it.chunks.is_empty());
+                self.awaited = has_rows.then_some(self.partitions[index].id);
+                break;
+            }
             let partition = &mut self.partitions[index];
+            if !is_loading && !partition.is_within_horizon() {
+                break;
+            }
             let (id, chunk, row) = (partition.id, &partition.chunks[0], partition.row);
             let picked = &mut picked[id.source];
             let place = *places[index].get_or_insert_with(|| {
                 picked.chunks.push(chunk.clone());
                 picked.chunks.len() - 1
             });
-            let change = match (chunk.tombstones.value(row), is_stream) {
-                (false, _) => Change::Insert,
-                (true, true) => Change::NullValue,
-                (true, false) => Change::Delete,
-            };
-            let origin = Some(Position {
-                id,
-                offset: chunk.offsets[row],
-            });
             picked.rows.push((place, row));
-            picked.tags.push(Tag {
-                tick,
-                change,
-                time: chunk.times[row],
-                origin,
-            });
+            picked.tags.push(partition.tag(tick));
             if partition.pop() {
                 places[index] = None;
             }
@@ -305,7 +323,10 @@ impl Merge {
             match partition.head(is_loading) {
                 Head::Row(time) => head.0.0 = time,
                 Head::Unread => break,
-                Head::End => _ = PeekMut::pop(head),
+                Head::End => match partition.held_since_ms().filter(|_| !is_loading) {
+                    Some(time) => head.0.0 = time,
+                    None => _ = PeekMut::pop(head),
+                },
             }
         }
         picked

@@ -17,6 +17,7 @@ use crate::headers::HeadersByRecord;
 use crate::input::{Headers, Input, PartitionId};
 use crate::output::{BadRow, Cause, Position};
 use crate::promise::MAX_FUTURE_MS;
+use crate::rows::{Change, Tag};
 use crate::store::{PARTITION, Writer};
 
 /// The rows of one `Input`.
@@ -64,8 +65,11 @@ pub(super) struct Partition {
     /// The offset after the queued records.
     position: Option<i64>,
     end: Option<i64>,
-    /// The first end that the caller reported.
+    /// The first end that the caller reported with a horizon.
     load_until: Option<i64>,
+    /// The offset from which rows wait for the queries that write the sources. See
+    /// `Dataflow::set_horizon`.
+    horizon: Option<i64>,
     /// Whether its unread records cannot be fetched now, and the merge continues without them.
     is_passed_over: bool,
     /// The last wall clock at which the query has read a row that moves the watermark.
@@ -94,6 +98,7 @@ impl Partition {
             position: None,
             end: None,
             load_until: None,
+            horizon: Some(i64::MAX),
             is_passed_over: false,
             read_ms: i64::MIN,
             activity: Activity::default(),
@@ -174,10 +179,41 @@ impl Partition {
     pub(super) fn set_progress(&mut self, position: i64, end: Option<i64>) {
         self.position = self.position.max(Some(position));
         self.end = end;
-        self.load_until = self.load_until.or(end);
+        self.set_horizon(self.horizon);
         if !self.has_read(end) {
             self.activity.on_unread_records();
         }
+    }
+
+    pub(super) fn set_horizon(&mut self, horizon: Option<i64>) {
+        self.horizon = horizon;
+        self.load_until = horizon.and(self.load_until.or(self.end));
+    }
+
+    /// Whether the next row, which must exist, is before the horizon.
+    pub(super) fn is_within_horizon(&self) -> bool {
+        Some(self.chunks[0].offsets[self.row]) < self.horizon
+    }
+
+    /// Ends the load at its last offset, or at a row that is newer than the query.
+    pub(super) fn check_load(&mut self) {
+        let has_read_all = self.load_until.is_some() && self.load_until <= self.progress.offset;
+        self.progress.is_loaded |= has_read_all || self.has_newer_row();
+    }
+
+    /// The time of an early row does not show when it was written.
+    fn has_newer_row(&self) -> bool {
+        let is_newer = |chunk: &Arc<Chunk>| {
+            self.rules.preload_until_ms < chunk.times[self.row] && !chunk.is_early(self.row)
+        };
+        self.chunks.front().is_some_and(is_newer)
+    }
+
+    /// The least time of the rows that the writers of a drained partition still hold back, if they
+    /// hold any and the merge must wait for them.
+    pub(super) fn held_since_ms(&mut self) -> Option<i64> {
+        let is_awaited = self.rules.needs_held_rows && 0 < self.hold.promise.delay_ms;
+        is_awaited.then(|| (self.hold).limit(self.position, self.progress.greatest_ms))
     }
 
     pub(super) fn set_blocked(&mut self, is_blocked: bool) {
@@ -246,7 +282,8 @@ impl Partition {
                 Head::Unread
             };
         };
-        if is_loading && until.is_some_and(|it| it <= chunk.offsets[self.row]) {
+        let is_past_end = until.is_some_and(|it| it <= chunk.offsets[self.row]);
+        if is_loading && (is_past_end || self.has_newer_row()) {
             return Head::End;
         }
         // A fast clock must not keep the table's later updates from the stream's rows.
@@ -254,6 +291,26 @@ impl Partition {
             return Head::Row(i64::MIN);
         }
         Head::Row(chunk.times[self.row])
+    }
+
+    /// The tag of the next row.
+    pub(super) fn tag(&self, tick: u32) -> Tag {
+        let chunk = &self.chunks[0];
+        let change = match (chunk.tombstones.value(self.row), self.rules.is_stream) {
+            (false, _) => Change::Insert,
+            (true, true) => Change::NullValue,
+            (true, false) => Change::Delete,
+        };
+        let origin = Some(Position {
+            id: self.id,
+            offset: chunk.offsets[self.row],
+        });
+        Tag {
+            tick,
+            change,
+            time: chunk.times[self.row],
+            origin,
+        }
     }
 
     /// Moves past the next row, and returns true if that ends its chunk.
@@ -287,7 +344,6 @@ impl Partition {
             .map(|it| it.offsets[self.row])
             .or(self.position);
         self.progress.offset = offset;
-        self.progress.is_loaded |= self.load_until.is_some() && self.load_until <= offset;
         while let Some((offset, reason)) = self.undecodable.pop_front_if(|it| Some(it.0) < offset) {
             self.queued_bytes -= reason.len();
             let position = Some(Position {

@@ -2,6 +2,7 @@
 
 use ottla_sql_dialect::{JoinKind, Kind, StreamingPlan};
 
+use crate::options::Options;
 use crate::shape::Shape;
 
 /// The rules for the partitions of one source.
@@ -15,6 +16,13 @@ pub(crate) struct Rules {
     pub(crate) needs_time: bool,
     /// Whether the merge waits for it during an open transaction or an outage.
     pub(super) needs_order: bool,
+    /// Whether the order of its rows among those of the other sources can change a result, so that
+    /// the merge waits for the rows that its writers hold back.
+    pub(super) needs_held_rows: bool,
+    /// Whether the merge waits until the writers of all sources have read their own input.
+    pub(crate) needs_horizon: bool,
+    /// The time of the newest row that `PRELOAD` takes.
+    pub(super) preload_until_ms: i64,
     /// Whether a record with a null value is no row.
     pub(super) skips_null_values: bool,
     /// Whether the output gets the headers of its records.
@@ -22,12 +30,23 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    pub(crate) fn new(plan: &StreamingPlan, shape: &Shape<'_>, kind: Kind) -> Rules {
+    pub(crate) fn new(
+        plan: &StreamingPlan,
+        shape: &Shape<'_>,
+        kind: Kind,
+        options: &Options,
+    ) -> Rules {
         let is_stream = kind == Kind::Stream;
         let has_stream = plan.sources[0].relation.kind == Kind::Stream;
         let has_join = !shape.joins.is_empty();
         let mut joins = plan.sources.iter().map(|it| &it.join);
         let joins_streams = joins.any(|it| matches!(it, Some(JoinKind::StreamStream(_))));
+        let looks_up = has_stream
+            && plan
+                .sources
+                .iter()
+                .any(|it| it.relation.kind == Kind::Table);
+        let needs_held_rows = looks_up || (has_join && options.keeps_history);
         let is_projection = !has_join
             && shape.filter.is_none()
             && shape.aggregate.is_none()
@@ -41,6 +60,9 @@ impl Rules {
             sets_watermark: causes_output,
             needs_time: is_stream && (joins_streams || plan.window.is_some()),
             needs_order: has_join || plan.window.is_some(),
+            needs_held_rows,
+            needs_horizon: needs_held_rows || joins_streams,
+            preload_until_ms: plan.options.preload_until_ms.unwrap_or(i64::MAX),
             skips_null_values: is_stream && (is_push || !is_projection),
             passes_headers: writes_topic && causes_output && shape.aggregate.is_none(),
         }

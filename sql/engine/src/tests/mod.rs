@@ -7,6 +7,7 @@ mod expressions;
 mod foreign_keys;
 mod joins;
 mod merging;
+mod pipelines;
 mod recovery;
 mod repairs;
 mod replacing;

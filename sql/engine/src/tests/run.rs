@@ -82,14 +82,16 @@ fn plan_over(relations: &[Relation], sql: &str) -> StreamingPlan {
 }
 
 pub(super) fn compile(plan: &StreamingPlan, limits: Limits) -> Result<Dataflow> {
-    Dataflow::compile(
-        &STATE,
-        plan,
-        &Options {
-            is_durable: true,
-            limits,
-        },
-    )
+    compile_with(plan, limits, false)
+}
+
+fn compile_with(plan: &StreamingPlan, limits: Limits, keeps_history: bool) -> Result<Dataflow> {
+    let options = Options {
+        is_durable: true,
+        keeps_history,
+        limits,
+    };
+    Dataflow::compile(&STATE, plan, &options)
 }
 
 /// Decodes records, which start at an offset. A record is its time and its columns, such as
@@ -154,6 +156,8 @@ pub(super) struct Run {
     pub(super) flow: Dataflow,
     /// The limits after a restart.
     pub(super) limits: Limits,
+    /// The option of that name, after a restart.
+    pub(super) keeps_history: bool,
     pub(super) now_ms: i64,
     pub(super) state_topic: Vec<StateEntry>,
     /// The columns, any window, and the time after an `@`. A tombstone starts with `-`.
@@ -182,6 +186,7 @@ impl Run {
             plan,
             flow,
             limits: Limits::default(),
+            keeps_history: false,
             now_ms: NOW_MS,
             state_topic,
             rows,
@@ -300,7 +305,7 @@ impl Run {
 
     /// Replaces the dataflow with one that is restored from the cache and the state topic.
     pub(super) fn restart(&mut self) -> Result<()> {
-        self.flow = compile(&self.plan, self.limits)?;
+        self.flow = compile_with(&self.plan, self.limits, self.keeps_history)?;
         let mut start = 0;
         if let Some((store, memory_bytes)) = &self.cache {
             self.flow.set_memory_limit(*memory_bytes);

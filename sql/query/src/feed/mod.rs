@@ -2,7 +2,9 @@
 //!
 //! Its futures run on any executor. They block the thread while a decoder requests a schema.
 
+mod horizon;
 mod partition;
+mod probe;
 mod promises;
 mod topic;
 
@@ -12,18 +14,23 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::select_all;
 use ottla_client::Admin;
+use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Kind, Start};
 use ottla_sql_engine::{Dataflow, PartitionId};
 use ottla_sql_formats::{Drift, Follower, Schemas};
 
+use self::horizon::Horizon;
 use self::promises::Promises;
 use self::topic::TopicFeed;
 use crate::cluster::Cluster;
 use crate::error::Result;
-use crate::writers::Writers;
+use crate::status::InputOffsets;
+use crate::writers::{Holder, Writers};
 
 /// A response with end offsets does not end a wait for records, so waits are short.
 const MAX_WAIT: Duration = Duration::from_millis(100);
+/// The wait while a join's rows are held back only until such a response arrives.
+const SHORT_WAIT: Duration = Duration::from_millis(10);
 
 /// The consumers and the decoders of a push or persistent query.
 pub struct Feed {
@@ -31,6 +38,7 @@ pub struct Feed {
     /// One for each source. Two sources may read one topic at different offsets.
     topics: Vec<TopicFeed>,
     promises: Promises,
+    horizon: Horizon,
 }
 
 impl Feed {
@@ -54,6 +62,7 @@ impl Feed {
             admin,
             topics,
             promises,
+            horizon: Horizon::new(cluster),
         })
     }
 
@@ -103,7 +112,10 @@ impl Feed {
         if 0 < records || has_fetched || timeout.is_zero() {
             return Ok(records);
         }
-        let wait = timeout.min(MAX_WAIT);
+        let wait = match self.horizon.is_requesting() {
+            true => timeout.min(SHORT_WAIT),
+            false => timeout.min(MAX_WAIT),
+        };
         let hungry = self
             .topics
             .iter()
@@ -117,10 +129,39 @@ impl Feed {
         Ok(self.advance(dataflow)?.0)
     }
 
-    /// Limits the dataflow's watermark by the queries that write its sources. Call it between each
-    /// pump and its steps.
-    pub fn follow(&mut self, writers: &Writers, dataflow: &mut Dataflow) {
+    /// Keeps the dataflow behind the queries that write its sources. Call it between each pump and
+    /// its steps. It fails if the caller may not describe their input topics.
+    pub fn follow(&mut self, writers: &Writers, dataflow: &mut Dataflow) -> Result {
         self.promises.pass_on(writers, &self.topics, dataflow);
+        if dataflow.needs_horizon() {
+            self.horizon.advance(writers, &mut self.topics, dataflow)?;
+        }
+        Ok(())
+    }
+
+    /// The query that the dataflow's rows or its watermark wait for, if there is one.
+    pub fn holder(&self, writers: &Writers, dataflow: &Dataflow) -> Option<Holder> {
+        (self.horizon.holder()).or_else(|| writers.holder(dataflow, now_ms()))
+    }
+
+    /// The input whose immediate results a checkpoint completes, or `None` if it leaves work. Of
+    /// two sources with one topic, the slower one counts.
+    pub fn settled_offsets(&self, dataflow: &Dataflow) -> Option<InputOffsets> {
+        let mut all = InputOffsets::new();
+        let kind = dataflow.sources()[0].relation.kind;
+        let topics = self.topics.iter().zip(dataflow.sources());
+        for (topic, _) in topics.filter(|(_, source)| source.relation.kind == kind) {
+            let own = || {
+                topic
+                    .partitions()
+                    .map(|it| dataflow.offset(it).unwrap_or(0))
+            };
+            let known = all
+                .entry(topic.name_and_id().1)
+                .or_insert_with(|| own().collect());
+            (known.iter_mut().zip(own())).for_each(|(known, own)| *known = own.min(*known));
+        }
+        dataflow.is_settled().then_some(all)
     }
 
     /// Returns the number of records that it has pushed, and whether it has fetched any.
@@ -151,6 +192,7 @@ impl Feed {
 
     /// The outage that it is waiting out, if there is one.
     pub fn obstacle(&self) -> Option<&str> {
-        self.topics.iter().find_map(TopicFeed::obstacle)
+        let own = self.topics.iter().find_map(TopicFeed::obstacle);
+        own.or(self.horizon.obstacle())
     }
 }

@@ -48,8 +48,7 @@ impl Promises {
                 *oldest = current;
             }
             oldest.latest = promise;
-            let is_newer = |end: Option<(i64, Instant)>| end.is_some_and(|it| oldest.since < it.1);
-            if topic.high_watermarks().all(is_newer) {
+            if topic.has_ends_after(oldest.since) {
                 for (id, (end, _)) in topic.partitions().zip(topic.high_watermarks().flatten()) {
                     dataflow.confirm_promise(id, oldest.watermark_ms, end);
                 }

@@ -7,7 +7,6 @@
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescription};
 use ottla_client::{Consumer, ErrorCode, Polled, Recovery, Start, TopicPartition};
 use ottla_operations::units::now_ms;
@@ -15,6 +14,7 @@ use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
 use ottla_sql_formats::{Decoder, Drift, Follower, Record, Schemas, pack_headers};
 
 use super::partition::{MAX_END_AGE, Partition};
+use super::probe::Probe;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind, Result};
 use crate::reader::{self, POLL_RECORDS};
@@ -29,36 +29,6 @@ const REGISTRY_BACKOFF: Duration = Duration::from_secs(1);
 const FETCH_ROUND_BYTES: usize = 16 << 20;
 /// A partition is paused once this many fetches are queued.
 const QUEUED_FETCHES: usize = 4;
-
-/// A request that repeats in the background.
-struct Probe<T> {
-    sent: Instant,
-    response: Option<BoxFuture<'static, T>>,
-}
-
-impl<T> Probe<T> {
-    fn new() -> Probe<T> {
-        let (sent, response) = (Instant::now(), None);
-        Probe { sent, response }
-    }
-
-    /// Returns a response that has arrived, with the time of its request.
-    fn poll(
-        &mut self,
-        every: Duration,
-        send: impl FnOnce() -> BoxFuture<'static, T>,
-    ) -> Option<(T, Instant)> {
-        let arrived = self.response.as_mut().and_then(FutureExt::now_or_never);
-        let arrived = arrived.map(|it| (it, self.sent));
-        if arrived.is_some() {
-            self.response = None;
-        }
-        if self.response.is_none() && every <= self.sent.elapsed() {
-            (self.sent, self.response) = (Instant::now(), Some(send()));
-        }
-        arrived
-    }
-}
 
 type Ends = Result<Results<TopicPartition, FoundOffset>, ottla_client::Error>;
 
@@ -131,6 +101,21 @@ impl TopicFeed {
     /// The high watermark of each partition, and when it was requested.
     pub(super) fn high_watermarks(&self) -> impl Iterator<Item = Option<(i64, Instant)>> {
         self.partitions.iter().map(|it| it.high_watermark)
+    }
+
+    /// Whether it has a high watermark of each partition that was requested after this time.
+    pub(super) fn has_ends_after(&self, time: Instant) -> bool {
+        (self.high_watermarks()).all(|end| end.is_some_and(|(_, requested)| time < requested))
+    }
+
+    pub(super) fn want_ends_after(&mut self, time: Instant) {
+        self.ends.want_after(time);
+    }
+
+    /// For each partition, an offset before which all records exist.
+    pub(super) fn known_ends(&self) -> impl Iterator<Item = (PartitionId, i64)> {
+        let end = |it: &Partition| it.end().unwrap_or(0).max(it.stable_end).max(it.fetched);
+        self.partitions().zip(self.partitions.iter().map(end))
     }
 
     pub(super) fn name_and_id(&self) -> (String, String) {

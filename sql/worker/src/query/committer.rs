@@ -7,10 +7,13 @@
 //! - A transaction with output for a topic commits only if the query's definition was current after
 //!   all its records were stored. Once a statement has changed the query, the old definition
 //!   therefore processes no new record, and writes nothing to a topic that was created again.
+//! - It also commits only if no query has started to depend on the history of an output that omits
+//!   intermediate rows.
 
 use ottla_client::{Error, Message, Outgoing, Producer, RecordHeader, Transaction};
+use ottla_sql_dialect::Kind;
 use ottla_sql_engine::{OutputTime, StateEntry};
-use ottla_sql_query::CatalogTopic;
+use ottla_sql_query::{CatalogTopic, InputOffsets};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::bad_records::BadRecord;
@@ -45,6 +48,8 @@ pub(super) struct Commit {
     pub rows: u64,
     /// The event time that the output reaches with the transaction.
     pub output_time: Option<OutputTime>,
+    /// The result of `Feed::settled_offsets`.
+    pub input_offsets: Option<InputOffsets>,
 }
 
 /// The processor's end of the queue. Dropping it ends the committer after the queued jobs.
@@ -121,6 +126,8 @@ pub(super) struct Committer<'a> {
     open: Option<Transaction>,
     producer: Producer,
     catalog: CatalogTopic,
+    /// The option of this run's dataflow. The first check of the definition sets it.
+    keeps_history: Option<bool>,
     state_topic: String,
     errors_topic: String,
 }
@@ -140,6 +147,7 @@ impl<'a> Committer<'a> {
             open: None,
             producer: producer.build()?,
             catalog: CatalogTopic::new(cluster),
+            keeps_history: None,
             state_topic: task.state_topic(),
             errors_topic: cluster.service().errors_topic(),
         })
@@ -159,6 +167,12 @@ impl<'a> Committer<'a> {
                 "the broker did not return the marker's offset",
             )),
         }
+    }
+
+    /// Whether later queries depend on the history of the output. It follows the marker.
+    pub fn keeps_history(&self) -> bool {
+        self.keeps_history
+            .expect("the marker has checked the definition")
     }
 
     /// Performs the jobs until the outbox is dropped. `committed` gets the offsets of each commit.
@@ -249,7 +263,7 @@ impl<'a> Committer<'a> {
         };
         let mut report = self.task.report.lock();
         report.commits += 1;
-        report.output_time = commit.output_time;
+        report.reach(commit.output_time, commit.input_offsets.clone());
         report.rows_committed += commit.rows;
         if let Some(progress) = &commit.progress {
             progress.report(&mut report);
@@ -265,14 +279,21 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    /// Fails if a statement has changed or removed the query.
+    /// Fails if a statement has changed or removed the query, or needs its history from now on.
     pub async fn check_definition(&mut self) -> Result {
         self.catalog.refresh().await.map_err(Failure::transient)?;
-        let (own, mut current) = (&self.task.query, self.catalog.catalog().queries());
-        match current.any(|it| it.id == own.id && it.revision == own.revision) {
-            true => Ok(()),
-            false => Err(Failure::Superseded),
+        let (own, catalog) = (&self.task.query, self.catalog.catalog());
+        if !(catalog.queries()).any(|it| it.id == own.id && it.revision == own.revision) {
+            return Err(Failure::Superseded);
         }
+        // The option changes nothing for a stream from one source.
+        let is_affected = own.output.kind == Kind::Table || 1 < own.sources.len();
+        let is_needed = is_affected && catalog.depends_on_history_of(own);
+        let keeps_history = *self.keeps_history.get_or_insert(is_needed);
+        if is_needed && !keeps_history {
+            return Err(Failure::Superseded);
+        }
+        Ok(())
     }
 }
 

@@ -91,7 +91,7 @@ impl<'a> Processor<'a> {
             let (wait, now_ms) = (self.wait(), now_ms());
             let Recovered { feed, state, .. } = &mut self.query;
             let records = feed.pump(&mut state.dataflow, wait).await?;
-            feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow);
+            feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow)?;
             while !self.task.is_finishing()
                 && let Some(output) = self.step(now_ms)?
             {
@@ -287,10 +287,12 @@ impl<'a> Processor<'a> {
             self.query.progress.tables_read_ms = self.query.tables.read_ms();
         }
         let output_time = self.output_time();
+        let offsets = self.query.feed.settled_offsets(&self.query.state.dataflow);
+        let input_offsets = output_time.and(offsets);
         let progress = &self.query.progress;
         let is_new = self.stored_progress.as_ref() != Some(progress);
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
-            self.task.report.lock().output_time = output_time;
+            self.task.report.lock().reach(output_time, input_offsets);
             return Ok(());
         }
         let offsets = self.offsets();
@@ -312,6 +314,7 @@ impl<'a> Processor<'a> {
             offsets,
             rows: std::mem::take(&mut self.rows),
             output_time,
+            input_offsets,
         };
         self.outbox.commit(commit).await?;
         self.due = started + interval;
@@ -374,9 +377,10 @@ impl<'a> Processor<'a> {
     fn report(&self, records: usize) {
         let (status, feed) = (self.query.state.dataflow.status(), &self.query.feed);
         let name = |id: PartitionId| format!("{}-{}", self.topic(id), id.partition);
-        let holder =
-            (self.task.worker.writers.borrow()).holder(&self.query.state.dataflow, now_ms());
+        let writers = self.task.worker.writers.borrow();
+        let holder = feed.holder(&writers, &self.query.state.dataflow);
         let mut report = self.task.report.lock();
+        report.is_awaited = writers.is_awaited(&self.task.query);
         report.problem = feed.obstacle().map(str::to_owned);
         report.state = match report.problem {
             Some(_) => QueryState::Retrying,

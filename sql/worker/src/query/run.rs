@@ -47,6 +47,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let marker = committer.commit_marker().await?;
     let options = Options {
         is_durable: true,
+        keeps_history: committer.keeps_history(),
         limits: worker.resources.limits().engine(),
     };
     let planner = worker.resources.state()?;
