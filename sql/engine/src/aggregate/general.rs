@@ -8,22 +8,13 @@ use datafusion::logical_expr::Accumulator;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 
 use super::distinct::{Set, Sets};
+use super::moments::{Moments, Statistic};
 use crate::codec::{Decoder, Encoder, Keys, conform};
 use crate::error::Result;
 
-/// The functions that can retract any value. DataFusion's others retract only the oldest one.
-const RETRACTING: [&str; 10] = [
-    "attr",
-    "collect_list",
-    "histogram",
-    "corr",
-    "covar_pop",
-    "covar_samp",
-    "stddev",
-    "stddev_pop",
-    "var",
-    "var_pop",
-];
+/// The functions that can retract any value, besides the statistics. DataFusion's others retract
+/// only the oldest one.
+const RETRACTING: [&str; 3] = ["attr", "collect_list", "histogram"];
 
 /// The most bytes of distinct values that stay in their group's entry, which each change rewrites.
 const INLINE_BYTES: usize = 512;
@@ -34,6 +25,8 @@ pub(super) struct General {
     retracts: bool,
     /// Whether the state is a list of distinct values, and the result is its length.
     pub(super) counts_distinct: bool,
+    /// The statistic, if it is one over a table.
+    pub(super) statistic: Option<Statistic>,
     pub(super) state_types: Vec<DataType>,
 }
 
@@ -48,6 +41,7 @@ impl General {
             name => name == "count_distinct",
         };
         Ok(General {
+            statistic: Statistic::of(function.fun().name()).filter(|_| retracts),
             function,
             retracts,
             counts_distinct,
@@ -56,12 +50,19 @@ impl General {
     }
 
     pub(super) fn can_retract(&self) -> bool {
-        RETRACTING.contains(&self.function.fun().name())
+        (self.statistic.is_some() || RETRACTING.contains(&self.function.fun().name()))
             && !self.function.is_distinct()
             && self.create().is_ok_and(|it| it.supports_retract_batch())
     }
 
     pub(super) fn create(&self) -> Result<Box<dyn Accumulator>> {
+        match self.statistic {
+            Some(statistic) => Ok(Box::new(Moments::new(statistic))),
+            None => self.create_builtin(),
+        }
+    }
+
+    fn create_builtin(&self) -> Result<Box<dyn Accumulator>> {
         Ok(match self.retracts {
             true => self.function.create_sliding_accumulator()?,
             false => self.function.create_accumulator()?,
@@ -83,15 +84,19 @@ impl General {
         }
     }
 
-    /// Taking the state consumes an accumulator.
+    /// Taking the state consumes an accumulator. The exact sums of a statistic go to `moments`.
     pub(super) fn encode(
         &self,
         mut accumulator: Box<dyn Accumulator>,
         set: Option<Set>,
         sets: &mut Sets,
         out: &mut Vec<u8>,
+        moments: &mut Vec<u8>,
     ) -> Result<()> {
         let state = accumulator.state()?;
+        if let Some(ScalarValue::Binary(Some(sums))) = state.get(self.state_types.len()) {
+            moments.extend_from_slice(sums);
+        }
         let arrays = state.iter().zip(&self.state_types);
         let arrays = arrays.map(|(value, data_type)| conform(&value.to_array()?, data_type));
         let arrays = arrays.collect::<Result<Vec<_>>>()?;
@@ -117,7 +122,7 @@ impl General {
         if let Some(set) = self.read_set(bytes)? {
             return Ok(set.count.into());
         }
-        let mut accumulator = self.create()?;
+        let mut accumulator = self.create_builtin()?;
         self.merge(accumulator.as_mut(), bytes)?;
         Ok(accumulator.evaluate()?)
     }

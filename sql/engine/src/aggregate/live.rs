@@ -6,6 +6,7 @@ use super::call::Call;
 use super::distinct::{Set, Sets};
 use super::exact_sum::ExactSum;
 use super::general::General;
+use super::moments::Moments;
 use super::native::Native;
 use crate::error::Result;
 
@@ -43,6 +44,14 @@ impl Live {
             let sum = sum.filter(|it| it.total().to_bits() == total.to_bits());
             sums.push((index, sum.unwrap_or_else(|| ExactSum::starting_at(total))));
         }
+        for ((function, _), (accumulator, _)) in generals.iter().zip(&mut accumulators) {
+            // Release 0.3.0 writes only the rounded state, from which the accumulator has started.
+            if let Some(statistic) = function.statistic
+                && let Some(moments) = Moments::read(statistic, &mut states)?
+            {
+                *accumulator = Box::new(moments);
+            }
+        }
         Ok(Live { accumulators, sums })
     }
 
@@ -72,8 +81,9 @@ impl Live {
         sets: &mut Sets,
     ) -> Result<Vec<u8>> {
         let mut states = Vec::new();
+        let mut moments = Vec::new();
         for ((function, _), (accumulator, set)) in generals.iter().zip(self.accumulators) {
-            function.encode(accumulator, set, sets, &mut states)?;
+            function.encode(accumulator, set, sets, &mut states, &mut moments)?;
         }
         for (index, mut sum) in self.sums {
             let function = &natives[index].0;
@@ -84,6 +94,7 @@ impl Live {
             function.write(value, cell.with_float(sum.total()));
             sum.write(&mut states);
         }
+        states.extend(moments);
         Ok(states)
     }
 }

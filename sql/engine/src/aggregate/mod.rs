@@ -11,6 +11,7 @@ mod functions;
 mod general;
 mod groups;
 mod live;
+mod moments;
 mod native;
 mod results;
 mod sessions;

@@ -14,4 +14,5 @@ mod replacing;
 mod run;
 mod spilling;
 mod stateless;
+mod statistics;
 mod store;
