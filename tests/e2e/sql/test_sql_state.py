@@ -88,6 +88,24 @@ def test_cache_continues_after_another_worker_unless_it_misses_records(service: 
     assert "rebuilding its local cache from the state topic: compaction has removed tombstones" in first.log()
 
 
+def test_cache_is_rebuilt_after_another_worker_has_skipped_a_gap(service: Service, broker: Broker, name: str, tmp_path: Path) -> None:
+    """Compaction may have removed the tombstones of the offsets in the cache, and the merge would wait for their partitions."""
+    first = service.worker("--state-dir", tmp_path / "first")
+    counts = Counts(service, broker, name, first)
+    counts.add(range(3))
+    first.stop()
+    with broker.connect() as connection:
+        connection.ask("DeleteTopics", 4, topic_names=[name], timeout_ms=30_000)
+    fill(broker, name)
+    service.sql.run("RESUME counts SKIP GAPS")
+    second = service.worker("--in-memory")
+    counts.add(range(2))
+    second.stop()
+    first.start()
+    counts.add(range(4))
+    assert "rebuilding its local cache from the state topic: the query has skipped a gap" in first.log()
+
+
 def test_only_a_named_state_directory_must_be_writable(service: Service, tmp_path: Path) -> None:
     (tmp_path / ".cache").write_text("a file")
     assert "--state-dir" in service.sql.error("serve", "--listen", "127.0.0.1:0", "--state-dir", tmp_path / ".cache", code=2)

@@ -6,6 +6,8 @@
 //!
 //! - lists the commit. Otherwise the topic was truncated, created again, or is another cluster's.
 //! - has the same number of entries. Otherwise compaction removed tombstones that the cache needs.
+//! - has skipped no gap since. The entries do not include the offsets, whose tombstones only that
+//!   writes, for the partitions of a topic that was created again.
 
 use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
@@ -37,6 +39,9 @@ pub(super) struct Stamp {
     commit: CommitId,
     /// The generation of the types in the entries.
     generation: usize,
+    /// The commit's `Progress::skip_request`.
+    #[serde(default)]
+    skip_request: Option<i64>,
     /// The offset of the commit's progress record.
     pub offset: i64,
     /// A sink's latest commit, whose record may be before that offset.
@@ -48,10 +53,11 @@ pub(super) struct Cache {
     query: String,
     generation: usize,
     /// The stamp that the run has started from.
-    restored: Option<CommitId>,
+    restored: Option<Stamp>,
     /// The last commit of this run.
     commit: CommitId,
     committed_at: Instant,
+    skip_request: Option<i64>,
     files: Option<Vec<u8>>,
     /// The records of the state topic that the cache does not have.
     unsaved: usize,
@@ -75,6 +81,7 @@ impl Cache {
                 number: 0,
             },
             committed_at: Instant::now(),
+            skip_request: None,
             files: None,
             unsaved: 0,
             saved_at: Some(Instant::now()),
@@ -102,7 +109,7 @@ impl Cache {
         if stamp.generation != self.generation {
             return Err(self.reject("the query's types have changed"));
         }
-        self.restored = Some(stamp.commit);
+        self.restored = Some(stamp.clone());
         Ok(Some(stamp))
     }
 
@@ -134,14 +141,18 @@ impl Cache {
         files: Option<Vec<u8>>,
     ) -> Result {
         self.files = files;
-        let Some(commit) = self.restored else {
+        let Some(stamp) = &self.restored else {
             return Ok(());
         };
+        let commit = stamp.commit;
         let Some(progress) = progress.filter(|it| it.includes(commit)) else {
             return Err(self.reject("the state topic does not list its commit"));
         };
         if progress.entries != Some(dataflow.status().state_entries) {
             return Err(self.reject("compaction has removed tombstones that it needs"));
+        }
+        if progress.skip_request != stamp.skip_request {
+            return Err(self.reject("the query has skipped a gap since it was saved"));
         }
         progress.keep(commit);
         Ok(())
@@ -151,6 +162,7 @@ impl Cache {
     pub fn on_commit(&mut self, progress: &mut Progress, records: usize, files: Option<&Commit>) {
         self.commit.number += 1;
         self.committed_at = Instant::now();
+        self.skip_request = progress.skip_request;
         self.unsaved += records;
         if let Some(files) = files {
             self.files = Some(files.encode());
@@ -189,6 +201,7 @@ impl Cache {
         let stamp = Stamp {
             commit: self.commit,
             generation: self.generation,
+            skip_request: self.skip_request,
             offset,
             files: self.files.clone(),
         };
