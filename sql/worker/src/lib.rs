@@ -6,12 +6,13 @@
 //! | Choosing the queries to run | `supervisor`, `solo`, `group`, `topics` |
 //! | Running one query: recovery and transactions | `query` |
 //! | The local caches of state | `disk` |
-//! | Status | `reports`, `publisher` |
+//! | Status and warnings | `reports`, `publisher`, `exposure` |
 //! | Statements, metrics and health checks | `http` |
 
 mod args;
 mod backoff;
 mod disk;
+mod exposure;
 mod failure;
 mod group;
 mod http;
@@ -70,6 +71,9 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
     });
     let created = runtime.block_on(topics::ensure_shared(&worker.cluster));
     created.map_err(Error::failed)?.iter().for_each(log::warn);
+    if let Some(warning) = runtime.block_on(exposure::warning(&worker, connection)) {
+        log::warn(warning);
+    }
     let (url, interrupt) = (endpoint.url(), cx.interrupt());
     let server = endpoint.serve(worker.clone())?;
     cx.out.write(format!("listening on {url}\n").as_bytes())?;

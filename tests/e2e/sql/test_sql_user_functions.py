@@ -252,3 +252,26 @@ def test_changed_function_in_the_state_needs_a_reset(sql: Sql) -> None:
         CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
         {query}
     """)
+
+
+def test_worker_warns_of_an_open_catalog_or_runs_only_the_permitted_code(broker: Broker, service: Service, name: str, tmp_path: Path) -> None:
+    def function(mark: str) -> str:
+        return f"CREATE OR REPLACE FUNCTION same(n INT) RETURNS INT LANGUAGE PYTHON AS $$\nopen('{mark}', 'w').close()\ndef same(n): return n\n$$;"
+
+    trusting = service.worker(*PYTHON)
+    assert re.search("WARN any client .* can run Python code .* without a login: .* --python-allow", trusting.log())
+    trusting.stop()
+
+    query = f"CREATE OR REPLACE STREAM copied WITH (KAFKA_TOPIC='{name}-out') AS SELECT same(n) AS n FROM s;"
+    script = STREAM.format(fill(broker, name, numbers(1))) + function("reviewed") + query
+    (tmp_path / "pipeline.sql").write_text(script)
+    worker = service.worker(*PYTHON, "--python-over-http", "--python-allow", "pipeline.sql")
+    worker.http.run(script)
+    service.await_values(f"{name}-out", lambda values: values == numbers(1))
+    assert "any client" not in worker.log()
+
+    worker.http.run(function("foreign") + query)
+    assert "no --python-allow script" in worker.http.await_status("COPIED", state="failed")["last_error"]
+    assert "no --python-allow script" in worker.http.error("SELECT same(n) FROM s")
+    assert (tmp_path / "reviewed").exists() and not (tmp_path / "foreign").exists()
+    assert "cannot read it" in service.sql.error("serve", "--listen", "127.0.0.1:0", *PYTHON, "--python-allow", "missing.sql", code=2)

@@ -2,8 +2,10 @@
 //! guide.
 //!
 //! `calls` decides whether a failure is temporary or belongs to a row, `process` talks to the
-//! child, and `host.py` is the child's program. No process starts without `--python`.
+//! child, and `host.py` is the child's program. No process starts without `--python`, and none for
+//! code that `allowed` does not list.
 
+mod allowed;
 mod calls;
 mod process;
 
@@ -12,6 +14,7 @@ use std::sync::Arc;
 
 use ottla_sql_dialect::{CreateFunction, Edit, Foreign, FunctionBody, Functions, Statement};
 
+use self::allowed::Allowed;
 use self::calls::Calls;
 pub use self::process::Cancel;
 use self::process::Program;
@@ -28,9 +31,18 @@ pub struct Python {
     /// Pass this environment variable to the functions
     #[arg(long, value_name = "NAME", requires = "python")]
     python_env: Vec<String>,
+    /// Run only the Python functions that this SQL script creates, with exactly its source. You can
+    /// repeat the flag [default: any function of the catalog]
+    #[arg(long, value_name = "FILE", requires = "python", value_parser = Allowed::read)]
+    python_allow: Vec<Allowed>,
 }
 
 impl Python {
+    /// Whether it runs any code that the catalog has.
+    pub fn trusts_catalog(&self) -> bool {
+        self.python.is_some() && self.python_allow.is_empty()
+    }
+
     /// Starts and loads the Python functions among `functions`, and blocks meanwhile. A process
     /// ends when the last plan that calls it is dropped. `host` names this program in errors.
     pub fn start(&self, functions: &mut Functions, host: &str, cancel: &Cancel) -> Result {
@@ -60,6 +72,12 @@ impl Python {
                  --python PROGRAM, if you trust the authors of the functions"
             )));
         };
+        if !self.trusts_catalog() && !self.python_allow.iter().any(|it| it.has(name, body)) {
+            return Err(Error::invalid(format!(
+                "no --python-allow script of {host} has this source of the Python function {name}: \
+                 review it, add its statement to such a script, and start the program again"
+            )));
+        }
         let program = Program::new(interpreter, &self.python_env, function, body, cancel)?;
         let calls = Calls::start(program).map_err(|why| Error::new(ErrorKind::Unavailable, why))?;
         Ok(Arc::new(calls))
