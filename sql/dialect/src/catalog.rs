@@ -19,6 +19,7 @@ use crate::error::{Error, Result};
 use crate::iceberg::Iceberg;
 use crate::name::Name;
 use crate::relation::{Kind, Relation};
+use crate::semantics::Semantics;
 use crate::sink_tables::SinkTables;
 use crate::statement::{Control, Sink};
 use crate::swap::Swap;
@@ -26,7 +27,7 @@ use crate::types::SqlType;
 use crate::user_function::Function;
 
 /// The highest version of the records that this release reads and writes.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +75,10 @@ pub struct Query {
     pub sink: Option<Sink>,
     /// The options.
     pub options: QueryOptions,
+    /// The rules that it follows. Releases 0.2.0 and 0.3.0 stored none, and their records look
+    /// alike. The first worker that runs such a query finds them in its state, and stores them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub semantics: Option<Semantics>,
     /// With `latest`, the end of each stream's topic when the query was created, by the topic's
     /// name. A record of version 1 has none, and its query takes the ends when it first runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -185,6 +190,9 @@ impl Change {
     }
 
     fn version(&self) -> u32 {
+        if self.states_protobuf_fields() {
+            return 4;
+        }
         let needs_2 = match self {
             // An earlier release would write plain Parquet files.
             Change::Create {
@@ -204,6 +212,30 @@ impl Change {
         };
         if needs_2 { 2 } else { 1 }
     }
+
+    /// An earlier release would ignore that property, and guess.
+    fn states_protobuf_fields(&self) -> bool {
+        let is_stated = |it: &Relation| {
+            (it.key_schema.stated.fields)
+                .or(it.value_schema.stated.fields)
+                .is_some()
+        };
+        let is_read = |query: &Query| query.sources.iter().any(is_stated);
+        match self {
+            Change::Create {
+                definition, query, ..
+            } => {
+                definition
+                    .as_ref()
+                    .is_some_and(|it| is_stated(&it.relation))
+                    || query.as_deref().is_some_and(is_read)
+            }
+            Change::Widen {
+                change, queries, ..
+            } => change.states_protobuf_fields() || queries.iter().any(is_read),
+            _ => false,
+        }
+    }
 }
 
 /// In every version, a change is an object with one member.
@@ -216,6 +248,21 @@ impl Query {
     /// The properties of a sink that writes an Iceberg table.
     pub fn iceberg(&self) -> Option<&Iceberg> {
         self.sink.as_ref()?.iceberg.as_ref()
+    }
+
+    /// Whether it may be from release 0.2.0 as well as from 0.3.0, which added Iceberg sinks.
+    pub fn has_unknown_semantics(&self) -> bool {
+        self.semantics.is_none() && self.iceberg().is_none()
+    }
+
+    /// The release whose semantics it keeps, unless it has the current ones.
+    pub fn old_semantics(&self) -> Option<&'static str> {
+        match self.semantics {
+            _ if self.has_unknown_semantics() => Some("0.3.0 or earlier"),
+            Some(Semantics::V0_2) => Some("0.2.0"),
+            Some(Semantics::V0_3) | None => Some("0.3.0"),
+            Some(Semantics::Current) => None,
+        }
     }
 
     /// Whether it joins a stream with a table.
@@ -433,6 +480,20 @@ impl Catalog {
                     None => Ok(()),
                 }
             }
+        }
+    }
+
+    /// The change that records the semantics of a query of this catalog.
+    pub fn set_semantics(&self, query: &Query, semantics: Semantics) -> Change {
+        let semantics = Some(semantics);
+        Change::Create {
+            definition: None,
+            query: Some(Box::new(Query {
+                semantics,
+                ..query.clone()
+            })),
+            replaces: self.revision(&query.name),
+            uses: BTreeMap::new(),
         }
     }
 

@@ -10,6 +10,7 @@ use crate::inserts;
 use crate::name::Name;
 use crate::parse::parse;
 use crate::relation::{Kind, Relation, Role};
+use crate::semantics::Semantics;
 use crate::statement::{Control, Declare, Destination, DropObject, IfExists, Persist, Statement};
 
 impl Catalog {
@@ -380,6 +381,7 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
         output,
         sink,
         options: statement.options,
+        semantics: Some(Semantics::Current),
         start_offsets: BTreeMap::new(),
         narrower: Vec::new(),
         skip_request: None,

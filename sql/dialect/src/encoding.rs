@@ -19,6 +19,9 @@ impl SchemaProperties {
             _ if self.nulls.is_some() && !format.is_protobuf() => {
                 "PROTOBUF_NULLABLE_REPRESENTATION needs the format 'PROTOBUF' or 'PROTOBUF_NOSR'"
             }
+            _ if self.fields.is_some() && format != Format::Protobuf => {
+                "PROTOBUF_FIELDS needs the format 'PROTOBUF'"
+            }
             Some(_) if !format.has_schema() && !format.is_protobuf() => {
                 "SCHEMA_FULL_NAME needs the format 'AVRO', 'PROTOBUF' or 'JSON_SR'"
             }

@@ -28,6 +28,7 @@ mod plan;
 mod redeclaration;
 mod relation;
 mod script;
+mod semantics;
 mod session;
 mod sink_tables;
 mod statement;
@@ -48,7 +49,7 @@ pub use iceberg::Iceberg;
 pub use limits::MAX_STATEMENT_BYTES;
 pub use name::{Name, quote};
 pub use parse::parse;
-pub use part_schema::{PartSchema, ProtobufNulls, SchemaProperties};
+pub use part_schema::{PartSchema, ProtobufFields, ProtobufNulls, SchemaProperties};
 pub use plan::{
     insert_rows, plan_ad_hoc, plan_again, plan_persistent, plan_push, plan_running, plan_stored,
 };
@@ -57,6 +58,7 @@ pub use relation::{
     Relation, Role, TOMBSTONE, WINDOW_END, WINDOW_START, WindowKey,
 };
 pub use script::{StatementText, is_complete, split};
+pub use semantics::Semantics;
 pub use session::{physical_expr, session_state};
 pub use statement::{
     AddColumns, Assert, Asserted, Control, CreateFunction, Declare, Destination, DropObject, Edit,

@@ -29,6 +29,9 @@ pub struct PartSchema {
     /// The dotted path of a field without which a value is undecodable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub required_field: Option<String>,
+    /// The rule of a stored query for a relation that does not state `PROTOBUF_FIELDS`.
+    #[serde(skip)]
+    pub default_fields: Option<ProtobufFields>,
 }
 
 /// The properties that select or shape a schema, without their prefix `KEY_` or `VALUE_`.
@@ -41,6 +44,21 @@ pub struct SchemaProperties {
     pub full_name: Option<String>,
     /// `PROTOBUF_NULLABLE_REPRESENTATION`.
     pub nulls: Option<ProtobufNulls>,
+    /// `PROTOBUF_FIELDS`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fields: Option<ProtobufFields>,
+}
+
+/// The identity of a Protobuf field across the versions of its message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProtobufFields {
+    /// `NAME`, for messages that a connector numbers by position.
+    Name,
+    /// `NUMBER`, as Protobuf defines it.
+    Number,
+    /// The guess of release 0.3.0. No statement can choose it.
+    Guess,
 }
 
 /// The way in which a generated Protobuf schema tells a null from a zero.
@@ -75,7 +93,8 @@ impl fmt::Display for SchemaProperties {
             ProtobufNulls::Optional => "PROTOBUF_NULLABLE_REPRESENTATION='OPTIONAL'".to_owned(),
             ProtobufNulls::Wrapper => "PROTOBUF_NULLABLE_REPRESENTATION='WRAPPER'".to_owned(),
         });
-        let stated: Vec<_> = [id, name, nulls].into_iter().flatten().collect();
+        let fields = (self.fields).map(|it| format!("PROTOBUF_FIELDS='{it:?}'").to_uppercase());
+        let stated: Vec<_> = [id, name, nulls, fields].into_iter().flatten().collect();
         f.write_str(&stated.join(", "))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::catalog::Catalog;
 use crate::changes::difference;
-use crate::part_schema::PartSchema;
+use crate::part_schema::{PartSchema, SchemaProperties};
 use crate::relation::{Column, Relation, Role};
 use crate::statement::Declare;
 
@@ -38,7 +38,12 @@ fn columns(relation: &Relation, role: Role) -> Vec<&Column> {
 
 /// In the latest version, the name of a column may belong to another field.
 fn keep_origin(old: &PartSchema, new: &mut PartSchema) {
-    if old.stated == new.stated && old.message == new.message {
+    // `PROTOBUF_FIELDS` says how to follow the fields from that schema.
+    let stated = SchemaProperties {
+        fields: new.stated.fields,
+        ..old.stated.clone()
+    };
+    if stated == new.stated && old.message == new.message {
         new.origin = old.origin;
     }
 }

@@ -52,7 +52,7 @@ pub use internal_topic::{Findings, InternalTopic};
 pub use limits::Limits;
 pub use memory::{PersistentReservation, Reservation};
 pub use python::{Cancel, Python, PythonAccess};
-pub use reader::stored_offsets;
+pub use reader::{last_value, stored_offsets};
 pub use replacement::{Replacer, Widened};
 pub use replay::{Recipe, Replay};
 pub use resources::Resources;

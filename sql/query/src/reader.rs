@@ -60,6 +60,35 @@ pub async fn stored_offsets(
     Ok(stored.into_values().collect())
 }
 
+/// The last value of a key before an offset in a topic's first partition. It reads ever longer
+/// parts from the end, so a key that is written often costs little.
+pub async fn last_value(
+    cluster: &Cluster,
+    topic: &str,
+    key: &[u8],
+    mut end: i64,
+) -> Result<Option<Vec<u8>>> {
+    let id = TopicPartition::new(topic, 0);
+    let first = list_offsets(cluster, std::slice::from_ref(&id), Start::Earliest).await?[&id];
+    let mut length = 64;
+    while first < end {
+        let start = first.max(end.saturating_sub(length));
+        let mut reader = Reader::new(cluster, Ranges::from([(id.clone(), start..end)]))?;
+        let mut found = None;
+        while let Some(runs) = reader.next().await? {
+            let records = runs.iter().flat_map(|it| it.records());
+            let last = records.filter(|it| it.key == Some(key)).last();
+            found = last.map(|it| it.value.map(Vec::from)).or(found);
+        }
+        if let Some(value) = found {
+            return Ok(value);
+        }
+        end = start;
+        length = length.saturating_mul(16);
+    }
+    Ok(None)
+}
+
 /// The number of offsets in ranges.
 pub(crate) fn size(ranges: &Ranges) -> u64 {
     let sizes = ranges.values().map(|it| (it.end - it.start).max(0) as u64);

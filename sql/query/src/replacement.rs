@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use datafusion::execution::SessionState;
-use ottla_sql_dialect::{Catalog, Change, Query, Relation, plan_again, plan_stored};
+use ottla_sql_dialect::{Catalog, Change, Query, Relation, Semantics, plan_again, plan_stored};
 use ottla_sql_engine::{Conversion, Dataflow, Limits, Options};
 use ottla_sql_formats::{Encoder, Schemas};
 
@@ -32,50 +32,92 @@ pub struct Widened {
 }
 
 impl Replacer {
-    fn compile(&self, query: &Query) -> Result<Dataflow> {
+    /// Compiles a query as if it had these semantics.
+    pub fn compile_as(&self, query: &Query, semantics: Option<Semantics>) -> Result<Dataflow> {
         let options = Options {
             limits: self.limits,
             ..Options::default()
         };
-        let plan = plan_stored(&self.state, query)?;
+        let plan = plan_stored(
+            &self.state,
+            &Query {
+                semantics,
+                ..query.clone()
+            },
+        )?;
         Ok(Dataflow::compile(&self.state, &plan, &options)?)
     }
 
     /// Checks that the engine can run a query, and with the state of the query that has its id. If
     /// that state has narrower types, the query records its predecessor. Returns a warning.
     pub fn take_state(&self, catalog: &Catalog, query: &mut Query) -> Result<Option<String>> {
-        let new = self.compile(query)?;
         let Some(previous) = catalog.queries().find(|it| it.id == query.id) else {
-            return Ok(None);
+            return self.compile_as(query, query.semantics).map(|_| None);
         };
-        let old = self.compile(previous)?;
-        let Err(error) = old
+        let mut warnings = Vec::from_iter(self.choose_semantics(previous, query));
+        // Unknown semantics remain only if those of 0.2.0 would give the state another meaning.
+        let semantics = match query.has_unknown_semantics() {
+            true => Some(Semantics::V0_2),
+            false => query.semantics,
+        };
+        let new = self.compile_as(query, semantics)?;
+        let old = self.compile_as(previous, semantics)?;
+        if let Err(error) = old
             .fingerprint()
             .check_replacement(new.fingerprint(), &query.name)
-        else {
-            return Ok(None);
-        };
-        let conversion = old
-            .conversion_to(&new)
-            .ok_or_else(|| Error::invalid(error))?;
-        if conversion.changes_entries() {
-            query.narrower.push(Query {
-                narrower: Vec::new(),
-                ..previous.clone()
-            });
+        {
+            let conversion = old
+                .conversion_to(&new)
+                .ok_or_else(|| Error::invalid(error))?;
+            if conversion.changes_entries() {
+                query.narrower.push(Query {
+                    narrower: Vec::new(),
+                    ..previous.clone()
+                });
+            }
+            if conversion.adds_fields() {
+                warnings.push(format!(
+                    "the new fields are NULL in the rows that {} has already stored: add WITH \
+                     (RESET=true) if the existing records have them",
+                    query.name
+                ));
+            }
         }
-        let warning = format!(
-            "the new fields are NULL in the rows that {} has already stored: add WITH (RESET=true) \
-             if the existing records have them",
-            query.name
-        );
-        Ok(conversion.adds_fields().then_some(warning))
+        Ok((!warnings.is_empty()).then(|| warnings.join("; ")))
+    }
+
+    /// A replacement has the current semantics, unless those would give the stored keys or values
+    /// another meaning. Returns a warning if the previous query had older ones.
+    fn choose_semantics(&self, previous: &Query, query: &mut Query) -> Option<String> {
+        let release = previous
+            .old_semantics()
+            .filter(|_| query.semantics != previous.semantics)?;
+        let name = &query.name;
+        let stored = self.compile_as(previous, previous.semantics.or(Some(Semantics::V0_2)));
+        let current = self.compile_as(previous, query.semantics);
+        let is_affected = match (stored, current) {
+            (Ok(stored), Ok(current)) => stored
+                .fingerprint()
+                .check_replacement(current.fingerprint(), name)
+                .is_err(),
+            (stored, _) => stored.is_ok(),
+        };
+        if !is_affected || previous.iceberg().is_some() {
+            return Some(format!(
+                "{name} had the semantics of release {release}, and gets the current ones"
+            ));
+        }
+        query.semantics = previous.semantics;
+        Some(format!(
+            "{name} keeps the semantics of release {release}, because its state depends on them: \
+             for the current ones, add WITH (RESET=true)"
+        ))
     }
 
     /// For each of `query.narrower`, the conversion of its state entries into those of `dataflow`.
     pub fn conversions(&self, query: &Query, dataflow: &Dataflow) -> Result<Vec<Conversion>> {
         let convert = |narrower: &Query| {
-            self.compile(narrower)?.conversion_to(dataflow).ok_or_else(|| {
+            self.compile_as(narrower, query.semantics)?.conversion_to(dataflow).ok_or_else(|| {
                 Error::failed(
                     "cannot convert the state from before the query's types were widened: replace \
                      the query WITH (RESET=true)",

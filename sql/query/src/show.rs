@@ -147,7 +147,12 @@ pub(crate) fn reports<'a>(
             _ => {}
         }
         let (name, sql) = (query.name.clone(), query.sql.clone());
-        QueryReport { name, sql, status }
+        QueryReport {
+            name,
+            sql,
+            old_semantics: query.old_semantics(),
+            status,
+        }
     };
     queries.into_iter().map(report).collect()
 }
@@ -177,6 +182,10 @@ async fn queries(task: &Task, queries: Vec<&Query>) -> Result {
         (
             "watermark_held_by",
             texts(&all, |it| it.status.watermark_held_by.clone()),
+        ),
+        (
+            "old_semantics",
+            texts(&all, |it| it.old_semantics.map(str::to_owned)),
         ),
     ];
     task.table(columns).await

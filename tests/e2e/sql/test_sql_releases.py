@@ -49,4 +49,4 @@ def test_queries_of_format_4_continue_with_their_state(own: Callable[..., Any], 
         committed = {"TOTALS", "DAILY", "PAID", "ARCHIVE"}
         wait_until(lambda: {name for name, rows in http.metric("rows_committed_total").items() if rows} == committed, "commits", 90, 0.2)
         wait_until(lambda: results() == expected(30, 10), "the new results", 60, 0.2)
-        assert [it["errors"] for it in http.queries().values()] == [0] * 4
+        assert [(it["errors"], it["old_semantics"]) for it in http.queries().values()] == [(0, "0.2.0")] * 4

@@ -8,7 +8,7 @@ use crate::clauses::{OnError, QueryOptions};
 use crate::error::{Error, Result};
 use crate::iceberg::Iceberg;
 use crate::name::{Name, is_topic_name};
-use crate::part_schema::{ProtobufNulls, SchemaProperties};
+use crate::part_schema::{ProtobufFields, ProtobufNulls, SchemaProperties};
 use crate::relation::{Format, WindowKey};
 use crate::statement::{Sink, TopicProperties};
 
@@ -252,6 +252,7 @@ impl Properties {
             id: self.schema_id("KEY_SCHEMA_ID")?,
             full_name: self.text("KEY_SCHEMA_FULL_NAME")?,
             nulls: self.protobuf_nulls("KEY_PROTOBUF_NULLABLE_REPRESENTATION")?,
+            fields: self.protobuf_fields("KEY_PROTOBUF_FIELDS")?,
         })
     }
 
@@ -268,12 +269,23 @@ impl Properties {
             id,
             full_name: full_name.or(avro_name),
             nulls: self.protobuf_nulls("VALUE_PROTOBUF_NULLABLE_REPRESENTATION")?,
+            fields: self.protobuf_fields("VALUE_PROTOBUF_FIELDS")?,
         })
     }
 
     fn schema_id(&mut self, key: &'static str) -> Result<Option<i32>> {
         self.take(key, "a positive integer", |it| {
             it.parse().ok().filter(|it| *it > 0)
+        })
+    }
+
+    fn protobuf_fields(&mut self, key: &'static str) -> Result<Option<ProtobufFields>> {
+        self.take(key, "'NAME' or 'NUMBER'", |it| {
+            match it.to_ascii_uppercase().as_str() {
+                "NAME" => Some(ProtobufFields::Name),
+                "NUMBER" => Some(ProtobufFields::Number),
+                _ => None,
+            }
         })
     }
 

@@ -20,6 +20,7 @@ use datafusion::sql::sqlparser::ast::{self, Spanned};
 
 use crate::error::{Error, Position, Result};
 use crate::operators::Operators;
+use crate::semantics::Semantics;
 
 pub(super) struct Context<'a> {
     pub(super) state: &'a SessionState,
@@ -81,7 +82,7 @@ impl ContextProvider for Context<'_> {
     }
 
     fn get_type_planner(&self) -> Option<Arc<dyn TypePlanner>> {
-        Some(Arc::new(Operators))
+        Some(Arc::new(Operators(Semantics::of(self.state))))
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {

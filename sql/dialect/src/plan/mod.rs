@@ -24,8 +24,11 @@ use crate::catalog::{Catalog, Query};
 use crate::clauses::{Emit, QueryOptions};
 use crate::error::{Error, Result};
 use crate::limits::with_deep_stack;
-use crate::relation::{Kind, POSITIONS, Relation};
+use crate::part_schema::ProtobufFields;
+use crate::relation::{Format, Kind, POSITIONS, Relation};
 use crate::script::split;
+use crate::semantics::Semantics;
+use crate::session::with_semantics;
 use crate::statement::{Destination, Insert, Persist, Select, Statement};
 use crate::streaming_plan::StreamingPlan;
 use crate::user_function::Functions;
@@ -115,12 +118,12 @@ pub fn plan_running(
     query: &Query,
     functions: Functions,
 ) -> Result<StreamingPlan> {
-    with_stored_statement(query, &functions, |statement| {
+    with_stored_statement(state, query, &functions, |state, statement, sources| {
         let output = |_: &mut Body| Ok(query.output.clone());
         plan_continuous(
             state,
             &statement.select,
-            &query.sources,
+            sources,
             Mode::Persistent,
             has_position_key(&query.output),
             query.options,
@@ -131,17 +134,43 @@ pub fn plan_running(
 
 /// Plans a query's statement as if it were new, so that its output follows its sources' types.
 pub fn plan_again(state: &SessionState, query: &Query, catalog: &Catalog) -> Result<StreamingPlan> {
-    with_stored_statement(query, &query.functions.clone().into(), |statement| {
-        plan_persistent(state, statement, &query.sources, catalog)
-    })
+    with_stored_statement(
+        state,
+        query,
+        &query.functions.clone().into(),
+        |state, statement, sources| plan_persistent(state, statement, sources, catalog),
+    )
 }
 
-/// A statement that fails may be from release 0.2.0, and have an alias directly after a number.
+/// The sources of a query, with its rule for the Protobuf fields that they do not state one for.
+fn stored_sources(query: &Query, semantics: Semantics) -> Vec<Relation> {
+    // `ottla iceberg sync` has no declaration that could state one.
+    let follows_schema = query.iceberg().is_some_and(|it| it.follows_schema);
+    let fields = match semantics {
+        Semantics::V0_2 => Some(ProtobufFields::Name),
+        Semantics::V0_3 => Some(ProtobufFields::Guess),
+        Semantics::Current => follows_schema.then_some(ProtobufFields::Guess),
+    };
+    let mut sources = query.sources.clone();
+    for source in &mut sources {
+        source.key_schema.default_fields = fields.filter(|_| source.key_format == Format::Protobuf);
+        source.value_schema.default_fields =
+            fields.filter(|_| source.value_format == Format::Protobuf);
+    }
+    sources
+}
+
+/// Plans a query with its own semantics. A statement that fails may be from release 0.2.0, and have
+/// an alias directly after a number.
 fn with_stored_statement(
+    state: &SessionState,
     query: &Query,
     functions: &Functions,
-    plan: impl Fn(&Persist) -> Result<StreamingPlan>,
+    plan: impl Fn(&SessionState, &Persist, &[Relation]) -> Result<StreamingPlan>,
 ) -> Result<StreamingPlan> {
+    let semantics = query.semantics.unwrap_or(Semantics::V0_3);
+    let state = with_semantics(state, semantics)?;
+    let sources = stored_sources(query, semantics);
     let corrupt = || {
         let name = &query.name;
         let message = format!("the statement of the query {name} is corrupt; create it again");
@@ -152,7 +181,7 @@ fn with_stored_statement(
             return Err(corrupt());
         };
         statement.select.functions = functions.clone();
-        plan(&statement)
+        plan(&state, &statement, &sources)
     };
     let text = *split(&query.sql).first().ok_or_else(corrupt)?;
     // The limit on the length applied when the query was created.

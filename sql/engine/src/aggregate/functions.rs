@@ -18,6 +18,7 @@ use super::native::{Cell, Native, Values};
 use crate::codec::{Decoder, Encoder, read_i64, signatures, write_i64};
 use crate::conversion::Part;
 use crate::error::{Error, Result};
+use crate::evaluation::Evaluation;
 use crate::options::Limits;
 use crate::rows::{Failure, Rows};
 use crate::store::{Slab, Slot};
@@ -89,7 +90,8 @@ impl Functions {
                 _ => None,
             };
             let can_retract;
-            if let Some(function) = native {
+            if let Some(mut function) = native {
+                function.truncates = Evaluation::of(state).truncates_averages;
                 (at, can_retract) = (function.end(), function.can_subtract());
                 all.can_overflow |= function.can_overflow();
                 if is_table && function.sums_floats() {

@@ -50,6 +50,8 @@ pub(super) struct Native {
     input: DataType,
     result: DataType,
     is_float: bool,
+    /// Whether the average of decimals is truncated instead of rounded.
+    pub(super) truncates: bool,
     /// The values that the result type can hold.
     range: RangeInclusive<i128>,
     /// The index of the state in a group's value.
@@ -113,6 +115,7 @@ impl Native {
         Some(Native {
             function,
             is_float: input == Float64,
+            truncates: false,
             input,
             result,
             range,
@@ -273,7 +276,10 @@ impl Native {
                 let factor = 10i128.pow((scale(&self.result) - scale(&self.input)).unsigned_abs());
                 cell.value
                     .checked_mul(factor)
-                    .map(|it| divide(it, cell.count.into()))
+                    .map(|it| match self.truncates {
+                        true => it / i128::from(cell.count),
+                        false => divide(it, cell.count.into()),
+                    })
             }
             _ => Some(cell.value),
         };

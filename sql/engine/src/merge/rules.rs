@@ -1,6 +1,6 @@
 //! The treatment of a source's records, which depends on the operators that read them.
 
-use ottla_sql_dialect::{JoinKind, Kind, StreamingPlan};
+use ottla_sql_dialect::{JoinKind, Kind, Semantics, StreamingPlan};
 
 use crate::options::Options;
 use crate::shape::Shape;
@@ -54,6 +54,7 @@ impl Rules {
         let is_push = plan.output.name.is_empty();
         // In a join with a stream, the records of a table cause no output.
         let causes_output = is_stream || !has_stream;
+        let is_legacy = plan.semantics == Semantics::V0_2;
         let writes_topic = !plan.output.topic.is_empty();
         Rules {
             is_stream,
@@ -63,8 +64,11 @@ impl Rules {
             needs_held_rows,
             needs_horizon: needs_held_rows || joins_streams,
             preload_until_ms: plan.options.preload_until_ms.unwrap_or(i64::MAX),
-            skips_null_values: is_stream && (is_push || !is_projection),
-            passes_headers: writes_topic && causes_output && shape.aggregate.is_none(),
+            skips_null_values: is_stream && !is_legacy && (is_push || !is_projection),
+            passes_headers: writes_topic
+                && !is_legacy
+                && causes_output
+                && shape.aggregate.is_none(),
         }
     }
 }

@@ -4,18 +4,19 @@
 //! version by its number, and Avro by its name and aliases. If the declaration's schema is unknown
 //! or lacks the column, the writer's own name counts, and then the subject's other versions.
 //!
-//! Kafka Connect numbers the fields of each version by position. Across such a version, only a
-//! field's name identifies it.
+//! Kafka Connect numbers the fields of each version by position. Then only a field's name
+//! identifies it, which the property `PROTOBUF_FIELDS` states.
 
 use std::collections::BTreeSet;
 
-use ottla_sql_dialect::SqlType;
+use ottla_sql_dialect::{ProtobufFields, SqlType};
 
-use super::renumbering::is_renumbered;
+use super::renumbering::{is_debeziums, is_renumbered, may_be_renumbered};
 use super::shape::{Field, Presence, Record};
 use crate::layout::find_column;
 
 /// The versions of one record type.
+#[derive(Clone)]
 pub struct Versions<'a> {
     writer: &'a Record,
     declared: Option<&'a Record>,
@@ -23,23 +24,26 @@ pub struct Versions<'a> {
     others: Vec<&'a Record>,
     /// All versions, newest first. One that the subject lacks was deleted, and so counts as old.
     timeline: Vec<&'a Record>,
-    /// For each of them but the oldest, whether it has renumbered its Protobuf fields.
-    renumberings: Vec<bool>,
+    rule: Option<ProtobufFields>,
 }
 
 type Columns = [(String, SqlType)];
 
 impl<'a> Versions<'a> {
-    pub fn new(writer: &'a Record, declared: Option<&'a Record>, others: Vec<&'a Record>) -> Self {
+    pub fn new(
+        writer: &'a Record,
+        declared: Option<&'a Record>,
+        others: Vec<&'a Record>,
+        rule: Option<ProtobufFields>,
+    ) -> Self {
         let mut timeline = others.clone();
         let unlisted = [writer].into_iter().chain(declared);
         timeline.extend(unlisted.filter(|it| !others.contains(it)));
-        let steps = timeline.windows(2);
         Versions {
             writer,
             declared,
             others,
-            renumberings: steps.map(|it| is_renumbered(it[1], it[0])).collect(),
+            rule: rule.or(is_debeziums(writer).then_some(ProtobufFields::Name)),
             timeline,
         }
     }
@@ -54,6 +58,24 @@ impl<'a> Versions<'a> {
         };
         let mut declared = self.declared.iter().flat_map(|it| &it.fields);
         !self.writer.is_generated() && declared.any(conflicts)
+    }
+
+    /// A column whose Protobuf field depends on a rule that the declaration does not state.
+    pub fn ambiguous<'c>(&self, columns: &'c Columns) -> Option<&'c str> {
+        let mut steps = self.timeline.windows(2);
+        if self.rule.is_some() || !steps.any(|it| may_be_renumbered(it[1], it[0])) {
+            return None;
+        }
+        let by_name = Versions {
+            rule: Some(ProtobufFields::Name),
+            ..self.clone()
+        };
+        let mut pairs = self
+            .sources(columns)
+            .into_iter()
+            .zip(by_name.sources(columns));
+        let position = pairs.position(|(by_number, by_name)| by_number != by_name)?;
+        Some(&columns[position].0)
     }
 
     /// For each column, the position of the writer's field.
@@ -157,7 +179,12 @@ impl<'a> Versions<'a> {
 
     /// Whether its number identifies a field of `record` in `target`.
     fn is_numbered(&self, field: &Field, record: &Record, target: &Record) -> bool {
-        if field.number.is_none() || record.is_generated() || target.is_generated() {
+        let is_by_name = match self.rule {
+            Some(ProtobufFields::Name) => true,
+            Some(ProtobufFields::Number) => false,
+            Some(ProtobufFields::Guess) | None => record.is_generated() || target.is_generated(),
+        };
+        if field.number.is_none() || is_by_name {
             return false;
         }
         let has_number = |it: &Field| it.number == field.number;
@@ -173,7 +200,10 @@ impl<'a> Versions<'a> {
         let [newer, older] = ends;
         let mut between = self.timeline[newer..older].iter();
         let is_reused = holder.is_some() && between.any(|it| !it.fields.iter().any(has_number));
-        !is_reused && !self.renumberings[newer..older].contains(&true)
+        let mut steps = self.timeline[newer..=older].windows(2);
+        let guesses_name =
+            self.rule == Some(ProtobufFields::Guess) && steps.any(|it| is_renumbered(it[1], it[0]));
+        !is_reused && !guesses_name
     }
 
     /// The position in `target` of a field of `record`.

@@ -12,7 +12,7 @@ use super::resolve::{Known, Plan, Resolver, same_record};
 use super::shape::Shape;
 use super::{choose, protobuf, value};
 use crate::builder::Fields;
-use crate::error::{Converted, Failure, Invalid, Result};
+use crate::error::{Converted, Error, Failure, Invalid, Result};
 use crate::layout::Layout;
 use crate::schemas::{History, Schemas, Shared};
 
@@ -141,6 +141,7 @@ impl Planner {
             .map(|it| shape_of(&self.schemas, it, message));
         let declared = declared.transpose()?;
         let mut resolver = Resolver::new(language == Language::Protobuf);
+        resolver.fields = (self.layout.schema.stated.fields).or(self.layout.schema.default_fields);
         let mut others = Vec::new();
         let mut plan = self.resolve(&mut resolver, &shape, declared.as_ref(), &others);
         if resolver.needs_history {
@@ -149,7 +150,11 @@ impl Planner {
                     others.push(shape_of(&self.schemas, &schema, message)?);
                 }
             }
+            resolver.ambiguous = None;
             plan = self.resolve(&mut resolver, &shape, declared.as_ref(), &others);
+        }
+        if let Some((message, column)) = &resolver.ambiguous {
+            return Err(self.ambiguity(message, column));
         }
         let (Shape::Record(record), Plan::Record(steps)) = (&shape, &plan) else {
             return Ok(plan);
@@ -167,6 +172,17 @@ impl Planner {
             )),
             _ => plan,
         })
+    }
+
+    /// It stops the query, because all later records would be bad records.
+    fn ambiguity(&self, message: &str, column: &str) -> Error {
+        let (subject, part) = (&self.layout.subject, self.layout.noun().to_uppercase());
+        Error::new(format!(
+            "the name and the number of field {column} disagree between the versions of message \
+             {message} in subject {subject}: declare the topic with {part}_PROTOBUF_FIELDS='NAME' \
+             if a connector numbers its fields by position, or with 'NUMBER' if they were renamed, \
+             and then replace the queries that read it"
+        ))
     }
 
     fn resolve(

@@ -2,13 +2,38 @@
 //!
 //! Kafka Connect's converter generates a message from the columns of a table, so a column that is
 //! dropped or added shifts the numbers of the later ones. Nothing marks such a schema, and its
-//! message has the name that the connector chose.
+//! message has the name that the connector chose. So a version that may be renumbered needs the
+//! property `PROTOBUF_FIELDS`, and only the queries of release 0.3.0 still guess.
 
 use ottla_sql_dialect::SqlType;
 
 use super::shape::{Record, Shape, simple_name};
 
-/// Whether a number may mean another field in `newer` than in the version before it.
+/// Whether a connector may have generated `newer` from the version before it, with another field
+/// at a number. A new name in an otherwise equal message is a rename, as Protobuf defines it,
+/// unless the message is named like a table.
+pub fn may_be_renumbered(older: &Record, newer: &Record) -> bool {
+    if !is_positional(older) || !is_positional(newer) {
+        return false;
+    }
+    let has = |record: &Record, name: &str| record.fields.iter().any(|it| it.name == name);
+    let name = simple_name(&newer.name);
+    let is_upper_case = 1 < name.len() && !name.contains(char::is_lowercase);
+    let is_table = has_connector_name(newer) || name.contains('_') || is_upper_case;
+    let mut pairs = older.fields.iter().zip(&newer.fields);
+    pairs.any(|(old, new)| {
+        let has_moved = has(newer, &old.name) || has(older, &new.name);
+        let has_other_type = encoding(&old.shape) != encoding(&new.shape);
+        old.name != new.name && (has_moved || has_other_type || is_table)
+    })
+}
+
+/// Whether it is a message that Debezium generates within its envelope.
+pub fn is_debeziums(record: &Record) -> bool {
+    record.name.ends_with("Envelope.Value") || record.name.ends_with("Envelope.Source")
+}
+
+/// The guess of release 0.3.0 whether a number means another field in `newer` than before.
 pub fn is_renumbered(older: &Record, newer: &Record) -> bool {
     if !is_positional(older) || !is_positional(newer) {
         return false;

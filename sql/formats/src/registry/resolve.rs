@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use ottla_schema_client::Value;
-use ottla_sql_dialect::SqlType;
+use ottla_sql_dialect::{ProtobufFields, SqlType};
 
 use super::avro;
 use super::identity::Versions;
@@ -65,6 +65,10 @@ pub struct Resolver {
     is_protobuf: bool,
     /// Whether the subject's versions might have changed a plan.
     pub needs_history: bool,
+    /// The identity of Protobuf fields, if it is known.
+    pub fields: Option<ProtobufFields>,
+    /// A Protobuf message and a column whose field depends on that.
+    pub ambiguous: Option<(String, String)>,
 }
 
 type Columns = [(String, SqlType)];
@@ -102,6 +106,8 @@ impl Resolver {
         Resolver {
             is_protobuf,
             needs_history: false,
+            fields: None,
+            ambiguous: None,
         }
     }
 
@@ -251,7 +257,10 @@ impl Resolver {
         let is_protobuf = self.is_protobuf;
         let same = |it| same_record(it, writer, is_protobuf);
         let others = known.others.iter().copied().filter_map(same).collect();
-        let versions = Versions::new(writer, known.declared.and_then(same), others);
+        let versions = Versions::new(writer, known.declared.and_then(same), others, self.fields);
+        if let Some(column) = versions.ambiguous(columns) {
+            self.ambiguous = Some((writer.name.clone(), column.to_owned()));
+        }
         self.needs_history |= versions.has_conflict();
         let members = writer.fields.iter().map(|it| (it.name.clone(), Vec::new()));
         let mut plan = RecordPlan {

@@ -1,9 +1,10 @@
 //! Records whose schema is older or newer than the declaration.
 
+use ottla_sql_dialect::ProtobufFields::{self, Guess, Name, Number};
 use ottla_sql_dialect::Relation;
 
 use super::fixtures::*;
-use crate::Schemas;
+use crate::{Decoder, Schemas};
 
 fn avro(fields: &str) -> String {
     format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
@@ -28,18 +29,30 @@ impl<'a> Subject<'a> {
 
     /// Declares a stream when the subject has `known` versions, and returns each record's row.
     fn rows(&self, known: usize, columns: &str) -> Vec<String> {
+        self.rows_by(None, known, columns)
+    }
+
+    /// The same with a rule for Protobuf fields. An error of the decoder takes the place of a row.
+    fn rows_by(&self, rule: Option<ProtobufFields>, known: usize, columns: &str) -> Vec<String> {
         let schemas = Schemas::in_memory();
         let add = |it: &(String, &str)| schemas.add("t-value", self.format, &it.0).unwrap();
         self.versions[..known].iter().for_each(add);
         let properties = format!("VALUE_FORMAT='{}'", self.format);
-        let relation = create(&schemas, columns, &properties, &[]).unwrap();
+        let mut relation = create(&schemas, columns, &properties, &[]).unwrap();
+        relation.value_schema.stated.fields = rule;
         self.versions[known..].iter().for_each(add);
         let values = (1..)
             .zip(&self.versions)
             .map(|(id, it)| framed(&schemas, id, it.1));
-        values
-            .map(|it| read_value(&relation, &schemas, &it))
-            .collect()
+        let read = |value: Vec<u8>| {
+            let mut decoder = Decoder::new(&relation, None, &schemas).unwrap();
+            let decoded = decoder.decode([record(None, Some(&value))]);
+            decoded.map_or_else(
+                |it| it.to_string(),
+                |_| read_value(&relation, &schemas, &value),
+            )
+        };
+        values.map(read).collect()
     }
 }
 
@@ -99,10 +112,13 @@ fn protobuf_numbers_beat_swapped_and_reused_names() {
         ],
     );
     assert_eq!(
-        subject.rows(1, "a INT, b INT"),
+        subject.rows_by(Some(Number), 1, "a INT, b INT"),
         ["[1,2]", "[1,2]", "[1,null]"]
     );
-    assert_eq!(subject.rows(3, ""), ["[1,null]", "[1,null]", "[1,3]"]);
+    assert_eq!(
+        subject.rows_by(Some(Number), 3, ""),
+        ["[1,null]", "[1,null]", "[1,3]"]
+    );
 }
 
 #[test]
@@ -157,9 +173,36 @@ fn connector_messages_with_dropped_and_added_columns_match_by_name() {
         };
         let expected: Vec<_> = history.iter().map(row).collect();
         for known in 0..=history.len() {
-            let rows = subject.rows(known, "a STRING, b STRING, c STRING, d STRING");
-            assert_eq!(rows, expected, "{message} {history:?} {known}");
+            let rows =
+                |rule| subject.rows_by(rule, known, "a STRING, b STRING, c STRING, d STRING");
+            assert_eq!(rows(Some(Name)), expected, "{message} {history:?} {known}");
+            assert_eq!(rows(Some(Guess)), expected, "{message} {history:?} {known}");
+            for (row, expected) in rows(None).iter().zip(&expected) {
+                assert!(
+                    row == expected || row.contains("PROTOBUF_FIELDS"),
+                    "{history:?}: {row}"
+                );
+            }
         }
+    }
+}
+
+#[test]
+fn column_whose_name_and_number_disagree_needs_the_property() {
+    for (message, second, by_name) in [
+        ("Customers", "name phone country", r#"["name","country"]"#),
+        ("CUSTOMERS", "name phone", r#"["name",null]"#),
+    ] {
+        let texts = ["name country", second].map(|it| positional(message, it));
+        let file = |it: &str| format!(r#"syntax = "proto3"; {it}"#);
+        let subject = Subject {
+            format: "PROTOBUF",
+            versions: texts.iter().map(|it| (file(&it.0), &*it.1)).collect(),
+        };
+        let read = |rule| subject.rows_by(rule, 1, "").remove(1);
+        assert_contains(&read(None), "VALUE_PROTOBUF_FIELDS='NAME'");
+        assert_eq!(read(Some(Name)), by_name);
+        assert_eq!(read(Some(Number)), r#"["name","phone"]"#);
     }
 }
 
@@ -179,18 +222,21 @@ fn undeclared_debezium_topic_keeps_a_dropped_column_apart() {
 }
 
 #[test]
-fn new_name_at_a_number_is_a_rename_only_with_a_compatible_type() {
+fn release_0_3_takes_a_new_name_at_a_number_for_a_rename_only_with_a_compatible_type() {
     let first = ("int32 a = 1; int32 b = 2;", r#"{"a":1,"b":2}"#);
     let read = |second| {
         Subject::new("PROTOBUF", &[first, second])
-            .rows(1, "")
+            .rows_by(Some(Guess), 1, "")
             .remove(1)
     };
     let reused = "int32 a = 1; int64 c = 2; int32 b = 3;";
     assert_eq!(read((reused, r#"{"a":1,"c":2,"b":3}"#)), "[1,2]");
     // A declaration without a schema prefers the names.
     let subject = Subject::new("PROTOBUF", &[first, (reused, r#"{"a":1,"c":2,"b":3}"#)]);
-    assert_eq!(subject.rows(0, "c INT, b INT"), ["[null,2]", "[2,3]"]);
+    assert_eq!(
+        subject.rows_by(Some(Guess), 0, "c INT, b INT"),
+        ["[null,2]", "[2,3]"]
+    );
     let inserted = "int32 a = 1; string c = 2; int32 b = 3;";
     assert_eq!(read((inserted, r#"{"a":1,"c":"2","b":3}"#)), "[1,3]");
 }

@@ -25,6 +25,7 @@ mod progress;
 mod records;
 mod restore;
 mod run;
+mod semantics;
 mod tables;
 mod task;
 mod thread;

@@ -104,6 +104,14 @@ impl Progress {
         )))
     }
 
+    /// Whether it has none of the fields that release 0.3.0 adds as it reads or writes.
+    pub fn is_of_release_0_2(&self) -> bool {
+        self.disorder.is_unmeasured()
+            && self.commits.is_empty()
+            && self.tables_read_ms.is_empty()
+            && self.skip_request.is_none()
+    }
+
     /// Whether the state continues from that of a commit.
     pub fn includes(&self, commit: CommitId) -> bool {
         let mut known = self.commits.iter();
@@ -142,6 +150,7 @@ mod tests {
     fn version_1_stays_readable() {
         let progress = Progress::decode(STORED.as_bytes()).unwrap();
         assert_eq!(progress.errors, 2);
+        assert!(progress.is_of_release_0_2() && !Progress::default().is_of_release_0_2());
         assert_eq!(progress.encode(), STORED.as_bytes());
     }
 

@@ -15,7 +15,7 @@ use super::processor::{Processor, Recovered};
 use super::restore::{State, Stored, restore};
 use super::tables::Tables;
 use super::task::{Order, Task};
-use super::{inputs, offsets};
+use super::{inputs, offsets, semantics};
 use crate::failure::{Failure, Result};
 use crate::log;
 
@@ -45,6 +45,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     // Fence first: even if this definition cannot run, an open transaction must not block readers.
     let mut committer = Committer::new(task)?;
     let marker = committer.commit_marker().await?;
+    semantics::ensure_stored(task, marker).await?;
     let options = Options {
         is_durable: true,
         keeps_history: committer.keeps_history(),
