@@ -48,7 +48,7 @@ fn convert(error: ottla_sql_query::Error) -> Error {
 impl<'a> Runner<'a> {
     /// It does not connect.
     pub(crate) fn new(cx: &'a Context, service: &str, args: &'a Script) -> Result<Runner<'a>> {
-        let resources = Resources::new(args.limits);
+        let resources = Resources::with_stores(args.limits, ottla_sql_worker::default_stores());
         let runtime = ottla_sql_query::runtime().map_err(convert)?;
         // The planner starts while the client connects. The statement reports a failure.
         let shared = resources.clone();

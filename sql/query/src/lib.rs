@@ -48,6 +48,7 @@ pub use deletions::find_missed_deletions;
 pub use error::{Error, ErrorKind, Result};
 pub use event::Event;
 pub use feed::Feed;
+pub use index::Stores;
 pub use internal_topic::{Findings, InternalTopic};
 pub use limits::Limits;
 pub use memory::{PersistentReservation, Reservation};

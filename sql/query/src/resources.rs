@@ -6,7 +6,7 @@ use datafusion::execution::SessionState;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::error::{Error, Result};
-use crate::index::Indexes;
+use crate::index::{Indexes, Stores};
 use crate::limits::Limits;
 use crate::memory::{Memory, PersistentReservation, Reservation};
 
@@ -23,13 +23,18 @@ pub(crate) struct Shared {
 }
 
 impl Resources {
-    /// Create one for each process.
+    /// Create one for each process. The indexes of tables stay in memory.
     pub fn new(limits: Limits) -> Resources {
+        Resources::with_stores(limits, Arc::new(|| None))
+    }
+
+    /// The same, but an index that outgrows its memory moves to one of these stores.
+    pub fn with_stores(limits: Limits, stores: Stores) -> Resources {
+        let memory = Memory::new(limits.query_memory, limits.total_memory);
         Resources(Arc::new(Shared {
             limits,
-            memory: Memory::new(limits.query_memory, limits.total_memory),
-            // Cached indexes must leave most of the memory to running queries.
-            indexes: Indexes::new(limits.total_memory / 4),
+            indexes: Indexes::new(memory.clone(), limits, stores),
+            memory,
             push_queries: Semaphore::new(limits.max_push_queries.min(Semaphore::MAX_PERMITS)),
             state: OnceLock::new(),
         }))

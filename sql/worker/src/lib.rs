@@ -31,13 +31,21 @@ use std::sync::Arc;
 
 use ottla_cli::{Context, Error, Result};
 use ottla_settings::address::host_name;
-use ottla_sql_query::{Cluster, Resources, Service};
+use ottla_sql_query::{Cluster, Resources, Service, Stores};
 use ottla_sql_sink::Targets;
 
 pub use args::Args;
 pub use solo::Solo;
 use supervisor::supervise;
 use worker::{Worker, session_timeout_ms};
+
+/// The stores for the lookups of a command, in the default state directory.
+pub fn default_stores() -> Stores {
+    disk::index_stores(|| {
+        let path = disk::StateDirectory::default_path().ok()?;
+        disk::StateDirectory::open(&path).ok()
+    })
+}
 
 /// Runs a worker of `service` until SIGTERM or Ctrl-C. It blocks and starts its own threads, so
 /// call it from `ottla_cli::run_with`, outside of any Tokio runtime.
@@ -54,11 +62,13 @@ pub fn run(cx: &Context, service: &str, args: Args) -> Result {
     let cluster = Cluster::new(connection.clone(), resolved.registry()?, service);
     let runtime = ottla_sql_query::runtime().map_err(Error::failed)?;
     let default_name = || format!("{}:{}", host_name(), endpoint.port());
+    let index_directory = state_directory.clone();
+    let stores = disk::index_stores(move || index_directory.clone());
     let worker = Arc::new(Worker {
         name: args.name.unwrap_or_else(default_name),
         only_query: None,
         cluster: cluster.map_err(Error::failed)?,
-        resources: Resources::new(args.limits),
+        resources: Resources::with_stores(args.limits, stores),
         state_directory,
         targets,
         python: args.python,

@@ -1,5 +1,6 @@
 """State beyond memory, and the local cache that holds it."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -104,6 +105,30 @@ def test_cache_is_rebuilt_after_another_worker_has_skipped_a_gap(service: Servic
     first.start()
     counts.add(range(4))
     assert "rebuilding its local cache from the state topic: the query has skipped a gap" in first.log()
+
+
+@pytest.mark.parametrize("flags", [[], ["--in-memory"]], ids=["disk", "memory"])
+def test_lookup_by_key_works_on_a_table_beyond_memory(service: Service, broker: Broker, name: str, tmp_path: Path, flags: list[str]) -> None:
+    rows = [record({"n": it}, f"k{it}", 5) for it in range(KEYS)]
+    fill(broker, name, [*rows, record(None, "k1", 6)], [record({"n": -2}, "k2", 6), record(None, "k3", 6), record({"n": -4}, "k4", 4)])
+    worker = service.worker("--max-query-memory", "64KiB", *flags)
+    worker.http.run(f"CREATE TABLE t (k STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON')")
+    lookup = "SELECT n FROM t WHERE k IN ('k0', 'k1', 'k2', 'k3', 'k4', 'k5')"
+    assert worker.http.run(lookup) == [[0], [-2], [4], [5]]
+    append(broker, name, [record(None, "k0", 7), record({"n": 11}, "k1", 7), record({"n": 55}, "k5", 7)])
+    assert worker.http.run(lookup) == [[11], [-2], [4], [55]]
+    assert "--max-query-memory" in worker.http.error("SELECT * FROM t")
+    if flags:
+        return
+
+    # The next lookup reads only the new record.
+    worker.http.run(lookup)
+    append(broker, name, [record({"n": 56}, "k5", 8)])
+    with worker.http.open("POST", "/query", {"sql": lookup}) as response:
+        assert [it["progress"]["total"] for it in map(json.loads, response) if "progress" in it][-1] == 1
+    worker.kill()
+    assert service.sql.rows(lookup, "--max-query-memory", "64KiB") == [(11,), (-2,), (4,), (56,)]
+    assert list((tmp_path / ".cache" / "ottla" / "sql-state").iterdir()) == []
 
 
 def test_only_a_named_state_directory_must_be_writable(service: Service, tmp_path: Path) -> None:

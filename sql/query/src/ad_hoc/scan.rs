@@ -12,7 +12,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Column;
 use datafusion::error::DataFusionError;
-use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
@@ -27,7 +27,7 @@ use ottla_sql_formats::{Decoder, Undecodable};
 use super::predicates::{self, Bounds};
 use crate::definitions::declaration;
 use crate::error::{Error, ErrorKind, Result};
-use crate::index::{self, StoredRow};
+use crate::index::{self, Index, Version};
 use crate::reader::{self, POLL_RECORDS, Ranges, Reader};
 use crate::skipped::Skipped;
 use crate::sources::Source;
@@ -233,33 +233,55 @@ impl Provider {
         keys: Option<ArrayRef>,
         context: Arc<TaskContext>,
     ) -> Result<Batches> {
-        let found = self.look_up(keys.as_ref()).await;
-        self.task.resources.0.indexes.trim();
-        let found = found?;
         let memory = MemoryConsumer::new("lookup").register(context.memory_pool());
-        memory.try_grow(size_of_val(&found[..]))?;
+        let found = self.look_up(keys.as_ref(), &memory).await;
+        self.task.resources.0.indexes.trim();
+        let name = &self.source.relation.name;
+        let found = found.map_err(|why| why.within(format!("cannot read table {name}")))?;
         let schema = self.schema();
         let converter = index::converter(&schema)?;
         let starts = (0..found.len()).step_by(POLL_RECORDS);
         let batches = starts.map(move |start| {
             let (_held, parser) = (&memory, converter.parser());
             let rows = found[start..].iter().take(POLL_RECORDS);
-            let columns = converter.convert_rows(rows.map(|it| parser.parse(it)))?;
+            let columns = converter.convert_rows(rows.map(|it| parser.parse(it.row())))?;
             Ok(RecordBatch::try_new(schema.clone(), columns)?)
         });
         Ok(stream::iter(batches).boxed())
     }
 
-    async fn look_up(&self, keys: Option<&ArrayRef>) -> Result<Vec<StoredRow>> {
-        let (
-            task,
-            Source {
-                relation, topic, ..
-            },
-        ) = (&self.task, &*self.source);
-        let shared = &task.resources.0;
-        let cached = shared.indexes.open(relation, topic, &shared.memory)?;
-        let mut index = cached.lock().await;
+    async fn look_up(
+        &self,
+        keys: Option<&ArrayRef>,
+        memory: &MemoryReservation,
+    ) -> Result<Vec<Version>> {
+        let indexes = &self.task.resources.0.indexes;
+        let relation = &self.source.relation;
+        let cached = indexes.open(relation, &self.source.topic)?;
+        let found = self
+            .read_index(&mut *cached.lock().await, keys, memory)
+            .await;
+        // One caller's missing permission must not cost the others their index.
+        if !found.as_ref().is_err_and(|it| it.kind == ErrorKind::Failed) {
+            return found;
+        }
+        indexes.discard(&cached);
+        drop(cached);
+        let Some(first_keys) = keys else {
+            return found;
+        };
+        // Without a disk, or with a full one, a pass over the topic needs memory only for the result.
+        memory.free();
+        self.read_index(&mut indexes.partial(relation, first_keys)?, keys, memory)
+            .await
+    }
+
+    async fn read_index(
+        &self,
+        index: &mut Index,
+        keys: Option<&ArrayRef>,
+        memory: &MemoryReservation,
+    ) -> Result<Vec<Version>> {
         let mut reported = (0, 0);
         let report = |done: u64, total: u64| {
             let mut work = self.work.lock();
@@ -267,23 +289,18 @@ impl Provider {
             work.total += total.saturating_sub(reported.1);
             reported = (done, total);
         };
-        if let Err(error) = index
-            .catch_up(&task.cluster, &task.schemas, topic, report)
-            .await
-        {
-            // One caller's missing permission must not cost the others their index.
-            if error.kind == ErrorKind::Failed {
-                shared.indexes.discard(&cached);
-            }
-            return Err(error.within(format!("cannot read table {}", relation.name)));
-        }
+        let task = &self.task;
+        index
+            .catch_up(&task.cluster, &task.schemas, &self.source.topic, report)
+            .await?;
+        let found = index.current(keys, memory)?;
         let offsets: Vec<_> = index.offsets().values().map(i64::to_string).collect();
         let mut work = self.work.lock();
         work.skipped.merge(&index.skipped);
-        let (name, offsets) = (&relation.name, offsets.join(", "));
+        let (name, offsets) = (&self.source.relation.name, offsets.join(", "));
         work.notes
             .push(format!("Read table {name} up to these offsets: {offsets}."));
-        index.current(keys)
+        Ok(found)
     }
 }
 

@@ -17,6 +17,8 @@ const PRIVATE: u32 = 0o700;
 const CACHES_PER_QUERY: usize = 8;
 /// The time for which a cache waits for its query to return.
 pub(super) const UNUSED_LIFETIME: Duration = Duration::from_hours(24);
+/// The start of the name of a lookup's index. No state topic has it.
+pub(super) const INDEX_PREFIX: &str = "_ottla_sql_+index_";
 /// The errors of a full disk.
 pub(super) const FULL: [ErrorKind; 2] = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
 /// The errors of a cache that was just deleted, or that this process cannot write.
@@ -117,7 +119,10 @@ fn is_obsolete(path: &Path, dropped: &[String]) -> bool {
     let (true, Ok(released)) = (topic.starts_with(Service::TOPIC_PREFIX), released) else {
         return false;
     };
-    dropped.iter().any(|it| it == topic) || released.elapsed().is_ok_and(|it| UNUSED_LIFETIME < it)
+    // An index that is in use is locked.
+    topic.starts_with(INDEX_PREFIX)
+        || dropped.iter().any(|it| it == topic)
+        || released.elapsed().is_ok_and(|it| UNUSED_LIFETIME < it)
 }
 
 impl Claim {

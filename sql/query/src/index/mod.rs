@@ -6,22 +6,31 @@
 //! Within a partition, the highest offset is the latest. A key can be in several partitions, as
 //! after partitions were added. Then the greatest event time decides. So the index keeps a
 //! tombstone only while another partition has a row with its key.
+//!
+//! The state of the query that writes a table cannot serve instead: it may be on another worker, is
+//! ahead of the last commit, and lacks the rows of a projection or a join.
 
-use std::collections::BTreeMap;
+mod entries;
+
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
 use datafusion::arrow::row::{RowConverter, SortField};
+use datafusion::execution::memory_pool::MemoryReservation;
 use ottla_client::admin::TopicDescription;
 use ottla_sql_dialect::{Relation, Role};
 use ottla_sql_formats::{Decoder, Schemas};
 
+use self::entries::Entries;
+pub use self::entries::Stores;
 use crate::cluster::Cluster;
 use crate::configs::Configs;
 use crate::error::Result;
-use crate::memory::{Memory, Reservation};
+use crate::limits::Limits;
+use crate::memory::Memory;
 use crate::reader::{self, Offsets, Ranges, Reader};
 use crate::skipped::Skipped;
 
@@ -29,21 +38,51 @@ use crate::skipped::Skipped;
 /// topic whose configs the caller may not read.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 const MAX_CACHED: usize = 64;
-/// The memory of an entry besides its bytes: its share of a tree node, and two allocations.
-const ENTRY_OVERHEAD: usize = 128;
 
-/// A row in Arrow's row format, which is never stored outside of memory.
-pub(crate) type StoredRow = Arc<[u8]>;
+/// The latest record of a key in one partition: its offset, its event time, and its row in Arrow's
+/// row format unless it is a tombstone. That format is not stable, so no index outlives its process.
+pub(crate) struct Version(Arc<[u8]>);
 
-struct Version {
-    offset: i64,
-    time_ms: i64,
-    /// `None` for a tombstone.
-    row: Option<StoredRow>,
+impl Version {
+    fn new(offset: i64, time_ms: i64, row: &[u8]) -> Version {
+        Version(
+            [&offset.to_be_bytes(), &time_ms.to_be_bytes(), row]
+                .concat()
+                .into(),
+        )
+    }
+
+    fn time_ms(&self) -> i64 {
+        number_at(&self.0, 8)
+    }
+
+    /// It is empty for a tombstone.
+    pub(crate) fn row(&self) -> &[u8] {
+        &self.0[16..]
+    }
 }
 
-fn weight(key: &[u8], version: &Version) -> usize {
-    ENTRY_OVERHEAD + key.len() + version.row.as_ref().map_or(0, |it| it.len())
+fn number_at(bytes: &[u8], at: usize) -> i64 {
+    i64::from_be_bytes(
+        *bytes[at..]
+            .first_chunk()
+            .expect("a version has two numbers"),
+    )
+}
+
+/// Splits the key of an entry into the table's key and the partition.
+fn split_place(place: &[u8]) -> (&[u8], i32) {
+    let (key, partition) = place
+        .split_last_chunk()
+        .expect("a place ends with its partition");
+    (key, i32::from_be_bytes(*partition))
+}
+
+/// The starts of the encoded keys that have these values in their first column.
+fn prefixes(first_keys: &ArrayRef) -> Result<BTreeSet<Vec<u8>>> {
+    let first = RowConverter::new(vec![SortField::new(first_keys.data_type().clone())])?;
+    let rows = first.convert_columns(std::slice::from_ref(first_keys))?;
+    Ok(rows.iter().map(|it| it.data().to_vec()).collect())
 }
 
 pub(crate) struct Index {
@@ -53,19 +92,19 @@ pub(crate) struct Index {
     keys: RowConverter,
     rows: RowConverter,
     /// By key and partition.
-    versions: BTreeMap<(Box<[u8]>, i32), Version>,
+    versions: Entries,
+    /// The prefixes of the only keys that it keeps, if it serves a single lookup.
+    only: Option<BTreeSet<Vec<u8>>>,
     /// The offsets that the index covers.
     covered: Ranges,
     /// The index has seen all tombstones that were written before this time.
     read_at: SystemTime,
     /// The offsets with tombstones that may hide a row that it has since read in another partition.
     unchecked: Ranges,
-    bytes: usize,
-    memory: Reservation,
     pub(crate) skipped: Skipped,
 }
 
-/// The converter between whole rows and [`StoredRow`]s.
+/// The converter between whole rows and those of a [`Version`].
 pub(crate) fn converter(schema: &SchemaRef) -> Result<RowConverter> {
     let fields = schema.fields().iter();
     let fields = fields.map(|it| SortField::new(it.data_type().clone()));
@@ -73,7 +112,7 @@ pub(crate) fn converter(schema: &SchemaRef) -> Result<RowConverter> {
 }
 
 impl Index {
-    fn new(relation: &Relation, memory: Reservation) -> Result<Index> {
+    fn new(relation: &Relation, versions: Entries) -> Result<Index> {
         let (schema, count) = (relation.schema(), relation.columns.len());
         let keys = (0..count).filter(|it| relation.columns[*it].role == Role::Key);
         let bounds = relation.window.iter().flat_map(|_| [count, count + 1]);
@@ -83,12 +122,11 @@ impl Index {
             keys: converter(&Arc::new(schema.project(&key_columns)?))?,
             rows: converter(&schema)?,
             key_columns,
-            versions: BTreeMap::new(),
+            versions,
+            only: None,
             covered: Ranges::new(),
             read_at: SystemTime::now(),
             unchecked: Ranges::new(),
-            bytes: 0,
-            memory,
             skipped: Skipped::default(),
         })
     }
@@ -145,7 +183,6 @@ impl Index {
         self.versions.clear();
         self.covered.clear();
         self.unchecked.clear();
-        self.bytes = 0;
         self.skipped = Skipped::default();
         self.forget_outside(stored);
     }
@@ -181,7 +218,7 @@ impl Index {
                     covered.end = last + 1;
                 }
             }
-            self.memory.resize(self.bytes)?;
+            self.versions.settle()?;
             report(total - reader.remaining().min(total), total);
             tokio::task::yield_now().await;
         }
@@ -209,36 +246,39 @@ impl Index {
                 let tombstones = run.records().filter(|it| it.value.is_none());
                 self.apply(run.partition().partition, &decoder.decode(tombstones)?.rows)?;
             }
+            self.versions.settle()?;
             tokio::task::yield_now().await;
         }
         self.unchecked.clear();
-        self.memory.resize(self.bytes)
+        Ok(())
     }
 
-    /// Drops the rows that retention has deleted, and all rows of a truncated partition.
+    /// Drops the rows that retention has deleted, and all rows if a partition was truncated.
     fn forget_outside(&mut self, stored: &Ranges) {
-        let mut first_kept = BTreeMap::new();
+        let is_truncated = |(id, now): (_, &std::ops::Range<i64>)| {
+            self.covered.get(id).is_some_and(|it| now.end < it.end)
+        };
+        if stored.iter().any(is_truncated) {
+            return self.clear(stored);
+        }
+        let mut has_expired = false;
         for (id, now) in stored {
             let covered = self.covered.entry(id.clone());
             let covered = covered.or_insert(now.start..now.start);
-            if now.end < covered.end {
-                first_kept.insert(id.partition, i64::MAX);
-                *covered = now.start..now.start;
-            } else if covered.start < now.start {
-                first_kept.insert(id.partition, now.start);
+            if covered.start < now.start {
+                has_expired = true;
                 *covered = now.start..covered.end.max(now.start);
             }
         }
-        if first_kept.is_empty() {
-            return;
+        if has_expired {
+            let starts = self.starts();
+            (self.versions).discard(|place, version| is_expired(&starts, place, version));
         }
-        self.versions.retain(|(key, partition), version| {
-            let is_kept = first_kept
-                .get(partition)
-                .is_none_or(|it| *it <= version.offset);
-            self.bytes -= if is_kept { 0 } else { weight(key, version) };
-            is_kept
-        });
+    }
+
+    /// The log start of each partition.
+    fn starts(&self) -> Vec<i64> {
+        self.covered.values().map(|it| it.start).collect()
     }
 
     fn apply(&mut self, partition: i32, batch: &RecordBatch) -> Result {
@@ -253,69 +293,60 @@ impl Index {
             offsets.as_primitive::<Int64Type>(),
         );
         let tombstones = tombstones.as_boolean();
-        for at in 0..batch.num_rows() {
-            let version = Version {
-                offset: offsets.value(at),
-                time_ms: times.value(at),
-                row: (!tombstones.value(at)).then(|| rows.row(at).data().into()),
+        let starts = self.starts();
+        for at in
+            (0..batch.num_rows()).filter(|it| is_wanted(self.only.as_ref(), keys.row(*it).data()))
+        {
+            let key = keys.row(at).data();
+            let row = if tombstones.value(at) {
+                &[]
+            } else {
+                rows.row(at).data()
             };
-            self.insert(keys.row(at).data(), partition, version);
+            let version = Version::new(offsets.value(at), times.value(at), row);
+            insert(&mut self.versions, &starts, key, partition, version)?;
         }
         Ok(())
     }
 
-    fn insert(&mut self, key: &[u8], partition: i32, version: Version) {
-        let place = (Box::<[u8]>::from(key), partition);
-        if version.row.is_none() {
-            let all = (place.0.clone(), i32::MIN)..=(place.0.clone(), i32::MAX);
-            let mut has_row = false;
-            for (other, known) in self.versions.range(all.clone()) {
-                // The check of tombstones repeats some that later records have replaced.
-                if other.1 == partition && version.offset <= known.offset {
-                    return;
+    /// The current rows in the order of their keys. `first_keys` are values of the first key
+    /// column, and select only their rows. `memory` grows by the size of the result.
+    pub(crate) fn current(
+        &self,
+        first_keys: Option<&ArrayRef>,
+        memory: &MemoryReservation,
+    ) -> Result<Vec<Version>> {
+        let prefixes = first_keys.map_or_else(|| Ok(BTreeSet::from([Vec::new()])), prefixes)?;
+        let starts = self.starts();
+        let mut found: Vec<Version> = Vec::new();
+        let mut last_key = Vec::new();
+        for prefix in prefixes {
+            self.versions.scan(&prefix, |place, version| {
+                if is_expired(&starts, place, &version) {
+                    return Ok(());
                 }
-                has_row |= other.1 != partition && known.row.is_some();
-            }
-            if !has_row {
-                for (_, removed) in self.versions.extract_if(all, |_, _| true) {
-                    self.bytes -= weight(key, &removed);
+                // Without a store, the result shares its rows with the index.
+                let copied = if self.versions.has_store() {
+                    version.len()
+                } else {
+                    0
+                };
+                memory.try_grow(size_of::<Version>() + copied)?;
+                let key = split_place(place).0;
+                let version = Version(version);
+                match found.last_mut().filter(|_| key == last_key) {
+                    Some(other) if other.time_ms() <= version.time_ms() => *other = version,
+                    Some(_) => {}
+                    None => {
+                        key.clone_into(&mut last_key);
+                        found.push(version);
+                    }
                 }
-                return;
-            }
+                Ok(())
+            })?;
         }
-        self.bytes += weight(key, &version);
-        let replaced = self.versions.insert(place, version);
-        self.bytes -= replaced.map_or(0, |it| weight(key, &it));
-    }
-
-    /// The current rows in the order of their keys. `first_keys` are distinct, ascending values of
-    /// the first key column, and select only their rows.
-    pub(crate) fn current(&self, first_keys: Option<&ArrayRef>) -> Result<Vec<StoredRow>> {
-        let mut found = Vec::new();
-        let Some(values) = first_keys else {
-            self.collect(&[], &mut found);
-            return Ok(found);
-        };
-        // A key's encoding starts with that of its first column.
-        let first = RowConverter::new(vec![SortField::new(values.data_type().clone())])?;
-        for prefix in &first.convert_columns(std::slice::from_ref(values))? {
-            self.collect(prefix.data(), &mut found);
-        }
+        found.retain(|it| !it.row().is_empty());
         Ok(found)
-    }
-
-    fn collect(&self, prefix: &[u8], found: &mut Vec<StoredRow>) {
-        let versions = self.versions.range((Box::from(prefix), i32::MIN)..);
-        let versions = versions.take_while(|((key, _), _)| key.starts_with(prefix));
-        let mut versions = versions.peekable();
-        while let Some(((key, _), mut latest)) = versions.next() {
-            while let Some((_, other)) = versions.next_if(|((next, _), _)| next == key) {
-                if latest.time_ms <= other.time_ms {
-                    latest = other;
-                }
-            }
-            found.extend(latest.row.clone());
-        }
     }
 
     /// The offset before which it has read each partition.
@@ -325,6 +356,61 @@ impl Index {
             .map(|(id, it)| (id.clone(), it.end))
             .collect()
     }
+}
+
+/// Whether retention has deleted the record of an entry.
+fn is_expired(starts: &[i64], place: &[u8], version: &[u8]) -> bool {
+    number_at(version, 0) < starts[split_place(place).1 as usize]
+}
+
+fn is_wanted(prefixes: Option<&BTreeSet<Vec<u8>>>, key: &[u8]) -> bool {
+    // No encoded value starts with another one, so only the greatest prefix up to the key can match.
+    let candidate = |all: &BTreeSet<Vec<u8>>| {
+        all.range(..=key.to_vec())
+            .next_back()
+            .is_some_and(|it| key.starts_with(it))
+    };
+    prefixes.is_none_or(candidate)
+}
+
+fn insert(
+    versions: &mut Entries,
+    starts: &[i64],
+    key: &[u8],
+    partition: i32,
+    version: Version,
+) -> Result {
+    let place = |partition: i32| [key, &partition.to_be_bytes()].concat();
+    if !version.row().is_empty() {
+        versions.set(&place(partition), Some(version.0));
+        return Ok(());
+    }
+    let mut known = Vec::new();
+    versions.scan(key, |place, other| {
+        if !is_expired(starts, place, &other) {
+            known.push((split_place(place).1, Version(other)));
+        }
+        Ok(())
+    })?;
+    // The check of tombstones repeats some that later records have replaced.
+    let offset = |it: &Version| number_at(&it.0, 0);
+    if known
+        .iter()
+        .any(|(at, it)| *at == partition && offset(&version) <= offset(it))
+    {
+        return Ok(());
+    }
+    if known
+        .iter()
+        .any(|(at, it)| *at != partition && !it.row().is_empty())
+    {
+        versions.set(&place(partition), Some(version.0));
+    } else {
+        known
+            .iter()
+            .for_each(|(at, _)| versions.set(&place(*at), None));
+    }
+    Ok(())
 }
 
 /// An index that one lookup at a time can use.
@@ -340,14 +426,37 @@ struct Cached {
 /// The indexes of recent lookups, from the least to the most recently used.
 pub(crate) struct Indexes {
     cached: Mutex<Vec<Cached>>,
-    budget: usize,
+    memory: Memory,
+    limits: Limits,
+    stores: Stores,
 }
 
 impl Indexes {
-    /// `budget` limits the memory of the indexes that no lookup is using.
-    pub(crate) fn new(budget: usize) -> Indexes {
+    pub(crate) fn new(memory: Memory, limits: Limits, stores: Stores) -> Indexes {
         let cached = Mutex::default();
-        Indexes { cached, budget }
+        Indexes {
+            cached,
+            memory,
+            limits,
+            stores,
+        }
+    }
+
+    fn create(&self, relation: &Relation) -> Result<Index> {
+        let entries = Entries::new(
+            self.memory.reserve(),
+            self.limits.query_memory,
+            self.stores.clone(),
+        );
+        Index::new(relation, entries)
+    }
+
+    /// An empty index that keeps only the rows with these values in the first key column.
+    pub(crate) fn partial(&self, relation: &Relation, first_keys: &ArrayRef) -> Result<Index> {
+        Ok(Index {
+            only: Some(prefixes(first_keys)?),
+            ..self.create(relation)?
+        })
     }
 
     /// The index of a table, which may be empty or behind.
@@ -355,14 +464,13 @@ impl Indexes {
         &self,
         relation: &Relation,
         topic: &TopicDescription,
-        memory: &Memory,
     ) -> Result<SharedIndex> {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         cached.retain(|it| it.used.elapsed() < MAX_IDLE);
         let is_match = |it: &Cached| it.topic_id == topic.id && it.relation == *relation;
         let index = match cached.iter().position(is_match) {
             Some(at) => cached.remove(at).index,
-            None => Arc::new(Index::new(relation, memory.reserve())?.into()),
+            None => Arc::new(self.create(relation)?.into()),
         };
         cached.push(Cached {
             topic_id: topic.id.clone(),
@@ -379,11 +487,16 @@ impl Indexes {
         cached.retain(|it| !Arc::ptr_eq(&it.index, index));
     }
 
-    /// Drops the least recently used indexes beyond the budget.
+    /// Drops the least recently used indexes, to leave most of the memory to running queries.
     pub(crate) fn trim(&self) {
+        let budget = self.limits.total_memory / 4;
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        let idle_bytes = |it: &Cached| it.index.try_lock().map_or(0, |it| it.bytes);
-        while MAX_CACHED < cached.len() || self.budget < cached.iter().map(idle_bytes).sum() {
+        let idle_bytes = |it: &Cached| {
+            it.index
+                .try_lock()
+                .map_or(0, |it| it.versions.memory_bytes())
+        };
+        while MAX_CACHED < cached.len() || budget < cached.iter().map(idle_bytes).sum() {
             cached.remove(0);
         }
     }
