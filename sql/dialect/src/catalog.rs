@@ -83,7 +83,7 @@ pub struct Query {
     /// name. A record of version 1 has none, and its query takes the ends when it first runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub start_offsets: BTreeMap<String, StartOffsets>,
-    /// The definitions that wrote state with narrower types, from the oldest to the newest.
+    /// The definitions whose state entries need a conversion, from the oldest to the newest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub narrower: Vec<Query>,
     /// The offset of the last `RESUME ... SKIP GAPS`, which applies until the query next commits.

@@ -183,6 +183,8 @@ pub struct Persist {
     pub if_exists: IfExists,
     /// `RESET=true`: `OR REPLACE` discards the state and offsets of the previous query.
     pub reset: bool,
+    /// `ALLOW_LOSS=true`: it does so even if the input of that state has expired.
+    pub allows_loss: bool,
     /// The properties of the output topic.
     pub properties: TopicProperties,
     /// The options of the query. The caller sets `start` from its session.

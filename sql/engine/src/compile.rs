@@ -155,12 +155,14 @@ impl Compiler<'_> {
         let side = |keys: &[Expr], input: &DFSchema, start: usize, is_outer| -> Result<Side> {
             let width = input.fields().len();
             let kept = read.range(start..start + width).map(|it| it - start);
+            let labels = kept.clone().map(|it| column(input, it).to_string());
             let kept = kept
                 .map(|it| (it, input.field(it).data_type().clone()))
                 .collect();
             Ok(Side {
                 keys: Expressions::new(self.state, keys, input)?,
                 kept,
+                labels: labels.collect(),
                 width,
                 is_outer,
                 has_foreign_key: kind == JoinKind::ForeignKey && start == 0,
@@ -199,12 +201,12 @@ impl Compiler<'_> {
             let input = [&node.left, &node.right][at].schema();
             let keys = node.on.iter().map(|it| [&it.0, &it.1][at].clone());
             let subject = format!("the values that {join} compares");
-            (self.fingerprint).add_values(subject, &keys.collect::<Vec<_>>(), input)?;
+            (self.fingerprint).add_keys(subject, &keys.collect::<Vec<_>>(), input)?;
             let kept = side.kept.iter().map(|it| column(input, it.0));
             let subject = format!(
                 "the columns that {join} stores for the select list, WHERE and the other clauses"
             );
-            (self.fingerprint).add_values(subject, &kept.collect::<Vec<_>>(), input)?;
+            (self.fingerprint).add_columns(subject, &kept.collect::<Vec<_>>(), input)?;
         }
         Ok(())
     }
@@ -280,9 +282,9 @@ impl Compiler<'_> {
         let fingerprint = &mut self.fingerprint;
         let exploded = self.shape.explodes.iter().flat_map(|it| arrays(it));
         let exploded: Vec<Expr> = exploded.cloned().collect();
-        fingerprint.add_values("the arrays of its EXPLODE".into(), &exploded, input)?;
+        fingerprint.add_keys("the arrays of its EXPLODE".into(), &exploded, input)?;
         let keys = &node.group_expr[..node.group_expr.len() - self.shape.bounds.len()];
-        fingerprint.add_values("its GROUP BY".into(), keys, input)?;
+        fingerprint.add_keys("its GROUP BY".into(), keys, input)?;
         fingerprint.add_aggregates(&node.aggr_expr, &signature, input)?;
         self.layout.push(signature);
         Ok(())

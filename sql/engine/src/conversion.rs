@@ -1,15 +1,20 @@
-//! Converts the state entries of a query into those of its replacement with wider types.
+//! Converts the state entries of a query into those of its replacement, which has wider types,
+//! further aggregates or joined columns, or other definitions of its functions.
 //!
 //! The state topic is never rewritten. Each restoration converts the entries that an earlier
 //! definition has written, until the query changes or removes them. Keys must therefore keep their
 //! bytes, or a new entry would not replace the old one.
+//!
+//! A new aggregate starts empty, and a new column is null. The topic of a table still has their
+//! values, so the conversion also rewinds its offsets, and the query reads the table again.
 
 use datafusion::arrow::datatypes::{DataType, Fields};
 
 use crate::codec::{SET_BYTES, SET_MARKER, plain, read_length, write_length};
 use crate::error::{Error, Result};
 use crate::evaluation::split_layout;
-use crate::store::HEADER;
+use crate::merge::rewind;
+use crate::store::{FIRST_SLAB, HEADER, PARTITION};
 
 /// The bytes of a header before its layout: the version and the watermark.
 const LAYOUT_START: usize = 9;
@@ -41,6 +46,42 @@ pub(crate) enum Part {
         /// Whether the function may have its values in the keys of other entries.
         has_sets: bool,
     },
+    /// A count and that many items. An earlier release has ended the value before it.
+    List {
+        count_bytes: usize,
+        item_bytes: usize,
+    },
+    /// The columns of a join or the functions of an aggregate, in an order that may change.
+    Members(Vec<Member>),
+}
+
+impl Part {
+    /// The bytes of a `List` without items.
+    pub(crate) fn empty_list(&self) -> Vec<u8> {
+        let Part::List { count_bytes, .. } = self else {
+            unreachable!("the part is a list");
+        };
+        vec![0; *count_bytes]
+    }
+}
+
+#[derive(Clone, PartialEq)]
+pub(crate) struct Member {
+    label: String,
+    parts: Vec<Part>,
+    /// Its bytes in an entry from before it existed.
+    initial: Vec<u8>,
+}
+
+impl Member {
+    pub(crate) fn new(label: &str, parts: Vec<Part>, initial: Vec<u8>) -> Member {
+        let label = label.to_owned();
+        Member {
+            label,
+            parts,
+            initial,
+        }
+    }
 }
 
 /// The conversion of one value.
@@ -63,6 +104,17 @@ enum Action {
     Raw(Step),
     Marker(u8),
     Row(Vec<Step>),
+    List {
+        count_bytes: usize,
+        item_bytes: usize,
+    },
+    /// The actions of the old members, and the origin of each new one.
+    Members(Vec<Vec<Action>>, Vec<Origin>),
+}
+
+enum Origin {
+    Old(usize),
+    Initial(Vec<u8>),
 }
 
 /// Converts the entries of one definition of a query into those of a later one.
@@ -71,6 +123,10 @@ pub struct Conversion {
     values: Vec<(u8, Vec<Action>)>,
     /// The parts of the layout that change.
     layout: Vec<(String, String)>,
+    /// Whether a stored value stems from a function whose definition has changed.
+    pub(crate) changes_functions: bool,
+    /// The sources that the query reads again.
+    pub(crate) reloaded: Vec<usize>,
 }
 
 impl Conversion {
@@ -82,13 +138,8 @@ impl Conversion {
             if old.prefix != new.prefix || !keeps_key {
                 return None;
             }
-            let actions = pairs(&old.value, &new.value)?.map(|(old, new)| action(old, new));
-            let actions: Vec<Action> = actions.collect::<Option<_>>()?;
-            if !actions
-                .iter()
-                .flat_map(Action::steps)
-                .all(Step::is_identity)
-            {
+            let actions = actions(&old.value, &new.value)?;
+            if !actions.iter().all(Action::is_identity) {
                 values.push((old.prefix, actions));
             }
         }
@@ -98,18 +149,50 @@ impl Conversion {
         Some(Conversion {
             values,
             layout: layout.collect(),
+            changes_functions: false,
+            reloaded: Vec::new(),
         })
     }
 
     /// Whether any entry needs it.
     pub fn changes_entries(&self) -> bool {
-        !self.values.is_empty()
+        !self.values.is_empty() || self.reloads_tables()
+    }
+
+    /// Whether the query reads its tables again, to complete or correct its entries.
+    pub fn reloads_tables(&self) -> bool {
+        !self.reloaded.is_empty()
+    }
+
+    /// Whether a stored value stems from a function whose definition has changed.
+    pub fn changes_functions(&self) -> bool {
+        self.changes_functions
+    }
+
+    /// Whether the groups gain aggregates.
+    pub fn adds_aggregates(&self) -> bool {
+        self.adds_members(|prefix| prefix == FIRST_SLAB)
+    }
+
+    /// Whether the rows of a join gain columns.
+    pub fn adds_columns(&self) -> bool {
+        self.adds_members(|prefix| FIRST_SLAB + 1 < prefix)
+    }
+
+    fn adds_members(&self, is_selected: fn(u8) -> bool) -> bool {
+        let entries = self
+            .values
+            .iter()
+            .filter(|(prefix, _)| is_selected(*prefix));
+        entries.flat_map(|(_, actions)| actions).any(|action| {
+            matches!(action, Action::Members(_, origins) if origins.iter().any(|it| matches!(it, Origin::Initial(_))))
+        })
     }
 
     /// Whether stored structs gain fields, which are then null.
     pub fn adds_fields(&self) -> bool {
-        let actions = self.values.iter().flat_map(|it| &it.1);
-        actions.flat_map(Action::steps).any(Step::adds_fields)
+        let mut actions = self.values.iter().flat_map(|it| &it.1);
+        actions.any(Action::adds_fields)
     }
 
     /// The new value of an entry.
@@ -117,19 +200,15 @@ impl Conversion {
         if key.first() == Some(&HEADER) {
             return self.convert_header(value).ok_or_else(Error::corrupt);
         }
+        if let [PARTITION, source, ..] = key
+            && self.reloaded.contains(&usize::from(*source))
+        {
+            return rewind(value).ok_or_else(Error::corrupt);
+        }
         let mut out = Vec::with_capacity(value.len());
-        let actions = self.values.iter().filter(|it| key.first() == Some(&it.0));
-        for action in actions.flat_map(|it| &it.1) {
-            let converted = match action {
-                Action::Raw(step) => step.convert(&mut value, &mut out),
-                Action::Marker(marker) if value.first() != Some(marker) => break,
-                Action::Marker(_) => Step::Fixed(1).convert(&mut value, &mut out),
-                Action::Row(steps) => {
-                    (steps.iter()).try_for_each(|it| it.convert_nullable(&mut value, &mut out))
-                }
-            };
-            converted
-                .ok_or_else(|| Error::State("an entry does not fit its wider types".into()))?;
+        for (_, actions) in self.values.iter().filter(|it| key.first() == Some(&it.0)) {
+            apply(actions, &mut value, &mut out)
+                .ok_or_else(|| Error::State("an entry does not fit the replaced query".into()))?;
         }
         out.extend_from_slice(value);
         Ok(out)
@@ -159,11 +238,46 @@ fn row_steps(old: &[DataType], new: &[DataType]) -> Option<Vec<Step>> {
         .collect()
 }
 
+fn actions(old: &[Part], new: &[Part]) -> Option<Vec<Action>> {
+    pairs(old, new)?
+        .map(|(old, new)| action(old, new))
+        .collect()
+}
+
+/// `None` unless each old member has a successor. Two calls can have one label, and keep their order.
+fn members(old: &[Member], new: &[Member]) -> Option<Action> {
+    let mut origins: Vec<Origin> = new
+        .iter()
+        .map(|it| Origin::Initial(it.initial.clone()))
+        .collect();
+    let mut all = Vec::new();
+    for (index, member) in old.iter().enumerate() {
+        let is_free = |at: &usize| matches!(origins[*at], Origin::Initial(_));
+        let at = (0..new.len())
+            .filter(is_free)
+            .find(|at| new[*at].label == member.label)?;
+        origins[at] = Origin::Old(index);
+        all.push(actions(&member.parts, &new[at].parts)?);
+    }
+    Some(Action::Members(all, origins))
+}
+
 fn action(old: &Part, new: &Part) -> Option<Action> {
     Some(match (old, new) {
         (Part::Bytes(old), Part::Bytes(new)) if old == new => Action::Raw(Step::Fixed(*old)),
         (Part::Marker(old), Part::Marker(new)) if old == new => Action::Marker(*old),
         (Part::Row(old), Part::Row(new)) => Action::Row(row_steps(old, new)?),
+        (
+            &Part::List {
+                count_bytes,
+                item_bytes,
+            },
+            _,
+        ) if old == new => Action::List {
+            count_bytes,
+            item_bytes,
+        },
+        (Part::Members(old), Part::Members(new)) => members(old, new)?,
         (Part::Number(old), Part::Number(new)) => match Step::new(old, new)? {
             step @ Step::Rescale(_) => Action::Raw(step),
             _ => Action::Raw(Step::Fixed(size_of::<i128>())),
@@ -198,12 +312,66 @@ fn action(old: &Part, new: &Part) -> Option<Action> {
     })
 }
 
+/// Converts the parts at the start of `input`, and moves past them.
+fn apply(actions: &[Action], input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
+    for action in actions {
+        match action {
+            Action::Raw(step) => step.convert(input, out)?,
+            Action::Marker(marker) if input.first() != Some(marker) => break,
+            Action::Marker(_) => Step::Fixed(1).convert(input, out)?,
+            Action::Row(steps) => {
+                (steps.iter()).try_for_each(|it| it.convert_nullable(input, out))?
+            }
+            Action::List { count_bytes, .. } if input.is_empty() => {
+                out.extend(vec![0; *count_bytes])
+            }
+            Action::List {
+                count_bytes,
+                item_bytes,
+            } => {
+                let count = input
+                    .get(..*count_bytes)?
+                    .iter()
+                    .fold(0, |all, it| all << 8 | usize::from(*it));
+                Step::Fixed(count_bytes + count * item_bytes).convert(input, out)?;
+            }
+            Action::Members(old, origins) => {
+                let mut values = vec![Vec::new(); old.len()];
+                for (actions, value) in old.iter().zip(&mut values) {
+                    apply(actions, input, value)?;
+                }
+                for origin in origins {
+                    out.extend_from_slice(match origin {
+                        Origin::Old(index) => &values[*index],
+                        Origin::Initial(bytes) => bytes,
+                    });
+                }
+            }
+        }
+    }
+    Some(())
+}
+
 impl Action {
-    fn steps(&self) -> &[Step] {
+    fn is_identity(&self) -> bool {
         match self {
-            Action::Raw(step) => std::slice::from_ref(step),
-            Action::Marker(_) => &[],
-            Action::Row(steps) => steps,
+            Action::Raw(step) => step.is_identity(),
+            Action::Marker(_) | Action::List { .. } => true,
+            Action::Row(steps) => steps.iter().all(Step::is_identity),
+            Action::Members(old, origins) => {
+                let is_in_place =
+                    |(at, origin): (usize, &Origin)| matches!(origin, Origin::Old(it) if *it == at);
+                origins.iter().enumerate().all(is_in_place)
+                    && old.iter().flatten().all(Action::is_identity)
+            }
+        }
+    }
+
+    fn adds_fields(&self) -> bool {
+        match self {
+            Action::Raw(_) | Action::Marker(_) | Action::List { .. } => false,
+            Action::Row(steps) => steps.iter().any(Step::adds_fields),
+            Action::Members(old, _) => old.iter().flatten().any(Action::adds_fields),
         }
     }
 }

@@ -20,24 +20,66 @@ struct Part {
     subject: String,
     /// The form that must stay the same.
     meaning: String,
-    /// The meaning without the types of stored values, if it has any.
-    untyped: Option<String>,
+    /// Its expressions, if it has any.
+    items: Option<Vec<Item>>,
+    /// Whether a conversion of the state can follow further items.
+    may_grow: bool,
     /// The form for errors.
     text: String,
 }
 
+/// An expression, without the types of its values.
+#[derive(Clone, Debug)]
+struct Item {
+    text: String,
+    /// The definitions of the user-defined functions that it calls.
+    digests: Vec<u64>,
+}
+
+impl Item {
+    fn new(expr: &Expr, input: &DFSchema) -> Result<Item> {
+        Ok(Item {
+            text: label(expr, input)?,
+            digests: UserCall::digests(expr)?,
+        })
+    }
+}
+
 impl Part {
-    fn without_types(&self) -> &str {
-        self.untyped.as_ref().unwrap_or(&self.meaning)
+    /// Whether the replacement has the same items, or more if it may.
+    fn is_kept_in(&self, new: &Part) -> bool {
+        let (Some(own), Some(others)) = (&self.items, &new.items) else {
+            return self.meaning == new.meaning;
+        };
+        match self.may_grow {
+            true => own
+                .iter()
+                .all(|own| others.iter().any(|it| it.text == own.text)),
+            false => own
+                .iter()
+                .map(|it| &it.text)
+                .eq(others.iter().map(|it| &it.text)),
+        }
+    }
+
+    fn has_changed_function_in(&self, new: &Part) -> bool {
+        let is_changed = |own: &Item| {
+            let mut others = new.items.iter().flatten();
+            others.any(|it| it.text == own.text && it.digests != own.digests)
+        };
+        self.items.iter().flatten().any(is_changed)
     }
 }
 
 impl Fingerprint {
     /// Checks that a replacement of the query `name` can continue with this query's state. The
-    /// error names the first difference.
+    /// error names a difference.
     pub fn check_replacement(&self, replacement: &Fingerprint, name: &str) -> Result<()> {
         let mut pairs = self.0.iter().zip(&replacement.0);
-        let Some((old, new)) = pairs.find(|(old, new)| old.meaning != new.meaning) else {
+        // A difference that a conversion can follow is not the reason for a rejection.
+        let lost = pairs.clone().find(|(old, new)| !old.is_kept_in(new));
+        let Some((old, new)) = lost.or_else(|| pairs.find(|(old, new)| old.meaning != new.meaning))
+        else {
             assert_eq!(self.0.len(), replacement.0.len());
             return Ok(());
         };
@@ -52,47 +94,57 @@ impl Fingerprint {
         )))
     }
 
-    /// Whether a replacement stores the same values, whatever their types are.
-    pub(crate) fn differs_only_in_types(&self, replacement: &Fingerprint) -> bool {
-        let own = self.0.iter().map(Part::without_types);
-        own.eq(replacement.0.iter().map(Part::without_types))
+    /// Whether a replacement stores at least the same values, whatever their types are and however
+    /// their functions are defined.
+    pub(crate) fn is_kept_in(&self, replacement: &Fingerprint) -> bool {
+        let mut pairs = self.0.iter().zip(&replacement.0);
+        pairs.all(|(old, new)| old.is_kept_in(new))
     }
 
-    /// Sets the untyped meaning of the last part.
-    fn set_untyped(&mut self, exprs: &[Expr], input: &DFSchema) -> Result<()> {
-        let texts = exprs.iter().map(|it| identity(&plain(it, input)?));
-        let texts = texts.collect::<Result<Vec<_>>>()?;
-        let part = self.0.last_mut().expect("the caller has added a part");
-        part.untyped = Some(texts.join("\n"));
-        Ok(())
+    /// Whether a stored value stems from a function that the replacement defines differently.
+    pub(crate) fn has_changed_function_in(&self, replacement: &Fingerprint) -> bool {
+        let mut pairs = self.0.iter().zip(&replacement.0);
+        pairs.any(|(old, new)| old.has_changed_function_in(new))
     }
 
-    /// Adds the values that expressions turn into strings. A wider type can change such a string,
-    /// as from `1.5` to `1.50`, and no conversion of the state can follow that.
-    fn add_formatted(&mut self, exprs: &[Expr], input: &DFSchema) -> Result<()> {
-        let (mut forms, mut items) = (Vec::new(), Vec::new());
-        let mut add = |argument: &Expr| {
-            if let Ok(data_type) = argument.get_type(input)
-                && let Some(form) = text_form(&data_type)
-            {
-                forms.push(form);
-                items.push(format!(
-                    "{} {}",
-                    argument.human_display(),
-                    type_name(&data_type)
-                ));
-            }
-            Ok(TreeNodeRecursion::Continue)
-        };
-        for expr in exprs {
+    /// Sets the items of the last part, and adds the values that they turn into strings. A wider
+    /// type can change such a string, as from `1.5` to `1.50`, and no conversion can follow that.
+    fn add_items(&mut self, exprs: &[Expr], input: &DFSchema, may_grow: bool) -> Result<()> {
+        let items = exprs.iter().map(|it| Item::new(it, input));
+        let items = items.collect::<Result<Vec<_>>>()?;
+        let mut formatted = items.clone();
+        self.set_items(items, may_grow);
+        let (mut forms, mut names) = (Vec::new(), Vec::new());
+        for (expr, item) in exprs.iter().zip(&mut formatted) {
+            let mut add = |argument: &Expr| {
+                if let Ok(data_type) = argument.get_type(input)
+                    && let Some(form) = text_form(&data_type)
+                {
+                    item.text += &format!(" {form}");
+                    forms.push(form);
+                    names.push(format!(
+                        "{} {}",
+                        argument.human_display(),
+                        type_name(&data_type)
+                    ));
+                }
+                Ok(TreeNodeRecursion::Continue)
+            };
             expr.apply(|it| match makes_string(it, input) {
                 true => it.apply_children(&mut add),
                 false => Ok(TreeNodeRecursion::Continue),
             })?;
         }
         let subject = "the values that it stores as strings".into();
-        self.add(subject, forms.join("\n"), &items);
+        self.add(subject, forms.join("\n"), &names);
+        self.set_items(formatted, may_grow);
         Ok(())
+    }
+
+    fn set_items(&mut self, items: Vec<Item>, may_grow: bool) {
+        let part = self.0.last_mut().expect("the caller has added a part");
+        part.items = Some(items);
+        part.may_grow = may_grow;
     }
 
     fn add(&mut self, subject: String, meaning: String, items: &[String]) {
@@ -103,7 +155,8 @@ impl Fingerprint {
         self.0.push(Part {
             subject,
             meaning,
-            untyped: None,
+            items: None,
+            may_grow: false,
             text,
         });
     }
@@ -150,13 +203,29 @@ impl Fingerprint {
         self.add_text(subject, &[format!("{keyword} JOIN {detail}")]);
     }
 
-    /// Adds expressions whose values the state has, or depends on.
-    pub(crate) fn add_values(
+    /// Adds expressions that the keys of the state have, or depend on.
+    pub(crate) fn add_keys(
         &mut self,
         subject: String,
         exprs: &[Expr],
         input: &DFSchema,
     ) -> Result<()> {
+        self.add_values(subject, exprs, input)?;
+        self.add_items(exprs, input, false)
+    }
+
+    /// Adds the columns that a join stores.
+    pub(crate) fn add_columns(
+        &mut self,
+        subject: String,
+        exprs: &[Expr],
+        input: &DFSchema,
+    ) -> Result<()> {
+        self.add_values(subject, exprs, input)?;
+        self.add_items(exprs, input, true)
+    }
+
+    fn add_values(&mut self, subject: String, exprs: &[Expr], input: &DFSchema) -> Result<()> {
         let (mut meanings, mut items) = (Vec::new(), Vec::new());
         for expr in exprs {
             let data_type = expr.get_type(input)?;
@@ -169,8 +238,7 @@ impl Fingerprint {
             ));
         }
         self.add(subject, meanings.join("\n"), &items);
-        self.set_untyped(exprs, input)?;
-        self.add_formatted(exprs, input)
+        Ok(())
     }
 
     /// `signature` describes the encoding of the functions' states.
@@ -198,8 +266,7 @@ impl Fingerprint {
             ));
         }
         self.add("its aggregates".into(), meanings.join("\n"), &items);
-        self.set_untyped(calls, input)?;
-        self.add_formatted(calls, input)
+        self.add_items(calls, input, true)
     }
 
     /// Adds whether the query aggregates, and its window.
@@ -210,6 +277,11 @@ impl Fingerprint {
         let emit = format!("{:?}", plan.emit).to_uppercase();
         self.add_text("its EMIT".into(), &[emit]);
     }
+}
+
+/// The name by which a replacement finds the stored value of an expression.
+pub(crate) fn label(expr: &Expr, input: &DFSchema) -> Result<String> {
+    Ok(plain(expr, input)?.to_string())
 }
 
 /// The text of an expression has only the names of user-defined functions, which can be replaced.

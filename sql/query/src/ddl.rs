@@ -21,7 +21,7 @@ use crate::replacement::Replacer;
 use crate::service::Service;
 use crate::status::{QueryState, QueryStatus};
 use crate::task::Task;
-use crate::{reader, relation_topic};
+use crate::{reader, relation_topic, reset};
 
 /// Each conflict means that another statement has succeeded, so few attempts are enough.
 const MAX_ATTEMPTS: usize = 5;
@@ -149,7 +149,7 @@ fn unchanged(name: &str) -> Prepared {
     Prepared::new(None, format!("{name} already has this definition."))
 }
 
-fn replacer(task: &Task) -> Result<Replacer> {
+pub(crate) fn replacer(task: &Task) -> Result<Replacer> {
     Ok(Replacer {
         state: task.resources.state()?,
         limits: task.resources.limits().engine(),
@@ -189,6 +189,7 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
         unreachable!("the change of a persistent query has that query");
     };
     let state_warning = replacer(task)?.take_state(catalog, query)?;
+    let loss_warning = reset::check(task, catalog, statement, query).await?;
     let mut topics = Vec::new();
     for source in &query.sources {
         topics.push(task.cluster.topic_of(source).await?);
@@ -224,7 +225,7 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
             format!("sink {}", query.name)
         }
     };
-    task.warn(state_warning).await?;
+    task.warn(state_warning.or(loss_warning)).await?;
     let name = query.name.clone();
     let id = query.id.clone();
     if catalog.has_already(&change) && !may_have_failed(task, &id).await? {

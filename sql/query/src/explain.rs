@@ -1,12 +1,13 @@
 //! `EXPLAIN`: plans a statement as running it would, and returns the plan's lines.
 
 use ottla_sql_dialect::{
-    Catalog, JoinKind, Name, Query, Statement, StreamingPlan, plan_push, plan_stored,
+    Catalog, Change, Destination, IfExists, JoinKind, Name, Persist, Query, Relation, Statement,
+    StreamingPlan, plan_push, plan_stored,
 };
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::task::{Task, texts};
-use crate::{ad_hoc, definitions, sources};
+use crate::{ad_hoc, ddl, definitions, reset, sources};
 
 pub(crate) async fn statement(task: &Task, catalog: &Catalog, statement: &Statement) -> Result {
     let text = match statement {
@@ -21,7 +22,7 @@ pub(crate) async fn statement(task: &Task, catalog: &Catalog, statement: &Statem
                 &plan_push(&task.resources.state()?, select, &relations)?,
             )?
         }
-        Statement::Persist(it) => continuous(task, &definitions::plan(task, catalog, it).await?.1)?,
+        Statement::Persist(it) => persistent(task, catalog, it).await?,
         _ => return Err(Error::invalid("EXPLAIN needs a query")),
     };
     lines(task, &text).await
@@ -37,6 +38,58 @@ pub(crate) fn find_query<'a>(catalog: &'a Catalog, name: &Name) -> Result<&'a Qu
     catalog
         .query(name)
         .ok_or_else(|| name.error(message()).into())
+}
+
+/// The plan, and what would become of the state of the query that the statement replaces.
+async fn persistent(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<String> {
+    let (sources, plan) = definitions::plan(task, catalog, statement).await?;
+    let text = continuous(task, &plan)?;
+    if statement.if_exists != IfExists::Replace
+        && !matches!(statement.into, Destination::Existing(_))
+    {
+        return Ok(text);
+    }
+    match replacement(task, catalog, statement, sources, plan.output).await {
+        Ok(effect) => Ok(text + &effect),
+        Err(error) if error.kind == ErrorKind::Invalid => {
+            Ok(format!("{text}\nThe statement would fail: {error}"))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn replacement(
+    task: &Task,
+    catalog: &Catalog,
+    statement: &Persist,
+    sources: Vec<Relation>,
+    output: Relation,
+) -> Result<String> {
+    let Some(Change::Create {
+        query: Some(mut query),
+        ..
+    }) = catalog.persist(statement, sources, output)?
+    else {
+        return Ok(String::new());
+    };
+    if catalog.queries().all(|it| it.name != query.name) {
+        return Ok(String::new());
+    }
+    let (verb, warning) = match statement.reset {
+        true => (
+            "discards",
+            reset::check(task, catalog, statement, &query).await?,
+        ),
+        false => (
+            "keeps",
+            ddl::replacer(task)?.take_state(catalog, &mut query)?,
+        ),
+    };
+    let warning = warning.map_or(String::new(), |it| format!("\nNote: {it}"));
+    Ok(format!(
+        "\nThe replacement {verb} the state and the offsets of {}{warning}",
+        query.name
+    ))
 }
 
 fn continuous(task: &Task, plan: &StreamingPlan) -> Result<String> {

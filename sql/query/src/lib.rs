@@ -29,6 +29,7 @@ mod reader;
 mod relation_topic;
 mod replacement;
 mod replay;
+mod reset;
 mod resources;
 mod retention;
 mod service;

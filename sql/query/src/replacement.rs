@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use datafusion::execution::SessionState;
-use ottla_sql_dialect::{Catalog, Change, Query, Relation, Semantics, plan_again, plan_stored};
+use ottla_sql_dialect::{
+    Catalog, Change, Kind, Query, Relation, Semantics, plan_again, plan_stored,
+};
 use ottla_sql_engine::{Conversion, Dataflow, Limits, Options};
 use ottla_sql_formats::{Encoder, Schemas};
 
@@ -49,7 +51,8 @@ impl Replacer {
     }
 
     /// Checks that the engine can run a query, and with the state of the query that has its id. If
-    /// that state has narrower types, the query records its predecessor. Returns a warning.
+    /// that state needs a conversion, the query records its predecessor. Returns a warning about
+    /// the ways in which the result differs from that of a reset.
     pub fn take_state(&self, catalog: &Catalog, query: &mut Query) -> Result<Option<String>> {
         let Some(previous) = catalog.queries().find(|it| it.id == query.id) else {
             return self.compile_as(query, query.semantics).map(|_| None);
@@ -75,13 +78,7 @@ impl Replacer {
                     ..previous.clone()
                 });
             }
-            if conversion.adds_fields() {
-                warnings.push(format!(
-                    "the new fields are NULL in the rows that {} has already stored: add WITH \
-                     (RESET=true) if the existing records have them",
-                    query.name
-                ));
-            }
+            warnings.extend(consequences(query, &conversion));
         }
         Ok((!warnings.is_empty()).then(|| warnings.join("; ")))
     }
@@ -119,8 +116,8 @@ impl Replacer {
         let convert = |narrower: &Query| {
             self.compile_as(narrower, query.semantics)?.conversion_to(dataflow).ok_or_else(|| {
                 Error::failed(
-                    "cannot convert the state from before the query's types were widened: replace \
-                     the query WITH (RESET=true)",
+                    "cannot convert the state of the query's earlier definition: replace the query \
+                     WITH (RESET=true)",
                 )
             })
         };
@@ -198,6 +195,48 @@ impl Replacer {
         }
         Ok(Some(query))
     }
+}
+
+/// The effects of a conversion on a query's result.
+fn consequences(query: &Query, conversion: &Conversion) -> Vec<String> {
+    let name = &query.name;
+    let streams = query
+        .sources
+        .iter()
+        .filter(|it| it.kind == Kind::Stream)
+        .count();
+    let mut all = Vec::new();
+    if conversion.reloads_tables() {
+        let effect = match streams {
+            0 => "its rows pass through their earlier versions until it has caught up",
+            _ => "its stream waits meanwhile",
+        };
+        all.push(format!(
+            "{name} reads its tables again for the new values, and {effect}"
+        ));
+    }
+    if 0 < streams && conversion.adds_aggregates() {
+        all.push(format!(
+            "the new aggregates of {name} cover only the rows from now on"
+        ));
+    }
+    if 0 < streams && conversion.changes_functions() {
+        all.push(format!(
+            "the keys and totals that {name} has stored keep the results of the earlier functions"
+        ));
+    }
+    if 1 < streams && conversion.adds_columns() {
+        all.push(format!(
+            "the new columns are NULL in the rows of streams that {name} has stored"
+        ));
+    }
+    if conversion.adds_fields() {
+        all.push(format!(
+            "the new fields are NULL in the rows that {name} has already stored: add WITH \
+             (RESET=true) if the existing records have them"
+        ));
+    }
+    all
 }
 
 /// The current definition of a relation.

@@ -176,7 +176,11 @@ impl Session {
         }
         let start = self.state.lock().await.start;
         let on_error = self.state.lock().await.on_error;
-        if let Statement::Persist(it) = &mut statement {
+        let explained = match &mut statement {
+            Statement::Explain(it) => it,
+            other => other,
+        };
+        if let Statement::Persist(it) = explained {
             it.options.start = start;
             it.inherit(on_error);
         }

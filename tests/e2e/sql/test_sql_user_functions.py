@@ -228,7 +228,7 @@ def test_command_checks_lists_and_runs_functions(service: Service, broker: Broke
     assert [json.loads(it)["n"] for it in pushed.stdout.splitlines()] == [20, 10] and "offset 1" in pushed.stderr
 
 
-def test_changed_function_in_the_state_needs_a_reset(sql: Sql) -> None:
+def test_query_keeps_its_state_when_a_function_changes(sql: Sql) -> None:
     query = "CREATE OR REPLACE TABLE t AS SELECT bucket(n) AS k, shown(count(*)) AS c FROM s GROUP BY bucket(n);"
     run_tests(sql, STREAM.format("s") + f"""
         CREATE FUNCTION width() RETURNS INT RETURN 10;
@@ -242,15 +242,22 @@ def test_changed_function_in_the_state_needs_a_reset(sql: Sql) -> None:
         {query}
         INSERT INTO s VALUES (15);
         ASSERT VALUES t VALUES (1, 1), (1, 2), (1, -3);
-        --@test: a function in an aggregate does not
-        --@expected.message: RESET=true
+        --@test: a total over a stream continues with the new results
         CREATE TABLE u AS SELECT n, sum(width()) AS total FROM s GROUP BY n;
         CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
         CREATE OR REPLACE TABLE u AS SELECT n, sum(width()) AS total FROM s GROUP BY n;
-        --@test: a function of the key does not
-        --@expected.message: RESET=true
+        INSERT INTO s VALUES (15);
+        ASSERT ROWS u VALUES (15, 15);
+        --@test: a total over a table is corrected
+        CREATE TABLE u AS SELECT k, sum(c * width()) AS total FROM t GROUP BY k;
+        CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
+        CREATE OR REPLACE TABLE u AS SELECT k, sum(c * width()) AS total FROM t GROUP BY k;
+        ASSERT ROWS u VALUES (1, 5);
+        --@test: the existing groups keep their keys
         CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
         {query}
+        INSERT INTO s VALUES (15), (5);
+        ASSERT ROWS t VALUES (1, 2), (3, 1);
     """)
 
 

@@ -176,7 +176,7 @@ fn persist(
     };
     let sets_on_error = with.has("ON_ERROR");
     let options = with.options()?;
-    let reset = with.boolean("RESET")?.unwrap_or(false);
+    let (reset, allows_loss) = with.reset()?;
     with.finish(head.kind.map_or("CREATE SINK", |_| "CREATE ... AS SELECT"))?;
     if reset && head.if_exists != IfExists::Replace {
         return Err(Error::new("RESET needs CREATE OR REPLACE"));
@@ -189,6 +189,7 @@ fn persist(
         into,
         if_exists: head.if_exists,
         reset,
+        allows_loss,
         properties,
         options,
         sets_on_error,
@@ -207,7 +208,7 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
     let id = with.text("QUERY_ID")?.map(|it| it.to_uppercase());
     let sets_on_error = with.has("ON_ERROR");
     let options = with.options()?;
-    let reset = with.boolean("RESET")?.unwrap_or(false);
+    let (reset, allows_loss) = with.reset()?;
     with.finish("INSERT INTO")?;
     Ok(Statement::Persist(Box::new(Persist {
         sql: sql.to_owned(),
@@ -215,6 +216,7 @@ pub(super) fn insert(parser: &mut Parser, dialect: &Ksql, sql: &str) -> Result<S
         into: Destination::Existing(id),
         if_exists: IfExists::Fail,
         reset,
+        allows_loss,
         properties: TopicProperties::default(),
         options,
         sets_on_error,

@@ -144,6 +144,16 @@ impl Properties {
         })
     }
 
+    /// `RESET` and `ALLOW_LOSS`.
+    pub(super) fn reset(&mut self) -> Result<(bool, bool)> {
+        let resets = self.boolean("RESET")?.unwrap_or(false);
+        let allows_loss = self.boolean("ALLOW_LOSS")?.unwrap_or(false);
+        if allows_loss && !resets {
+            return Err(Error::new("ALLOW_LOSS needs RESET=true"));
+        }
+        Ok((resets, allows_loss))
+    }
+
     pub(super) fn sink(&mut self, name: &Name) -> Result<Sink> {
         let target = self.text("TARGET")?.ok_or_else(|| {
             name.error("a sink needs the property TARGET, which names a --target of the workers")

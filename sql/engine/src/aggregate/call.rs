@@ -8,19 +8,22 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
-use datafusion::logical_expr::when;
+use datafusion::logical_expr::{Expr, when};
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use ottla_sql_dialect::physical_expr;
 
 use crate::codec::conform;
 use crate::error::{Error, Result};
 use crate::expressions::Expressions;
+use crate::fingerprint::label;
 use crate::rows::{Failure, Rows};
 
 /// The expressions that feed a function.
 pub(super) struct Call {
     /// The index of its result among those of all functions.
     pub(super) column: usize,
+    /// The name by which a replacement of the query finds its state.
+    pub(super) label: String,
     pub(super) arguments: Expressions,
     filter: Option<Expressions>,
 }
@@ -55,6 +58,7 @@ impl Call {
         }
         Ok(Call {
             column,
+            label: label(&Expr::AggregateFunction(call.clone()), input)?,
             arguments: Expressions::new(state, &arguments, input)?,
             filter,
         })

@@ -3,6 +3,7 @@
 //! It adds the significands as integers, in one bucket for each 32 exponents. Three more buckets
 //! count the infinities and NaNs. The total therefore depends only on the values that it has.
 
+use crate::conversion::Part;
 use crate::error::{Error, Result};
 
 const INFINITY: u8 = 64;
@@ -14,6 +15,11 @@ const NAN: u8 = 66;
 pub(super) struct ExactSum(Vec<(u8, i128)>);
 
 impl ExactSum {
+    pub(super) const PART: Part = Part::List {
+        count_bytes: 1,
+        item_bytes: 17,
+    };
+
     /// Continues from a rounded total.
     pub(super) fn starting_at(total: f64) -> ExactSum {
         let mut sum = ExactSum::default();

@@ -12,11 +12,13 @@ use datafusion::logical_expr::Expr;
 
 use super::call::{Call, Evaluated, lower};
 use super::distinct::Sets;
+use super::exact_sum::ExactSum;
 use super::general::General;
 use super::live::Live;
+use super::moments::Moments;
 use super::native::{Cell, Native, Values};
 use crate::codec::{Decoder, Encoder, read_i64, signatures, write_i64};
-use crate::conversion::Part;
+use crate::conversion::{Member, Part};
 use crate::error::{Error, Result};
 use crate::evaluation::Evaluation;
 use crate::options::Limits;
@@ -136,23 +138,56 @@ impl Functions {
 
     /// The parts of a group's value.
     pub(super) fn group_parts(&self) -> Vec<Part> {
-        let mut parts = vec![Part::Bytes(HEADER)];
-        parts.extend(self.natives().flat_map(Native::parts));
-        parts.extend(self.generals.iter().map(|(function, call)| Part::State {
-            arguments: call.arguments.types.clone(),
-            types: function.state_types.clone(),
-            has_sets: function.counts_distinct,
-        }));
-        parts
+        let mut members = self.native_members();
+        for (function, call) in &self.generals {
+            let state = Part::State {
+                arguments: call.arguments.types.clone(),
+                types: function.state_types.clone(),
+                has_sets: function.counts_distinct,
+            };
+            members.push(Member::new(
+                &call.label,
+                vec![state],
+                function.initial.clone(),
+            ));
+        }
+        let sums = (self.exact.iter()).map(|it| (&self.natives[*it].1, ExactSum::PART));
+        let statistics = self.generals.iter().filter(|it| it.0.statistic.is_some());
+        for (call, part) in sums.chain(statistics.map(|(_, call)| (call, Moments::PART))) {
+            let initial = part.empty_list();
+            members.push(Member::new(
+                &format!("exact {}", call.label),
+                vec![part],
+                initial,
+            ));
+        }
+        vec![Part::Bytes(HEADER), Part::Members(members)]
     }
 
-    /// The parts that `write_contribution` writes.
-    pub(super) fn contribution_parts(&self) -> Vec<Part> {
-        let mut parts: Vec<Part> = self.natives().flat_map(Native::parts).collect();
+    /// The part that `write_contribution` writes.
+    pub(super) fn contribution_part(&self) -> Part {
+        let mut members = self.native_members();
         for (_, call) in &self.generals {
-            parts.extend([Part::Bytes(1), Part::Row(call.arguments.types.clone())]);
+            let types = call.arguments.types.clone();
+            // The function does not include the row, whose arguments are null.
+            let initial = vec![0; 1 + types.len()];
+            members.push(Member::new(
+                &call.label,
+                vec![Part::Bytes(1), Part::Row(types)],
+                initial,
+            ));
         }
-        parts
+        Part::Members(members)
+    }
+
+    fn native_members(&self) -> Vec<Member> {
+        let own = self
+            .natives
+            .iter()
+            .map(|(function, call)| (function, &*call.label));
+        let all = own.chain(self.rows.iter().map(|it| (it, "rows")));
+        all.map(|(function, label)| Member::new(label, function.parts(), vec![0; function.size()]))
+            .collect()
     }
 
     /// Evaluates the arguments, and excludes the rows that fail.

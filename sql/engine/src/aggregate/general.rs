@@ -28,25 +28,38 @@ pub(super) struct General {
     /// The statistic, if it is one over a table.
     pub(super) statistic: Option<Statistic>,
     pub(super) state_types: Vec<DataType>,
+    /// The encoded state without any row.
+    pub(super) initial: Vec<u8>,
 }
 
 impl General {
     pub(super) fn new(function: AggregateFunctionExpr, retracts: bool) -> Result<General> {
-        // Invalid arguments must fail the statement, and not the first row.
-        function.create_accumulator()?;
         let fields = function.state_fields()?;
         let state_types: Vec<_> = fields.iter().map(|it| it.data_type().clone()).collect();
         let counts_distinct = match function.fun().name() {
             "count" => function.is_distinct() && matches!(state_types[..], [DataType::List(_)]),
             name => name == "count_distinct",
         };
-        Ok(General {
+        let mut general = General {
             statistic: Statistic::of(function.fun().name()).filter(|_| retracts),
             function,
             retracts,
             counts_distinct,
             state_types,
-        })
+            initial: Vec::new(),
+        };
+        let mut initial = Vec::new();
+        // Invalid arguments must fail the statement, and not the first row.
+        let accumulator = general.function.create_accumulator()?;
+        general.encode(
+            accumulator,
+            None,
+            &mut Sets::default(),
+            &mut initial,
+            &mut Vec::new(),
+        )?;
+        general.initial = initial;
+        Ok(general)
     }
 
     pub(super) fn can_retract(&self) -> bool {

@@ -134,7 +134,7 @@ impl Aggregate {
                 key: Vec::new(),
                 value: group
                     .into_iter()
-                    .chain(functions.contribution_parts())
+                    .chain([functions.contribution_part()])
                     .collect(),
             });
         }

@@ -12,6 +12,7 @@ use datafusion::common::{self, ScalarValue, internal_err};
 use datafusion::logical_expr::Accumulator;
 use num_bigint::BigInt;
 
+use crate::conversion::Part;
 use crate::error::{Error, Result};
 
 /// The number of infinities and NaNs in a rounded state, which no retraction brings to zero.
@@ -140,6 +141,11 @@ pub(super) struct Moments {
 }
 
 impl Moments {
+    pub(super) const PART: Part = Part::List {
+        count_bytes: 2,
+        item_bytes: 1,
+    };
+
     pub(super) fn new(statistic: Statistic) -> Moments {
         Moments {
             statistic,

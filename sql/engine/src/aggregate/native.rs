@@ -125,12 +125,16 @@ impl Native {
 
     /// The index after the state.
     pub(super) fn end(&self) -> usize {
-        self.at
-            + if self.function == Function::Count {
-                8
-            } else {
-                24
-            }
+        self.at + self.size()
+    }
+
+    /// The bytes of the state.
+    pub(super) fn size(&self) -> usize {
+        if self.function == Function::Count {
+            8
+        } else {
+            24
+        }
     }
 
     /// The parts of the state.

@@ -1,4 +1,6 @@
-//! Adapts the state of a dataflow whose input has lost records, or has got wider types.
+//! Adapts the state of a dataflow whose input has lost records, or that a statement has replaced.
+
+use ottla_sql_dialect::Kind;
 
 use super::Dataflow;
 use crate::audit::Audit;
@@ -8,14 +10,31 @@ use crate::input::PartitionId;
 use crate::output::Output;
 
 impl Dataflow {
-    /// The conversion of this query's state for a replacement that differs only in wider types.
-    pub fn conversion_to(&self, wider: &Dataflow) -> Option<Conversion> {
-        if !self.fingerprint.differs_only_in_types(&wider.fingerprint) {
+    /// The conversion of this query's state for a replacement that stores at least the same values.
+    pub fn conversion_to(&self, replacement: &Dataflow) -> Option<Conversion> {
+        if !self.fingerprint.is_kept_in(&replacement.fingerprint) {
             return None;
         }
         let old = self.operators.forms();
-        let new = wider.operators.forms();
-        Conversion::between([&old, &new], [&self.layout, &wider.layout])
+        let new = replacement.operators.forms();
+        let mut conversion =
+            Conversion::between([&old, &new], [&self.layout, &replacement.layout])?;
+        conversion.changes_functions = self
+            .fingerprint
+            .has_changed_function_in(&replacement.fingerprint);
+        // In a join with a stream, the rows of a table pass through no function or aggregate.
+        let changes_results = conversion.changes_functions || conversion.adds_aggregates();
+        if conversion.adds_columns() || (changes_results && !self.merge.has_stream()) {
+            let sources = self.sources().iter().enumerate();
+            let tables = sources.filter(|(_, it)| it.relation.kind == Kind::Table);
+            conversion.reloaded = tables.map(|(index, _)| index).collect();
+        }
+        Some(conversion)
+    }
+
+    /// Whether the query has yet to read a partition again, from its oldest record.
+    pub fn is_rewound(&self, id: PartitionId) -> bool {
+        self.merge.is_rewound(id)
     }
 
     /// Sets the offset of a partition, between the restoration and the first `push`.

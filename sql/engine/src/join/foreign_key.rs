@@ -333,13 +333,10 @@ impl ForeignKeyJoin {
     /// The types in the entries with rows. The fingerprint has those of the left table's key.
     pub(super) fn forms(&self, sides: &[Side; 2]) -> Vec<Form> {
         let prefixes = [self.left.slab.prefix, self.right.slab.prefix];
-        let form = |(side, prefix): (&Side, u8)| {
-            let row = side.kept.iter().map(|it| it.1.clone()).collect();
-            Form {
-                prefix,
-                key: side.keys.types.clone(),
-                value: vec![Part::Marker(ROW), Part::Row(row)],
-            }
+        let form = |(side, prefix): (&Side, u8)| Form {
+            prefix,
+            key: side.keys.types.clone(),
+            value: vec![Part::Marker(ROW), side.row_part()],
         };
         sides.iter().zip(prefixes).map(form).collect()
     }

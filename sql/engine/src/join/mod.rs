@@ -166,11 +166,10 @@ impl Join {
         };
         let form = |index: usize| {
             let side = &self.sides[index];
-            let row = side.kept.iter().map(|it| it.1.clone()).collect();
             Form {
                 prefix: self.prefix + index as u8,
                 key: side.keys.types.clone(),
-                value: vec![Part::Bytes(flag_bytes), Part::Row(row)],
+                value: vec![Part::Bytes(flag_bytes), side.row_part()],
             }
         };
         (first_side..2).map(form).collect()

@@ -5,6 +5,7 @@ use datafusion::arrow::datatypes::DataType;
 
 use crate::budget::Budget;
 use crate::codec::{Decoder, Encoder, Keys};
+use crate::conversion::{Member, Part};
 use crate::error::Result;
 use crate::expressions::Expressions;
 use crate::headers::HeadersByRecord;
@@ -19,6 +20,8 @@ pub(crate) struct Side {
     pub(crate) keys: Expressions,
     /// The index and type of each column that later operators read.
     pub(crate) kept: Vec<(usize, DataType)>,
+    /// Their qualified names.
+    pub(crate) labels: Vec<String>,
     /// The number of all columns.
     pub(crate) width: usize,
     /// Whether the result includes rows without a match.
@@ -35,6 +38,14 @@ pub(super) struct Prepared {
 }
 
 impl Side {
+    /// The part of an entry that has a row.
+    pub(super) fn row_part(&self) -> Part {
+        let member = |(label, (_, data_type)): (&String, &(usize, DataType))| {
+            Member::new(label, vec![Part::Row(vec![data_type.clone()])], vec![0])
+        };
+        Part::Members(self.labels.iter().zip(&self.kept).map(member).collect())
+    }
+
     pub(super) fn prepare(&self, mut rows: Rows, bad_rows: &mut Vec<BadRow>) -> Result<Prepared> {
         let mut failures = Vec::new();
         let keys = match self.has_foreign_key {

@@ -34,6 +34,7 @@ use crate::promise::{Delay, Disorder, OutputTime, Promise};
 use crate::rows::{Rows, Tag, Watermarks, unused};
 use crate::store::Writer;
 use clock::Clock;
+pub(crate) use partition::rewind;
 use partition::{Chunk, Head, Partition};
 pub(crate) use rules::Rules;
 
@@ -366,7 +367,7 @@ impl Merge {
             partition,
         });
         match value {
-            Some(value) => self.partitions[index].restore(value.try_into().ok()?),
+            Some(value) => self.partitions[index].restore(value)?,
             None => _ = self.partitions.remove(index),
         }
         Some(())

@@ -11,6 +11,11 @@ impl Merge {
         self.partitions[index].seek(offset);
     }
 
+    pub(crate) fn is_rewound(&self, id: PartitionId) -> bool {
+        let progress = self.find(id).map(|it| self.partitions[it].progress);
+        progress.is_ok_and(|it| it.offset == Some(0) && it.reload_until.is_some())
+    }
+
     /// Removes the partitions of a source. A new topic may have fewer, and the merge would wait for
     /// the others forever.
     pub(crate) fn forget(&mut self, source: usize) {

@@ -47,6 +47,45 @@ pub(super) struct Progress {
     pub(super) greatest_ms: i64,
     /// Whether streams no longer wait for the partition to load.
     pub(super) is_loaded: bool,
+    /// The offset that the query had reached before a replacement made it load the table again.
+    pub(super) reload_until: Option<i64>,
+}
+
+impl Progress {
+    fn decode(value: &[u8]) -> Option<Progress> {
+        let reload_until = match value.len() {
+            17 => None,
+            25 => Some(read_i64(value, 17)),
+            _ => return None,
+        };
+        Some(Progress {
+            offset: Some(read_i64(value, 0)),
+            greatest_ms: read_i64(value, 8),
+            is_loaded: value[16] != 0,
+            reload_until,
+        })
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let offset = self
+            .offset
+            .expect("only a partition with an offset is stored");
+        let mut value = [offset.to_be_bytes(), self.greatest_ms.to_be_bytes()].concat();
+        value.push(self.is_loaded.into());
+        value.extend(self.reload_until.iter().flat_map(|it| it.to_be_bytes()));
+        value
+    }
+}
+
+/// Changes the entry of a table's partition, so that the query reads it again before other input.
+pub(crate) fn rewind(value: &[u8]) -> Option<Vec<u8>> {
+    let mut progress = Progress::decode(value)?;
+    if progress.is_loaded {
+        progress.reload_until = progress.offset;
+    }
+    progress.offset = Some(0);
+    progress.is_loaded = false;
+    Some(progress.encode())
 }
 
 pub(super) struct Partition {
@@ -84,6 +123,7 @@ impl Partition {
             offset: None,
             greatest_ms: i64::MIN,
             is_loaded,
+            reload_until: None,
         };
         Partition {
             id,
@@ -197,8 +237,15 @@ impl Partition {
 
     /// Ends the load at its last offset, or at a row that is newer than the query.
     pub(super) fn check_load(&mut self) {
-        let has_read_all = self.load_until.is_some() && self.load_until <= self.progress.offset;
-        self.progress.is_loaded |= has_read_all || self.has_newer_row();
+        let has_read_all = self.load_end().is_some() && self.load_end() <= self.progress.offset;
+        if has_read_all || self.has_newer_row() {
+            self.progress.is_loaded = true;
+            self.progress.reload_until = None;
+        }
+    }
+
+    fn load_end(&self) -> Option<i64> {
+        self.progress.reload_until.or(self.load_until)
     }
 
     /// The time of an early row does not show when it was written.
@@ -206,7 +253,7 @@ impl Partition {
         let is_newer = |chunk: &Arc<Chunk>| {
             self.rules.preload_until_ms < chunk.times[self.row] && !chunk.is_early(self.row)
         };
-        self.chunks.front().is_some_and(is_newer)
+        self.progress.reload_until.is_none() && self.chunks.front().is_some_and(is_newer)
     }
 
     /// The least time of the rows that the writers of a drained partition still hold back, if they
@@ -271,7 +318,7 @@ impl Partition {
     /// The next row's place in the merge. While tables load, only the rows of the load count.
     pub(super) fn head(&self, is_loading: bool) -> Head {
         let until = if is_loading {
-            self.load_until
+            self.load_end()
         } else {
             self.end
         };
@@ -369,31 +416,21 @@ impl Partition {
     }
 
     pub(super) fn flush(&mut self, writer: &mut Writer) -> Result<()> {
-        let Progress {
-            offset,
-            greatest_ms,
-            is_loaded,
-        } = self.progress;
-        let Some(offset) = offset.filter(|_| self.stored != self.progress) else {
+        if self.progress.offset.is_none() || self.stored == self.progress {
             return Ok(());
-        };
+        }
         self.stored = self.progress;
+        let mut progress = self.progress;
         // Without any time, the windows of the early rows would never close after a restart.
-        let greatest_ms = match greatest_ms {
-            i64::MIN => self.activity.greatest_early_ms().unwrap_or(i64::MIN),
-            known => known,
-        };
+        if progress.greatest_ms == i64::MIN {
+            progress.greatest_ms = self.activity.greatest_early_ms().unwrap_or(i64::MIN);
+        }
         let key = [
             &[self.id.source as u8][..],
             &self.id.partition.to_be_bytes(),
         ]
         .concat();
-        let value = [
-            &offset.to_be_bytes()[..],
-            &greatest_ms.to_be_bytes(),
-            &[is_loaded.into()],
-        ];
-        writer.write(PARTITION, &key, Some(&value.concat()))
+        writer.write(PARTITION, &key, Some(&progress.encode()))
     }
 
     pub(super) fn seek(&mut self, offset: i64) {
@@ -402,13 +439,10 @@ impl Partition {
         self.position = Some(offset);
     }
 
-    pub(super) fn restore(&mut self, value: &[u8; 17]) {
-        self.progress = Progress {
-            offset: Some(read_i64(value, 0)),
-            greatest_ms: read_i64(value, 8),
-            is_loaded: value[16] != 0,
-        };
+    pub(super) fn restore(&mut self, value: &[u8]) -> Option<()> {
+        self.progress = Progress::decode(value)?;
         (self.stored, self.position) = (self.progress, self.progress.offset);
+        Some(())
     }
 }
 

@@ -88,14 +88,99 @@ fn error_names_the_change() {
         ),
         (
             join,
-            ("u.k", "u.k WHERE y > 0"),
-            "WHERE and the other clauses would change from none",
+            ("x", "y"),
+            "WHERE and the other clauses would change from",
         ),
     ] {
         let error = start(table(old)).replace(table(&old.replace(from, to)));
         let message = error.unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");
     }
+}
+
+/// Replaces the query, converts its state topic, and reads the tables again as far as it rewinds them.
+fn extend(run: &mut Run, plan: StreamingPlan, topics: &[(&str, &[&str])]) -> Vec<String> {
+    let mut replaced = Run::without_partitions(plan, Limits::default());
+    let conversion = run.flow.conversion_to(&replaced.flow).unwrap();
+    for entry in &mut run.state_topic {
+        let convert = |value: &[u8]| conversion.convert(&entry.key, value).unwrap().into();
+        entry.value = entry.value.as_deref().map(convert);
+    }
+    replaced.state_topic = std::mem::take(&mut run.state_topic);
+    *run = replaced;
+    let mut rows = Vec::new();
+    for (topic, records) in topics {
+        for record in *records {
+            run.restart().unwrap();
+            run.catch_up();
+            rows.extend(run.send(topic, &[record]));
+        }
+    }
+    run.restart().unwrap();
+    run.catch_up();
+    rows
+}
+
+#[test]
+fn added_aggregates_start_empty_and_the_others_continue() {
+    let mut run = start(table(
+        "k, sum(v) AS a, collect_list(v) AS b FROM s GROUP BY k",
+    ));
+    run.send("s", &["1 a 1", "2 a 2"]);
+    let select = "k, latest_by_offset(v) AS c, max(v) AS d, collect_list(v) AS b, sum(v) AS a,
+        count_distinct(v) AS e, stddev(v) AS f, min(k) AS g FROM s GROUP BY k";
+    extend(&mut run, table(select), &[]);
+    assert_eq!(
+        run.send("s", &["3 a -4"]),
+        ["a -4 -4 [1, 2, -4] -1 1 null a @3"]
+    );
+}
+
+#[test]
+fn aggregates_that_are_added_over_a_table_cover_all_its_rows() {
+    let select = |more| {
+        table(&format!(
+            "x > 0 AS k, {more} sum(x * 0.5e0) AS a, var_pop(x) AS b FROM t GROUP BY x > 0"
+        ))
+    };
+    let records = ["1 a 9", "2 b 4", "3 a 2"];
+    let mut run = start(select(""));
+    run.send("t", &records);
+    let more = "count(*) AS c, avg(x * 1e0) AS d, stddev_pop(x) AS e, collect_list(x) AS f,";
+    let rows = extend(&mut run, select(more), &[("t", &records)]);
+    assert_eq!(rows.last().unwrap(), "true 2 3.0 1.0 [4, 2] 3.0 1.0 @3");
+    assert_eq!(run.send("t", &["4 b -"]), ["true 1 2.0 0.0 [2] 1.0 0.0 @4"]);
+}
+
+#[test]
+fn added_column_of_a_joined_table_has_its_values_before_the_next_stream_row() {
+    let query = |columns| {
+        let mut plan = plan(&format!(
+            "SELECT {columns} FROM s JOIN t ON s.k = t.k EMIT CHANGES"
+        ));
+        plan.options.preload_until_ms = Some(0);
+        plan
+    };
+    let records = ["1 a 7", "2 a 8"];
+    let mut run = start(query("v"));
+    run.send("t", &records);
+    extend(&mut run, query("v, x"), &[("t", &records[..1])]);
+    assert_eq!(run.send("s", &["1 a 1"]), NONE);
+    assert_eq!(run.send("t", &["2 a 8", "9 a 9"]), ["1 8 @1"]);
+}
+
+#[test]
+fn added_column_is_null_in_the_stored_rows_of_a_stream() {
+    let query = |columns| {
+        plan(&format!(
+            "SELECT {columns} FROM s JOIN r WITHIN 1 SECOND ON s.k = r.k EMIT CHANGES"
+        ))
+    };
+    let mut run = start(query("v"));
+    run.send("r", &["1 a 7"]);
+    extend(&mut run, query("v, w"), &[]);
+    run.send("r", &["2 a 8"]);
+    assert_eq!(run.send("s", &["3 a 1"]), ["1 null @3", "1 8 @3"]);
 }
 
 fn widened(select: &str) -> [StreamingPlan; 2] {

@@ -1,4 +1,5 @@
-//! Tells the state entries of a query apart from those that it wrote before its types were widened.
+//! Tells the state entries of a query apart from those that it wrote before a replacement changed
+//! their form.
 //!
 //! A record's *generation* is the length that `Query::narrower` had when it was written. A header
 //! has it, unless it is 0.

@@ -48,6 +48,10 @@ pub(super) async fn position(
                 if known_id.is_some() && dataflow.offset(id).is_none() {
                     dataflow.seek(id, 0);
                 }
+                // The query has read the expired records before, and keeps their rows.
+                if dataflow.is_rewound(id) {
+                    dataflow.seek(id, stored.start);
+                }
                 gaps.extend(skip(dataflow, id, stored, may_skip));
             }
         }
