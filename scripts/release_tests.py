@@ -53,6 +53,13 @@ for await (const record of consumer) {
 await consumer.close()
 """
 
+SQL_TEST = """
+CREATE STREAM orders (total INT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='AVRO');
+CREATE STREAM large AS SELECT total FROM orders WHERE total > 100;
+INSERT INTO orders VALUES (20), (150);
+ASSERT ROWS large VALUES (150);
+"""
+
 
 class Failed(Exception):
     """An artifact cannot be built, or does not work."""
@@ -127,6 +134,26 @@ def test_npm(package: Path, home: Path) -> None:
     machine.run("npm", "install", "--offline", "--no-audit", "--no-fund", package)
     machine.run("node", "program.mjs", expect="paid\n")
     machine.test_command("node_modules/.bin/ottla")
+
+
+def test_sql_binary(archive: Path, home: Path) -> None:
+    with tarfile.open(archive) as tar:
+        tar.extractall(home, filter="data")
+    (home / "test.sql").write_text(SQL_TEST)
+    Machine(home).run(home / "ottla-sql", "test", "test.sql")
+
+
+def test_sql_wheel(wheel: Path, home: Path) -> None:
+    """Runs the README's Iceberg commands. The wheel of `ottla` is beside this one."""
+    machine, ottla = Machine(home), "venv/bin/ottla"
+    machine.run(sys.executable, "-m", "venv", "venv")
+    machine.run("venv/bin/python", "-m", "pip", "install", "--no-index", wheel, *wheel.parent.glob("ottla-*.whl"))
+    with machine.serving(ottla) as port:
+        bootstrap = ("--bootstrap", f"127.0.0.1:{port}")
+        machine.run(ottla, "produce", "orders", "--value", '{"total": 5}', *bootstrap)
+        machine.run(ottla, "iceberg", "sync", "orders", "./lake", "--until", "end", *bootstrap)
+        machine.run(ottla, "iceberg", "verify", "orders", "./lake", *bootstrap)
+        machine.run(ottla, "sql", "--csv", "SELECT total FROM orders", *bootstrap, expect="total\n5\n")
 
 
 def test_in_empty_root(home: Path) -> None:

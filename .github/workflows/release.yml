@@ -19,7 +19,7 @@ jobs:
   build:
     name: ${{ matrix.platform }}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
@@ -48,7 +48,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: build-${{ matrix.platform }}
-          path: target/dist/ottla-*
+          path: target/dist/ottla*
           if-no-files-found: error
 
   collect:
@@ -60,7 +60,7 @@ jobs:
         with:
           pattern: build-*
           merge-multiple: true
-      - run: sha256sum ottla-* > SHA256SUMS
+      - run: sha256sum ottla* > SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: release

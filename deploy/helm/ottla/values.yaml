@@ -84,6 +84,25 @@ upgradeCheck:
 console:
   enabled: false
 
+# Runs SQL workers, with their HTTP server at NAME-sql:8088. They connect to the client listener.
+sql:
+  enabled: false
+  image:
+    # Required. Build deploy/sql.Dockerfile. The tag and the digest are as in `image`.
+    repository: ""
+    tag: ""
+    digest: ""
+  replicas: 1
+  # Further arguments of `ottla sql serve`, such as [--target, "lake=s3://bucket/lake"].
+  args: []
+  resources:
+    requests:
+      cpu: 250m
+      memory: 1Gi
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 # Admits only the release's own pods to the listeners between nodes.
 networkPolicy:
   enabled: true

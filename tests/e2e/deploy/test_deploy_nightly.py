@@ -24,6 +24,7 @@ pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
 UNIT = DEPLOY / "systemd" / "ottla.service"
 DIGEST = f"sha256:{0:064}"
 OPEN_NODE_PORTS = {"type": "NodePort", "protocol": "PLAINTEXT"}
+SQL = {"enabled": True, "image": {"repository": "example/ottla-sql"}}
 
 
 def start(containers):
@@ -175,7 +176,8 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
                   "storage": {"className": "fast"}, "imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"disk": "ssd"},
                   "tolerations": [{"operator": "Exists"}], "priorityClassName": "high", "podAnnotations": {"a": 1},
                   "podLabels": {"a": 1}, "serviceAccountName": "ottla", "podSecurityContext": {"runAsUser": 2000},
-                  "extraPorts": [{"name": "other", "port": 7000}], "extraEnv": [{"name": "OTTLA_LOG", "value": "info"}]}
+                  "extraPorts": [{"name": "other", "port": 7000}], "extraEnv": [{"name": "OTTLA_LOG", "value": "info"}],
+                  "sql": {**SQL, "extraVolumes": [{"name": "lake", "emptyDir": {}}], "extraVolumeMounts": [{"name": "lake", "mountPath": "/lake"}]}}
     run(HELM, "lint", "--strict", CHART, "--set", "image.repository=example/ottla")
     for values, version in itertools.product(({}, everything), ("1.25", "1.37")):
         (tmp_path / "all.yaml").write_text(template(values))
@@ -201,10 +203,26 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
     ({"external": {**OPEN_NODE_PORTS, "sourceRanges": ["10.0.0.0/8"]}}, "ottla", "use a firewall"),
     ({"external": OPEN_NODE_PORTS, "config": {"listeners": "CLIENT://:9092, external://:9096"}}, "ottla", "remove it from listeners"),
     ({"external": {**OPEN_NODE_PORTS, "protocol": "SSL"}, "config": {"super.users": "User:ANONYMOUS"}}, "ottla", "would be the super user"),
+    ({"sql": {"enabled": True}}, "ottla", "set sql.image.repository"),
     ({}, "a" * 47, "choose a release name"),
 ])
 def test_chart_rejects_bad_values(values, release, message):
     assert message in template(values, release, code=1)
+
+
+def test_sql_workers_are_optional_clients_of_the_cluster():
+    def added(values):
+        return {it["kind"]: it for it in parse_yaml(template(values)) if it["metadata"]["name"] == "ottla-sql"}
+
+    assert not added({})
+    objects = added({"sql": {**SQL, "replicas": 2, "args": ["--target", "lake=/lake"]}})
+    pod = objects["Deployment"]["spec"]["template"]
+    [container] = pod["spec"]["containers"]
+    assert container["image"].startswith("example/ottla-sql:") and objects["Deployment"]["spec"]["replicas"] == 2
+    assert container["args"] == ["serve", "--bootstrap", "ottla:9092", "--listen", "0.0.0.0:8088", "--target", "lake=/lake"]
+    assert objects["Service"]["spec"]["selector"].items() <= pod["metadata"]["labels"].items()
+    nodes = next(it for it in parse_yaml(template({"sql": SQL})) if it["kind"] == "StatefulSet")
+    assert not nodes["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
 
 
 def node_container(values):
