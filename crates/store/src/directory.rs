@@ -9,7 +9,8 @@
 //! unmounted file system, all operations fail. Writes would otherwise go below the mount point.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -271,5 +272,17 @@ impl TableStore for DirectoryStore {
 
     fn delete_object(&self, key: &str) -> Result<(), StoreFault> {
         self.checked(|| found(fs::remove_file(self.path(key)?)).map(drop))
+    }
+
+    fn read_range(&self, key: &str, range: Range<u64>) -> Result<Option<(Bytes, u64)>, StoreFault> {
+        self.checked(|| {
+            let Some(mut file) = found(File::open(self.path(key)?))? else {
+                return Ok(None);
+            };
+            let size = file.metadata()?.len();
+            let length = range.end.min(size).saturating_sub(range.start);
+            file.seek(SeekFrom::Start(range.start))?;
+            Ok(Some((download(file.take(length), length)?, size)))
+        })
     }
 }

@@ -14,11 +14,14 @@ mod download;
 mod memory;
 
 use std::fs;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{ObjectStore, StoreFault};
+use ottla_machine::{ObjectStore, StoreFault, StoreOp, StoreOutput};
 
+#[cfg(feature = "cloud")]
+pub use cloud::AwsSigner;
 pub use memory::MemoryStore;
 
 /// The URL of an embedded broker's store.
@@ -41,6 +44,21 @@ pub trait TableStore: MovingStore {
 
     /// Deletes an object, if it exists.
     fn delete_object(&self, key: &str) -> Result<(), StoreFault>;
+
+    /// Reads a range that is not empty, and returns it with the size of the whole object. The range
+    /// ends early at the object's end. `None` means that there is no such object.
+    fn read_range(&self, key: &str, range: Range<u64>) -> Result<Option<(Bytes, u64)>, StoreFault> {
+        let StoreOutput::Object(bytes, _) = self.perform(StoreOp::Get(key.to_owned()))? else {
+            return Ok(None);
+        };
+        Ok(Some(part_of(&bytes, range)))
+    }
+}
+
+fn part_of(object: &Bytes, range: Range<u64>) -> (Bytes, u64) {
+    let size = object.len() as u64;
+    let range = range.start.min(size) as usize..range.end.min(size) as usize;
+    (object.slice(range), size)
 }
 
 /// An entry of [`TableStore::list_objects`].
@@ -77,12 +95,7 @@ pub fn open_moving(url: &str, options: &str) -> Result<Arc<dyn MovingStore>, Str
 
 /// Like [`open`], for a caller that maintains tables.
 pub fn open_for_tables(url: &str, options: &str) -> Result<Arc<dyn TableStore>, String> {
-    let pairs = options
-        .split(',')
-        .map(str::trim)
-        .filter(|it| !it.is_empty());
-    let pairs: Option<Vec<_>> = pairs.map(|it| it.split_once('=')).collect();
-    let options = pairs.ok_or("the options must be name=value pairs, separated by commas")?;
+    let options = parse_options(options)?;
     match url.split_once("://") {
         Some(("file", _)) if !options.is_empty() => Err("a file:// store has no options".into()),
         Some(("file", path)) => Ok(Arc::new(directory::DirectoryStore::open(path)?)),
@@ -103,4 +116,13 @@ pub fn open_for_tables(url: &str, options: &str) -> Result<Arc<dyn TableStore>, 
                 .into(),
         ),
     }
+}
+
+fn parse_options(options: &str) -> Result<Vec<(&str, &str)>, String> {
+    let pairs = options
+        .split(',')
+        .map(str::trim)
+        .filter(|it| !it.is_empty());
+    let pairs: Option<Vec<_>> = pairs.map(|it| it.split_once('=')).collect();
+    Ok(pairs.ok_or("the options must be name=value pairs, separated by commas")?)
 }

@@ -1,15 +1,17 @@
 //! Blocking operations on one bucket, with one set of credentials.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use object_store::aws::AwsCredentialProvider;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{
-    Attribute, Attributes, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
-    UpdateVersion,
+    Attribute, Attributes, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+    PutOptions, UpdateVersion,
 };
 use ottla_machine::{Precondition, Version};
 
@@ -24,6 +26,8 @@ pub(super) struct Client {
     pub service: Arc<dyn Service>,
     /// The same bucket, with one request for each deletion.
     pub without_bulk: Arc<dyn Service>,
+    /// The source of the credentials, if the bucket is in S3.
+    pub aws_credentials: Option<AwsCredentialProvider>,
 }
 
 /// How `If-Match` carries an ETag.
@@ -74,7 +78,9 @@ fn decode(version: &Version, form: ETagForm) -> UpdateVersion {
     }
 }
 
-fn block_on<T>(work: impl Future<Output = object_store::Result<T>>) -> Result<T, Failure> {
+pub(super) fn block_on<T>(
+    work: impl Future<Output = object_store::Result<T>>,
+) -> Result<T, Failure> {
     // Without an I/O driver, a runtime costs a few allocations.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -91,6 +97,30 @@ impl Client {
             Ok((object.bytes().await?, version))
         });
         self.if_present(path, read)
+    }
+
+    /// Also returns the size of the whole object.
+    pub(super) fn get_range(
+        &self,
+        path: &Path,
+        range: Range<u64>,
+    ) -> Result<Option<(Bytes, u64)>, Failure> {
+        let options = GetOptions {
+            range: Some(range.clone().into()),
+            ..GetOptions::default()
+        };
+        let read = block_on(async {
+            let object = self.service.get_opts(path, options).await?;
+            let size = object.meta.size;
+            Ok((object.bytes().await?, size))
+        });
+        match read {
+            // HTTP lets a server ignore `Range`, but `object_store` rejects that response.
+            Err(failure) if matches!(failure.kind, Kind::Library | Kind::OutOfRange) => Ok(self
+                .get(path)?
+                .map(|(bytes, _)| crate::part_of(&bytes, range))),
+            read => self.if_present(path, read),
+        }
     }
 
     pub(super) fn exists(&self, path: &Path) -> Result<bool, Failure> {

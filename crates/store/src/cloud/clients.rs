@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use object_store::RetryConfig;
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use ottla_machine::StoreFault;
@@ -186,13 +186,14 @@ impl Recipe {
             };
         }
         macro_rules! with_optional_bulk {
-            ($builder:ident) => {{
+            ($builder:ident, $aws_credentials:expr) => {{
                 let builder = builder!($builder, with_bucket_name);
                 let service = builder.clone().build().map_err(invalid)?;
                 // The two share one cache of temporary credentials.
                 let builder = builder.with_credentials(service.credentials().clone());
                 let without_bulk = builder.with_disable_bulk_delete(true).build();
                 Client {
+                    aws_credentials: $aws_credentials(&service),
                     service: Arc::new(service),
                     without_bulk: Arc::new(without_bulk.map_err(invalid)?),
                 }
@@ -203,12 +204,15 @@ impl Recipe {
                 let builder = builder!(MicrosoftAzureBuilder, with_container_name);
                 let service = Arc::new(builder.build().map_err(invalid)?);
                 Client {
+                    aws_credentials: None,
                     without_bulk: service.clone(),
                     service,
                 }
             }
-            "gs" => with_optional_bulk!(GoogleCloudStorageBuilder),
-            _ => with_optional_bulk!(AmazonS3Builder),
+            "gs" => with_optional_bulk!(GoogleCloudStorageBuilder, |_| None),
+            _ => with_optional_bulk!(AmazonS3Builder, |it: &AmazonS3| Some(
+                it.credentials().clone()
+            )),
         })
     }
 }

@@ -25,6 +25,8 @@ pub(super) enum Kind {
     NotFound,
     /// The condition of a write does not hold.
     Precondition,
+    /// The object ends before the requested range.
+    OutOfRange,
     /// Temporary, and the request had no effect.
     Busy,
     /// Temporary, and the request may have taken effect.

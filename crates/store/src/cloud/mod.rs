@@ -8,6 +8,7 @@
 //! | [`http`] | Sends a request |
 //! | [`response`] | Interprets a response |
 //! | [`failure`] | Retries |
+//! | [`signer`] | Signs requests to other services of AWS |
 
 mod client;
 mod clients;
@@ -15,6 +16,9 @@ mod failure;
 mod http;
 mod probe;
 mod response;
+mod signer;
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use object_store::path::Path;
@@ -23,6 +27,7 @@ use ottla_machine::{ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput,
 use self::client::{Client, ETagForm, Write};
 use self::clients::Clients;
 use self::probe::Probe;
+pub use self::signer::AwsSigner;
 use crate::{ListedObject, MovingStore, TableStore};
 
 pub(crate) struct CloudStore {
@@ -135,5 +140,11 @@ impl TableStore for CloudStore {
     fn delete_object(&self, key: &str) -> Result<(), StoreFault> {
         let path = self.path(key)?;
         self.clients.with(|client| Ok(client.delete(&path)?))
+    }
+
+    fn read_range(&self, key: &str, range: Range<u64>) -> Result<Option<(Bytes, u64)>, StoreFault> {
+        let path = self.path(key)?;
+        self.clients
+            .with(|client| Ok(client.get_range(&path, range)?))
     }
 }

@@ -129,6 +129,7 @@ fn classify(status: u16, code: &str) -> (Kind, &'static str) {
         (404, "NoSuchKey" | "BlobNotFound") => (Kind::NoSuchObject, CHANGED),
         (404, _) => (Kind::NotFound, "check the endpoint and the bucket"),
         (412, _) if code.starts_with("Lease") => (Kind::Final, "break the lease on the blob"),
+        (416, _) => (Kind::OutOfRange, CHANGED),
         (304 | 412, _) => (Kind::Precondition, CHANGED),
         (409, _) if code.ends_with("AlreadyExists") => (Kind::Precondition, CHANGED),
         (409, _) if code.contains("Immutable") => {
