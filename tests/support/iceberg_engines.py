@@ -3,6 +3,7 @@
 import http.client
 import json
 import select
+import ssl
 import subprocess
 import threading
 from contextlib import closing, contextmanager
@@ -68,12 +69,17 @@ class Proxy(ThreadingHTTPServer):
     """Forwards requests to a catalog, for a `with` statement.
 
     A test replaces `intercept`, which gets each `Request`. It returns a status and a JSON body, or None to drop the connection.
+    With a PEM `keystore`, it serves HTTPS.
     """
 
-    def __init__(self, catalog):
+    def __init__(self, catalog, keystore=None):
         super().__init__(("127.0.0.1", 0), Request)
         self.catalog = catalog
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.url = f"{'https' if keystore else 'http'}://127.0.0.1:{self.server_port}"
+        if keystore:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(keystore)
+            self.socket = context.wrap_socket(self.socket, server_side=True)
         self.intercept = Request.forward
         threading.Thread(target=self.serve_forever, daemon=True).start()
 

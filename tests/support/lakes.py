@@ -7,6 +7,7 @@ import subprocess
 import textwrap
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from brokers import ROOT, wait_until
 from sql_workers import QUICK_FAILOVER
@@ -35,6 +36,15 @@ class Readers:
         assert not error, error
         return result
 
+    def change(self, table: Path, code: str) -> Any:
+        """Runs code on PyIceberg's `table`, for a table without a catalog."""
+        self.run("table = open_table(location)", location=table)
+        return self.run(code)
+
+    def create(self, table: Path, columns: str) -> None:
+        """Creates a table without a catalog. `columns` is a dict of the types in `pyiceberg.types`, as code."""
+        self.run("create_table(location, eval(columns, vars(types)))", location=table, columns=columns)
+
     def duckdb(self, query):
         return self.run("result = rows(database.execute(query).to_arrow_table())", query=query)
 
@@ -58,7 +68,7 @@ class Lake:
     def __init__(self, sql, topic, url="./lake", flags=()):
         self.sql = sql
         self.topic = topic
-        self.arguments = [topic, url, *flags]
+        self.arguments = [topic, *([url] if url else []), *flags]
         self.table = sql.home / "lake" / topic
         self.log = sql.home / "sync.log"
 

@@ -26,7 +26,7 @@ use crate::types::SqlType;
 use crate::user_function::Function;
 
 /// The highest version of the records that this release reads and writes.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,6 +186,10 @@ impl Change {
 
     fn version(&self) -> u32 {
         let needs_2 = match self {
+            // An earlier release would skip the records as undecodable.
+            Change::Create {
+                query: Some(query), ..
+            } if query.has_connect_types() => return 4,
             // An earlier release would write plain Parquet files.
             Change::Create {
                 query: Some(query), ..
@@ -218,13 +222,22 @@ impl Query {
         self.sink.as_ref()?.iceberg.as_ref()
     }
 
-    pub(crate) fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
+    /// The same, to change them.
+    pub fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
         self.sink.as_mut()?.iceberg.as_mut()
     }
 
     /// The sink, if it writes plain Parquet files.
     pub(crate) fn parquet_sink(&self) -> Option<&Sink> {
         self.sink.as_ref().filter(|it| it.iceberg.is_none())
+    }
+
+    fn has_connect_types(&self) -> bool {
+        let mut parts = self
+            .sources
+            .iter()
+            .flat_map(|it| [&it.key_schema, &it.value_schema]);
+        parts.any(|it| it.has_connect_types)
     }
 
     fn needs_version_2(&self) -> bool {

@@ -358,6 +358,7 @@ fn continue_from(previous: &Query, query: &mut Query) {
     query.narrower.clone_from(&previous.narrower);
     if let Some((old, new)) = previous.iceberg().zip(query.iceberg_mut()) {
         new.resets = old.resets;
+        new.succeeds.clone_from(&old.succeeds);
     }
 }
 

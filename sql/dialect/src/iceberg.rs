@@ -17,4 +17,8 @@ pub struct Iceberg {
     pub follows_schema: bool,
     /// Whether the query started with `RESET=true`, so that it may empty a table that is in use.
     pub resets: bool,
+    /// The id of the only sink from which the query may take the table. Without `resets`, it keeps
+    /// the rows, and continues from their offsets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succeeds: Option<String>,
 }

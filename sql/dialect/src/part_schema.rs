@@ -29,6 +29,10 @@ pub struct PartSchema {
     /// The dotted path of a field without which a value is undecodable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub required_field: Option<String>,
+    /// Whether the logical types of Kafka Connect and Debezium apply. In JSON, each record then has
+    /// the members `schema` and `payload`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_connect_types: bool,
 }
 
 /// The properties that select or shape a schema, without their prefix `KEY_` or `VALUE_`.

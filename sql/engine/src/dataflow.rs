@@ -176,9 +176,10 @@ impl Dataflow {
     }
 
     /// Makes a filtered table also delete the keys that it has not emitted, so that it stores no
-    /// keys. Call it after the restoration, in all runs of a query or in none.
-    pub fn emit_all_tombstones(&mut self) {
-        self.operators.emit_all_tombstones();
+    /// keys. Without a join, the table also emits the rows that a later one replaces. Call it after
+    /// the restoration, in all runs of a query or in none.
+    pub fn emit_all_changes(&mut self) {
+        self.operators.emit_all_changes();
     }
 
     /// Limits the input rows of each step.

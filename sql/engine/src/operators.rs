@@ -132,9 +132,10 @@ impl Operators {
         }
     }
 
-    pub(crate) fn emit_all_tombstones(&mut self) {
+    pub(crate) fn emit_all_changes(&mut self) {
         if let Last::Table(_, upserts) = &mut self.last {
             upserts.tracks_keys = false;
+            upserts.emits_all = self.joins.is_empty();
         }
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Upserts {
     pub(crate) shown: Map,
     /// Whether the query had a `WHERE` clause when its state was new.
     pub(crate) tracks_keys: bool,
+    /// Whether it emits each change at once, even if a later one replaces it.
+    pub(crate) emits_all: bool,
 }
 
 impl Upserts {
@@ -35,6 +37,7 @@ impl Upserts {
             max_pending_bytes: limits.held_bytes(),
             shown: Map::new(FIRST_SLAB),
             tracks_keys: has_filter,
+            emits_all: false,
         }
     }
 
@@ -67,7 +70,7 @@ impl Upserts {
             self.pending_bytes += headers.bytes();
             self.pending_headers.extend(headers);
         }
-        if self.max_pending_bytes < self.pending_bytes {
+        if self.emits_all || self.max_pending_bytes < self.pending_bytes {
             self.on_checkpoint(schema, output)?;
         }
         Ok(())
@@ -82,13 +85,16 @@ impl Upserts {
             .filter_map(|it| it.table_keys.take())
             .collect();
         let mut last = HashMap::new();
-        for (batch, rows) in pending.iter().enumerate() {
-            last.extend((0..rows.len()).map(|row| (keys[batch].key(row), (batch, row))));
+        if !self.emits_all {
+            for (batch, rows) in pending.iter().enumerate() {
+                last.extend((0..rows.len()).map(|row| (keys[batch].key(row), (batch, row))));
+            }
         }
         for (batch, mut rows) in pending.into_iter().enumerate() {
             for (row, tag) in rows.tags.iter_mut().enumerate() {
                 let key = keys[batch].key(row);
-                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values())? {
+                let is_replaced = last.get(key).is_some_and(|it| *it != (batch, row));
+                if is_replaced || !self.is_needed(Key::new(key), tag.has_values())? {
                     tag.change = Change::Skip;
                 }
             }

@@ -259,7 +259,7 @@ impl Builder {
     #[cold]
     fn misfit(&self, scalar: Scalar<'_>, misfit: Misfit) -> Invalid {
         let sql_type = &self.sql_type;
-        match (misfit, sql_type) {
+        let invalid = match (misfit, sql_type) {
             (Misfit::Type, SqlType::Bytes) => self.expected(format_args!("{scalar}, not Base64")),
             (Misfit::Type, _) => self.expected(scalar),
             (Misfit::Range, _) => Invalid::new(format!("{scalar} is out of range for {sql_type}")),
@@ -270,6 +270,10 @@ impl Builder {
             (Misfit::Fraction, _) => Invalid::new(format!(
                 "{scalar} has more decimal places than {sql_type} allows"
             )),
+        };
+        match (misfit, scalar) {
+            (Misfit::Range | Misfit::Fraction, Scalar::Number(text)) => invalid.of_number(text),
+            _ => invalid,
         }
     }
 

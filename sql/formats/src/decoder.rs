@@ -12,13 +12,16 @@ use ottla_schema_client::{Part, SchemaId};
 use ottla_sql_dialect::{Format, Kind, Relation, Role, SqlType, WindowKey};
 
 use crate::builder::{Builder, Fields, Values};
-use crate::error::{Converted, Error, Failure, Invalid, Result};
+use crate::error::{Converted, Error, Failure, Invalid, Result, Unfit};
 use crate::event_time::EventTimeColumn;
 use crate::layout::{Layout, ROW_KEY};
 use crate::record::{Headers, Record};
 use crate::scalar::Scalar;
 use crate::schemas::Schemas;
 use crate::{delimited, json, kafka, registry, sampling};
+
+/// The reason for a record with which Debezium reports a `TRUNCATE`. It has no key, so it is no row.
+pub const TRUNCATION: &str = "the record truncates the table";
 
 /// Decodes the records of one relation.
 pub struct Decoder {
@@ -48,6 +51,7 @@ struct PartDecoder {
     /// False if the bytes are ignored.
     is_read: bool,
     registry: registry::Reader,
+    connect: registry::connect_json::Reader,
     scratch: String,
 }
 
@@ -85,6 +89,7 @@ pub struct Undecodable {
     pub reason: String,
     /// Whether the record is well-formed, and only the types from a sample were too narrow for it.
     pub is_misguessed: bool,
+    pub(crate) unfit: Unfit,
 }
 
 impl Decoder {
@@ -186,6 +191,7 @@ impl Decoder {
                         is_misguessed: self.value.could_guess(record.value)
                             && (record.key.is_some() || !self.requires_key)
                             && (!self.key.is_read || self.key.could_guess(record.key)),
+                        unfit: invalid.into_unfit(),
                     });
                 }
                 Err(Failure::Error(error)) => {
@@ -215,7 +221,7 @@ impl Decoder {
     fn push(&mut self, record: &Record<'_>, row: usize) -> std::result::Result<i64, Failure> {
         let mut key = record.key;
         if key.is_none() && self.requires_key {
-            return Err(Invalid::new("the record has no key, which a table's row needs").into());
+            return Err(self.without_key(record, row));
         }
         if let Some(window) = self.window {
             key = self.push_window(window, key)?;
@@ -255,6 +261,28 @@ impl Decoder {
             Err(_) if !self.needs_time => Ok(-1),
             time => Ok(time?),
         }
+    }
+
+    /// The failure of a table's record that has no key.
+    #[cold]
+    fn without_key(&mut self, record: &Record<'_>, row: usize) -> Failure {
+        // Only Debezium's envelopes have a required field, which is the operation.
+        if let Some(path) = self.value.layout.schema.required_field.clone() {
+            if let Err(error @ Failure::Error(_)) =
+                self.value.push(record.value, record.headers, row)
+            {
+                return error;
+            }
+            let operation = self
+                .value
+                .columns
+                .at_path(&path)
+                .filter(|it| row < it.len());
+            if operation.is_some_and(|it| it.last() == Some(Scalar::String("t"))) {
+                return Invalid::new(TRUNCATION).into();
+            }
+        }
+        Invalid::new("the record has no key, which a table's row needs").into()
     }
 
     /// Appends the bounds of the window, and returns the key without them.
@@ -335,7 +363,7 @@ impl PartDecoder {
             is_needed(layout.indexes[it]) || Some(layout.columns[it].0.as_str()) == required
         });
         if layout.schema.is_sampled {
-            columns.mark_sampled(layout.format == Format::Json);
+            columns.mark_sampled(layout.format == Format::Json && !layout.schema.has_connect_types);
         }
         for path in relation.value_schema.chosen_types.keys() {
             if let Some(builder) = columns.at_path(path) {
@@ -349,6 +377,7 @@ impl PartDecoder {
         Ok(PartDecoder {
             is_read: is_validated || may_miss_key || columns.needed().next().is_some(),
             registry: registry.map_err(|it| layout.unsupported(relation, it))?,
+            connect: Default::default(),
             layout,
             columns,
             scratch: String::new(),
@@ -378,7 +407,9 @@ impl PartDecoder {
         {
             Some(Err(Failure::Invalid(invalid))) => {
                 let (noun, format) = (self.layout.noun(), self.layout.format);
-                Err(Invalid::new(format!("cannot decode the {noun} as {format}: {invalid}")).into())
+                Err(invalid
+                    .within(format_args!("cannot decode the {noun} as {format}"))
+                    .into())
             }
             Some(Err(error)) => Err(error),
             _ => {
@@ -408,6 +439,9 @@ impl PartDecoder {
             Format::Kafka => drop(columns.fill(0, row, |it| kafka::read(bytes, it))?),
             Format::Delimited(delimiter) => {
                 delimited::read(bytes, delimiter, columns, row, scratch)?
+            }
+            Format::Json if self.layout.schema.has_connect_types => {
+                self.connect.read(bytes, columns, row, is_wrapped)?
             }
             Format::Json => json::read(bytes, columns, row, is_wrapped, scratch)?,
             // JSON describes itself, so it needs no request.

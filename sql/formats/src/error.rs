@@ -66,6 +66,16 @@ struct Details {
     /// The column and the place in it, such as `->ITEMS[2]->PRICE`.
     path: String,
     why: String,
+    unfit: Unfit,
+}
+
+/// The value that a column could not take.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Unfit {
+    /// The names from the column down, without the places in arrays and maps.
+    pub field: Vec<String>,
+    /// Its text, if it is a number with too many digits for the type.
+    pub number: Option<String>,
 }
 
 /// The result of converting one value.
@@ -75,12 +85,32 @@ impl Invalid {
     #[cold]
     pub fn new(why: impl fmt::Display) -> Invalid {
         let (path, why) = (String::new(), why.to_string());
-        Invalid(Box::new(Details { path, why }))
+        let unfit = Unfit::default();
+        Invalid(Box::new(Details { path, why, unfit }))
+    }
+
+    #[cold]
+    pub fn of_number(mut self, text: &str) -> Invalid {
+        self.0.unfit.number = Some(text.to_owned());
+        self
+    }
+
+    /// Puts a text before the message.
+    #[cold]
+    pub fn within(mut self, context: impl fmt::Display) -> Invalid {
+        self.0.why = format!("{context}: {self}");
+        self.0.path.clear();
+        self
+    }
+
+    pub fn into_unfit(self) -> Unfit {
+        self.0.unfit
     }
 
     #[cold]
     pub fn in_field(mut self, name: &str) -> Invalid {
         self.0.path.insert_str(0, &format!("->{name}"));
+        self.0.unfit.field.insert(0, name.to_owned());
         self
     }
 

@@ -7,20 +7,27 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use ottla_schema_client::{Part, SchemaId};
-use ottla_sql_dialect::{Column, Format, Kind, Relation, Role, SqlType};
+use ottla_sql_dialect::{Column, Format, Kind, PartSchema, Relation, Role, SqlType};
 
-use crate::decoder::Decoded;
-use crate::error::Result;
+use crate::decoder::{Decoded, Undecodable};
+use crate::error::{Result, Unfit};
 use crate::growth::{Conflict, Growth};
 use crate::infer::{PSEUDO_COLUMNS, Sampler, role};
 use crate::layout::{Layout, find_name};
 use crate::record::Record;
-use crate::registry::shape_of;
-use crate::sampling::Guesses;
+use crate::registry::{VARIABLE_DECIMAL, connect_json, shape_of};
+use crate::sampling::{Guesses, json_object, type_of_number};
 use crate::schemas::Schemas;
 
 /// Malformed records can name any number of schemas.
 const MAX_CHECKED: usize = 10_000;
+
+/// The remedy for a value that does not fit its column.
+pub const CHOOSE_A_TYPE: &str =
+    "declare the field with a type that holds all its values, and replace the sink";
+/// The remedy for a record with too many names.
+pub const KEEP_THE_TEXT: &str = "declare the value as one STRING, and replace the sink";
+const START_ANOTHER_TABLE: &str = "continue in another table";
 
 /// The reason that a query cannot take some records with its current columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +47,8 @@ pub struct Follower {
     ignores_conflicts: bool,
     /// For keys and values, the schemas and Protobuf messages that the columns hold.
     checked: [HashSet<(SchemaId, Vec<u8>)>; 2],
+    /// The same for the last schema in the JSON of Kafka Connect.
+    checked_json: [String; 2],
 }
 
 fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> {
@@ -51,6 +60,18 @@ fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> {
 
 fn split<'a>(record: &Record<'a>, part: Part) -> Option<(SchemaId, Cow<'a, [u8]>)> {
     SchemaId::split(bytes_of(record, part)?, record.headers.last(part.header())).ok()
+}
+
+/// The scalar type at a path, which continues in the elements of arrays and the values of maps.
+fn leaf<'a>(of: &'a mut SqlType, path: &[String]) -> Option<&'a mut SqlType> {
+    match of {
+        SqlType::Array(inner) | SqlType::Map(_, inner) => leaf(inner, path),
+        SqlType::Struct(fields) => {
+            let (name, rest) = path.split_first()?;
+            leaf(&mut fields.iter_mut().find(|it| it.0 == *name)?.1, rest)
+        }
+        scalar => Some(scalar),
+    }
 }
 
 impl Follower {
@@ -71,6 +92,7 @@ impl Follower {
             schemas: schemas.clone(),
             ignores_conflicts,
             checked: Default::default(),
+            checked_json: Default::default(),
         }
     }
 
@@ -102,6 +124,8 @@ impl Follower {
             let mut drift = None;
             if format.has_schema() {
                 drift = self.check_schemas(part, format, &mut records())?;
+            } else if self.schema(part).has_connect_types {
+                drift = self.check_connect_json(part, &mut records())?;
             }
             if drift.is_none() && has_skipped {
                 drift = match format {
@@ -114,21 +138,98 @@ impl Follower {
                 return Ok(drift);
             }
         }
-        if self.ignores_conflicts || decoded.undecodable.is_empty() {
-            return Ok(None);
-        }
         for (record, failure) in records().filter(|it| !is_row(it)).zip(&decoded.undecodable) {
-            if failure.is_misguessed {
-                return Ok(Some(self.conflict(&record, &failure.reason, true)));
-            } else if self.has_first_schema(&record)? {
-                return Ok(Some(self.conflict(
-                    &record,
-                    "the value has a schema, unlike the earlier ones",
-                    true,
-                )));
+            if let Some(drift) = self.check_failure(&record, failure)? {
+                return Ok(Some(drift));
             }
         }
         Ok(None)
+    }
+
+    fn schema(&self, part: Part) -> &PartSchema {
+        match part {
+            Part::Key => &self.relation.key_schema,
+            Part::Value => &self.relation.value_schema,
+        }
+    }
+
+    fn schemas(&self, part: Part) -> Schemas {
+        self.schemas
+            .with_connect_types(self.schema(part).has_connect_types)
+    }
+
+    /// Only a malformed record is a bad one. Any other shows that the columns are wrong.
+    fn check_failure(&self, record: &Record<'_>, failure: &Undecodable) -> Result<Option<Drift>> {
+        if let Some(relation) = self.with_room_for(&failure.unfit) {
+            return Ok(Some(Drift::Grown(relation.into())));
+        }
+        if self.ignores_conflicts {
+            return Ok(None);
+        }
+        if failure.is_misguessed || self.is_well_formed(record)? {
+            let remedy = if failure.unfit.field.is_empty() {
+                START_ANOTHER_TABLE
+            } else {
+                CHOOSE_A_TYPE
+            };
+            return Ok(Some(self.conflict(record, &failure.reason, remedy, true)));
+        }
+        let reason = "the value has a schema, unlike the earlier ones";
+        Ok(self
+            .has_first_schema(record)?
+            .then(|| self.conflict(record, reason, START_ANOTHER_TABLE, true)))
+    }
+
+    /// Widens a sampled column for a number that it could not take.
+    fn with_room_for(&self, unfit: &Unfit) -> Option<Relation> {
+        let number = unfit.number.as_ref()?;
+        let schema = &self.relation.value_schema;
+        if !schema.is_sampled
+            || self
+                .growth(Part::Value, true)
+                .is_chosen(&unfit.field.join("."))
+        {
+            return None;
+        }
+        let (name, members) = unfit.field.split_first()?;
+        let mut relation = self.relation.clone();
+        let mut columns = relation.columns.iter_mut();
+        let column = columns.find(|it| it.name == *name && it.role == Role::Value)?;
+        let field = leaf(&mut column.sql_type, members)?;
+        let is_guessed = self.relation.value_format == Format::Json && !schema.has_connect_types;
+        *field = match (&*field, type_of_number(number)) {
+            (SqlType::BigInt, wider @ (SqlType::Double | SqlType::Decimal(..))) if is_guessed => {
+                wider
+            }
+            // No DECIMAL holds all values of a number without a precision.
+            (&VARIABLE_DECIMAL, _) if schema.has_connect_types => SqlType::String,
+            _ => return None,
+        };
+        Some(relation)
+    }
+
+    /// Whether a record of a sampled topic is valid in its own format and schema.
+    fn is_well_formed(&self, record: &Record<'_>) -> Result<bool> {
+        let lacks_key = record.key.is_none() && self.relation.kind == Kind::Table;
+        if lacks_key || !self.relation.value_schema.is_sampled {
+            return Ok(false);
+        }
+        for (part, format) in [
+            (Part::Key, self.relation.key_format),
+            (Part::Value, self.relation.value_format),
+        ] {
+            let is_valid = match (bytes_of(record, part), split(record, part)) {
+                (None, _) => true,
+                (Some(bytes), _) if format == Format::Json => json_object(bytes).is_some(),
+                _ if !format.has_schema() => true,
+                (_, Some((id, payload))) => self.type_of(part, id, &payload)?.is_some(),
+                (_, None) => false,
+            };
+            if !is_valid {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn has_first_schema(&self, record: &Record<'_>) -> Result<bool> {
@@ -136,14 +237,20 @@ impl Follower {
             return Ok(false);
         }
         match split(record, Part::Value) {
-            Some((id, payload)) => Ok(self.type_of(id, &payload)?.is_some()),
+            Some((id, payload)) => Ok(self.type_of(Part::Value, id, &payload)?.is_some()),
             None => Ok(false),
         }
     }
 
-    fn conflict(&self, record: &Record<'_>, reason: &str, is_of_types: bool) -> Drift {
+    fn conflict(
+        &self,
+        record: &Record<'_>,
+        reason: &str,
+        remedy: &str,
+        is_of_types: bool,
+    ) -> Drift {
         let mut text = format!(
-            "the table cannot follow {}-{} at offset {}: {reason}; write it again WITH (RESET=true)",
+            "the table cannot follow {}-{} at offset {}: {reason}; {remedy}",
             self.relation.topic, record.partition, record.offset
         );
         if is_of_types {
@@ -165,7 +272,19 @@ impl Follower {
             .iter()
             .find(|it| !self.ignores_conflicts || !is_of_types(it))
         {
-            Some(it) => Some(self.conflict(record, &format!("in {place}, {it}"), is_of_types(it))),
+            Some(it) => {
+                let remedy = match it {
+                    Conflict::Type { .. } => CHOOSE_A_TYPE,
+                    Conflict::Crowded(_) => KEEP_THE_TEXT,
+                    Conflict::Key(_) => START_ANOTHER_TABLE,
+                };
+                Some(self.conflict(
+                    record,
+                    &format!("in {place}, {it}"),
+                    remedy,
+                    is_of_types(it),
+                ))
+            }
             None => self.if_grown(grown),
         }
     }
@@ -217,6 +336,28 @@ impl Follower {
         Ok(self.conclude(&first, "this record or a later one", relation, &conflicts))
     }
 
+    fn check_connect_json(
+        &mut self,
+        part: Part,
+        records: &mut dyn Iterator<Item = Record<'_>>,
+    ) -> Result<Option<Drift>> {
+        let side = usize::from(part == Part::Value);
+        for record in records {
+            // The decoder reports a record without a valid schema.
+            if let Some((schema, _)) = bytes_of(&record, part).and_then(connect_json::split)
+                && schema != self.checked_json[side]
+                && let Some(shape) = connect_json::shape(schema)
+            {
+                let (relation, conflicts) = self.grow(part, &shape.sql_type(), false)?;
+                if let Some(drift) = self.conclude(&record, "its schema", relation, &conflicts) {
+                    return Ok(Some(drift));
+                }
+                schema.clone_into(&mut self.checked_json[side]);
+            }
+        }
+        Ok(None)
+    }
+
     fn check_schemas(
         &mut self,
         part: Part,
@@ -248,7 +389,7 @@ impl Follower {
                 continue;
             }
             // Garbage can start like the id of an unrelated schema.
-            let Some((found, message)) = self.type_of(id, &payload)? else {
+            let Some((found, message)) = self.type_of(part, id, &payload)? else {
                 previous = None;
                 continue;
             };
@@ -264,7 +405,12 @@ impl Follower {
     }
 
     /// The type and the Protobuf message of a valid payload.
-    fn type_of(&self, id: SchemaId, payload: &[u8]) -> Result<Option<(SqlType, Option<String>)>> {
+    fn type_of(
+        &self,
+        part: Part,
+        id: SchemaId,
+        payload: &[u8],
+    ) -> Result<Option<(SqlType, Option<String>)>> {
         let schema = self
             .schemas
             .find(id)?
@@ -274,7 +420,7 @@ impl Follower {
             return Ok(None);
         };
         let message = schema.split_message(payload).ok().map(|it| it.0);
-        let shape = shape_of(&self.schemas, &schema, message.as_deref())?;
+        let shape = shape_of(&self.schemas(part), &schema, message.as_deref())?;
         Ok(Some((shape.sql_type(), message)))
     }
 
@@ -297,23 +443,27 @@ impl Follower {
             && let Ok(schema) = self.schemas.find(origin.into())?
         {
             // The user has chosen these types against the schema that the columns come from.
-            let declared = shape_of(&self.schemas, &schema, message)?.sql_type();
+            let declared = shape_of(&self.schemas(part), &schema, message)?.sql_type();
             let (_, intended) = self.grow(part, &declared, false)?;
             conflicts.retain(|it| !intended.contains(it));
-            if matches!(id, SchemaId::Id(number) if number < origin) {
-                // The type changed before the table existed, and a string holds any earlier value.
-                conflicts.retain(|it| {
-                    !matches!(
-                        it,
-                        Conflict::Type {
-                            column: SqlType::String,
-                            ..
-                        }
-                    )
-                });
-            }
         }
         Ok(self.conclude(record, &format!("schema {id}"), relation, &conflicts))
+    }
+
+    fn growth(&self, part: Part, is_guessed: bool) -> Growth {
+        Growth {
+            is_guessed,
+            is_identity: part == Part::Key && self.relation.kind == Kind::Table,
+            may_replace: part == Part::Value,
+            chosen: self
+                .relation
+                .value_schema
+                .chosen_types
+                .keys()
+                .cloned()
+                .collect(),
+            conflicts: Vec::new(),
+        }
     }
 
     /// Extends the relation by the type of a whole key or value.
@@ -324,11 +474,7 @@ impl Follower {
         is_guessed: bool,
     ) -> Result<(Relation, Vec<Conflict>)> {
         let mut layout = Layout::new(&self.relation, part)?;
-        let mut growth = Growth {
-            is_guessed,
-            is_identity: part == Part::Key && self.relation.kind == Kind::Table,
-            ..Growth::default()
-        };
+        let mut growth = self.growth(part, is_guessed);
         match found {
             SqlType::Struct(fields) if layout.is_wrapped => {
                 let mut fields = fields.clone();

@@ -9,7 +9,7 @@ use ottla_sql_dialect::{
 use crate::error::Result;
 use crate::layout::ROW_KEY;
 use crate::record::Record;
-use crate::registry::{Shape, format_of, outermost, shape_of, unread_fields};
+use crate::registry::{Shape, connect_json, format_of, outermost, shape_of, unread_fields};
 use crate::sampling::Guesses;
 use crate::schemas::{Schemas, Shared};
 
@@ -37,6 +37,9 @@ struct PartSampler {
     /// The number of samples in the wire format.
     framed: usize,
     uses: Vec<Use>,
+    /// The number of samples in the JSON of Kafka Connect, and the schema of the last.
+    of_connect: usize,
+    connect_schema: String,
 }
 
 /// The samples that name one schema.
@@ -57,6 +60,7 @@ pub(crate) struct Inferred {
     pub is_wrapped: bool,
     /// The id of the schema that has the columns.
     pub origin: Option<i32>,
+    pub has_connect_types: bool,
 }
 
 impl Sampler {
@@ -140,8 +144,9 @@ fn stream(topic: &str, mut key: Inferred, mut value: Inferred) -> Relation {
     let is_taken = |name: &str| value.columns.iter().any(|it| it.name == name);
     key.columns
         .retain(|it| !PSEUDO_COLUMNS.contains(&&*it.name) && !is_taken(&it.name));
-    let sampled = |origin| PartSchema {
-        origin,
+    let sampled = |part: &Inferred| PartSchema {
+        origin: part.origin,
+        has_connect_types: part.has_connect_types,
         is_sampled: true,
         ..PartSchema::default()
     };
@@ -149,11 +154,11 @@ fn stream(topic: &str, mut key: Inferred, mut value: Inferred) -> Relation {
         name: topic.to_owned(),
         kind: Kind::Stream,
         topic: topic.to_owned(),
-        columns: [key.columns, value.columns].concat(),
         key_format: key.format,
         value_format: value.format,
-        key_schema: sampled(key.origin),
-        value_schema: sampled(value.origin),
+        key_schema: sampled(&key),
+        value_schema: sampled(&value),
+        columns: [key.columns, value.columns].concat(),
         wraps_single_value: value.is_wrapped,
         window: None,
         event_time: None,
@@ -163,6 +168,10 @@ fn stream(topic: &str, mut key: Inferred, mut value: Inferred) -> Relation {
 impl PartSampler {
     fn add(&mut self, bytes: &[u8], header: Option<&[u8]>) {
         self.guesses.add(bytes);
+        if let Some((schema, _)) = connect_json::split(bytes) {
+            self.of_connect += 1;
+            schema.clone_into(&mut self.connect_schema);
+        }
         // Small integers start like the wire format, with the id 0 that no registry assigns.
         if SchemaId::of(bytes, header).is_some_and(|it| it != SchemaId::Id(0))
             && let Ok((id, payload)) = SchemaId::split(bytes, header)
@@ -222,6 +231,15 @@ impl PartSampler {
         {
             return Ok(registered);
         }
+        if schemas.has_connect_types
+            && self.guesses.count <= self.of_connect * 2
+            && let Some(shape) = connect_json::shape(&self.connect_schema)
+        {
+            return Ok(Inferred {
+                has_connect_types: true,
+                ..columns_of(Format::Json, &shape, part, true)
+            });
+        }
         Ok(match (self.guesses.json_fields(), part) {
             (Some(fields), Part::Value) => wrapped(Format::Json, fields, part),
             (Some(fields), Part::Key) => anonymous(Format::Json, SqlType::Struct(fields), part),
@@ -255,6 +273,9 @@ impl PartSampler {
         let shape = shape_of(schemas, &schema, message.as_deref())?;
         let mut all = columns_of(format_of(&schema), &shape, part, true);
         all.origin = id;
+        all.has_connect_types = schemas.has_connect_types
+            && all.format == Format::Avro
+            && schema.definition().text.contains("connect.name");
         if all.is_wrapped {
             for (_, writer, message) in &found {
                 let versions = std::iter::once(&schema).chain(found.iter().map(|it| &it.1));
@@ -313,6 +334,7 @@ fn wrapped(format: Format, fields: Vec<(String, SqlType)>, part: Part) -> Inferr
         columns: columns.collect(),
         is_wrapped: true,
         origin: None,
+        has_connect_types: false,
     }
 }
 

@@ -32,10 +32,10 @@ mod tests;
 mod view;
 
 pub use declare::{declared_relation, needs_samples};
-pub use decoder::{Decoded, Decoder, Undecodable};
+pub use decoder::{Decoded, Decoder, TRUNCATION, Undecodable};
 pub use encoder::{Encoded, Encoder, Unencodable};
 pub use error::{Error, Result};
-pub use follower::{Drift, Follower};
+pub use follower::{CHOOSE_A_TYPE, Drift, Follower, KEEP_THE_TEXT};
 pub use headers::{pack_headers, unpack_headers};
 pub use infer::Sampler;
 pub use ottla_schema_client::Part;

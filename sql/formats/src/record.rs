@@ -1,6 +1,9 @@
 //! The input of a decoder: a borrowed record.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use ottla_client::{Chunk, ConsumerRecord, Entry, RecordHeader, Slice};
+use serde_json::{Value, json};
 
 /// A record to decode.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +49,14 @@ impl<'a> Record<'a> {
                 _ => Headers::Fetched(chunk, entry),
             },
         }
+    }
+
+    /// The timestamp, and the key, the value and the headers' values in Base64.
+    pub fn to_json(&self) -> Value {
+        let base64 = |bytes: Option<&[u8]>| bytes.map(|it| STANDARD.encode(it));
+        let header = |it: RecordHeader<'_>| json!({"key": String::from_utf8_lossy(it.key), "value": base64(it.value)});
+        let headers: Vec<Value> = self.headers.iter().map(header).collect();
+        json!({"timestamp": self.timestamp, "key": base64(self.key), "value": base64(self.value), "headers": headers})
     }
 
     /// The records of a slice from `Batch::slices`.

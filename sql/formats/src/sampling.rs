@@ -11,7 +11,7 @@ use crate::json::Scanner;
 use crate::scalar::{Digits, Scalar};
 
 /// An object with more distinct names is a map. At the top, further names are left out.
-const MAX_FIELDS: usize = 100;
+pub const MAX_FIELDS: usize = 100;
 pub const MAX_COLUMNS: usize = 1000;
 /// Deeper values are JSON text.
 const MAX_DEPTH: usize = 16;
@@ -127,6 +127,11 @@ impl Guesses {
             (true, _) => SqlType::Bytes,
         }
     }
+}
+
+/// The type that a sample with only this JSON number would get.
+pub fn type_of_number(text: &str) -> SqlType {
+    Numbers::of(Scalar::Number(text)).sql_type()
 }
 
 fn is_text(bytes: &[u8]) -> bool {

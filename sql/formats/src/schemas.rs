@@ -20,7 +20,10 @@ const NOT_WRITABLE: i32 = 42205;
 
 /// A Schema Registry, or a replacement for one. Clones share their caches.
 #[derive(Clone, Debug, Default)]
-pub struct Schemas(Source);
+pub struct Schemas {
+    source: Source,
+    pub(crate) has_connect_types: bool,
+}
 
 #[derive(Clone, Debug, Default)]
 enum Source {
@@ -55,12 +58,27 @@ pub(crate) struct History {
 impl Schemas {
     /// Uses this registry. Without one, the formats that need it return an error.
     pub fn new(registry: Option<Registry>) -> Schemas {
-        Schemas(registry.map_or(Source::None, Source::Registry))
+        Schemas {
+            source: registry.map_or(Source::None, Source::Registry),
+            has_connect_types: false,
+        }
     }
 
     /// An empty registry in memory, for tests. It does not check compatibility.
     pub fn in_memory() -> Schemas {
-        Schemas(Source::Memory(Arc::default()))
+        Schemas {
+            source: Source::Memory(Arc::default()),
+            has_connect_types: false,
+        }
+    }
+
+    /// The same schemas, with or without the logical types of Kafka Connect and Debezium. A relation
+    /// that is sampled with them records that, so no stored one changes its meaning.
+    pub fn with_connect_types(&self, has_connect_types: bool) -> Schemas {
+        Schemas {
+            source: self.source.clone(),
+            has_connect_types,
+        }
     }
 
     /// Adds a schema without references to a subject. `format` is `AVRO`, `PROTOBUF` or `JSON`.
@@ -71,12 +89,12 @@ impl Schemas {
     }
 
     pub(crate) fn is_configured(&self) -> bool {
-        !matches!(self.0, Source::None)
+        !matches!(self.source, Source::None)
     }
 
     /// The schema with this id. The inner error means that it does not exist, or is unusable.
     pub(crate) fn find(&self, id: SchemaId) -> Result<std::result::Result<Shared, Invalid>> {
-        match &self.0 {
+        match &self.source {
             Source::None => Err(unconfigured()),
             Source::Registry(registry) => match registry.schema(&id) {
                 Ok(resolved) => Ok(Ok(Shared::Registered(resolved))),
@@ -104,7 +122,7 @@ impl Schemas {
 
     /// The id of the subject's latest version, if the subject exists.
     pub(crate) fn latest(&self, subject: &str) -> Result<Option<i32>> {
-        match &self.0 {
+        match &self.source {
             Source::None => Err(unconfigured()),
             Source::Registry(registry) => {
                 let latest = registry.version(subject, Which::Latest, false);
@@ -121,7 +139,7 @@ impl Schemas {
     }
 
     pub(crate) fn register(&self, subject: &str, definition: &Definition) -> Result<i32> {
-        match &self.0 {
+        match &self.source {
             Source::None => Err(unconfigured()),
             Source::Registry(registry) => (registry.register(subject, definition, false))
                 .map_err(|error| in_subject(error, "register a schema in", subject)),
@@ -134,7 +152,7 @@ impl Schemas {
 
     /// The schemas that a schema references, directly or indirectly.
     pub(crate) fn dependencies(&self, schema: &Shared) -> Result<Vec<Dependency>> {
-        match (&self.0, schema) {
+        match (&self.source, schema) {
             (Source::Registry(registry), Shared::Registered(resolved)) => {
                 let references = &resolved.definition.references;
                 registry.dependencies(references).map_err(classified)
@@ -184,7 +202,7 @@ impl History {
 
     fn current_ids(&mut self, schemas: &Schemas) -> Result<Vec<i32>> {
         let subject = &self.subject;
-        let registry = match &schemas.0 {
+        let registry = match &schemas.source {
             Source::None => return Err(unconfigured()),
             Source::Registry(registry) => registry,
             Source::Memory(memory) => {

@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use datafusion::arrow::datatypes::Fields;
 
 use crate::catalog::Catalog;
-use crate::error::{Error, Result};
-use crate::format::{Evolution, Metadata, PartitionSpec, Schema, Update};
+use crate::error::Result;
+use crate::format::{Bindings, Evolution, Field, Metadata, PartitionSpec, Schema, Update};
 use crate::ledger::Ledger;
-use crate::settings::Settings;
+use crate::lineage::is_of_old_release;
+use crate::mapping::Mapping;
+use crate::place;
+use crate::position::Position;
+use crate::settings::{self, MAINTENANCE, Settings};
 use crate::snapshot::{self, Change};
 use crate::table::{Table, now_ms};
 
@@ -17,6 +21,8 @@ use crate::table::{Table, now_ms};
 pub struct Definition {
     /// The columns of its rows.
     pub columns: Fields,
+    /// The columns that identify a row. A writer that only appends has none.
+    pub keys: Vec<String>,
     /// The partitioning, such as `day(placed)`. With `None`, a table keeps its own.
     pub partitioned_by: Option<String>,
     /// The partitioning of a new table without `partitioned_by`.
@@ -25,10 +31,23 @@ pub struct Definition {
     pub properties: BTreeMap<String, String>,
 }
 
+/// The columns that a table needs for a writer.
+struct Evolved {
+    columns: Vec<Field>,
+    /// The writer's columns, with the ids of their places.
+    written: Fields,
+    evolution: Evolution,
+}
+
 impl Definition {
     /// Checks all that does not depend on an existing table.
     pub fn validate(&self) -> Result {
         self.updates(&Metadata::new(String::new()), false).map(drop)
+    }
+
+    /// Checks that [`Definition::adapt`] can succeed, without changing the table.
+    pub fn check(&self, table: &Table) -> Result {
+        self.updates(table.metadata(), false).map(drop)
     }
 
     /// Creates an empty table, or loads the one that another writer has just created.
@@ -38,94 +57,109 @@ impl Definition {
     }
 
     fn try_create(&self, catalog: &Catalog, name: &str) -> Result<Table> {
-        let location = catalog.storage.location_of(name);
-        if location.contains(['#', '?']) {
-            return Err(Error::Invalid(format!(
-                "readers cannot open {location}: use a path without # and ?"
-            )));
-        }
-        // Maintenance would take the files for orphans.
-        for dir in ["data", "metadata"].map(|it| format!("{location}/{it}")) {
-            let has_files = catalog
-                .storage
-                .files(&dir)?
-                .iter()
-                .any(|it| !it.name.starts_with('.'));
-            if has_files
-                || catalog
-                    .storage
-                    .directories(&dir)?
-                    .iter()
-                    .any(|it| it.contains('='))
-            {
-                return Err(Error::Invalid(format!(
-                    "cannot create table {name}, because {dir} is not empty: if it has a table, \
-                     use the catalog that created it; otherwise delete it, or choose another name"
-                )));
-            }
-        }
-        let mut metadata = Metadata::new(location);
+        let mut metadata = Metadata::new(place::choose(catalog, name)?);
         metadata.last_updated_ms = now_ms();
         metadata
             .properties
             .extend(Settings::INITIAL.map(|(name, value)| (name.into(), value.into())));
+        if catalog.maintains_tables() {
+            metadata
+                .properties
+                .insert(MAINTENANCE.into(), "false".into());
+        }
         for update in self.updates(&metadata, false)? {
             update.apply(&mut metadata);
         }
+        // A catalog may assign other ids, so the first adaptation binds the fields.
+        metadata.properties.remove(Bindings::PROPERTY);
         Table::new(catalog, name, catalog.create(name, metadata)?)
     }
 
-    /// Adds and widens fields, and sets the partitioning and the properties.
-    pub fn adapt(&self, table: &mut Table) -> Result {
+    /// Adds and widens fields, and sets the partitioning and the properties. Returns a note on each
+    /// field that has moved to a new column.
+    pub fn adapt(&self, table: &mut Table) -> Result<Vec<String>> {
+        let notes = self.evolve(table.metadata(), false)?.evolution.notes;
         let updates = self.updates(table.metadata(), false)?;
-        if updates.is_empty() {
-            return Ok(());
+        if !updates.is_empty() {
+            table.commit_updates(updates)?;
         }
-        table.commit_updates(updates)
+        Ok(notes)
     }
 
-    /// Whether the table has all columns, with sufficient types.
-    pub fn fits(&self, table: &Table) -> bool {
-        let mut updates = Vec::new();
-        self.update_schema(table.metadata(), false, &mut updates)
-            .is_ok()
-            && updates.is_empty()
+    /// The places of the writer's fields in a table that has been adapted to it at some time.
+    pub fn mapping(&self, table: &Table) -> Result<Mapping> {
+        let Evolved {
+            written, evolution, ..
+        } = self.evolve(table.metadata(), false)?;
+        Ok(Mapping::new(
+            written,
+            table.schema(),
+            &self.keys,
+            evolution.bindings,
+        ))
     }
 
-    /// In one commit, makes `sink` the table's sink, removes all rows, and sets `properties`. If it
-    /// `replaces` the columns too, their types can change in any way.
-    pub fn claim(
-        &self,
-        table: &mut Table,
-        sink: &str,
-        replaces: bool,
-        mut properties: BTreeMap<String, String>,
-    ) -> Result {
+    /// In one commit, makes `sink` the table's sink, and removes all rows. If it `replaces` the
+    /// columns too, their types can change in any way.
+    pub fn claim(&self, table: &mut Table, sink: &str, replaces: bool) -> Result {
+        place::check_unshared(table)?;
         let mut updates = self.updates(table.metadata(), replaces)?;
         let mut adapted = table.metadata().clone();
         for update in updates.clone() {
             update.apply(&mut adapted);
         }
-        properties.extend(
-            Ledger {
-                sink: sink.to_owned(),
-                sequence: 0,
-            }
-            .to_properties(),
-        );
-        let change = Change {
-            properties,
-            truncates: true,
-            ..Change::default()
+        let ledger = Ledger {
+            sink: sink.to_owned(),
+            sequence: 0,
         };
+        let mut change = Change::to(&Position {
+            ledger,
+            ..Position::default()
+        });
+        change.truncates = true;
         updates.extend(snapshot::write(table, change, adapted.current_schema_id)?);
         table.commit_updates(updates)
     }
 
+    fn evolve(&self, table: &Metadata, replaces: bool) -> Result<Evolved> {
+        let mut evolution = Evolution {
+            last_id: table.last_column_id,
+            replaces,
+            keys: self.keys.clone(),
+            has_rows: table.total_records() != Some(0),
+            ..Evolution::default()
+        };
+        if !replaces {
+            match Bindings::of(table)? {
+                Some(bindings) => evolution.bindings = bindings,
+                None if is_of_old_release(table) => {
+                    evolution.former_names = Bindings::of_all_names(table)
+                }
+                None => {}
+            }
+        }
+        let mut columns = match table.schemas.is_empty() {
+            true => Vec::new(),
+            false => table.schema().fields.clone(),
+        };
+        let written = evolution.columns(&mut columns, &self.columns)?;
+        Ok(Evolved {
+            columns,
+            written,
+            evolution,
+        })
+    }
+
     fn updates(&self, table: &Metadata, replaces: bool) -> Result<Vec<Update>> {
         Settings::check(&self.properties)?;
+        let mut properties = table.properties.clone();
+        properties.extend(self.properties.clone());
+        settings::check_writes(&properties)?;
+        let Evolved {
+            columns, evolution, ..
+        } = self.evolve(table, replaces)?;
         let mut updates = Vec::new();
-        let schema = self.update_schema(table, replaces, &mut updates)?;
+        let schema = update_schema(table, columns, &evolution, &mut updates);
         let current = table
             .partition_specs
             .iter()
@@ -151,54 +185,46 @@ impl Definition {
             }
         }
         let mut changed = self.properties.clone();
+        changed.insert(Bindings::PROPERTY.to_owned(), evolution.bindings.to_json());
         changed.retain(|name, value| table.properties.get(name) != Some(value));
         if !changed.is_empty() {
             updates.push(Update::SetProperties { updates: changed });
         }
         Ok(updates)
     }
+}
 
-    fn update_schema(
-        &self,
-        table: &Metadata,
-        replaces: bool,
-        updates: &mut Vec<Update>,
-    ) -> Result<Schema> {
-        let mut schema = match table.schemas.is_empty() {
-            true => Schema::default(),
-            false => table.schema().clone(),
-        };
-        let mut evolution = Evolution {
-            last_id: table.last_column_id,
-            replaces,
-        };
-        let fields = evolution.fields(&schema.fields, &self.columns, "")?;
-        if fields == schema.fields {
-            return Ok(schema);
-        }
-        if let Some(earlier) = table.schemas.iter().find(|it| it.fields == fields) {
-            updates.push(Update::SetCurrentSchema {
-                schema_id: earlier.schema_id,
-            });
-            return Ok(earlier.clone());
-        }
-        schema.fields = fields;
-        schema.schema_id = table
-            .schemas
-            .iter()
-            .map(|it| it.schema_id + 1)
-            .max()
-            .unwrap_or(0);
-        if replaces {
-            schema.identifier_field_ids = None;
-        }
-        updates.push(Update::AddSchema {
-            schema: schema.clone(),
-            last_column_id: evolution.last_id,
-        });
-        updates.push(Update::SetCurrentSchema {
-            schema_id: Update::ADDED,
-        });
-        Ok(schema)
+fn update_schema(
+    table: &Metadata,
+    fields: Vec<Field>,
+    evolution: &Evolution,
+    updates: &mut Vec<Update>,
+) -> Schema {
+    let mut schema = match table.schemas.is_empty() {
+        true => Schema::default(),
+        false => table.schema().clone(),
+    };
+    if fields == schema.fields {
+        return schema;
     }
+    if let Some(earlier) = table.schemas.iter().find(|it| it.fields == fields) {
+        updates.push(Update::SetCurrentSchema {
+            schema_id: earlier.schema_id,
+        });
+        return earlier.clone();
+    }
+    schema.fields = fields;
+    let next_ids = table.schemas.iter().map(|it| it.schema_id + 1);
+    schema.schema_id = next_ids.max().unwrap_or(0);
+    if evolution.replaces {
+        schema.identifier_field_ids = None;
+    }
+    updates.push(Update::AddSchema {
+        schema: schema.clone(),
+        last_column_id: evolution.last_id,
+    });
+    updates.push(Update::SetCurrentSchema {
+        schema_id: Update::ADDED,
+    });
+    schema
 }

@@ -24,6 +24,12 @@ impl Error {
     pub(crate) fn corrupt(location: &str, why: impl fmt::Display) -> Error {
         Error::Corrupt(format!("cannot read {location}: {why}"))
     }
+
+    pub(crate) fn vanished(table: &str) -> Error {
+        Error::Invalid(format!(
+            "table {table} was renamed or deleted while it was in use"
+        ))
+    }
 }
 
 impl fmt::Display for Error {

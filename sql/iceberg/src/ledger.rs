@@ -1,5 +1,5 @@
-//! The sink that writes a table, and how far it is. Table properties hold this, because the summary
-//! of a snapshot expires.
+//! The sink that writes a table, and the number of its commits. Table properties hold this, so it
+//! does not go back with a rollback, unlike the position of a snapshot.
 //!
 //! Each file of a sink is named after the sink's next publication. That publication moves the
 //! table's branch, so no commit that was planned before it can succeed after it. From then on, a

@@ -4,8 +4,9 @@
 //! |---|---|
 //! | The specification's JSON and Avro files | `format` |
 //! | Rows: Parquet files, partitions and digests | `rows` |
-//! | The places of files, and atomic commits | `storage`, `catalog` |
-//! | A table and its commits | `table`, `definition`, `snapshot`, `ledger` |
+//! | The places of files, and atomic commits | `storage`, `concurrency`, `catalog`, `place` |
+//! | A table and its commits | `table`, `definition`, `mapping`, `snapshot` |
+//! | The sink's records in a table | `ledger`, `position`, `lineage` |
 //! | Live files and deleted rows | `scan`, `index` |
 //! | Compaction, expiry and the deletion of files | `maintenance`, `settings` |
 //!
@@ -14,12 +15,17 @@
 //! - A failed commit deletes nothing, because it may have taken effect.
 
 mod catalog;
+mod concurrency;
 mod definition;
 mod error;
 mod format;
 mod index;
 mod ledger;
+mod lineage;
 mod maintenance;
+mod mapping;
+mod place;
+mod position;
 mod rows;
 mod scan;
 mod settings;
@@ -30,11 +36,16 @@ mod table;
 pub use catalog::{Catalog, RestCatalog};
 pub use definition::Definition;
 pub use error::{Error, Result};
-pub use format::{DataFile, Partition};
+pub use format::{DataFile, Partition, Properties};
 pub use index::KeyIndex;
 pub use ledger::Ledger;
+pub use lineage::Lineage;
 pub use maintenance::Maintenance;
-pub use rows::{Digest, Match, Partitioner, conform, digests, field_id, parquet_writer};
+pub use mapping::Mapping;
+pub use position::{Offsets, Position};
+pub use rows::{
+    Digest, Match, Partitioner, PortableOutput, conform, digests, field_id, parquet_writer,
+};
 pub use scan::LiveFile;
 pub use snapshot::Change;
 pub use storage::Storage;

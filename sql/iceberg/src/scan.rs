@@ -1,15 +1,18 @@
 //! The data files of the current snapshot, each with the delete files that apply to it.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{AsArray, BooleanArray, RecordBatch};
-use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::array::{
+    ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray,
+};
+use datafusion::arrow::compute::{cast, filter_record_batch};
 use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
 
 use crate::error::{Error, Result};
-use crate::format::{Content, DataFile, Entry, Partition};
-use crate::rows::deletes_schema;
+use crate::format::{Content, DataFile, Datum, Entry, Partition};
+use crate::rows::{NameMapping, ParquetReader, deletes_schema, field_id};
 use crate::table::Table;
 
 /// A data file of a snapshot.
@@ -104,16 +107,22 @@ impl LiveFile {
         }
         let mut deleted = Vec::new();
         for entry in &self.deletes {
-            table.read_file(&entry.file, &deletes_schema(), &mut |rows| {
-                let paths = rows.column(0).as_string::<i32>();
-                let positions = rows.column(1).as_primitive::<Int64Type>().values();
-                let own = paths
-                    .iter()
-                    .zip(positions)
-                    .filter(|it| it.0 == Some(location));
-                deleted.extend(own.map(|it| *it.1));
-                Ok(())
-            })?;
+            read_file(
+                table,
+                &entry.file,
+                &deletes_schema(),
+                None,
+                &mut |rows, _| {
+                    let paths = rows.column(0).as_string::<i32>();
+                    let positions = rows.column(1).as_primitive::<Int64Type>().values();
+                    let own = paths
+                        .iter()
+                        .zip(positions)
+                        .filter(|it| it.0 == Some(location));
+                    deleted.extend(own.map(|it| *it.1));
+                    Ok(())
+                },
+            )?;
         }
         deleted.retain(|it| (0..self.file().rows).contains(it));
         deleted.sort_unstable();
@@ -128,11 +137,20 @@ impl LiveFile {
         schema: &SchemaRef,
         take: &mut dyn FnMut(RecordBatch, &[i64]) -> Result,
     ) -> Result {
-        let mut deleted = self.deleted(table)?.into_iter().peekable();
-        let mut start = 0;
-        table.read_file(self.file(), schema, &mut |rows| {
+        self.read_except(table, schema, &self.deleted(table)?, take)
+    }
+
+    /// Like [`LiveFile::read`], with the result of [`LiveFile::deleted`].
+    pub(crate) fn read_except(
+        &self,
+        table: &Table,
+        schema: &SchemaRef,
+        deleted: &[i64],
+        take: &mut dyn FnMut(RecordBatch, &[i64]) -> Result,
+    ) -> Result {
+        let mut deleted = deleted.iter().copied().peekable();
+        read_file(table, self.file(), schema, None, &mut |rows, start| {
             let all = start..start + rows.num_rows() as i64;
-            start = all.end;
             let is_live: Vec<bool> = all
                 .clone()
                 .map(|it| deleted.next_if_eq(&it).is_none())
@@ -147,5 +165,100 @@ impl LiveFile {
                 &positions,
             )
         })
+    }
+
+    /// The rows at some ascending positions.
+    pub(crate) fn read_at(
+        &self,
+        table: &Table,
+        schema: &SchemaRef,
+        positions: &[i64],
+    ) -> Result<Vec<RecordBatch>> {
+        let mut found = Vec::new();
+        read_file(
+            table,
+            self.file(),
+            schema,
+            Some(positions),
+            &mut |rows, start| {
+                let all = start..start + rows.num_rows() as i64;
+                let is_wanted: Vec<bool> =
+                    all.map(|it| positions.binary_search(&it).is_ok()).collect();
+                found.push(filter_record_batch(&rows, &BooleanArray::from(is_wanted))?);
+                Ok(())
+            },
+        )?;
+        Ok(found)
+    }
+}
+
+/// Passes a file's rows to `take`, including deleted ones, with the position of the first. With
+/// ascending `positions`, it skips the row groups that have none of them.
+fn read_file(
+    table: &Table,
+    file: &DataFile,
+    schema: &SchemaRef,
+    positions: Option<&[i64]>,
+    take: &mut dyn FnMut(RecordBatch, i64) -> Result,
+) -> Result {
+    let size = file.bytes.unsigned_abs();
+    let fetch = |range| table.storage().read_range(&file.location, size, range);
+    let has_all_columns = file.content != Content::Data
+        || schema.fields().len() == table.metadata().schema().fields.len();
+    let needs_all = has_all_columns && positions.is_none();
+    let names = table.property(NameMapping::PROPERTY);
+    let reader = ParquetReader::open(&file.location, size, needs_all, &fetch, names)?;
+    if reader.rows() != file.rows {
+        let why = format!("it has {} rows instead of {}", reader.rows(), file.rows);
+        return Err(Error::corrupt(&file.location, why));
+    }
+    let constants = partition_columns(table, file, schema, &reader)?;
+    let is_wanted = |group: Range<i64>| {
+        positions.is_none_or(|all| {
+            all.partition_point(|it| *it < group.start) < all.partition_point(|it| *it < group.end)
+        })
+    };
+    reader.read(schema, &is_wanted, &mut |rows, start| {
+        let mut columns = rows.columns().to_vec();
+        for (index, value) in &constants {
+            columns[*index] = cast(
+                &repeat(value, rows.num_rows()),
+                schema.field(*index).data_type(),
+            )?;
+        }
+        take(RecordBatch::try_new(schema.clone(), columns)?, start)
+    })
+}
+
+/// A file from a Hive table lacks the columns by which it is partitioned. Their values are those
+/// of its partition.
+fn partition_columns(
+    table: &Table,
+    file: &DataFile,
+    schema: &SchemaRef,
+    reader: &ParquetReader<'_>,
+) -> Result<Vec<(usize, Datum)>> {
+    let mut specs = table.metadata().partition_specs.iter();
+    let spec = specs.find(|it| it.spec_id == file.spec_id);
+    let spec =
+        spec.ok_or_else(|| Error::corrupt(&file.location, "its partition spec is missing"))?;
+    let mut constants = Vec::new();
+    for (field, value) in spec.fields.iter().zip(&file.partition) {
+        if field.transform == "identity" && !reader.has_column(field.source_id) {
+            let index = schema
+                .fields()
+                .iter()
+                .position(|it| field_id(it) == Some(field.source_id));
+            constants.extend(index.zip(value.clone()));
+        }
+    }
+    Ok(constants)
+}
+
+fn repeat(value: &Datum, count: usize) -> ArrayRef {
+    match value {
+        Datum::Boolean(it) => Arc::new(BooleanArray::from(vec![*it; count])),
+        Datum::Integer(it) => Arc::new(Int64Array::from(vec![*it; count])),
+        Datum::String(it) => Arc::new(StringArray::from(vec![it.as_str(); count])),
     }
 }

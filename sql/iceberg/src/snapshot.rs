@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashSet};
 
 use crate::error::{Error, Result};
 use crate::format::{
-    self, Content, DataFile, Entry, MAIN, ManifestFile, Properties, Reference, Snapshot, Status,
-    Update,
+    self, Bindings, Content, DataFile, Entry, MAIN, ManifestFile, Properties, Reference, Snapshot,
+    Status, Update,
 };
-use crate::ledger::Ledger;
-use crate::storage::file_name;
+use crate::lineage::{ANCHOR, Lineage};
+use crate::position::{OFFSETS, Position};
 use crate::table::{Entries, Table, now_ms};
 
 /// Removing a file rewrites its manifest, so this bounds the cost of that.
@@ -23,14 +23,23 @@ pub struct Change {
     /// The locations of live files.
     pub(crate) removed: HashSet<String>,
     /// Whether it removes all files. It then reads no manifest, so it works on a corrupt table.
-    pub(crate) truncates: bool,
+    pub truncates: bool,
     /// Whether the rows stay the same.
     pub(crate) is_rewrite: bool,
-    /// The table properties that the same commit sets.
+    /// The table properties that the same commit sets. They include the position, unless that
+    /// stays the same.
     pub properties: Properties,
 }
 
 impl Change {
+    /// A change that so far only sets the position.
+    pub fn to(position: &Position) -> Change {
+        Change {
+            properties: position.to_properties(),
+            ..Change::default()
+        }
+    }
+
     /// Stores a list of new data files for [`Change::add_staged`], and returns its location.
     pub fn stage(table: &Table, spec_id: i32, files: Vec<DataFile>) -> Result<String> {
         let entries: Vec<Entry> = files.into_iter().map(|it| added_entry(it, 0, 0)).collect();
@@ -50,22 +59,21 @@ impl Change {
 
     /// Fails if an added file is missing. Another engine may have taken it for an orphan.
     pub fn check_files(&self, table: &Table) -> Result {
-        let files = table
-            .storage()
-            .files(&format!("{}/data", table.location()))?;
-        let names: HashSet<&str> = files.iter().map(|it| it.name.as_str()).collect();
-        match self
-            .added
-            .iter()
-            .find(|it| !names.contains(file_name(&it.location)))
-        {
-            Some(file) => Err(Error::corrupt(&file.location, "the file is missing")),
-            None => Ok(()),
-        }
+        let read = |file: &DataFile| {
+            table
+                .storage()
+                .read_range(&file.location, file.bytes.unsigned_abs(), 0..1)
+        };
+        table.storage().for_small(&self.added, read).map(drop)
     }
 
     /// Commits a snapshot, unless another one has followed the table's last load.
-    pub fn commit(self, table: &mut Table) -> Result {
+    pub fn commit(mut self, table: &mut Table) -> Result {
+        if table.lineage()? == Lineage::Unclaimed {
+            // Without this property, the table would look like one of release 0.3.0.
+            self.properties
+                .insert(Bindings::PROPERTY.into(), Bindings::default().to_json());
+        }
         let updates = write(table, self, table.metadata().current_schema_id)?;
         table.commit_updates(updates)
     }
@@ -118,11 +126,13 @@ pub(crate) fn write(table: &mut Table, mut change: Change, schema_id: i32) -> Re
     snapshot
         .summary
         .insert("operation".into(), operation.into());
-    let properties = std::mem::take(&mut change.properties);
-    let ledger = Ledger::of(&properties)?;
-    if ledger != Ledger::default() {
-        snapshot.summary.extend(ledger.to_properties());
+    if change.truncates {
+        snapshot
+            .summary
+            .extend(removal_of_all(metadata.current_snapshot()));
     }
+    let mut properties = std::mem::take(&mut change.properties);
+    record_position(table, &mut snapshot, &mut properties)?;
     let manifests = write_manifests(table, &snapshot, old, change)?;
     table.storage().write(
         &snapshot.manifest_list,
@@ -150,6 +160,42 @@ pub(crate) fn write(table: &mut Table, mut change: Change, schema_id: i32) -> Re
         });
     }
     Ok(updates)
+}
+
+/// Gives a snapshot the new position in `properties`, or else that of its parent.
+fn record_position(table: &Table, snapshot: &mut Snapshot, properties: &mut Properties) -> Result {
+    let position = if properties.contains_key(OFFSETS) {
+        // A commit that release 0.3.0 has staged sets only the properties that change.
+        let mut all = table.metadata().properties.clone();
+        all.extend(properties.clone());
+        Position::of(&all)?
+    } else if let Lineage::Known(position) = table.lineage()? {
+        position
+    } else {
+        return Err(Error::Retriable(format!(
+            "table {} was rolled back",
+            table.name()
+        )));
+    };
+    if properties.contains_key(OFFSETS) || position == table.latest_position()? {
+        properties.insert(ANCHOR.to_owned(), snapshot.snapshot_id.to_string());
+    }
+    snapshot.summary.extend(position.to_properties());
+    Ok(())
+}
+
+/// The part of a summary that reports the removal of all files of a snapshot.
+fn removal_of_all(parent: Option<&Snapshot>) -> Properties {
+    let mut summary = Properties::new();
+    for (name, verb, _) in MEASURES {
+        let total = parent.and_then(|it| it.summary.get(&format!("total-{name}")));
+        summary.extend(
+            total
+                .filter(|it| *it != "0")
+                .map(|it| (format!("{verb}-{name}"), it.clone())),
+        );
+    }
+    summary
 }
 
 /// The files that can share a manifest.
@@ -221,32 +267,36 @@ fn write_manifests(
     Ok(manifests)
 }
 
+fn rows(file: &DataFile, content: Content) -> i64 {
+    if file.content == content {
+        file.rows
+    } else {
+        0
+    }
+}
+
+/// A total's name in a summary, the word for its decrease, and the share of a file.
+type Measure = (&'static str, &'static str, fn(&DataFile) -> i64);
+
+const MEASURES: [Measure; 6] = [
+    ("data-files", "deleted", |it| {
+        (it.content == Content::Data).into()
+    }),
+    ("records", "deleted", |it| rows(it, Content::Data)),
+    ("files-size", "removed", |it| it.bytes),
+    ("delete-files", "removed", |it| {
+        (it.content != Content::Data).into()
+    }),
+    ("position-deletes", "removed", |it| {
+        rows(it, Content::PositionDeletes)
+    }),
+    ("equality-deletes", "removed", |it| {
+        rows(it, Content::EqualityDeletes)
+    }),
+];
+
 /// Some engines reject a summary without all totals.
 fn summary(old: &[(ManifestFile, Entries)], change: &Change) -> Properties {
-    type Measure = fn(&DataFile) -> i64;
-    fn rows(file: &DataFile, content: Content) -> i64 {
-        if file.content == content {
-            file.rows
-        } else {
-            0
-        }
-    }
-    let measures: [(&str, &str, Measure); 6] = [
-        ("data-files", "deleted", |it| {
-            (it.content == Content::Data).into()
-        }),
-        ("records", "deleted", |it| rows(it, Content::Data)),
-        ("files-size", "removed", |it| it.bytes),
-        ("delete-files", "removed", |it| {
-            (it.content != Content::Data).into()
-        }),
-        ("position-deletes", "removed", |it| {
-            rows(it, Content::PositionDeletes)
-        }),
-        ("equality-deletes", "removed", |it| {
-            rows(it, Content::EqualityDeletes)
-        }),
-    ];
     let files = old.iter().flat_map(|it| it.1.iter()).map(|it| &it.file);
     let (removed, retained): (Vec<_>, Vec<_>) =
         files.partition(|it| change.removed.contains(&it.location));
@@ -255,7 +305,7 @@ fn summary(old: &[(ManifestFile, Entries)], change: &Change) -> Properties {
         "a change removes only live files"
     );
     let mut summary = Properties::from([("engine-name".to_owned(), "ottla".to_owned())]);
-    for (name, verb, measure) in measures {
+    for (name, verb, measure) in MEASURES {
         let added: i64 = change.added.iter().map(measure).sum();
         let removed: i64 = removed.iter().copied().map(measure).sum();
         let retained: i64 = retained.iter().copied().map(measure).sum();

@@ -2,19 +2,31 @@
 //!
 //! Metadata can name any location. This module rejects those outside the store.
 
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ottla_machine::{Precondition, StoreFault, StoreOp, StoreOutput};
 use ottla_store::{ListedObject, TableStore};
 
+use crate::concurrency;
 use crate::error::{Error, Result};
+
+/// The concurrent requests for small files, whose time is the store's latency.
+const SMALL_REQUESTS: usize = 64;
+/// The concurrent transfers of data files, which need memory and bandwidth.
+const LARGE_REQUESTS: usize = 8;
+
+/// Opens the store again, with new credentials.
+pub(crate) type Renewal = dyn Fn() -> Result<Arc<dyn TableStore>> + Send + Sync;
 
 /// The files below one URL. Clones share the store.
 #[derive(Clone)]
 pub struct Storage {
-    store: Arc<dyn TableStore>,
+    store: Arc<Mutex<Arc<dyn TableStore>>>,
+    renewal: Option<Arc<Renewal>>,
     url: String,
+    max_requests: usize,
 }
 
 /// Engines spell one place in several ways, such as `s3://` and `s3a://`, or `file:/` and `file:///`.
@@ -24,6 +36,15 @@ pub(crate) fn without_scheme(location: &str) -> &str {
         _ => location,
     };
     path.trim_matches('/')
+}
+
+/// The rest of a location that is below a directory.
+pub(crate) fn below<'a>(dir: &str, location: &'a str) -> Option<&'a str> {
+    let dir = without_scheme(dir);
+    match without_scheme(location).strip_prefix(dir) {
+        Some(rest) if !dir.is_empty() => rest.strip_prefix('/'),
+        rest => rest,
+    }
 }
 
 pub(crate) fn file_name(location: &str) -> &str {
@@ -38,11 +59,36 @@ fn failed(verb: &str, location: &str, fault: StoreFault) -> Error {
     Error::Retriable(format!("cannot {verb} {location}: {why}"))
 }
 
+fn missing(location: &str) -> Error {
+    Error::corrupt(location, "the file is missing")
+}
+
 impl Storage {
     /// `url` is the root of `store`, as readers of the tables address it.
     pub fn new(store: Arc<dyn TableStore>, url: &str) -> Storage {
-        let url = url.strip_suffix('/').unwrap_or(url).to_owned();
-        Storage { store, url }
+        Storage {
+            store: Arc::new(Mutex::new(store)),
+            renewal: None,
+            url: url.strip_suffix('/').unwrap_or(url).to_owned(),
+            max_requests: SMALL_REQUESTS,
+        }
+    }
+
+    /// Sends one request at a time, which makes their order reproducible.
+    pub fn sequential(mut self) -> Storage {
+        self.max_requests = 1;
+        self
+    }
+
+    /// For temporary credentials. Stores report their expiry in many ways, and the clocks can
+    /// differ, so any failed request is repeated once with new ones.
+    pub(crate) fn with_renewal(mut self, renewal: Arc<Renewal>) -> Storage {
+        self.renewal = Some(renewal);
+        self
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        &self.url
     }
 
     /// The default location of a table. Dots separate its directories.
@@ -51,12 +97,7 @@ impl Storage {
     }
 
     pub(crate) fn key<'a>(&self, location: &'a str) -> Result<&'a str> {
-        let root = without_scheme(&self.url);
-        let key = match without_scheme(location).strip_prefix(root) {
-            Some(rest) if !root.is_empty() => rest.strip_prefix('/'),
-            rest => rest,
-        };
-        key.ok_or_else(|| {
+        below(&self.url, location).ok_or_else(|| {
             Error::Invalid(format!(
                 "the table uses {location}, which is outside {}: name a place that contains it",
                 self.url
@@ -64,49 +105,111 @@ impl Storage {
         })
     }
 
+    fn store(&self) -> MutexGuard<'_, Arc<dyn TableStore>> {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn call<T>(
+        &self,
+        verb: &str,
+        location: &str,
+        request: impl Fn(&dyn TableStore, &str) -> std::result::Result<T, StoreFault>,
+    ) -> Result<T> {
+        let key = self.key(location)?;
+        let used = self.store().clone();
+        let mut result = request(&*used, key);
+        if let (Err(StoreFault::Unknown(_)), Some(renew)) = (&result, &self.renewal) {
+            let mut current = self.store();
+            // Concurrent requests fail together, and share one renewal.
+            if Arc::ptr_eq(&*current, &used) {
+                *current = renew()?;
+            }
+            let renewed = current.clone();
+            drop(current);
+            result = request(&*renewed, key);
+        }
+        result.map_err(|it| failed(verb, location, it))
+    }
+
+    /// Does some work with small files for each item, concurrently.
+    pub fn for_small<I: Sync, T: Send>(
+        &self,
+        items: &[I],
+        work: impl Fn(&I) -> Result<T> + Sync,
+    ) -> Result<Vec<T>> {
+        concurrency::map(self.max_requests, items, work)
+    }
+
+    /// The same for work that transfers whole data files.
+    pub fn for_large<I: Sync, T: Send>(
+        &self,
+        items: &[I],
+        work: impl Fn(&I) -> Result<T> + Sync,
+    ) -> Result<Vec<T>> {
+        concurrency::map(self.max_requests.min(LARGE_REQUESTS), items, work)
+    }
+
     pub(crate) fn find(&self, location: &str) -> Result<Option<Bytes>> {
-        let get = StoreOp::Get(self.key(location)?.to_owned());
-        match self.store.perform(get) {
-            Ok(StoreOutput::Object(bytes, _)) => Ok(Some(bytes)),
-            Ok(_) => Ok(None),
-            Err(fault) => Err(failed("read", location, fault)),
+        let get = |store: &dyn TableStore, key: &str| store.perform(StoreOp::Get(key.to_owned()));
+        match self.call("read", location, get)? {
+            StoreOutput::Object(bytes, _) => Ok(Some(bytes)),
+            _ => Ok(None),
         }
     }
 
     /// Reads a file that must exist.
     pub fn read(&self, location: &str) -> Result<Bytes> {
-        let found = self.find(location)?;
-        found.ok_or_else(|| Error::corrupt(location, "the file is missing"))
+        self.find(location)?.ok_or_else(|| missing(location))
+    }
+
+    /// Reads a part of a file that must have `size` bytes.
+    pub(crate) fn read_range(&self, location: &str, size: u64, range: Range<u64>) -> Result<Bytes> {
+        let (bytes, actual) = match range == (0..size) {
+            true => self
+                .read(location)
+                .map(|it| (it.clone(), it.len() as u64))?,
+            false => {
+                let found = self.call("read", location, |store, key| {
+                    store.read_range(key, range.clone())
+                });
+                found?.ok_or_else(|| missing(location))?
+            }
+        };
+        if actual != size {
+            let why = format!("it has {actual} bytes instead of {size}");
+            return Err(Error::corrupt(location, why));
+        }
+        Ok(bytes)
     }
 
     /// Creates or replaces a file durably.
     pub fn write(&self, location: &str, bytes: Bytes) -> Result {
-        let put = StoreOp::Put(self.key(location)?.to_owned(), bytes, Precondition::None);
-        let written = self.store.perform(put).map(drop);
-        written.map_err(|it| failed("write", location, it))
+        self.call("write", location, |store, key| {
+            let put = StoreOp::Put(key.to_owned(), bytes.clone(), Precondition::None);
+            store.perform(put).map(drop)
+        })
     }
 
     pub(crate) fn create(&self, location: &str, bytes: Bytes) -> Result {
-        let created = self.store.create_object(self.key(location)?, bytes);
-        created.map_err(|it| failed("create", location, it))
+        self.call("create", location, |store, key| {
+            store.create_object(key, bytes.clone())
+        })
     }
 
     /// Deletes a file, if it exists.
     pub fn delete(&self, location: &str) -> Result {
-        let deleted = self.store.delete_object(self.key(location)?);
-        deleted.map_err(|it| failed("delete", location, it))
+        self.call("delete", location, |store, key| store.delete_object(key))
     }
 
     pub(crate) fn files(&self, dir: &str) -> Result<Vec<ListedObject>> {
-        let listed = self.store.list_objects(self.key(dir)?);
-        listed.map_err(|it| failed("list", dir, it))
+        self.call("list", dir, |store, key| store.list_objects(key))
     }
 
     pub(crate) fn directories(&self, dir: &str) -> Result<Vec<String>> {
-        match self.store.perform(StoreOp::List(self.key(dir)?.to_owned())) {
-            Ok(StoreOutput::Listed(names)) => Ok(names),
-            Ok(_) => unreachable!("a listing returns names"),
-            Err(fault) => Err(failed("list", dir, fault)),
+        let list = |store: &dyn TableStore, key: &str| store.perform(StoreOp::List(key.to_owned()));
+        match self.call("list", dir, list)? {
+            StoreOutput::Listed(names) => Ok(names),
+            _ => unreachable!("a listing returns names"),
         }
     }
 }

@@ -5,17 +5,20 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use parquet::basic::Compression;
 
 use crate::catalog::{Catalog, Version};
 use crate::error::{Error, Result};
 use crate::format::{
-    self, Content, DataFile, Entry, ManifestFile, Metadata, Metrics, Partition, Snapshot, Status,
-    Update,
+    self, Bindings, Content, DataFile, Entry, ManifestFile, Metadata, Metrics, Partition,
+    Properties, Snapshot, Status, Update,
 };
 use crate::ledger::Ledger;
-use crate::rows::{Partitioner, measure, read_parquet};
+use crate::lineage::{self, ANCHOR, Lineage};
+use crate::position::Position;
+use crate::rows::{Partitioner, measure};
+use crate::settings;
 use crate::storage::Storage;
 
 pub(crate) fn now_ms() -> i64 {
@@ -32,6 +35,7 @@ pub(crate) type Entries = Arc<[Arc<Entry>]>;
 pub struct Table {
     catalog: Catalog,
     name: String,
+    storage: Storage,
     version: Version,
     /// The manifests of a recent snapshot, by location. A manifest never changes.
     cache: HashMap<String, Entries>,
@@ -47,8 +51,8 @@ impl Table {
     }
 
     pub(crate) fn new(catalog: &Catalog, name: &str, version: Version) -> Result<Table> {
-        catalog.storage.key(&version.metadata.location)?;
         Ok(Table {
+            storage: catalog.storage(name, &version)?,
             catalog: catalog.clone(),
             name: name.to_owned(),
             version,
@@ -60,10 +64,7 @@ impl Table {
     pub fn refresh(&mut self) -> Result<bool> {
         let loaded = self.catalog.load(&self.name)?;
         let Some(version) = loaded.filter(|it| it.metadata.table_uuid == self.uuid()) else {
-            return Err(Error::Invalid(format!(
-                "table {} was deleted while it was in use",
-                self.name
-            )));
+            return Err(Error::vanished(&self.name));
         };
         let is_new = version.location != self.version.location;
         self.version = version;
@@ -113,7 +114,12 @@ impl Table {
 
     /// The store with the table's files.
     pub fn storage(&self) -> &Storage {
-        &self.catalog.storage
+        &self.storage
+    }
+
+    /// Whether the table's store lets a client delete files.
+    pub fn allows_deletions(&self) -> bool {
+        !self.catalog.maintains_tables()
     }
 
     /// A table property.
@@ -126,21 +132,67 @@ impl Table {
         Ledger::of(&self.metadata().properties)
     }
 
-    /// Whether another engine has undone the last publication. Properties do not roll back, so the
-    /// ledger then differs from its copy in the branch's snapshots.
-    pub fn is_rolled_back(&self) -> Result<bool> {
-        let metadata = self.metadata();
-        let ledger = self.ledger()?;
-        let mut snapshots = metadata.snapshots.iter();
-        let Some(published) =
-            snapshots.rfind(|it| Ledger::of(&it.summary).is_ok_and(|it| it == ledger))
-        else {
-            return Ok(false);
+    /// The position of the current snapshot, as far as the metadata shows it.
+    pub fn lineage(&self) -> Result<Lineage> {
+        Lineage::of(self.metadata())
+    }
+
+    /// The position of the sink's last publication, even if that was rolled back.
+    pub fn latest_position(&self) -> Result<Position> {
+        Position::of(&self.metadata().properties)
+    }
+
+    /// Records that the current snapshot has the latest position, unless the table has that record.
+    /// Another engine can then expire all earlier snapshots.
+    pub fn anchor(&mut self) -> Result {
+        let Some(id) = self.metadata().current_snapshot_id.map(|it| it.to_string()) else {
+            return Ok(());
         };
-        // The ancestors can end at an expired snapshot, which proves nothing.
-        let mut ancestors = metadata.ancestors(metadata.current_snapshot_id).into_iter();
-        let not_later = ancestors.find(|it| it.sequence_number <= published.sequence_number);
-        Ok(not_later.is_some_and(|it| it.snapshot_id != published.snapshot_id))
+        if self.property(ANCHOR) == Some(&id) {
+            return Ok(());
+        }
+        let updates = Properties::from([(ANCHOR.to_owned(), id)]);
+        self.commit_updates(vec![Update::SetProperties { updates }])
+    }
+
+    /// The summaries of the current snapshot and of its ancestors, the newest first.
+    pub fn summaries(&self) -> Vec<&Properties> {
+        let ancestors = self
+            .metadata()
+            .ancestors(self.metadata().current_snapshot_id);
+        ancestors.into_iter().map(|it| &it.summary).collect()
+    }
+
+    /// The rows in the data files, including deleted ones. It reads no file.
+    pub fn total_records(&self) -> Option<u64> {
+        self.metadata().total_records()
+    }
+
+    /// The dotted path and the type of each field that another engine has created, and that takes
+    /// none of the sink's fields yet.
+    pub fn foreign_fields(&self) -> Result<Vec<(String, DataType)>> {
+        if lineage::is_of_old_release(self.metadata()) {
+            return Ok(Vec::new());
+        }
+        let bindings = Bindings::of(self.metadata())?.unwrap_or_default();
+        let fields = bindings.unbound(Bindings::ROOT, &self.metadata().schema().fields, "");
+        let typed = fields
+            .into_iter()
+            .map(|(path, it)| (path, it.to_arrow().data_type().clone()));
+        Ok(typed.collect())
+    }
+
+    /// The ids of the current schema and of the current partition spec.
+    pub fn layout_ids(&self) -> (i32, i32) {
+        (
+            self.metadata().current_schema_id,
+            self.metadata().default_spec_id,
+        )
+    }
+
+    /// The compression of new Parquet files.
+    pub fn compression(&self) -> Result<Compression> {
+        settings::compression(&self.metadata().properties)
     }
 
     /// The current columns, with their field ids.
@@ -154,16 +206,25 @@ impl Table {
         spec.bind(self.metadata().schema()).map(Partitioner)
     }
 
+    /// The directory for new files of a kind, such as `data`. A property can move it.
+    pub(crate) fn directory(&self, kind: &str) -> String {
+        match self.property(&format!("write.{kind}.path")) {
+            Some(path) => path.trim_end_matches('/').to_owned(),
+            None => format!("{}/{kind}", self.location()),
+        }
+    }
+
     /// A location in one of the table's directories that no other file has. Maintenance deletes a
     /// Parquet or Avro file after the next publication, unless a snapshot lists it.
     pub fn new_location(&self, dir: &str, extension: &str) -> Result<String> {
         let name = self.ledger()?.new_file_name(extension);
-        Ok(format!("{}/{dir}/{name}", self.location()))
+        Ok(format!("{}/{name}", self.directory(dir)))
     }
 
     /// Stores a Parquet file, which a commit can then add.
     pub fn write_file(&self, spec_id: i32, partition: Partition, bytes: Bytes) -> Result<DataFile> {
-        let (rows, metrics) = measure(&bytes)?;
+        let mode_of = |column: &str| settings::metrics_mode(&self.metadata().properties, column);
+        let (rows, metrics) = measure(&bytes, &mode_of)?;
         let referenced = metrics.only_path();
         let (content, extension) = match referenced {
             Some(_) => (Content::PositionDeletes, "deletes.parquet"),
@@ -182,39 +243,6 @@ impl Table {
         };
         self.storage().write(&file.location, bytes)?;
         Ok(file)
-    }
-
-    /// Passes all rows of a file to `take`, including deleted ones.
-    pub(crate) fn read_file(
-        &self,
-        file: &DataFile,
-        schema: &SchemaRef,
-        take: &mut dyn FnMut(RecordBatch) -> Result,
-    ) -> Result {
-        let bytes = self.read_exactly(&file.location, file.bytes)?;
-        let mut rows = 0;
-        read_parquet(bytes, &file.location, schema, &mut |batch| {
-            rows += batch.num_rows() as i64;
-            take(batch)
-        })?;
-        if rows != file.rows {
-            return Err(Error::corrupt(
-                &file.location,
-                format!("it has {rows} rows instead of {}", file.rows),
-            ));
-        }
-        Ok(())
-    }
-
-    fn read_exactly(&self, location: &str, expected: i64) -> Result<Bytes> {
-        let bytes = self.storage().read(location)?;
-        if bytes.len() as i64 != expected {
-            return Err(Error::corrupt(
-                location,
-                format!("it has {} bytes instead of {expected}", bytes.len()),
-            ));
-        }
-        Ok(bytes)
     }
 
     pub(crate) fn read_list(&self, snapshot: &Snapshot) -> Result<Vec<ManifestFile>> {
@@ -238,7 +266,8 @@ impl Table {
 
     /// The live entries of a manifest, with their metrics.
     pub(crate) fn read_manifest(&self, manifest: &ManifestFile) -> Result<Vec<Entry>> {
-        let bytes = self.read_exactly(&manifest.location, manifest.bytes)?;
+        let size = manifest.bytes.unsigned_abs();
+        let bytes = self.storage.read_range(&manifest.location, size, 0..size)?;
         let entries = format::decode_manifest(
             &bytes,
             manifest.spec_id,
@@ -266,11 +295,20 @@ impl Table {
         let Some(snapshot) = self.metadata().current_snapshot() else {
             return Ok(Vec::new());
         };
-        let mut manifests = Vec::new();
-        for manifest in self.read_list(snapshot)? {
-            let entries = self.entries(&manifest)?;
-            manifests.push((manifest, entries));
-        }
+        let list = self.read_list(snapshot)?;
+        let unknown: Vec<&ManifestFile> = list
+            .iter()
+            .filter(|it| !self.cache.contains_key(&it.location))
+            .collect();
+        let read = self
+            .storage
+            .for_large(&unknown, |it| Ok((it.location.clone(), self.entries(it)?)))?;
+        self.cache.extend(read);
+        let with_entries = |manifest: ManifestFile| {
+            let entries = self.cache[&manifest.location].clone();
+            (manifest, entries)
+        };
+        let manifests: Vec<_> = list.into_iter().map(with_entries).collect();
         self.cache = manifests
             .iter()
             .map(|(manifest, entries)| (manifest.location.clone(), entries.clone()))

@@ -44,7 +44,7 @@ impl Replay {
             limits: resources.limits().engine(),
         };
         let mut dataflow = Dataflow::compile(&resources.state()?, plan, &options)?;
-        dataflow.emit_all_tombstones();
+        dataflow.emit_all_changes();
         let [source] = dataflow.sources() else {
             unreachable!("the plan has no join");
         };

@@ -15,7 +15,7 @@ use crate::writer::ParquetWriter;
 const UNENCODED_BYTES: usize = 1 << 20;
 
 /// Starts a file for rows with this schema.
-type Open = fn(&SchemaRef) -> Result<ParquetWriter<Vec<u8>>, Error>;
+type Open = dyn Fn(&SchemaRef) -> Result<ParquetWriter<Vec<u8>>, Error> + Send + Sync;
 
 #[derive(Default)]
 struct File {
@@ -30,7 +30,7 @@ impl File {
     }
 
     /// Takes the writer out, after giving it all rows.
-    fn encode(&mut self, open: Open) -> Result<ParquetWriter<Vec<u8>>, Error> {
+    fn encode(&mut self, open: &Open) -> Result<ParquetWriter<Vec<u8>>, Error> {
         let mut writer = match self.writer.take() {
             Some(writer) => writer,
             None => open(self.unencoded[0].schema_ref())?,
@@ -44,15 +44,17 @@ impl File {
 }
 
 pub(crate) struct Buffer<P> {
-    open: Open,
+    open: Box<Open>,
     files: BTreeMap<P, File>,
     size: usize,
 }
 
 impl<P: Ord> Buffer<P> {
-    pub(crate) fn new(open: Open) -> Buffer<P> {
+    pub(crate) fn new(
+        open: impl Fn(&SchemaRef) -> Result<ParquetWriter<Vec<u8>>, Error> + Send + Sync + 'static,
+    ) -> Buffer<P> {
         Buffer {
-            open,
+            open: Box::new(open),
             files: BTreeMap::new(),
             size: 0,
         }
@@ -83,7 +85,7 @@ impl<P: Ord> Buffer<P> {
             file.unencoded_bytes += part.get_array_memory_size();
             file.unencoded.push(part);
             if UNENCODED_BYTES <= file.unencoded_bytes {
-                file.writer = Some(file.encode(self.open)?);
+                file.writer = Some(file.encode(&self.open)?);
             }
             self.size += file.size();
         }
@@ -96,6 +98,6 @@ impl<P: Ord> Buffer<P> {
             return Ok(None);
         };
         self.size -= file.size();
-        Ok(Some((partition, file.encode(self.open)?.finish()?.into())))
+        Ok(Some((partition, file.encode(&self.open)?.finish()?.into())))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_sql_iceberg::{Offsets, Position};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -30,7 +31,30 @@ pub(crate) struct Staged {
     /// The location of the list of the new data files.
     pub files: Option<String>,
     pub keys: Option<StagedKeys>,
+    /// The table properties to set, with the new offsets.
     pub properties: BTreeMap<String, String>,
+    /// The position from which the rows continue. Release 0.3.0 has recorded none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<Base>,
+    /// Whether it removes all earlier rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub truncates: bool,
+}
+
+/// The part of a table's position that decides whether a commit applies to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Base {
+    pub sequence: u64,
+    pub offsets: Offsets,
+}
+
+impl Base {
+    pub fn of(position: &Position) -> Base {
+        Base {
+            sequence: position.ledger.sequence,
+            offsets: position.offsets.clone(),
+        }
+    }
 }
 
 /// A file with the keys whose earlier rows the commit deletes. Their positions are found only at

@@ -29,7 +29,7 @@ impl From<ottla_sql_iceberg::Error> for Error {
             ottla_sql_iceberg::Error::Retriable(why) => Error::Store(why),
             ottla_sql_iceberg::Error::Invalid(why) => Error::Fatal(why),
             ottla_sql_iceberg::Error::Corrupt(why) => Error::Fatal(format!(
-                "{why}: restore it, or write the table again WITH (RESET=true)"
+                "{why}: restore it, or roll the table back to a snapshot that does not need it"
             )),
         }
     }

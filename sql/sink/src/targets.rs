@@ -64,7 +64,8 @@ impl Roll {
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) name: String,
-    pub(crate) store: Arc<dyn MovingStore>,
+    /// `None` if a catalog chooses the place of each table.
+    pub(crate) store: Option<Arc<dyn MovingStore>>,
     /// The Iceberg tables in the same store.
     pub(crate) catalog: Catalog,
 }
@@ -83,22 +84,17 @@ impl Target {
         let storage = Storage::new(store.clone(), &url_for_readers(&url, &options)?);
         Ok(Target {
             name: name.to_ascii_lowercase(),
-            store,
-            catalog: Catalog {
-                storage,
-                rest: None,
-            },
+            store: Some(store),
+            catalog: Catalog::Files(storage),
         })
     }
 
     fn set_catalog(&mut self, url: &str, suffix: &str) -> Result<(), String> {
-        let variable = format!("OTTLA_CATALOG_OPTIONS{suffix}");
-        let rest = RestCatalog::new(url, &options_in(&variable)?);
-        let rest = rest.map_err(|why| format!("{why} ({variable} has the options)"))?;
-        match self.catalog.rest.replace(rest.into()) {
-            Some(_) => Err(format!("target {} already has a catalog", self.name)),
-            None => Ok(()),
-        }
+        let Catalog::Files(lake) = &self.catalog else {
+            return Err(format!("target {} already has a catalog", self.name));
+        };
+        self.catalog = rest_catalog(url, suffix, Some(lake.clone()))?;
+        Ok(())
     }
 
     /// Runs a blocking call of the store. `action` completes "cannot ..." in the error.
@@ -107,7 +103,7 @@ impl Target {
         action: String,
         call: impl FnOnce(&dyn MovingStore) -> Result<T, StoreFault> + Send + 'static,
     ) -> Result<T, Error> {
-        let store = self.store.clone();
+        let store = self.store.clone().expect("a worker's target has a place");
         let result = tokio::task::spawn_blocking(move || call(&*store)).await;
         let result = result.unwrap_or_else(|why| Err(StoreFault::Unknown(why.to_string())));
         result
@@ -152,20 +148,29 @@ impl Targets {
     }
 
     /// One target, whose options are in `OTTLA_STORE_OPTIONS` and `OTTLA_CATALOG_OPTIONS`. Its sinks
-    /// commit at `bytes` of memory, and after `interval`.
+    /// commit at `bytes` of memory, and after `interval`. It needs a place, a catalog, or both.
     pub fn single(
         name: &str,
-        place: &str,
+        place: Option<&str>,
         catalog: Option<&str>,
         bytes: usize,
         interval: Duration,
     ) -> Result<Targets, Error> {
-        let mut target = Target::open(name, place, "").map_err(Error::Fatal)?;
-        if let Some(url) = catalog {
-            target
-                .set_catalog(url, "")
-                .map_err(|why| Error::Fatal(format!("--catalog: {why}")))?;
-        }
+        let invalid = |why| Error::Fatal(format!("--catalog: {why}"));
+        let target = match (place, catalog) {
+            (Some(place), _) => {
+                let mut target = Target::open(name, place, "").map_err(Error::Fatal)?;
+                if let Some(url) = catalog {
+                    target.set_catalog(url, "").map_err(invalid)?;
+                }
+                target
+            }
+            (None, url) => Target {
+                name: name.to_owned(),
+                store: None,
+                catalog: rest_catalog(url.unwrap_or_default(), "", None).map_err(invalid)?,
+            },
+        };
         let by_name = BTreeMap::from([(target.name.clone(), target)]);
         Ok(Targets {
             by_name,
@@ -192,6 +197,14 @@ impl Targets {
             ))
         })
     }
+}
+
+fn rest_catalog(url: &str, suffix: &str, lake: Option<Storage>) -> Result<Catalog, String> {
+    let variable = format!("OTTLA_CATALOG_OPTIONS{suffix}");
+    let store_options = options_in(&format!("OTTLA_STORE_OPTIONS{suffix}"))?;
+    let rest = RestCatalog::new(url, &options_in(&variable)?, &store_options, lake.is_some());
+    let rest = rest.map_err(|why| format!("{why} ({variable} has the options)"))?;
+    Ok(Catalog::Rest(rest.into(), lake))
 }
 
 fn open_target(flag: &str) -> Result<Target, String> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Schema, SchemaRef, TimeUnit};
+use ottla_sql_iceberg::PortableOutput;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::Compression;
@@ -40,13 +41,13 @@ fn portable(field: &FieldRef, zone: Option<&str>) -> FieldRef {
 /// Writes one Parquet file with Snappy compression. The output need not be seekable.
 pub struct ParquetWriter<W: Write + Send> {
     schema: SchemaRef,
-    inner: ArrowWriter<W>,
+    inner: ArrowWriter<PortableOutput<W>>,
 }
 
 impl ParquetWriter<Vec<u8>> {
     /// Starts a file of an Iceberg table, which has its own types and compression.
-    pub(crate) fn for_table(schema: &SchemaRef) -> Result<Self, Error> {
-        let inner = ottla_sql_iceberg::parquet_writer(schema)?;
+    pub(crate) fn for_table(schema: &SchemaRef, compression: Compression) -> Result<Self, Error> {
+        let inner = ottla_sql_iceberg::parquet_writer(schema, compression)?;
         Ok(ParquetWriter {
             schema: schema.clone(),
             inner,
@@ -64,6 +65,7 @@ impl<W: Write + Send> ParquetWriter<W> {
         // Without a zone, readers would take timestamps for local times. Only the footer gets it,
         // because a cast to a zone fails on extreme values, which databases use for infinity.
         let footer = ArrowSchemaConverter::new().convert(&with_zone(Some("UTC")))?;
+        let output = PortableOutput::new(output, footer.num_columns());
         let schema = Arc::new(with_zone(None));
         let properties = WriterProperties::builder()
             .set_compression(Compression::SNAPPY)
@@ -91,10 +93,8 @@ impl<W: Write + Send> ParquetWriter<W> {
 
     /// Writes the footer, without which the file is unreadable, and flushes the output.
     pub fn finish(self) -> Result<W, Error> {
-        let mut output = self.inner.into_inner()?;
         let failed = |error| Error::Fatal(format!("cannot write Parquet: {error}"));
-        output.flush().map_err(failed)?;
-        Ok(output)
+        self.inner.into_inner()?.finish().map_err(failed)
     }
 
     /// The bytes in the output and in the writer's buffers.
@@ -107,12 +107,14 @@ impl<W: Write + Send> ParquetWriter<W> {
 mod tests {
     use bytes::Bytes;
     use datafusion::arrow::array::{
-        ArrayRef, AsArray, ListArray, NullArray, Time64MicrosecondArray, TimestampMicrosecondArray,
-        TimestampSecondArray,
+        ArrayRef, AsArray, Float64Array, ListArray, NullArray, Time64MicrosecondArray,
+        TimestampMicrosecondArray, TimestampSecondArray,
     };
     use datafusion::arrow::datatypes::TimestampNanosecondType;
     use datafusion::arrow::util::display::array_value_to_string;
     use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
+    use parquet::basic::ColumnOrder::TYPE_DEFINED_ORDER;
+    use parquet::file::metadata::ParquetMetaDataReader;
 
     use super::*;
 
@@ -135,6 +137,23 @@ mod tests {
         let expected = TimestampMicrosecondArray::from(vec![1_000_002]).with_timezone("UTC");
         assert_eq!(list.as_list::<i32>().values().to_data(), expected.into());
         assert!(round_trip(Arc::new(NullArray::new(1))).unwrap().is_null(0));
+    }
+
+    #[test]
+    fn doubles_have_the_column_order_that_all_readers_know() {
+        let doubles: ArrayRef = Arc::new(Float64Array::from(vec![1.5, f64::NAN]));
+        let batch = RecordBatch::try_from_iter([("a", doubles.clone()), ("b", doubles)]).unwrap();
+        let mut writer = ParquetWriter::new(Vec::new(), &batch.schema()).unwrap();
+        writer.write(&batch).unwrap();
+        let file = Bytes::from(writer.finish().unwrap());
+        let footer = ParquetMetaDataReader::new()
+            .parse_and_finish(&file)
+            .unwrap();
+        let orders = footer.file_metadata().column_orders().unwrap();
+        assert!(
+            matches!(orders[..], [TYPE_DEFINED_ORDER(_), TYPE_DEFINED_ORDER(_)]),
+            "{orders:?}"
+        );
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! The command line of `ottla iceberg`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use ottla_cli::{Error, Flags, Result, move_leading_flags};
 use ottla_operations::units::{parse_bytes, parse_duration};
+use ottla_settings::address::Address;
 use ottla_sql_dialect::{SqlType, Statement, parse};
 use ottla_sql_iceberg::{Catalog, Table};
 use ottla_sql_query::{Limits, Resources};
@@ -26,6 +28,7 @@ const COMMIT_BYTES: usize = 64 << 20;
     after_help = "Examples:
   ottla iceberg sync orders ./lake
   ottla iceberg sync orders s3://bucket/lake --until end
+  ottla iceberg sync --pattern 'shop.*' --catalog https://catalog.example.com/api
   ottla iceberg verify orders ./lake"
 )]
 pub(super) struct Args {
@@ -41,20 +44,22 @@ pub(super) struct Args {
 #[derive(Subcommand)]
 pub(super) enum Command {
     /// Write a topic to a table exactly once, and follow it
-    Sync(Sync),
+    Sync(Box<Sync>),
     /// Compare a table with its topic, row by row
     Verify(Verify),
 }
 
 /// The arguments that identify a table.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 #[command(about = None, long_about = None)]
 pub(super) struct Place {
     /// The topic
     pub topic: String,
     /// The place for tables: a directory, or an s3://, gs:// or az:// URL. The variable
-    /// OTTLA_STORE_OPTIONS has its options, such as the endpoint and the keys
-    pub lake: String,
+    /// OTTLA_STORE_OPTIONS has its options, such as the endpoint and the keys. Without it, the
+    /// catalog chooses the place, and may supply the keys
+    #[arg(required_unless_present = "catalog")]
+    pub lake: Option<String>,
     /// The table's name, whose dots separate directories and namespaces [default: the topic]
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
@@ -64,10 +69,14 @@ pub(super) struct Place {
     pub catalog: Option<String>,
 }
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub(super) struct Sync {
     #[command(flatten)]
     pub place: Place,
+    /// Take TOPIC as a regular expression, and write a table for each topic that matches it, now or
+    /// later. --table then names their namespace
+    #[arg(long, conflicts_with_all = ["reset", "take_over_at", "take_over_from"])]
+    pub pattern: bool,
     /// Stop when the table has the records that the topic has now
     #[arg(long, value_name = "end")]
     pub until: Option<Until>,
@@ -79,6 +88,9 @@ pub(super) struct Sync {
     /// or none with upserts]
     #[arg(long, value_name = "SPEC")]
     pub partition_by: Option<String>,
+    /// Write only these columns, or all with '*'
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    pub columns: Option<Vec<String>>,
     /// The SQL type of a field instead of the inferred one, such as price=DOUBLE. Repeatable
     #[arg(long = "type", value_name = "FIELD=TYPE", value_parser = field_type)]
     pub types: Vec<FieldType>,
@@ -97,12 +109,29 @@ pub(super) struct Sync {
     /// Discard the table's rows and columns, and write the records that the topic still has
     #[arg(long)]
     pub reset: bool,
+    /// With --reset, do not ask before discarding rows that the topic can no longer supply
+    #[arg(short, long, requires = "reset")]
+    pub yes: bool,
+    /// With --reset, only show those rows
+    #[arg(long, requires = "reset")]
+    pub dry_run: bool,
+    /// Keep the rows of a table that another writer has filled, and continue at these offsets, such
+    /// as 0=120,1=98
+    #[arg(long, value_name = "PARTITION=OFFSET,..", value_parser = offsets, conflicts_with = "reset")]
+    pub take_over_at: Option<BTreeMap<usize, i64>>,
+    /// The same, at the offsets of the Iceberg sink of Kafka Connect with this consumer group, such
+    /// as connect-orders
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["reset", "take_over_at"])]
+    pub take_over_from: Option<String>,
     /// Continue although records were deleted before the table got them
     #[arg(long, conflicts_with = "reset")]
     pub skip_gaps: bool,
     /// The memory for uncommitted rows and the index of keys
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = memory)]
     pub max_query_memory: usize,
+    /// Serve metrics (Prometheus) here
+    #[arg(long, value_name = "HOST:PORT", value_parser = Address::parse)]
+    pub metrics: Option<Address>,
 }
 
 #[derive(clap::Args)]
@@ -112,6 +141,9 @@ pub(super) struct Verify {
     /// Also require the records that have arrived since the table's last commit
     #[arg(long, value_name = "end")]
     pub until: Option<Until>,
+    /// Succeed although the table lacks bad records, which sync has skipped
+    #[arg(long)]
+    pub allow_bad_records: bool,
     /// The most rows to list
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub limit: usize,
@@ -161,6 +193,28 @@ fn property(text: &str) -> Result<String, String> {
     }
 }
 
+fn offsets(text: &str) -> Result<BTreeMap<usize, i64>, String> {
+    let mut offsets = BTreeMap::new();
+    for pair in text.split(',') {
+        let parse = |(partition, offset): (&str, &str)| {
+            partition
+                .trim()
+                .parse()
+                .ok()
+                .zip(offset.trim().parse().ok())
+        };
+        match pair.split_once('=').and_then(parse) {
+            Some((partition, offset @ 0..)) if offsets.insert(partition, offset).is_none() => {}
+            _ => {
+                return Err(
+                    "expected the next offset of each partition, such as 0=120,1=98".into(),
+                );
+            }
+        }
+    }
+    Ok(offsets)
+}
+
 fn memory(text: &str) -> Result<usize, String> {
     match parse_bytes(text)? {
         bytes if bytes < 16 << 20 => Err("expected at least 16MiB".into()),
@@ -203,11 +257,13 @@ impl Command {
             ),
             Command::Verify(it) => (&it.place, 0, Duration::ZERO),
         };
-        validate_name(place.table())
-            .map_err(|why| Error::usage(why).hint("Choose a name with --table."))?;
+        match self {
+            Command::Sync(it) if it.pattern => it.for_topic("topic").place.check_name()?,
+            _ => place.check_name()?,
+        }
         Targets::single(
             TARGET,
-            &place.lake,
+            place.lake.as_deref(),
             place.catalog.as_deref(),
             bytes,
             interval,
@@ -216,7 +272,27 @@ impl Command {
     }
 }
 
+impl Sync {
+    /// The arguments for one topic that matches the pattern. The dots of `orders.retry` would put its
+    /// table inside that of `orders`.
+    pub fn for_topic(&self, topic: &str) -> Sync {
+        let name = topic.replace('.', "_");
+        let mut args = self.clone();
+        topic.clone_into(&mut args.place.topic);
+        args.place.table = Some(match &self.place.table {
+            Some(namespace) => format!("{namespace}.{name}"),
+            None => name,
+        });
+        args
+    }
+}
+
 impl Place {
+    pub fn check_name(&self) -> Result {
+        validate_name(self.table())
+            .map_err(|why| Error::usage(why).hint("Choose a name with --table."))
+    }
+
     pub fn table(&self) -> &str {
         self.table.as_ref().unwrap_or(&self.topic)
     }
@@ -225,7 +301,7 @@ impl Place {
     pub fn load(&self, targets: &Targets) -> Result<Option<Table>> {
         block_in_place(|| Table::load(lake(targets), self.table())).map_err(|why| match why {
             ottla_sql_iceberg::Error::Corrupt(_) => {
-                Error::failed(why).hint("Restore that file, or delete the table and sync it again.")
+                Error::failed(why).hint("Restore that file from a backup.")
             }
             _ => Error::failed(why),
         })

@@ -32,6 +32,8 @@ pub(super) struct Row {
     pub partition: i32,
     pub offset: i64,
     pub origin: Origin,
+    /// Whether the content has a value from the table, because the topic has only its placeholder.
+    pub is_partial: bool,
 }
 
 impl Row {
@@ -40,7 +42,7 @@ impl Row {
         out.write_all(&self.content)?;
         out.write_all(&self.partition.to_le_bytes())?;
         out.write_all(&self.offset.to_le_bytes())?;
-        out.write_all(&[self.origin as u8])
+        out.write_all(&[self.origin as u8 | u8::from(self.is_partial) << 7])
     }
 
     fn read(bytes: &[u8; ENCODED_BYTES]) -> Row {
@@ -59,7 +61,8 @@ impl Row {
                 Origin::Topic,
                 Origin::Tombstone,
                 Origin::Newer,
-            ][usize::from(bytes[36])],
+            ][usize::from(bytes[36] & 0x7f)],
+            is_partial: 0x80 <= bytes[36],
         }
     }
 }
@@ -75,6 +78,8 @@ pub(super) enum Verdict {
     Different,
     /// No record gives the row.
     Unexpected,
+    /// The row has Debezium's placeholder instead of a value.
+    Placeholder,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -96,6 +101,17 @@ pub(super) struct Rules {
     pub ends: Vec<i64>,
     /// The offset of each partition's last bad record, which may have replaced any earlier one.
     pub last_bad: BTreeMap<i32, i64>,
+    /// The offset of the last `TRUNCATE`, if the topic has one and only one partition.
+    pub truncation: Option<i64>,
+    /// The number of rows from other writers or topics that the table had before its first query.
+    pub inherited_rows: u64,
+}
+
+/// The rows of one partition that the topic cannot supply.
+pub(super) struct Loss {
+    pub rows: u64,
+    pub first: i64,
+    pub last: i64,
 }
 
 impl Rules {
@@ -106,7 +122,12 @@ impl Rules {
                 .is_some_and(|it| (0..*it).contains(&row.offset))
         };
         let is_superseded = is_superseded || Some(&row.offset) < self.last_bad.get(&row.partition);
-        is_before(&self.ends) && (is_before(&self.starts) || self.is_compacted && is_superseded)
+        let is_removed = is_before(&self.starts) || self.is_compacted && is_superseded;
+        is_before(&self.ends) && is_removed && !self.is_truncated(row)
+    }
+
+    fn is_truncated(&self, row: &Row) -> bool {
+        Some(row.offset) < self.truncation
     }
 }
 
@@ -115,16 +136,49 @@ pub(super) struct Findings {
     counts: BTreeMap<Verdict, u64>,
     /// The first `limit` by their positions.
     pub differences: BTreeSet<Difference>,
+    /// By partition, or -1 for rows without one.
+    pub losses: BTreeMap<i32, Loss>,
     limit: usize,
+    /// The inherited rows that it has not met yet.
+    inherited_rows: u64,
 }
 
 impl Findings {
+    /// It lists at most `limit` differences.
+    pub fn new(limit: usize) -> Findings {
+        Findings {
+            limit,
+            ..Findings::default()
+        }
+    }
+
     pub fn count(&self, verdict: Verdict) -> u64 {
         self.counts.get(&verdict).copied().unwrap_or(0)
     }
 
-    fn add(&mut self, problem: Verdict, row: &Row) {
+    /// Adds a row of the table that no record accounts for.
+    fn add_surplus(&mut self, problem: Verdict, row: &Row) {
+        match self.inherited_rows.checked_sub(1) {
+            Some(left) => {
+                self.inherited_rows = left;
+                self.add(Verdict::Unverifiable, row);
+            }
+            None => self.add(problem, row),
+        }
+    }
+
+    pub fn add(&mut self, problem: Verdict, row: &Row) {
         *self.counts.entry(problem).or_default() += 1;
+        if matches!(problem, Verdict::Unverifiable | Verdict::Unexpected) {
+            let loss = self.losses.entry(row.partition).or_insert(Loss {
+                rows: 0,
+                first: row.offset,
+                last: row.offset,
+            });
+            loss.rows += 1;
+            loss.first = loss.first.min(row.offset);
+            loss.last = loss.last.max(row.offset);
+        }
         if Verdict::Missing <= problem {
             self.differences.insert(Difference {
                 partition: row.partition,
@@ -141,12 +195,11 @@ impl Findings {
     fn check_record(&mut self, stored: &[Row], expected: &[Row], rules: &Rules) {
         if expected.is_empty() {
             for (index, row) in stored.iter().enumerate() {
-                let verdict = match rules.may_be_gone(row, true) {
-                    true if index == 0 || rules.explodes => Verdict::Unverifiable,
-                    true => Verdict::Duplicate,
-                    false => Verdict::Unexpected,
-                };
-                self.add(verdict, row);
+                match rules.may_be_gone(row, true) {
+                    true if index == 0 || rules.explodes => self.add(Verdict::Unverifiable, row),
+                    true => self.add_surplus(Verdict::Duplicate, row),
+                    false => self.add_surplus(Verdict::Unexpected, row),
+                }
             }
             return;
         }
@@ -162,26 +215,29 @@ impl Findings {
             }
         }
         for index in 0..stored.len().max(expected.len()) {
-            let verdict = match index {
-                _ if index < equal => Verdict::Equal,
-                _ if expected.len() <= index => Verdict::Duplicate,
-                _ if stored.len() <= index => Verdict::Missing,
-                _ => Verdict::Different,
-            };
-            self.add(verdict, &expected[0]);
+            let record = &expected[0];
+            match index {
+                _ if index < equal => self.add(Verdict::Equal, record),
+                _ if expected.len() <= index => self.add_surplus(Verdict::Duplicate, record),
+                _ if stored.len() <= index => self.add(Verdict::Missing, record),
+                _ => self.add(Verdict::Different, record),
+            }
         }
     }
 
     /// Compares the row of one key. Partitions have no common order, so the last record of any of
     /// them can be the key's last.
     fn check_key(&mut self, stored: &[Row], records: &[Row], rules: &Rules) {
-        let processed = records.iter().filter(|it| it.origin != Origin::Newer);
+        let processed = records
+            .iter()
+            .filter(|it| it.origin != Origin::Newer && !rules.is_truncated(it));
         let last: BTreeMap<i32, &Row> = processed.map(|it| (it.partition, it)).collect();
         let is_superseded = records.iter().any(|it| it.origin == Origin::Newer);
         let is_current = |row: &Row| {
             last.values()
                 .any(|it| it.origin == Origin::Topic && it.content == row.content)
         };
+        let is_partial = last.values().any(|it| it.is_partial);
         let live = last.values().find(|it| it.origin == Origin::Topic);
         if stored.is_empty() {
             if let Some(record) = live
@@ -198,12 +254,13 @@ impl Findings {
                 .is_none_or(|it| it.offset < row.offset);
             match live {
                 _ if index != best => self.add(Verdict::Duplicate, row),
+                _ if is_current(row) && is_partial => self.add(Verdict::Unverifiable, row),
                 _ if is_current(row) => self.add(Verdict::Equal, row),
                 _ if has_no_successor && rules.may_be_gone(row, is_superseded) => {
                     self.add(Verdict::Unverifiable, row)
                 }
                 Some(record) => self.add(Verdict::Different, record),
-                None => self.add(Verdict::Unexpected, row),
+                None => self.add_surplus(Verdict::Unexpected, row),
             }
         }
     }
@@ -233,13 +290,10 @@ impl Comparison {
     pub fn finish(
         self,
         rules: &Rules,
-        limit: usize,
+        mut findings: Findings,
         advance: impl Fn(u64),
     ) -> io::Result<Findings> {
-        let mut findings = Findings {
-            limit,
-            ..Findings::default()
-        };
+        findings.inherited_rows = rules.inherited_rows;
         for file in self.files {
             let mut file = file.into_inner()?;
             let mut bytes = Vec::new();

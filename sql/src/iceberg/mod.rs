@@ -2,17 +2,25 @@
 //! `docs/iceberg.md` is its guide.
 
 mod args;
+mod audit;
 mod comparison;
 mod definition;
+mod foreign_types;
+mod metrics;
+mod pattern;
 mod progress;
+mod reset;
+mod row_digests;
 mod source;
 mod sync;
+mod takeover;
 mod verify;
 
 use ottla_cli::{Context, Error, Result, run_with};
 use ottla_sql_query::{Cluster, Service};
 
 use self::args::{Args, Command};
+use self::sync::Process;
 
 /// Runs the command, and returns its exit code.
 pub(crate) fn main() -> u8 {
@@ -35,7 +43,13 @@ fn run(cx: &Context, service: &str, command: &Command) -> Result {
     let cluster = cluster.map_err(Error::failed)?;
     let runtime = ottla_sql_query::runtime().map_err(Error::failed)?;
     let result = match command {
-        Command::Sync(args) => runtime.block_on(sync::run(cx, &cluster, targets, args)),
+        Command::Sync(args) => {
+            let process = Process::new(cx, &cluster, targets, args)?;
+            match args.pattern {
+                true => runtime.block_on(pattern::run(&process, args)),
+                false => runtime.block_on(sync::run(&process, args)),
+            }
+        }
         Command::Verify(args) => runtime.block_on(verify::run(cx, &cluster, &targets, args)),
     };
     // A query's thread may still be blocked in a request, so the runtime ends with the process.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use indicatif::ProgressBar;
+use indicatif::{ProgressBar, ProgressDrawTarget};
 use ottla_cli::Context;
 use ottla_operations::units::count;
 use ottla_sql_query::{QueryState, QueryStatus};
@@ -14,6 +14,8 @@ pub(super) struct Progress<'a> {
     cx: &'a Context,
     bar: ProgressBar,
     errors_topic: String,
+    /// The table's name, if the process has several. It starts each line, and there is no bar.
+    label: Option<String>,
     /// The bad records that it has reported.
     pub errors: u64,
     warned: Option<Instant>,
@@ -22,11 +24,20 @@ pub(super) struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     /// `total` is the number of offsets in the topic.
-    pub fn new(cx: &'a Context, total: u64, errors_topic: String) -> Progress<'a> {
-        let bar = cx.out.progress("Backfilling", Some(total));
+    pub fn new(
+        cx: &'a Context,
+        total: u64,
+        errors_topic: String,
+        label: Option<String>,
+    ) -> Progress<'a> {
+        let bar = match label {
+            Some(_) => ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::hidden()),
+            None => cx.out.progress("Backfilling", Some(total)),
+        };
         Progress {
             cx,
             bar,
+            label,
             errors_topic,
             errors: 0,
             warned: None,
@@ -40,13 +51,23 @@ impl<'a> Progress<'a> {
     }
 
     pub fn note(&self, text: &str) {
-        self.bar.suspend(|| self.cx.out.note(text));
+        self.bar.suspend(|| self.cx.out.note(self.labeled(text)));
+    }
+
+    fn labeled(&self, text: &str) -> String {
+        match &self.label {
+            Some(label) => format!("{label}: {text}"),
+            None => text.to_owned(),
+        }
     }
 
     pub fn on_caught_up(&mut self) {
         self.bar.finish_and_clear();
         self.note("The table has caught up, and follows the topic. Press Ctrl-C to stop.");
-        self.bar = self.cx.out.progress("Following; unread offsets:", None);
+        self.bar = match self.label {
+            Some(_) => ProgressBar::hidden(),
+            None => self.cx.out.progress("Following; unread offsets:", None),
+        };
     }
 
     pub fn update(&mut self, status: &QueryStatus) {
@@ -81,6 +102,7 @@ impl<'a> Progress<'a> {
             self.errors_topic,
             status.last_error.as_deref().unwrap_or_default()
         );
-        self.bar.suspend(|| self.cx.out.warn(warning));
+        self.bar
+            .suspend(|| self.cx.out.warn(self.labeled(&warning)));
     }
 }

@@ -2,13 +2,17 @@
 //! Debezium's changes.
 
 use ottla_cli::{Error, Result};
-use ottla_sql_dialect::{Column, Format, Kind, Relation, Role, SqlType, quote};
+use ottla_sql_dialect::{Column, Format, Kind, Query, Relation, Role, SqlType, quote};
 use ottla_sql_formats::{Decoder, Schemas};
 use ottla_sql_query::{Cluster, Configs, sample_topic};
 
 use super::args::{FieldType, Mode, Sync};
 
 type Fields = Vec<(String, SqlType)>;
+
+/// It precedes the `SELECT` of the stored statement.
+pub(super) const AS: &str = ")\nAS ";
+const ROW_VALUE: &str = "ROWVAL";
 
 /// A topic, and the query that gives the rows of its table.
 pub(super) struct Source {
@@ -17,14 +21,33 @@ pub(super) struct Source {
 }
 
 impl Source {
+    /// The source of an earlier sync, with the columns that it has gained, and with the new flags.
+    /// Returns `None` if a SQL statement has replaced its query.
+    pub fn of(query: &Query, args: &Sync) -> Result<Option<Source>> {
+        let Some((_, stored)) = query.sql.rsplit_once(AS) else {
+            return Ok(None);
+        };
+        let earlier = &query.sources[0];
+        let relation = with_types(earlier.clone(), &args.types)?;
+        let is_same =
+            args.columns.is_none() && relation.wraps_single_value == earlier.wraps_single_value;
+        let select = match is_same {
+            true => stored.to_owned(),
+            false => select(&relation, args.columns.as_deref())?,
+        };
+        Ok(Some(Source { relation, select }))
+    }
+
     /// Samples the topic. Returns `None` if it has neither a value nor a schema. After a reset, the
-    /// mode and the chosen types default to the `earlier` ones.
+    /// mode, the chosen types and the chosen columns default to the `earlier` ones.
     pub async fn infer(
         cluster: &Cluster,
         args: &Sync,
-        earlier: Option<&Relation>,
+        earlier: Option<&Query>,
     ) -> Result<Option<Source>> {
         let topic = &args.place.topic;
+        let columns = args.columns.clone().or(earlier.and_then(chosen_columns));
+        let earlier = earlier.map(|it| &it.sources[0]);
         let chosen = earlier
             .into_iter()
             .flat_map(|it| it.value_schema.chosen_types.clone());
@@ -34,7 +57,7 @@ impl Source {
         let wants_bytes = chosen
             .iter()
             .chain(&args.types)
-            .any(|it| it.path.eq_ignore_ascii_case("ROWVAL"));
+            .any(|it| it.path.eq_ignore_ascii_case(ROW_VALUE));
         let Some(mut relation) = sample(cluster, topic, wants_bytes).await? else {
             return Ok(None);
         };
@@ -70,7 +93,7 @@ impl Source {
         }
         let relation = with_types(relation, &args.types)?;
         Ok(Some(Source {
-            select: select(&relation),
+            select: select(&relation, columns.as_deref())?,
             relation,
         }))
     }
@@ -91,7 +114,7 @@ async fn sample(cluster: &Cluster, topic: &str, wants_bytes: bool) -> Result<Opt
             error.hint("Pass --registry URL, or store the raw values with --type ROWVAL=BYTES.")
         );
     }
-    let schemas = Schemas::new(cluster.registry().cloned());
+    let schemas = Schemas::new(cluster.registry().cloned()).with_connect_types(true);
     sampler
         .relation_to_follow(&schemas, topic)
         .map_err(Error::failed)
@@ -161,21 +184,90 @@ fn debezium_row(relation: &Relation) -> Option<&'static str> {
     }
 }
 
-fn select(relation: &Relation) -> String {
+/// The columns of a sync with `--columns`.
+fn chosen_columns(query: &Query) -> Option<Vec<String>> {
+    let (_, select) = query.sql.rsplit_once(AS)?;
+    let has_all = select.starts_with("SELECT * ") || select.contains("->*, ");
+    (!has_all).then(|| {
+        query
+            .output
+            .columns
+            .iter()
+            .map(|it| it.name.clone())
+            .collect()
+    })
+}
+
+fn select(relation: &Relation, columns: Option<&[String]>) -> Result<String> {
     let topic = format!("`{}`", relation.name);
-    let Some(path) = debezium_row(relation) else {
-        return format!("SELECT * FROM {topic}");
+    let key = relation.keys().next().map(|it| &it.name);
+    let path = debezium_row(relation);
+    let row = path.map(|it| it.split('.').map(quote).collect::<Vec<_>>().join("->"));
+    let filter = row
+        .as_ref()
+        .map_or(String::new(), |it| format!(" WHERE {it} IS NOT NULL"));
+    let Some(columns) = columns.filter(|it| *it != ["*"]) else {
+        return Ok(match row.zip(key) {
+            Some((row, key)) => format!("SELECT {row}->*, {key} FROM {topic}{filter}"),
+            None => format!("SELECT * FROM {topic}"),
+        });
     };
-    let row = path.split('.').map(quote).collect::<Vec<_>>().join("->");
-    let key = &relation.keys().next().expect("a table has a key").name;
-    format!("SELECT {row}->*, {key} FROM {topic} WHERE {row} IS NOT NULL")
+    let mut fields = fields_of(relation);
+    for name in path.into_iter().flat_map(|it| it.split('.')) {
+        fields = members(&fields, name)
+            .expect("the envelope has the row")
+            .clone();
+    }
+    // Upserts need the key, which is no field of Debezium's row.
+    let key = key.filter(|_| relation.kind == Kind::Table);
+    let mut items = Vec::new();
+    for name in columns.iter().filter(|it| Some(*it) != key) {
+        let exact = fields.iter().find(|it| it.0 == *name);
+        let Some((name, _)) =
+            exact.or_else(|| fields.iter().find(|it| it.0.eq_ignore_ascii_case(name)))
+        else {
+            let error = Error::usage(format!(
+                "--columns: topic {} has no field {name}",
+                relation.topic
+            ));
+            return Err(error.hint("In JSON, --type adds a field that has had no value yet."));
+        };
+        let name = quote(name);
+        items.push(
+            row.as_ref()
+                .map_or(name.clone(), |row| format!("{row}->{name} AS {name}")),
+        );
+    }
+    items.extend(key.cloned());
+    Ok(format!("SELECT {} FROM {topic}{filter}", items.join(", ")))
+}
+
+/// Makes the whole JSON value one column, for records whose names are data.
+fn unwrap_value(relation: &mut Relation) {
+    relation.columns.retain(|it| it.role != Role::Value);
+    relation.columns.push(Column {
+        name: ROW_VALUE.to_owned(),
+        sql_type: SqlType::String,
+        role: Role::Value,
+    });
+    relation.wraps_single_value = false;
+    relation.value_schema.has_connect_types = false;
 }
 
 /// Applies the flags `--type`. For Debezium, they name the fields of the row.
 pub(super) fn with_types(mut relation: Relation, types: &[FieldType]) -> Result<Relation> {
-    let mut fields = fields_of(&relation);
     // A sample of JSON can miss a field.
     let may_add = relation.value_format == Format::Json;
+    let has_value = relation.columns.iter().any(|it| it.name == ROW_VALUE);
+    if may_add
+        && !has_value
+        && debezium_row(&relation).is_none()
+        && types.iter().any(|it| it.path == ROW_VALUE)
+    {
+        unwrap_value(&mut relation);
+    }
+    let may_add = may_add && relation.wraps_single_value;
+    let mut fields = fields_of(&relation);
     for FieldType { path, sql_type } in types {
         let full_path = match debezium_row(&relation) {
             Some(row) if !path.starts_with(&format!("{row}.")) && !path.starts_with("ROWKEY") => {

@@ -6,17 +6,19 @@ use std::time::{Duration, Instant};
 use ottla_cli::{Context, Error, Result};
 use ottla_operations::units::count;
 use ottla_sql_dialect::{Kind, Query};
-use ottla_sql_iceberg::{LiveFile, Table};
-use ottla_sql_query::{Cluster, QueryState, stored_offsets};
+use ottla_sql_formats::{CHOOSE_A_TYPE, KEEP_THE_TEXT};
+use ottla_sql_iceberg::{Lineage, LiveFile, Table};
+use ottla_sql_query::{Cluster, QueryState, QueryStatus, Resources, stored_offsets};
 use ottla_sql_sink::Targets;
-use ottla_sql_sink::iceberg::offsets_of;
 use ottla_sql_worker::Solo;
+use ottla_web::Server;
 use serde_json::json;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use super::args::{Sync, resources};
-use super::definition::Definer;
+use super::definition::{Defined, Definer};
+use super::metrics::Metrics;
 use super::progress::Progress;
 
 const TICK: Duration = Duration::from_millis(50);
@@ -26,29 +28,88 @@ const STANDBY_DELAY: Duration = Duration::from_secs(15);
 /// With `--until end`, an outage of this length ends the command.
 const MAX_OUTAGE: Duration = Duration::from_secs(120);
 
-pub(super) async fn run(cx: &Context, cluster: &Cluster, targets: Targets, args: &Sync) -> Result {
-    cx.check_writable()?;
-    let resources = resources(args.max_query_memory);
+/// The parts that all tables of a process share.
+pub(super) struct Process<'a> {
+    pub cx: &'a Context,
+    pub cluster: &'a Cluster,
+    pub metrics: Metrics,
+    targets: Targets,
+    resources: Resources,
+    _metrics_server: Option<Server>,
+}
+
+impl<'a> Process<'a> {
+    pub fn new(
+        cx: &'a Context,
+        cluster: &'a Cluster,
+        targets: Targets,
+        args: &Sync,
+    ) -> Result<Process<'a>> {
+        cx.check_writable()?;
+        let metrics = Metrics::default();
+        let server = args.metrics.as_ref().map(|it| metrics.serve(cx, it));
+        Ok(Process {
+            cx,
+            cluster,
+            targets,
+            resources: resources(args.max_query_memory),
+            _metrics_server: server.transpose()?,
+            metrics,
+        })
+    }
+}
+
+pub(super) async fn run(process: &Process<'_>, args: &Sync) -> Result {
+    let cx = process.cx;
+    process.metrics.update(&args.place.topic, |it| {
+        args.place.table().clone_into(&mut it.table);
+        "waiting".clone_into(&mut it.state);
+    });
     let definer = Definer {
         cx,
         args,
-        cluster,
-        resources: &resources,
-        targets: &targets,
+        cluster: process.cluster,
+        resources: &process.resources,
+        targets: &process.targets,
     };
-    let Some((table, query, stored)) = await_definition(&definer).await? else {
-        let text = format!(
-            "Topic {} has no values yet, so nothing was changed.",
-            args.place.topic
-        );
-        if args.reset {
-            return Err(Error::failed(text));
+    // With one table, Ctrl-C still ends the process at this point.
+    let interrupted = async {
+        match args.pattern {
+            true => cx.interrupt().received().await,
+            false => std::future::pending().await,
         }
-        return cx.out.result(
+    };
+    let (defined, stored) = tokio::select! {
+        defined = await_definition(&definer) => defined?,
+        () = interrupted => return args.until.map_or(Ok(()), |_| Err(stopped_early())),
+    };
+    let text = format!(
+        "Topic {} has no values yet, so nothing was changed.",
+        args.place.topic
+    );
+    match defined {
+        Defined::Sink(table, query) => follow(process, args, *table, *query, stored).await,
+        Defined::DryRun => Ok(()),
+        Defined::NoColumns if args.reset => Err(Error::failed(text)),
+        Defined::NoColumns => cx.out.result(
             &json!({"table": args.place.table(), "location": null}),
             text,
-        );
-    };
+        ),
+    }
+}
+
+fn stopped_early() -> Error {
+    Error::failed("stopped before the end of the topic").hint("Run the command again to continue.")
+}
+
+async fn follow(
+    process: &Process<'_>,
+    args: &Sync,
+    table: Table,
+    query: Query,
+    stored: Vec<Range<i64>>,
+) -> Result {
+    let Process { cx, cluster, .. } = *process;
     let row = if query.output.kind == Kind::Table {
         "key"
     } else {
@@ -61,13 +122,22 @@ pub(super) async fn run(cx: &Context, cluster: &Cluster, targets: Targets, args:
         query.name
     ));
     let interrupt = cx.interrupt();
-    let worker = Solo::new(cx, cluster.clone(), resources, targets, &query.name).await?;
+    let worker = Solo::new(
+        cx,
+        cluster.clone(),
+        process.resources.clone(),
+        process.targets.clone(),
+        &query.name,
+    )
+    .await?;
     let total = stored.iter().map(|it| it.end.abs_diff(it.start)).sum();
-    let progress = Progress::new(cx, total, cluster.service().errors_topic());
+    let label = args.pattern.then(|| table.name().to_owned());
+    let progress = Progress::new(cx, total, cluster.service().errors_topic(), label);
     let mut watch = Watch {
         cx,
         args,
         worker: &worker,
+        metrics: &process.metrics,
         table,
         query,
         stored,
@@ -82,16 +152,13 @@ pub(super) async fn run(cx: &Context, cluster: &Cluster, targets: Targets, args:
     let is_complete = worker.run(end).await??;
     watch.print_result()?;
     if args.until.is_some() && !is_complete {
-        return Err(Error::failed("stopped before the end of the topic")
-            .hint("Run the command again to continue."));
+        return Err(stopped_early());
     }
     Ok(())
 }
 
 /// Also returns the topic's offsets. Without `--until`, it waits for the first record.
-async fn await_definition(
-    definer: &Definer<'_>,
-) -> Result<Option<(Table, Query, Vec<Range<i64>>)>> {
+async fn await_definition(definer: &Definer<'_>) -> Result<(Defined, Vec<Range<i64>>)> {
     let name = &definer.args.place.topic;
     let mut sampled = None;
     loop {
@@ -107,13 +174,11 @@ async fn await_definition(
         let stored = stored_offsets(definer.cluster, &topic)
             .await
             .map_err(Error::failed)?;
-        if sampled.as_ref() != Some(&stored)
-            && let Some((table, query)) = definer.define().await?
-        {
-            return Ok(Some((table, query, stored)));
-        }
-        if definer.args.until.is_some() {
-            return Ok(None);
+        if sampled.as_ref() != Some(&stored) {
+            match definer.define(&topic, &stored).await? {
+                Defined::NoColumns if definer.args.until.is_none() => {}
+                defined => return Ok((defined, stored)),
+            }
         }
         if sampled.replace(stored).is_none() {
             definer
@@ -129,6 +194,7 @@ struct Watch<'a> {
     cx: &'a Context,
     args: &'a Sync,
     worker: &'a Solo,
+    metrics: &'a Metrics,
     table: Table,
     query: Query,
     /// The topic's offsets at the start.
@@ -148,7 +214,9 @@ impl Watch<'_> {
             sleep(TICK).await;
             let has_caught_up = self.worker.has_caught_up();
             let mut problem = self.worker.problem();
-            if let Some(status) = self.worker.status() {
+            let status = self.worker.status();
+            self.measure(status.as_ref());
+            if let Some(status) = status {
                 owned = Instant::now();
                 is_standby = false;
                 self.progress.update(&status);
@@ -185,9 +253,22 @@ impl Watch<'_> {
         }
     }
 
+    fn measure(&self, status: Option<&QueryStatus>) {
+        self.metrics.update(&self.args.place.topic, |it| {
+            it.state = status.map_or("standby".into(), |it| it.state.name().to_lowercase());
+            it.lag = status.and_then(|it| it.lag);
+            it.bad_records = status.and_then(|it| it.errors).or(it.bad_records);
+            it.rows = self.worker.rows_committed();
+        });
+    }
+
     fn is_complete(&mut self) -> ottla_sql_iceberg::Result<bool> {
         self.table.refresh()?;
-        let offsets = offsets_of(&self.table)?
+        let Lineage::Known(mut position) = self.table.lineage()? else {
+            return Ok(false);
+        };
+        let offsets = position
+            .offsets
             .remove(&self.args.place.topic)
             .unwrap_or_default();
         let has_all = self
@@ -204,6 +285,18 @@ impl Watch<'_> {
     fn explain(&self, failure: &str) -> Error {
         let resume = format!("run RESUME {} SKIP GAPS", self.query.name);
         let remedies = [
+            (
+                CHOOSE_A_TYPE,
+                "pass --type FIELD=TYPE with a type that holds all its values",
+            ),
+            (
+                KEEP_THE_TEXT,
+                "pass --type ROWVAL=STRING to store each value as text",
+            ),
+            (
+                "in the rows: cast it in the query",
+                "in the rows: run the command again to convert them",
+            ),
             ("add WITH (RESET=true)", "pass --reset"),
             ("replace the query WITH (RESET=true)", "pass --reset"),
             ("WITH (RESET=true)", "with --reset"),
@@ -222,8 +315,10 @@ impl Watch<'_> {
                     text.replace(sql, flag)
                 }),
         );
-        match failure.contains("cannot follow") {
-            true => error.hint("With --reset or another --table, --type FIELD=TYPE sets a type that holds all values."),
+        match failure.contains("deleted and created again") {
+            true => error.hint(
+                "If the new topic is a copy of the old one, pass its offsets with --take-over-at.",
+            ),
             false => error,
         }
     }

@@ -1,41 +1,22 @@
-//! `ottla iceberg verify`: computes a table's rows from its topic again, and compares the two.
-//!
-//! The table names the queries that have written it, so this needs neither a worker nor its state.
+//! `ottla iceberg verify`: reports the differences between a table and its topic.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use datafusion::arrow::array::{AsArray, RecordBatch};
-use datafusion::arrow::datatypes::{DataType, Field, Int32Type, Int64Type, Schema, SchemaRef};
-use indicatif::ProgressBar;
 use ottla_cli::{Context, Error, Result};
-use ottla_client::admin::TopicDescription;
 use ottla_operations::units::count;
-use ottla_sql_dialect::{Function, ROW_OFFSET, ROW_PARTITION, StreamingPlan, plan_stored};
-use ottla_sql_engine::BadRow;
-use ottla_sql_iceberg::{self as iceberg, LiveFile, Match, Table, conform, digests};
-use ottla_sql_query::{Cluster, Configs, Recipe, Replay, Resources, stored_offsets};
+use ottla_sql_dialect::ROW_PARTITION;
+use ottla_sql_iceberg::Table;
+use ottla_sql_query::Cluster;
 use ottla_sql_sink::Targets;
-use ottla_sql_sink::iceberg::{Era, TableLayout, offsets_of, table_rows};
 use serde_json::json;
 use tokio::task::block_in_place;
 
-use super::args::{Verify, resources};
-use super::comparison::{Comparison, Findings, Origin, Row, Rules, Verdict};
+use super::args::Verify;
+use super::audit::{Audit, Outcome, Scope};
+use super::comparison::Verdict;
 
-const QUERY_BYTES: usize = 512 << 20;
 /// The time in which a running sink completes the commit that this command has loaded.
 const COMMIT_TIME: Duration = Duration::from_secs(5);
-
-/// One query of the table's history.
-struct Step {
-    plan: StreamingPlan,
-    layout: TableLayout,
-    /// The offset at which it took over each partition.
-    starts: Vec<i64>,
-}
 
 pub(super) async fn run(
     cx: &Context,
@@ -44,16 +25,11 @@ pub(super) async fn run(
     args: &Verify,
 ) -> Result {
     let place = &args.place;
-    let missing = || {
-        Error::failed(format!(
-            "there is no table {} in {}",
-            place.table(),
-            place.lake
-        ))
-    };
-    let mut table = place
-        .load(targets)?
-        .ok_or_else(|| missing().hint("Pass the same --table and --catalog as to sync."))?;
+    let mut table = place.load(targets)?.ok_or_else(|| {
+        let within = place.lake.as_deref().unwrap_or("the catalog");
+        Error::failed(format!("there is no table {} in {within}", place.table()))
+            .hint("Pass the same --table and --catalog as to sync.")
+    })?;
     block_in_place(|| check_visible(&table))?;
     let topic = cluster
         .describe(&place.topic)
@@ -61,104 +37,16 @@ pub(super) async fn run(
         .map_err(Error::failed)?;
     let topic =
         topic.ok_or_else(|| Error::failed(format!("topic {} does not exist", place.topic)))?;
-    let resources = resources(QUERY_BYTES);
-    let steps = block_in_place(|| history(&table, &topic, &resources))?;
-    let last = steps
-        .last()
-        .ok_or_else(|| Error::failed(format!("no sink has committed to table {}", table.name())))?;
-    let files = block_in_place(|| LiveFile::all(&mut table)).map_err(Error::failed)?;
-    let rows: u64 = files.iter().map(LiveFile::rows).sum();
-    let stored = stored_offsets(cluster, &topic)
-        .await
-        .map_err(Error::failed)?;
-    let offsets = size(&stored);
-    let mut reader = Reader {
-        cluster,
-        resources: &resources,
-        schema: table.schema(),
-        keys: last.layout.key_schema(&table.schema()),
-        comparison: Comparison::new(rows + offsets)
-            .map_err(temporary_failure)
-            .map_err(Error::failed)?,
-        // Each row counts when it is read, and when it is compared.
-        bar: cx.out.progress("Verifying", Some(2 * (rows + offsets))),
-        bad_records: 0,
-        last_bad: BTreeMap::new(),
-        ends: offsets_of(&table)
-            .map_err(Error::failed)?
-            .remove(&topic.name)
-            .unwrap_or_default(),
+    let audit = Audit::new(cx, cluster, &mut table, &topic).await?;
+    audit.check_no_gap()?;
+    let scope = Scope {
+        requires_end: args.until.is_some(),
+        limit: args.limit,
     };
-    check_no_gap(&topic.name, &stored, &reader.ends)?;
-    // The snapshot can expire, so the table goes first.
-    block_in_place(|| reader.read_table(&table, &files)).map_err(Error::failed)?;
-
-    compare(cx, args, &topic, &steps, reader).await
-}
-
-async fn compare(
-    cx: &Context,
-    args: &Verify,
-    topic: &TopicDescription,
-    steps: &[Step],
-    mut reader: Reader<'_>,
-) -> Result {
-    let stored = stored_offsets(reader.cluster, topic)
-        .await
-        .map_err(Error::failed)?;
-    let configs = Configs::of(reader.cluster, &topic.name)
-        .await
-        .map_err(Error::failed)?;
-    let topic_ends: Vec<i64> = stored.iter().map(|it| it.end).collect();
-    let ends = if args.until.is_some() {
-        topic_ends.clone()
-    } else {
-        reader.ends.clone()
-    };
-    let newer = between(&stored, &ends, &topic_ends);
-    for (index, step) in steps.iter().enumerate() {
-        let next = steps.get(index + 1);
-        let ranges = between(&stored, &step.starts, next.map_or(&ends, |it| &it.starts));
-        reader.read_topic(&step.plan, &ranges, false).await?;
-        if next.is_none() && reader.keys.is_some() && configs.has_policy("compact") {
-            reader.read_topic(&step.plan, &newer, true).await?;
-        }
-    }
-    let rules = Rules {
-        is_keyed: reader.keys.is_some(),
-        is_compacted: configs.has_policy("compact"),
-        explodes: steps.iter().any(|it| it.plan.explodes()),
-        starts: stored.iter().map(|it| it.start).collect(),
-        ends: reader.ends,
-        last_bad: reader.last_bad,
-    };
-    let findings = reader
-        .comparison
-        .finish(&rules, args.limit, |rows| reader.bar.inc(rows));
-    let findings = findings.map_err(temporary_failure).map_err(Error::failed)?;
-    reader.bar.finish_and_clear();
-    print(cx, args, &findings, reader.bad_records, size(&newer))
-}
-
-/// Fails if the table can no longer get its next records.
-fn check_no_gap(topic: &str, stored: &[Range<i64>], ends: &[i64]) -> Result {
-    for (partition, stored) in stored.iter().enumerate() {
-        let end = ends.get(partition).copied().unwrap_or(0);
-        if end < stored.start {
-            let last = stored.start - 1;
-            let why = format!(
-                "the table lacks the offsets {end} to {last} of {topic}-{partition}, which are deleted"
-            );
-            return Err(Error::failed(why).hint("To accept the loss, run sync with --skip-gaps."));
-        }
-    }
-    Ok(())
-}
-
-fn temporary_failure(why: std::io::Error) -> iceberg::Error {
-    iceberg::Error::Invalid(format!(
-        "cannot use a temporary file: {why}: set TMPDIR to a larger disk"
-    ))
+    let outcome = audit.run(&mut table, scope).await?;
+    let is_ok = print_summary(cx, args, &outcome)?;
+    print_details(cx, &place.topic, &outcome)?;
+    if is_ok { Ok(()) } else { Err(Error::silent()) }
 }
 
 fn check_visible(table: &Table) -> Result {
@@ -176,186 +64,13 @@ fn check_visible(table: &Table) -> Result {
     Ok(())
 }
 
-fn history(table: &Table, topic: &TopicDescription, resources: &Resources) -> Result<Vec<Step>> {
-    let name = table.name();
-    let mut steps = Vec::new();
-    for mut era in Era::all(table).map_err(Error::failed)? {
-        let recipe = serde_json::from_value(era.query);
-        let Recipe { query, topic_ids } =
-            recipe.map_err(|why| Error::failed(why).within("cannot read the table's query"))?;
-        let plan = plan_stored(&resources.state().map_err(Error::failed)?, &query)
-            .map_err(Error::failed)?;
-        if plan.combines_rows() || query.functions.iter().any(Function::is_python) {
-            return Err(Error::usage(format!(
-                "cannot verify table {name}, because its query has a join, an aggregate or a Python function"
-            )));
-        }
-        let source = &query.sources[0].topic;
-        if *source != topic.name {
-            return Err(Error::failed(format!(
-                "table {name} has the records of topic {source}"
-            )));
-        } else if topic_ids.get(source) != Some(&topic.id) {
-            return Err(Error::failed(format!(
-                "table {name} has records of another topic named {source}: that one was deleted, or is in another cluster"
-            )).hint("Select that cluster, or write the table again with sync --reset."));
-        }
-        let layout = TableLayout::new(&plan, &Default::default()).map_err(Error::failed)?;
-        if !layout.table.fits(table) {
-            return Err(Error::failed(format!(
-                "a column of table {name} was dropped or renamed"
-            )));
-        }
-        let first = query.start_offsets.get(source).map(|it| it.offsets.clone());
-        let starts = era.start.remove(source).or(first).unwrap_or_default();
-        steps.push(Step {
-            plan,
-            layout,
-            starts,
-        });
-    }
-    Ok(steps)
-}
-
-/// The stored offsets from `starts` to `ends`. Both lack the partitions that were added later.
-fn between(stored: &[Range<i64>], starts: &[i64], ends: &[i64]) -> Vec<Range<i64>> {
-    let ranges = stored.iter().enumerate().map(|(partition, stored)| {
-        let within = |offsets: &[i64]| {
-            offsets
-                .get(partition)
-                .map_or(0, |it| *it)
-                .clamp(stored.start, stored.end)
-        };
-        within(starts)..within(ends)
-    });
-    ranges.collect()
-}
-
-fn size(ranges: &[Range<i64>]) -> u64 {
-    ranges
-        .iter()
-        .map(|it| (it.end - it.start).max(0).unsigned_abs())
-        .sum()
-}
-
-/// Feeds both sides into the comparison.
-struct Reader<'a> {
-    cluster: &'a Cluster,
-    resources: &'a Resources,
-    schema: SchemaRef,
-    keys: Option<SchemaRef>,
-    comparison: Comparison,
-    bar: ProgressBar,
-    bad_records: u64,
-    last_bad: BTreeMap<i32, i64>,
-    /// The offsets up to which the sink has read.
-    ends: Vec<i64>,
-}
-
-impl Reader<'_> {
-    fn read_table(&mut self, table: &Table, files: &[LiveFile]) -> iceberg::Result {
-        let schema = self.schema.clone();
-        for file in files {
-            file.read(table, &schema, &mut |rows, _| {
-                self.bar.inc(rows.num_rows() as u64);
-                self.add(&rows, |_| Origin::Table)
-            })?;
-        }
-        Ok(())
-    }
-
-    async fn read_topic(
-        &mut self,
-        plan: &StreamingPlan,
-        ranges: &[Range<i64>],
-        is_newer: bool,
-    ) -> Result {
-        let mut replay =
-            Replay::new(self.cluster, self.resources, plan, ranges).map_err(Error::failed)?;
-        let end = self.bar.position() + replay.remaining();
-        let is_keyed = self.keys.is_some();
-        // A tombstone has no value for a required column.
-        let columns = self
-            .schema
-            .fields()
-            .iter()
-            .map(|it| it.as_ref().clone().with_nullable(true));
-        let schema = Arc::new(Schema::new(columns.collect::<Vec<_>>()));
-        while let Some(outputs) = replay.next().await.map_err(Error::failed)? {
-            self.bar.set_position(end - replay.remaining());
-            for results in outputs.iter().flat_map(|it| &it.rows) {
-                let (rows, tombstones) = table_rows(results).map_err(Error::failed)?;
-                let rows = conform(&rows, &schema, Match::ByName).map_err(Error::failed)?;
-                let origin = |row| match is_keyed && tombstones.value(row) {
-                    _ if is_newer => Origin::Newer,
-                    true => Origin::Tombstone,
-                    false => Origin::Topic,
-                };
-                self.add(&rows, origin).map_err(Error::failed)?;
-            }
-            for row in outputs.iter().flat_map(|it| &it.bad_rows) {
-                self.add_bad(row, is_newer)
-                    .map_err(temporary_failure)
-                    .map_err(Error::failed)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Only the sink can declare a record bad. One that it has not passed may have stopped it.
-    fn add_bad(&mut self, row: &BadRow, is_newer: bool) -> std::io::Result<()> {
-        let position = row.position.expect("each row stems from one record");
-        let partition = position.id.partition;
-        let offset = position.offset;
-        let last = self.last_bad.entry(partition).or_default();
-        *last = offset.max(*last);
-        if Some(&offset) < self.ends.get(partition as usize) {
-            self.bad_records += 1;
-        } else if !is_newer {
-            let identity = (i128::from(partition) << 64 | i128::from(offset)).to_le_bytes();
-            self.comparison.add(&Row {
-                identity,
-                content: [0; 8],
-                partition,
-                offset,
-                origin: Origin::Topic,
-            })?;
-        }
-        Ok(())
-    }
-
-    fn add(&mut self, rows: &RecordBatch, origin: impl Fn(usize) -> Origin) -> iceberg::Result {
-        let position = Arc::new(Schema::new(vec![
-            Field::new(ROW_PARTITION, DataType::Int32, true),
-            Field::new(ROW_OFFSET, DataType::Int64, true),
-        ]));
-        let identities = conform(rows, self.keys.as_ref().unwrap_or(&position), Match::ByName)?;
-        let identities = digests(identities.columns())?;
-        let contents = digests(rows.columns())?;
-        let positions = conform(rows, &position, Match::ByName)?;
-        let partitions = positions.column(0).as_primitive::<Int32Type>();
-        let offsets = positions.column(1).as_primitive::<Int64Type>();
-        for (index, (partition, offset)) in partitions.iter().zip(offsets).enumerate() {
-            let row = Row {
-                identity: identities[index],
-                content: *contents[index].first_chunk().expect("a digest is longer"),
-                partition: partition.unwrap_or(-1),
-                offset: offset.unwrap_or(-1),
-                origin: origin(index),
-            };
-            self.comparison.add(&row).map_err(temporary_failure)?;
-        }
-        Ok(())
-    }
-}
-
-fn print(
-    cx: &Context,
-    args: &Verify,
-    findings: &Findings,
-    bad_records: u64,
-    newer_offsets: u64,
-) -> Result {
+/// Returns whether the table passes.
+fn print_summary(cx: &Context, args: &Verify, outcome: &Outcome) -> Result<bool> {
+    let Outcome {
+        findings,
+        bad_records,
+        newer_offsets,
+    } = outcome;
     let table = args.place.table();
     let topic = &args.place.topic;
     let problems = [
@@ -363,28 +78,55 @@ fn print(
         Verdict::Duplicate,
         Verdict::Different,
         Verdict::Unexpected,
+        Verdict::Placeholder,
     ];
-    let [missing, duplicate, different, unexpected] = problems.map(|it| findings.count(it));
-    let is_ok = missing + duplicate + different + unexpected == 0;
+    let [missing, duplicate, different, unexpected, placeholders] =
+        problems.map(|it| findings.count(it));
+    let is_equal = missing + duplicate + different + unexpected == 0;
+    let is_ok = is_equal && placeholders == 0 && (*bad_records == 0 || args.allow_bad_records);
     let equal = findings.count(Verdict::Equal);
-    let unverifiable = findings.count(Verdict::Unverifiable);
     let result = json!({
         "ok": is_ok, "equal": equal, "missing": missing, "duplicate": duplicate,
-        "different": different, "unexpected": unexpected, "unverifiable": unverifiable,
+        "different": different, "unexpected": unexpected, "placeholders": placeholders,
+        "unverifiable": findings.count(Verdict::Unverifiable),
         "bad_records": bad_records, "newer_offsets": newer_offsets,
         "differences": findings.differences,
     });
-    let summary = match is_ok {
-        true => format!(
-            "OK: table {table} equals topic {topic} in {}.",
-            count(equal, "row")
-        ),
-        false => format!(
+    let rows = count(equal, "row");
+    let summary = if !is_equal {
+        format!(
             "FAILED: table {table} has {missing} missing, {duplicate} duplicate, {different} \
              different and {unexpected} unexpected rows, and {equal} that equal topic {topic}."
-        ),
+        )
+    } else if 0 < placeholders {
+        format!(
+            "FAILED: table {table} has Debezium's placeholder instead of a value in {}.",
+            count(placeholders, "row")
+        )
+    } else if 0 < *bad_records {
+        let lacking = count(*bad_records, "bad record");
+        let advice = if is_ok {
+            ""
+        } else {
+            " To accept that, pass --allow-bad-records."
+        };
+        format!(
+            "INCOMPLETE: table {table} equals topic {topic} in {rows}, but lacks {lacking}.{advice}"
+        )
+    } else {
+        format!("OK: table {table} equals topic {topic} in {rows}.")
     };
     cx.out.result(&result, summary)?;
+    Ok(is_ok)
+}
+
+fn print_details(cx: &Context, topic: &str, outcome: &Outcome) -> Result {
+    let Outcome {
+        ref findings,
+        bad_records,
+        newer_offsets,
+    } = *outcome;
+    let unverifiable = findings.count(Verdict::Unverifiable);
     for it in &findings.differences {
         let problem = format!("{:?}", it.problem).to_lowercase();
         match it.partition {
@@ -415,5 +157,5 @@ fn print(
                 .line(format!("Not compared: {}, {reason}.", count(number, noun)))?;
         }
     }
-    if is_ok { Ok(()) } else { Err(Error::silent()) }
+    Ok(())
 }

@@ -28,7 +28,8 @@ impl Solo {
         targets: Targets,
         query: &str,
     ) -> Result<Solo> {
-        let created = topics::ensure_shared(&cluster).await;
+        // The error topic has the only lasting copy of the records that a table lacks.
+        let created = topics::ensure_shared_with(&cluster, &[("retention.ms", "-1")]).await;
         created.map_err(Error::failed)?.iter().for_each(log::warn);
         Ok(Solo(Arc::new(Worker {
             name: format!("{}-{}", host_name(), std::process::id()),

@@ -21,11 +21,19 @@ pub(crate) const TOMBSTONE_RETENTION: Duration = Duration::from_hours(24);
 
 /// Creates or checks the topics that all queries write to, and returns warnings.
 pub(crate) async fn ensure_shared(cluster: &Cluster) -> ottla_sql_query::Result<Vec<String>> {
+    ensure_shared_with(cluster, &[]).await
+}
+
+/// The same, with further configs for a new error topic.
+pub(crate) async fn ensure_shared_with(
+    cluster: &Cluster,
+    defaults: &[(&str, &str)],
+) -> ottla_sql_query::Result<Vec<String>> {
     let errors = InternalTopic {
         name: cluster.service().errors_topic(),
         // Compaction would keep only the last bad record of each query.
         required: &[("cleanup.policy", "delete")],
-        defaults: &[],
+        defaults,
     };
     let catalog = cluster.service().catalog_topic();
     let errors = errors.ensure(cluster, &[&catalog]).await?;

@@ -63,7 +63,7 @@ def test_sync_backfills_continues_and_prints_a_working_query(server, service, la
     assert readers.values(lake.table, "id", where=second_day) == [(it,) for it in range(1, 60, 3)]
 
     append(server, lake.topic, events(range(60, 70)), 2)
-    assert lake.verify() == {"equal": 60, "bad_records": 1, "newer_offsets": 10}
+    assert lake.verify(code=1) == lake.verify("--allow-bad-records") == {"equal": 60, "bad_records": 1, "newer_offsets": 10}
     assert lake.verify("--until", "end", code=1)["missing"] == 10
     assert lake.sync("--partition-by", "bucket(4, id)")["rows"] == 70
     assert readers.values(lake.table, "id", where="id IN (5, 65)") == [(5,), (65,)]
@@ -80,7 +80,7 @@ def test_table_follows_json_and_stops_at_a_conflict(server, lake, readers):
         for count, value in enumerate(values, 1):
             append(server, lake.topic, [value])
             lake.await_offsets(count)
-        append(server, lake.topic, [{"id": 4, "place": {"zip": 1.5}, "items": []}, {"id": 5}])
+        append(server, lake.topic, [{"id": 4, "place": {"zip": "1.5"}, "items": []}, {"id": 5}])
         assert process.wait(60) == 1
     assert "offset 3" in lake.log.read_text() and "zip" in lake.log.read_text()
     assert readers.values(lake.table, "ROWKEY", "note", "place", "items") == [
@@ -89,8 +89,7 @@ def test_table_follows_json_and_stops_at_a_conflict(server, lake, readers):
         (None, None, None, [{"a": None, "b": True}])]
     assert lake.verify("--until", "end", code=1)["missing"] == 2
     assert lake.sync("--on-type-conflict", "log")["rows"] == 4
-    assert lake.verify() == {"equal": 4, "bad_records": 1}
-    assert "--reset" in lake.sync("--type", "place.zip=STRING", code=2)
+    assert lake.verify(code=1) == {"equal": 4, "bad_records": 1}
     lake.sync("--type", "place.zip=STRING", "--reset")
     assert readers.values(lake.table, "id", where="place.zip = '1.5'") == [(4,)]
     assert lake.verify() == {"equal": 5}
@@ -174,16 +173,13 @@ def test_protobuf_key_and_open_json_schema_lose_no_field(server, service, name, 
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize(("change", "error"), [
-    ("table.manage_snapshots().rollback_to_snapshot(table.current_snapshot().parent_snapshot_id).commit()", "was rolled back"),
-    ("table.update_schema().rename_column('ROWKEY', 'k').commit()", "renamed or dropped")], ids=["rollback", "rename"])
-def test_sync_stops_at_a_harmful_commit_and_a_reset_keeps_its_flags(server, lake, readers, change, error):
-    fill(server, lake.topic, [record({"price": it}, "k") for it in ("1.5", "2.5")])
-    lake.sync("--mode", "upsert", "--type", "price=DOUBLE")
-    change_with_pyiceberg(readers, lake.table, change)
-    assert error in lake.sync(code=1)
-    lake.sync("--reset")
-    assert readers.values(lake.table, "ROWKEY", "price") == [("k", 2.5)]
+def test_sync_stops_at_a_dropped_key_and_a_reset_keeps_its_flags(server, lake, readers):
+    fill(server, lake.topic, [record({"price": it, "secret": 1}, "k") for it in ("1.5", "2.5")])
+    lake.sync("--mode", "upsert", "--type", "price=DOUBLE", "--columns", "price")
+    readers.change(lake.table, "table.update_schema().delete_column('ROWKEY').commit()")
+    assert "ROWKEY was dropped" in lake.sync(code=2)
+    lake.sync("--reset", "--yes")
+    assert [list(it.items())[:-3] for it in readers.rows(lake.table)] == [[("price", 2.5), ("ROWKEY", "k")]]
 
 
 def test_sync_applies_deletions_whose_tombstones_it_has_missed(server, service, lake, readers):
@@ -231,35 +227,11 @@ def test_sink_writes_all_types_and_aggregates(server, service, lake, readers):
     assert "must include the key" in worker.http.error(create.format("", "count(*) AS n", "GROUP BY small"))
 
 
-def change_with_pyiceberg(readers, table, code):
-    """Runs code on `table`, and stores each commit as the next version."""
-    readers.run("""
-        from pathlib import Path
-        from pyiceberg.catalog.noop import NoopCatalog
-        from pyiceberg.table import CommitTableResponse, Table
-        from pyiceberg.table.update import update_table_metadata
-
-        class Files(NoopCatalog):
-            def commit_table(self, table, requirements, updates):
-                metadata = update_table_metadata(table.metadata, updates)
-                hint = Path(location, "metadata", "version-hint.text")
-                version = int(hint.read_text()) + 1
-                file = hint.with_name(f"v{version}.metadata.json")
-                file.write_text(metadata.model_dump_json())
-                hint.write_text(str(version))
-                return CommitTableResponse(metadata=metadata, metadata_location=str(file))
-
-        loaded = StaticTable.from_metadata(location)
-        table = Table(("default", "t"), loaded.metadata, loaded.metadata_location, loaded.io, Files("files"))
-    """, location=str(table))
-    readers.run(code)
-
-
 @pytest.mark.parametrize("mode", ["append", "upsert"])
 def test_verify_lists_the_rows_that_another_engine_has_changed(server, lake, readers, mode):
     fill(server, lake.topic, [record({"id": it, "n": 0}, str(it)) for it in range(20)])
     lake.sync("--mode", mode, "--partition-by", "none")
-    change_with_pyiceberg(readers, lake.table, """
+    readers.change(lake.table, """
         old = table.scan().to_arrow()
         new = sorted(old.to_pylist(), key=lambda row: row["id"])
         new[5]["n"] = 1

@@ -1,14 +1,19 @@
 """`ottla iceberg` with Iceberg's own REST catalog, Spark, an S3 server and Apache Kafka."""
 
+import hashlib
+import hmac
 import json
+import re
 from pathlib import Path
 from urllib.error import HTTPError
-from urllib.request import urlopen
+from urllib.parse import quote
+from urllib.request import Request, urlopen
 
 import pytest
 from brokers import Apache, wait_until
 from iceberg_engines import Proxy, rest_catalog, spark_session
 from lakes import Lake, Readers
+from mock_s3 import MockS3
 from sql import Sql, append, fill, record
 from sql_workers import BROKER_SETTINGS
 from stores import KEY_ID, SECRET, SeaweedFs
@@ -203,6 +208,120 @@ def test_sync_logs_in_again_when_its_token_expires(broker, sql, name, catalog, p
     assert "s3cret" not in error + lake.log.read_text()
     tokens.append("Bearer s3cret")
     orders.check(lake, readers)
+
+
+def test_renamed_table_continues_in_the_place_that_its_catalog_chose(broker, sql, name, catalog, proxy, readers):
+    def intercept(request):
+        """Polaris rejects a location outside that of the namespace."""
+        if b'"location"' in request.body:
+            return 403, {"error": {"message": "Invalid locations", "type": "ForbiddenException", "code": 403}}
+        return request.forward()
+
+    proxy.intercept = intercept
+    orders = Orders(broker, name, "upsert")
+    lake = RestLake(sql, name, catalog, proxy)
+    orders.put(range(5))
+    assert "which is outside" in lake.sync(code=1)
+    lake.arguments[1] = warehouse = Path(lake.metadata()["location"]).parents[2]
+    lake.sync()
+    old, new = ({"namespace": ["shop", "eu"], "name": lake.table.name + it} for it in ("", "_renamed"))
+    rename = Request(f"{catalog}/v1/tables/rename", json.dumps({"source": old, "destination": new}).encode(), {"Content-Type": "application/json"})
+    urlopen(rename, timeout=60).close()
+    assert "is not empty" in lake.sync(code=1)
+    lake.arguments = [name, warehouse, "--catalog", proxy.url, "--table", f"{lake.name}_renamed"]
+    lake.url += "_renamed"
+    orders.put([1, 5])
+    lake.sync()
+    orders.check(lake, readers)
+
+
+def has_signature(request, secret, scope):
+    """Follows "Create a signed AWS API request" in the guide to IAM."""
+    found = re.fullmatch(rf"AWS4-HMAC-SHA256 Credential=id/(\d+/{scope}/aws4_request), ?SignedHeaders=(\S+), ?Signature=(\w+)",
+                         request.headers["Authorization"])
+    scope, names, signature = found.groups()
+    path, _, query = request.path.partition("?")
+    headers = "".join(f"{it}:{request.headers[it]}\n" for it in names.split(";"))
+    canonical = "\n".join([request.command, quote(path), query, headers, names, hashlib.sha256(request.body).hexdigest()])
+    key = f"AWS4{secret}".encode()
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    text = "\n".join(["AWS4-HMAC-SHA256", request.headers["X-Amz-Date"], scope, hashlib.sha256(canonical.encode()).hexdigest()])
+    return {"host", "x-amz-security-token"} <= set(names.split(";")) and hmac.digest(key, text.encode(), "sha256").hex() == signature
+
+
+@pytest.fixture
+def store():
+    with MockS3() as started:
+        yield started
+
+
+def forward_with_s3(request):
+    """The catalog keeps its own files in a directory, which the client takes for a bucket."""
+    request.body = request.body.replace(b"s3://bucket/", b"/")
+    status, body = request.forward()
+    return status, json.loads(re.sub('"(file:)?/(?=\\w)', '"s3://bucket/', json.dumps(body)))
+
+
+def test_s3_tables_gets_signed_requests_and_no_listing_or_deletion(broker, sql, name, catalog, proxy, store):
+    def intercept(request):
+        if not has_signature(request, "secret", "eu-west-1/s3tables"):
+            return 403, {"message": "The signature does not match.\nThe canonical request has the token hunter2."}
+        if request.path == f"/v1/config?warehouse={prefix}":
+            return 200, {**request.forward()[1], "defaults": {"prefix": prefix}}
+        assert b'"location"' not in request.body
+        request.path = "/v1" + request.path.removeprefix(f"/v1/{prefix}")
+        return forward_with_s3(request)
+
+    arn = "arn:aws:s3tables:eu-west-1:1:bucket/b"
+    prefix = quote(arn, safe="")
+    requests = []
+    store.hook = lambda method, key: requests.append((method, bool(key)))
+    proxy.intercept = intercept
+    orders = Orders(broker, name, "upsert")
+    lake = RestLake(sql, name, catalog, proxy)
+    del lake.arguments[1]
+    sql.env["OTTLA_CATALOG_OPTIONS"] = f"warehouse={arn},signing-name=s3tables,signing-region=eu-west-1"
+    sql.env["OTTLA_STORE_OPTIONS"] = f"{store.options},session_token=hunter2"
+    for keys in (range(9), [1]):
+        orders.put(keys)
+        lake.sync()
+    assert lake.verify() == {"equal": 9}
+    assert set(requests) == {("GET", True), ("PUT", True)}
+    sql.env["OTTLA_STORE_OPTIONS"] += ",secret_access_key=wrong"
+    error = lake.verify(code=1)
+    assert "The signature does not match" in error and "hunter2" not in error
+
+
+def test_sync_renews_vended_credentials_over_https(broker, sql, name, catalog, store, authority, tmp_path):
+    def intercept(request):
+        is_commit = request.command == "POST" and "/tables/" in request.path
+        if request.headers["Authorization"] != f"Bearer {'own' if is_commit else token.read_text()}":
+            return 401, {}
+        status, body = forward_with_s3(request)
+        if "metadata" in body and request.headers["X-Iceberg-Access-Delegation"] == "vended-credentials":
+            keys = {"s3.access-key-id": min(store.key_ids), "s3.secret-access-key": "secret", "s3.session-token": "t=="}
+            body |= {"config": {"token": "own"}, "storage-credentials": [{"prefix": body["metadata"]["location"], "config": keys}]}
+        return status, body
+
+    token = tmp_path / "token"
+    token.write_text("first")
+    orders = Orders(broker, name, "upsert")
+    sql.env |= {"OTTLA_CATALOG_OPTIONS": f"token-file={token}", "OTTLA_STORE_OPTIONS": store.anonymous_options}
+    with Proxy(catalog, authority.issue("catalog")) as proxy:
+        proxy.intercept = intercept
+        lake = RestLake(sql, name, catalog, proxy)
+        del lake.arguments[1]
+        assert "UnknownIssuer" in lake.verify(code=1)
+        sql.env["SSL_CERT_FILE"] = str(authority.certificate)
+        with lake.following("--property", "ottla.maintenance=false"):
+            for turn in range(3):
+                store.key_ids = {f"key{turn}"}
+                orders.put([0, turn + 1])
+                lake.await_offsets(orders.count)
+        assert "will recover" not in lake.log.read_text()
+        token.write_text("second")
+        assert lake.verify() == {"equal": 4}
 
 
 @pytest.mark.parametrize("mode", MODES)

@@ -179,6 +179,7 @@ impl Properties {
             },
         )?;
         Ok(Iceberg {
+            succeeds: None,
             partitioned_by: self.text("PARTITIONED_BY")?,
             properties: properties.unwrap_or_default(),
             logs_conflicts: self.choice("ON_TYPE_CONFLICT", ["fail", "log"])?,

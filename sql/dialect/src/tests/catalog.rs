@@ -203,7 +203,7 @@ fn only_an_iceberg_sink_needs_version_3() {
 #[test]
 fn only_a_change_of_a_later_release_stops_readers() {
     let error = |record: &str| Change::decode(record.as_bytes()).unwrap_err().message;
-    let later = r#"{"version":4,"change":{"rename":{}}}"#;
+    let later = r#"{"version":5,"change":{"rename":{}}}"#;
     assert!(error(later).ends_with("upgrade ottla-sql"));
     assert!(Change::is_of_later_release(later.as_bytes()));
     for record in [

@@ -8,6 +8,7 @@ use ottla_schema_client::{Dependency, Format, Schema, Value};
 use ottla_sql_dialect::SqlType;
 use serde_json::json;
 
+use super::logical::Logical;
 use super::shape::{
     Expansion, Field, FieldDefault, Presence, Record, Shape, UNSIZED_DECIMAL, simple_name,
 };
@@ -17,11 +18,12 @@ use crate::error::{Error, Result};
 /// that moves here can keep its subject.
 const RECORD_NAME: &str = "io.confluent.ksql.avro_schemas.KsqlDataSourceSchema";
 
-pub fn shape(schema: &Schema) -> Result<Shape> {
+pub fn shape(schema: &Schema, has_connect_types: bool) -> Result<Shape> {
     let text = schema.formatted("resolved").unwrap_or_default();
     let root = Value::from_json(text.as_bytes()).map_err(Error::new)?;
     let mut converter = Converter {
         text: text.into(),
+        has_connect_types,
         ..Converter::default()
     };
     converter.collect(&root, "");
@@ -52,6 +54,7 @@ struct Converter<'a> {
     /// The named types, by their full names.
     definitions: HashMap<String, &'a Value>,
     expansion: Expansion,
+    has_connect_types: bool,
 }
 
 impl<'a> Converter<'a> {
@@ -88,7 +91,9 @@ impl<'a> Converter<'a> {
         } else {
             namespace_of(&name)
         };
-        if let Some(shape) = scalar(of) {
+        if let Some(logical) = self.logical(of) {
+            return Shape::Logical(logical);
+        } else if let Some(shape) = scalar(of) {
             return shape;
         } else if kind(of) == Some("enum") {
             return Shape::Enum(name, Arc::default());
@@ -112,6 +117,12 @@ impl<'a> Converter<'a> {
         };
         self.expansion.leave();
         shape
+    }
+
+    /// Converters give Connect's own types a `logicalType` too, which Avro has applied already.
+    fn logical(&self, of: &Value) -> Option<Logical> {
+        let applies = self.has_connect_types && of.get("logicalType").is_none();
+        Logical::named(string(of, "connect.name").filter(|_| applies)?)
     }
 
     fn field(&mut self, of: &'a Value, namespace: &str) -> Field {

@@ -20,7 +20,7 @@ pub fn format_of(schema: &Schema) -> Format {
 /// The shape of a schema's records. `message` selects a Protobuf message other than the first.
 pub fn shape_of(schemas: &Schemas, schema: &Shared, message: Option<&str>) -> Result<Shape> {
     Ok(match schema.format() {
-        Language::Avro => avro::shape(schema)?,
+        Language::Avro => avro::shape(schema, schemas.has_connect_types)?,
         Language::Protobuf => schema
             .descriptor(message)
             .map_or(Shape::Any, protobuf::shape),

@@ -3,12 +3,15 @@
 //! `avro`, `protobuf` and `json_schema` convert schemas to a `shape`, and `choose` finds or
 //! generates the schema for writing. Records pass through the schema client's `Value`, which `read`
 //! and `write` convert. `resolve` and `identity` decide which of a record's fields fills a column.
+//! `logical` and `connect_json` add the types of Kafka Connect.
 
 mod avro;
 mod choose;
+pub mod connect_json;
 mod identity;
 mod json_schema;
 mod language;
+mod logical;
 mod proto_file;
 mod protobuf;
 mod read;
@@ -20,6 +23,7 @@ mod write;
 
 pub use self::choose::{definition, writer};
 pub use self::language::{format_of, shape_of};
+pub use self::logical::VARIABLE_DECIMAL;
 pub use self::protobuf::{messages, outermost};
 pub use self::read::Reader;
 pub use self::resolve::unread_fields;

@@ -52,7 +52,7 @@ impl Reader {
         }
         Ok(Reader {
             planner: Planner {
-                schemas: schemas.clone(),
+                schemas: schemas.with_connect_types(layout.schema.has_connect_types),
                 layout: layout.clone(),
                 history: History::new(&layout.subject),
             },

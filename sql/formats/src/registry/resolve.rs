@@ -10,6 +10,7 @@ use ottla_sql_dialect::SqlType;
 
 use super::avro;
 use super::identity::Versions;
+use super::logical::Logical;
 use super::shape::{Field, Record, Shape, simple_name};
 use crate::layout::find_name;
 
@@ -34,6 +35,8 @@ pub enum Plan {
     },
     /// An Avro time that was a plain number, or the reverse, with the nanoseconds in its unit.
     Ticks(u32),
+    /// A value of a type of Kafka Connect or Debezium.
+    Logical(Logical),
     /// A repeated Protobuf field that was a single one.
     Last(Box<Plan>),
     /// The reverse.
@@ -181,6 +184,7 @@ impl Resolver {
     fn single(&mut self, column: &SqlType, writer: &Shape, known: &Known<'_>) -> Plan {
         match (column, writer) {
             (_, Shape::Any) => Plan::Coerce,
+            (_, Shape::Logical(logical)) => Plan::Logical(*logical),
             (SqlType::Struct(fields), Shape::Record(record)) => self.record(fields, record, known),
             (SqlType::Array(column), Shape::Array(writer))
             | (SqlType::Map(_, column), Shape::Map(writer)) => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_sql_dialect::SqlType;
 
+use super::logical::Logical;
 use crate::error::{Converted, Invalid};
 use crate::layout::{find_name, is_nested};
 
@@ -25,6 +26,8 @@ pub enum Shape {
         unit_ns: u32,
         is_local: bool,
     },
+    /// A type that Kafka Connect or Debezium defines.
+    Logical(Logical),
     /// An enum's full name and, in Protobuf, the numbers and names of its values.
     Enum(String, Arc<[(i32, String)]>),
     Array(Box<Shape>),
@@ -126,6 +129,7 @@ impl Shape {
     pub fn sql_type(&self) -> SqlType {
         match self {
             Shape::Scalar(sql_type) | Shape::Ticks { sql_type, .. } => sql_type.clone(),
+            Shape::Logical(logical) => logical.sql_type(),
             Shape::Array(element) => SqlType::Array(element.sql_type().into()),
             Shape::Map(value) => SqlType::Map(SqlType::String.into(), value.sql_type().into()),
             Shape::Record(_) | Shape::Union(_) if !self.fields().is_empty() => {

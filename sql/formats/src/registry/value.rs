@@ -48,6 +48,9 @@ pub fn push(value: &Value, plan: &Plan, builder: &mut Builder) -> Converted {
             let converted = ticks(inner, (*unit_ns).into(), values);
             return push(converted.as_ref().unwrap_or(inner), &Plan::Coerce, builder);
         }
+        (_, _, Plan::Logical(logical)) => {
+            return push(&logical.convert(inner)?, &Plan::Coerce, builder);
+        }
         (_, Value::Array(items), Plan::Last(plan)) => {
             return push(items.last().unwrap_or(&Value::Null), plan, builder);
         }

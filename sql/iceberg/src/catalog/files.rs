@@ -87,7 +87,7 @@ pub(super) fn load(storage: &Storage, name: &str) -> Result<Option<Version>> {
             metadata.location
         )));
     }
-    Ok(Some(Version { location, metadata }))
+    Ok(Some(Version::new(location, metadata)))
 }
 
 pub(super) fn create(storage: &Storage, metadata: Metadata) -> Result<Version> {
@@ -116,6 +116,7 @@ pub(super) fn commit(
     for update in updates {
         update.apply(&mut metadata);
     }
+    metadata.remove_unused_schemas();
     let retained = Settings::of(&metadata.properties)?.previous_versions;
     let excess = metadata.metadata_log.len().saturating_sub(retained);
     metadata.metadata_log.drain(..excess);
@@ -132,7 +133,7 @@ fn write(storage: &Storage, number: u64, metadata: Metadata) -> Result<Version> 
             "another writer has committed after {location}"
         )));
     }
-    Ok(Version { location, metadata })
+    Ok(Version::new(location, metadata))
 }
 
 pub(super) fn is_visible(storage: &Storage, version: &Version) -> Result<bool> {

@@ -7,19 +7,27 @@ use std::time::Duration;
 use ottla_oauth::HttpSettings;
 use ottla_oauth::client::{agent, describe, read_limited};
 use ottla_pki::ClientKeys;
+use ottla_store::AwsSigner;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use ureq::Agent;
-use ureq::http::Uri;
+use ureq::http::{Request, Uri};
 
 use crate::error::{Error, Result};
 
-const OPTIONS: [&str; 5] = [
+const OPTIONS: [&str; 12] = [
     "warehouse",
+    "prefix",
     "token",
+    "token-file",
     "credential",
     "oauth2-server-uri",
     "scope",
+    "audience",
+    "resource",
+    "signing-name",
+    "signing-region",
+    "vended-credentials",
 ];
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 const MAX_MESSAGE_CHARS: usize = 500;
@@ -33,6 +41,7 @@ pub(super) struct Http {
     pub url: String,
     options: BTreeMap<String, String>,
     agent: Agent,
+    signer: Option<AwsSigner>,
     /// The token that the option `credential` has obtained.
     token: Mutex<Option<String>>,
 }
@@ -43,9 +52,36 @@ pub(super) struct Response {
     body: Vec<u8>,
 }
 
+/// AWS has the region in the name of each endpoint, as in `glue.eu-west-1.amazonaws.com`.
+fn signer(
+    url: &str,
+    options: &BTreeMap<String, String>,
+    store_options: &str,
+) -> std::result::Result<Option<AwsSigner>, String> {
+    let Some(service) = options.get("signing-name") else {
+        return match options.contains_key("signing-region") {
+            true => Err("signing-region needs the option signing-name, such as glue".into()),
+            false => Ok(None),
+        };
+    };
+    if ["token", "token-file", "credential"]
+        .iter()
+        .any(|it| options.contains_key(*it))
+    {
+        return Err("a signed request has no token: remove signing-name or the other login".into());
+    }
+    let in_url = url
+        .split_once(".amazonaws.com")
+        .and_then(|(start, _)| start.rsplit('.').next());
+    let region = options.get("signing-region").map(String::as_str).or(in_url);
+    let region = region.ok_or("signing-name needs the option signing-region")?;
+    AwsSigner::new(service, region, store_options).map(Some)
+}
+
 impl Http {
-    /// No error repeats the URL or a value, which may be secret.
-    pub fn new(url: &str, options: &str) -> std::result::Result<Http, String> {
+    /// No error repeats the URL or a value, which may be secret. `store_options` have the
+    /// credentials for signatures.
+    pub fn new(url: &str, options: &str, store_options: &str) -> std::result::Result<Http, String> {
         let is_http = url
             .parse()
             .is_ok_and(|it: Uri| matches!(it.scheme_str(), Some("http" | "https")));
@@ -84,6 +120,7 @@ impl Http {
         };
         Ok(Http {
             url: url.trim_end_matches('/').to_owned(),
+            signer: signer(url, &parsed, store_options)?,
             options: parsed,
             agent: agent(&settings),
             token: Mutex::default(),
@@ -94,18 +131,44 @@ impl Http {
         self.options.get(name).map(String::as_str)
     }
 
-    /// Sends a GET request, or a POST request if there is a body.
-    pub fn call(&self, path: &str, body: Option<&Value>) -> Result<Response> {
-        let url = format!("{}/v1/{path}", self.url);
+    /// Adds a header to all requests, unless the user has set it.
+    pub fn add_header(&mut self, name: &str, value: &str) {
+        let option = format!("header.{name}");
+        if !self
+            .options
+            .keys()
+            .any(|it| it.eq_ignore_ascii_case(&option))
+        {
+            self.options.insert(option, value.to_owned());
+        }
+    }
+
+    /// Sends a GET request, or a POST request if there is a body. A table can have its `own_token`.
+    pub fn call(
+        &self,
+        url: &str,
+        own_token: Option<&str>,
+        body: Option<&Value>,
+    ) -> Result<Response> {
         let body = body.map(Value::to_string);
         let body = body.as_deref().map(|it| ("application/json", it));
+        if own_token.is_some() && self.signer.is_none() {
+            return self.send(url, own_token, body);
+        }
+        // Each request reads the file, because its owner rotates the token.
+        if let Some(path) = self.option("token-file") {
+            let unreadable =
+                |why| Error::Retriable(format!("cannot read the token-file {path}: {why}"));
+            let token = std::fs::read_to_string(path).map_err(unreadable)?;
+            return self.send(url, Some(token.trim()), body);
+        }
         let Some(credential) = self.option("credential") else {
-            return self.send(&url, self.option("token"), body);
+            return self.send(url, self.option("token"), body);
         };
         let cached = || self.token.lock().unwrap_or_else(PoisonError::into_inner);
         let token = cached().clone();
         if let Some(token) = token {
-            let response = self.send(&url, Some(&token), body)?;
+            let response = self.send(url, Some(&token), body)?;
             // Servers report an expired token with each of these.
             if !matches!(response.status, 401 | 403 | 419) {
                 return Ok(response);
@@ -113,7 +176,7 @@ impl Http {
         }
         let token = self.log_in(credential)?;
         *cached() = Some(token.clone());
-        self.send(&url, Some(&token), body)
+        self.send(url, Some(&token), body)
     }
 
     /// Unlike Kafka's clients, Iceberg's send the credentials in the form.
@@ -127,6 +190,8 @@ impl Http {
             ("client_id", id),
             ("client_secret", secret),
             ("scope", scope),
+            ("audience", self.option("audience").unwrap_or_default()),
+            ("resource", self.option("resource").unwrap_or_default()),
         ] {
             if !value.is_empty() {
                 form += &format!("&{name}={}", escape(value));
@@ -148,7 +213,7 @@ impl Http {
     }
 
     fn send(&self, url: &str, token: Option<&str>, body: Option<(&str, &str)>) -> Result<Response> {
-        let mut request = ureq::http::Request::builder().uri(url);
+        let mut request = Request::builder().uri(url);
         for (option, value) in &self.options {
             if let Some(name) = option.strip_prefix("header.") {
                 request = request.header(name, value);
@@ -158,12 +223,19 @@ impl Http {
             request = request.header("Authorization", format!("Bearer {token}"));
         }
         let invalid = |why| Error::Invalid(format!("an option of the catalog is invalid: {why}"));
+        if let Some((content_type, _)) = body {
+            request = request.method("POST").header("Content-Type", content_type);
+        }
+        let (mut head, ()) = request.body(()).map_err(invalid)?.into_parts();
+        if let Some(signer) = &self.signer {
+            let signed = signer.sign(&mut head, body.map_or("", |(_, text)| text).as_bytes());
+            signed.map_err(|why| {
+                Error::Retriable(format!("cannot sign a request to the catalog: {why}"))
+            })?;
+        }
         let response = match body {
-            None => self.agent.run(request.body(()).map_err(invalid)?),
-            Some((content_type, text)) => {
-                let request = request.method("POST").header("Content-Type", content_type);
-                self.agent.run(request.body(text).map_err(invalid)?)
-            }
+            None => self.agent.run(Request::from_parts(head, ())),
+            Some((_, text)) => self.agent.run(Request::from_parts(head, text)),
         };
         let url = url.split_once('?').map_or(url, |it| it.0).to_owned();
         let failed = |why| Error::Retriable(format!("the request to {url} failed: {why}"));
@@ -176,6 +248,14 @@ impl Http {
 }
 
 impl Response {
+    /// The message of AWS for a request that it has not passed on to the catalog. Its later lines
+    /// repeat the request, with the session token.
+    fn gateway_message(&self) -> Option<String> {
+        let body: Value = serde_json::from_slice(&self.body).ok()?;
+        let line = body["message"].as_str()?.lines().next()?;
+        Some(line.chars().take(MAX_MESSAGE_CHARS).collect())
+    }
+
     /// The catalog's own description of an error. A proxy's error has none.
     pub fn message(&self) -> Option<String> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
@@ -203,6 +283,7 @@ impl Response {
             401 | 419 => "check the catalog's option token or credential".to_owned(),
             _ => self
                 .message()
+                .or_else(|| self.gateway_message())
                 .unwrap_or_else(|| "check the catalog and its URL".to_owned()),
         };
         // Some catalogs report a lost race as a bad request, so no status is final.

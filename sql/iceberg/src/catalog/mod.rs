@@ -1,23 +1,26 @@
-//! Finds a table's current metadata, and replaces it atomically.
+//! Finds a table's current metadata and its store, and replaces the metadata atomically.
 
+mod access;
 mod files;
 mod http;
 mod rest;
 
 use std::sync::Arc;
 
+use self::access::Access;
 pub use self::rest::RestCatalog;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::{Metadata, Update};
 use crate::storage::Storage;
 
 /// A set of tables.
 #[derive(Clone)]
-pub struct Catalog {
-    /// The place of their files.
-    pub storage: Storage,
-    /// Without a server, the names of the metadata files order the commits.
-    pub rest: Option<Arc<RestCatalog>>,
+pub enum Catalog {
+    /// The tables in a store. The names of their metadata files order the commits.
+    Files(Storage),
+    /// The tables of a server, and the store that contains them. Without one, the server chooses
+    /// each table's place.
+    Rest(Arc<RestCatalog>, Option<Storage>),
 }
 
 /// A table as of one commit.
@@ -25,20 +28,78 @@ pub(crate) struct Version {
     /// The metadata file.
     pub location: String,
     pub metadata: Metadata,
+    /// The settings for the table's store that a server has sent with it.
+    access: Access,
+}
+
+impl Version {
+    fn new(location: String, metadata: Metadata) -> Version {
+        Version {
+            location,
+            metadata,
+            access: Access::default(),
+        }
+    }
 }
 
 impl Catalog {
-    pub(crate) fn load(&self, table: &str) -> Result<Option<Version>> {
-        match &self.rest {
-            Some(rest) => rest.load(table),
-            None => files::load(&self.storage, table),
+    /// The store that the user has named.
+    pub(crate) fn lake(&self) -> Option<&Storage> {
+        match self {
+            Catalog::Files(lake) => Some(lake),
+            Catalog::Rest(_, lake) => lake.as_ref(),
         }
     }
 
+    /// The store with the files of a table that was just loaded or created.
+    pub(crate) fn storage(&self, table: &str, version: &Version) -> Result<Storage> {
+        let location = version.metadata.location.clone();
+        if let Some(lake) = self.lake() {
+            lake.key(&location)?;
+        }
+        let rest = match self {
+            Catalog::Files(lake) => return Ok(lake.clone()),
+            Catalog::Rest(rest, Some(lake)) if !rest.vends_credentials() => return Ok(lake.clone()),
+            Catalog::Rest(rest, _) => rest.clone(),
+        };
+        let root = self
+            .lake()
+            .map_or(access::bucket_of(&location), Storage::url);
+        let root = root.to_owned();
+        let store = version
+            .access
+            .open(&root, &location, rest.store_options())?;
+        let storage = Storage::new(store, &root);
+        let table = table.to_owned();
+        Ok(storage.with_renewal(Arc::new(move || {
+            let loaded = rest.load(&table)?;
+            let loaded = loaded.ok_or_else(|| Error::vanished(&table))?;
+            loaded.access.open(&root, &location, rest.store_options())
+        })))
+    }
+
+    /// Whether each table has credentials of its own.
+    pub(crate) fn vends_credentials(&self) -> bool {
+        matches!(self, Catalog::Rest(rest, _) if rest.vends_credentials())
+    }
+
+    /// Whether the server compacts its tables and deletes their garbage, and lets no client do so.
+    pub(crate) fn maintains_tables(&self) -> bool {
+        matches!(self, Catalog::Rest(rest, _) if rest.is_s3_tables())
+    }
+
+    pub(crate) fn load(&self, table: &str) -> Result<Option<Version>> {
+        match self {
+            Catalog::Files(lake) => files::load(lake, table),
+            Catalog::Rest(rest, _) => rest.load(table),
+        }
+    }
+
+    /// A server chooses the location if `metadata` has none, or one that it does not allow.
     pub(crate) fn create(&self, table: &str, metadata: Metadata) -> Result<Version> {
-        match &self.rest {
-            Some(rest) => rest.create(table, &metadata),
-            None => files::create(&self.storage, metadata),
+        match self {
+            Catalog::Files(lake) => files::create(lake, metadata),
+            Catalog::Rest(rest, _) => rest.create(table, &metadata),
         }
     }
 
@@ -50,20 +111,25 @@ impl Catalog {
         updates: Vec<Update>,
         now_ms: i64,
     ) -> Result<Version> {
-        match &self.rest {
-            Some(rest) => rest.commit(table, &base.metadata, &updates),
-            None => files::commit(&self.storage, base, updates, now_ms),
+        match self {
+            Catalog::Files(lake) => files::commit(lake, base, updates, now_ms),
+            Catalog::Rest(rest, _) => rest.commit(table, &base.metadata, &updates),
         }
     }
 
     /// Whether all readers find this version or a later one. A crash within a commit can hide it.
     pub(crate) fn is_visible(&self, version: &Version) -> Result<bool> {
-        Ok(self.rest.is_some() || files::is_visible(&self.storage, version)?)
+        match self {
+            Catalog::Files(lake) => files::is_visible(lake, version),
+            Catalog::Rest(..) => Ok(true),
+        }
     }
 
     pub(crate) fn make_visible(&self, version: &Version) -> Result {
-        if !self.is_visible(version)? {
-            files::update_hint(&self.storage, &version.metadata)?;
+        if let Catalog::Files(lake) = self
+            && !files::is_visible(lake, version)?
+        {
+            files::update_hint(lake, &version.metadata)?;
         }
         Ok(())
     }

@@ -1,72 +1,295 @@
 //! Extends a table's schema, so that it holds the rows of a writer.
 //!
-//! Fields match by name. A new field gets an id that the table has never used.
+//! | The writer's field | Its place |
+//! |---|---|
+//! | is bound to a field whose type holds it, or can be promoted | that field, whatever its name is now |
+//! | is bound only to fields of other types | a new field, because Iceberg cannot convert old files |
+//! | is bound only to dropped fields | none, unless another engine has added its name again |
+//! | is not bound | the unbound field with its name, or else a new one |
+//!
+//! A new field gets an id that the table has never used.
 
-use datafusion::arrow::datatypes::{DataType, Fields};
+use std::collections::HashMap;
 
+use datafusion::arrow::datatypes::{self as arrow, DataType, Fields};
+use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+
+use super::bindings::Bindings;
 use super::schema::{Field, Primitive, Type, find_name};
 use crate::error::{Error, Result};
 
+/// Spark rejects a scan of a column with the name of one of its metadata columns.
+const METADATA_COLUMNS: [&str; 5] = ["_deleted", "_file", "_partition", "_pos", "_spec_id"];
+
+#[derive(Clone, Default)]
 pub(crate) struct Evolution {
     pub last_id: i32,
     /// Whether the table's rows are discarded, so that fields may be dropped and replaced.
     pub replaces: bool,
+    pub bindings: Bindings,
+    /// For a table whose writer has stored no bindings: the former names of its fields.
+    pub former_names: Bindings,
+    /// Whether the table has rows, which would be null in a new key column.
+    pub has_rows: bool,
+    /// The writer's columns that identify a row. Each must stay in one field, with all its parts.
+    pub keys: Vec<String>,
+    /// The changes that a user should know of.
+    pub notes: Vec<String>,
+}
+
+/// A struct of the table, as one of the writer's fills it.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    id: i32,
+    /// The writer's names down to here, with a final dot.
+    prefix: &'a str,
+    is_in_key: bool,
+}
+
+fn with_id(field: &arrow::Field, data_type: DataType, id: i32) -> arrow::Field {
+    let metadata = HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())]);
+    field
+        .clone()
+        .with_data_type(data_type)
+        .with_metadata(metadata)
+}
+
+/// A name that no reader confuses with that of a sibling.
+fn unused_name(siblings: &[Field], name: &str, parent: i32) -> String {
+    let is_taken = |name: &str| {
+        let is_reserved = parent == Bindings::ROOT && METADATA_COLUMNS.contains(&name);
+        is_reserved
+            || siblings
+                .iter()
+                .any(|it| it.name.to_lowercase() == name.to_lowercase())
+    };
+    let numbered = (2..).map(|number| format!("{name}_{number}"));
+    let mut names = std::iter::once(name.to_owned()).chain(numbered);
+    names
+        .find(|it| !is_taken(it))
+        .expect("the numbers do not end")
 }
 
 impl Evolution {
-    /// `prefix` is the path of the enclosing field, for errors.
-    pub fn fields(&mut self, old: &[Field], written: &Fields, prefix: &str) -> Result<Vec<Field>> {
-        let mut fields = if self.replaces {
-            Vec::new()
-        } else {
-            old.to_vec()
+    /// Extends the table's columns. Returns the writer's, each with the id of its place.
+    pub fn columns(&mut self, columns: &mut Vec<Field>, written: &Fields) -> Result<Fields> {
+        let root = Place {
+            id: Bindings::ROOT,
+            prefix: "",
+            is_in_key: false,
         };
-        for new in written {
-            let name = new.name();
-            let path = format!("{prefix}{name}");
-            let Some(position) = find_name(old.iter().map(|it| &it.name), name) else {
-                fields.push(self.new_field(name, new.data_type(), &path)?);
-                continue;
-            };
-            let extended = self.extend(&old[position].field_type, new.data_type(), &path);
-            match extended {
-                _ if !self.replaces => fields[position].field_type = extended?,
-                Ok(field_type) => {
-                    fields.push(Field::new(old[position].id, name, false, field_type))
-                }
-                Err(_) => fields.push(self.new_field(name, new.data_type(), &path)?),
-            }
-        }
-        Ok(fields)
+        self.fields(columns, written, root)
     }
 
-    fn extend(&mut self, old: &Type, written: &DataType, path: &str) -> Result<Type> {
-        let mut result = old.clone();
-        match (&mut result, written) {
-            (Type::Struct { fields }, DataType::Struct(written)) => {
-                *fields = self.fields(fields, written, &format!("{path}."))?;
-            }
-            (Type::List { element, .. }, DataType::List(written)) => {
-                **element = self.extend(element, written.data_type(), path)?;
-            }
-            (Type::Map { key, value, .. }, DataType::Map(entries, _)) => {
-                let [written_key, written_value] = entry_types(entries.data_type());
-                **key = self.extend(key, written_key, path)?;
-                **value = self.extend(value, written_value, path)?;
-            }
-            _ => {
-                let new = self.new_type(written, path)?;
-                if is_promotion(old, &new) {
-                    return Ok(new);
-                } else if !holds(old, &new) {
-                    return Err(Error::Invalid(format!(
-                        "the field {path} has the type {old} in the table, and Iceberg cannot \
-                         change that to {new}: cast it in the query, or reset the sink"
-                    )));
-                }
+    fn fields(
+        &mut self,
+        fields: &mut Vec<Field>,
+        written: &Fields,
+        place: Place<'_>,
+    ) -> Result<Fields> {
+        let old = if self.replaces {
+            std::mem::take(fields)
+        } else {
+            Vec::new()
+        };
+        let mut labeled = Vec::new();
+        for new in written {
+            let is_key = place.id == Bindings::ROOT && self.keys.contains(new.name());
+            let place = Place {
+                is_in_key: place.is_in_key || is_key,
+                ..place
+            };
+            labeled.push(match self.replaces {
+                true => self.replace(fields, &old, new, place)?,
+                false => self.field(fields, new, place)?,
+            });
+        }
+        Ok(labeled.into())
+    }
+
+    /// Keeps the id of a field with the same name, so that the partitioning can stay.
+    fn replace(
+        &mut self,
+        fields: &mut Vec<Field>,
+        old: &[Field],
+        new: &arrow::Field,
+        place: Place<'_>,
+    ) -> Result<arrow::Field> {
+        if let Some(position) = find_name(old.iter().map(|it| &it.name), new.name()) {
+            let old = &old[position];
+            let mut field = Field::new(old.id, new.name(), false, old.field_type.clone());
+            if let Some(labeled) = self.try_fill(&mut field, new, place)? {
+                self.bindings.add(place.id, new.name(), field.id);
+                fields.push(field);
+                return Ok(labeled);
             }
         }
-        Ok(result)
+        self.add_field(fields, new, place)
+    }
+
+    fn field(
+        &mut self,
+        fields: &mut Vec<Field>,
+        new: &arrow::Field,
+        place: Place<'_>,
+    ) -> Result<arrow::Field> {
+        let name = new.name();
+        let path = format!("{}{name}", place.prefix);
+        let ids = self.bindings.ids(place.id, name).to_vec();
+        for id in &ids {
+            if let Some(field) = fields.iter_mut().find(|it| it.id == *id)
+                && let Some(labeled) = self.try_fill(field, new, place)?
+            {
+                return Ok(labeled);
+            }
+        }
+        let previous = fields.iter().rposition(|it| ids.contains(&it.id));
+        if place.is_in_key && !ids.is_empty() {
+            let change = if previous.is_some() {
+                "has another type than"
+            } else {
+                "was dropped from"
+            };
+            return Err(Error::Invalid(format!(
+                "the key's field {path} {change} the table, so updates would not find their rows: \
+                 undo that change, or continue in another table"
+            )));
+        }
+        if let Some(previous) = previous {
+            fields[previous].required = false;
+            let labeled = self.add_field(fields, new, place)?;
+            let added = fields.last().expect("it was just added");
+            self.notes.push(format!(
+                "the field {path} now has the type {}, so later rows have it in {} instead of {}",
+                added.field_type, added.name, fields[previous].name
+            ));
+            return Ok(labeled);
+        }
+        let former = self.former_names.ids(place.id, name);
+        let find = |name: &str| find_name(fields.iter().map(|it| &it.name), name);
+        // A new table has no bindings yet, and has a suffix on a reserved name.
+        let position = find(name).or_else(|| find(&unused_name(&[], name, place.id)));
+        let position = position.or_else(|| fields.iter().position(|it| former.contains(&it.id)));
+        let is_key_column = place.is_in_key && place.id == Bindings::ROOT;
+        match position.filter(|it| self.bindings.name_of(place.id, fields[*it].id).is_none()) {
+            Some(position) if !former.is_empty() => {
+                self.bindings.add(place.id, name, fields[position].id);
+                self.field(fields, new, place)
+            }
+            Some(position) => self.adopt(&mut fields[position], new, place),
+            None if is_key_column && self.has_rows => Err(Error::Invalid(format!(
+                "the table has rows without the key's column {name}, so updates would not find \
+                 them: add and fill that column with another engine, or use another table"
+            ))),
+            None if ids.is_empty() => self.add_field(fields, new, place),
+            None => Ok(new.clone()),
+        }
+    }
+
+    /// Binds a field that another engine has created. Its type is its owner's choice.
+    fn adopt(
+        &mut self,
+        field: &mut Field,
+        new: &arrow::Field,
+        place: Place<'_>,
+    ) -> Result<arrow::Field> {
+        let Some(labeled) = self.try_fill(field, new, place)? else {
+            let path = format!("{}{}", place.prefix, new.name());
+            let new_type = self.clone().new_type(new.data_type(), &path)?;
+            return Err(Error::Invalid(format!(
+                "the field {path} has the type {} in the table, and {new_type} in the rows: cast \
+                 it in the query",
+                field.field_type
+            )));
+        };
+        self.bindings.add(place.id, new.name(), field.id);
+        Ok(labeled)
+    }
+
+    fn add_field(
+        &mut self,
+        fields: &mut Vec<Field>,
+        new: &arrow::Field,
+        place: Place<'_>,
+    ) -> Result<arrow::Field> {
+        let id = self.next_id();
+        let field_type =
+            self.new_type(new.data_type(), &format!("{}{}", place.prefix, new.name()))?;
+        let mut field = Field::new(
+            id,
+            &unused_name(fields, new.name(), place.id),
+            false,
+            field_type,
+        );
+        let labeled = self.try_fill(&mut field, new, place)?;
+        self.bindings.add(place.id, new.name(), id);
+        fields.push(field);
+        Ok(labeled.expect("a new type holds its values"))
+    }
+
+    /// Returns `None`, and changes nothing, if the field cannot take the writer's.
+    fn try_fill(
+        &mut self,
+        field: &mut Field,
+        new: &arrow::Field,
+        place: Place<'_>,
+    ) -> Result<Option<arrow::Field>> {
+        if !fits(&field.field_type, new.data_type()) {
+            return Ok(None);
+        }
+        let place = Place {
+            id: field.id,
+            prefix: &format!("{}{}.", place.prefix, new.name()),
+            ..place
+        };
+        self.fill(&mut field.field_type, new, place).map(Some)
+    }
+
+    /// Extends a type that [`fits`]. `place` has the id of its field, element, key or value.
+    fn fill(
+        &mut self,
+        old: &mut Type,
+        new: &arrow::Field,
+        place: Place<'_>,
+    ) -> Result<arrow::Field> {
+        let at = |id: i32| Place { id, ..place };
+        let labeled = match (old, new.data_type()) {
+            (Type::Struct { fields }, DataType::Struct(written)) => {
+                DataType::Struct(self.fields(fields, written, place)?)
+            }
+            (
+                Type::List {
+                    element_id,
+                    element,
+                    ..
+                },
+                DataType::List(written),
+            ) => DataType::List(self.fill(element, written, at(*element_id))?.into()),
+            (
+                Type::Map {
+                    key_id,
+                    key,
+                    value_id,
+                    value,
+                    ..
+                },
+                DataType::Map(entries, _),
+            ) => {
+                let [written_key, written_value] = entry_fields(entries);
+                let key = self.fill(key, written_key, at(*key_id))?;
+                let value = self.fill(value, written_value, at(*value_id))?;
+                let entries = arrow::Field::new_struct(entries.name(), vec![key, value], false);
+                DataType::Map(entries.into(), false)
+            }
+            (Type::Primitive(old), written) => {
+                if let Some(wider) = primitive(written).filter(|it| is_promotion(*old, *it)) {
+                    *old = wider;
+                }
+                written.clone()
+            }
+            _ => unreachable!("the type fits"),
+        };
+        Ok(with_id(new, labeled, place.id))
     }
 
     fn next_id(&mut self) -> i32 {
@@ -74,75 +297,83 @@ impl Evolution {
         self.last_id
     }
 
-    fn new_field(&mut self, name: &str, written: &DataType, path: &str) -> Result<Field> {
-        let id = self.next_id();
-        Ok(Field::new(id, name, false, self.new_type(written, path)?))
-    }
-
+    /// Its structs are empty, until [`Evolution::fill`] adds their fields.
     fn new_type(&mut self, written: &DataType, path: &str) -> Result<Type> {
-        let primitive = match written {
-            DataType::Boolean => Primitive::Boolean,
-            DataType::Int32 => Primitive::Int,
-            DataType::Int64 => Primitive::Long,
-            DataType::Float64 => Primitive::Double,
-            DataType::Decimal128(precision, scale) => Primitive::Decimal(*precision, *scale),
-            DataType::Date32 => Primitive::Date,
-            DataType::Timestamp(..) => Primitive::TimestampTz,
-            // Spark rejects a table that has the type `time`.
-            DataType::Utf8 | DataType::Time64(_) => Primitive::String,
-            DataType::Binary => Primitive::Binary,
-            DataType::Struct(fields) if !fields.is_empty() => {
-                let fields = self.fields(&[], fields, &format!("{path}."))?;
-                return Ok(Type::Struct { fields });
-            }
-            DataType::List(element) => {
-                return Ok(Type::List {
-                    element_id: self.next_id(),
-                    element_required: false,
-                    element: self.new_type(element.data_type(), path)?.into(),
-                });
-            }
+        Ok(match written {
+            DataType::Struct(fields) if !fields.is_empty() => Type::Struct { fields: Vec::new() },
+            DataType::List(element) => Type::List {
+                element_id: self.next_id(),
+                element_required: false,
+                element: self.new_type(element.data_type(), path)?.into(),
+            },
             DataType::Map(entries, _) => {
-                let [key, value] = entry_types(entries.data_type());
-                return Ok(Type::Map {
+                let [key, value] = entry_fields(entries);
+                Type::Map {
                     key_id: self.next_id(),
                     value_id: self.next_id(),
-                    key: self.new_type(key, path)?.into(),
+                    key: self.new_type(key.data_type(), path)?.into(),
                     value_required: false,
-                    value: self.new_type(value, path)?.into(),
-                });
+                    value: self.new_type(value.data_type(), path)?.into(),
+                }
             }
-            other => {
-                return Err(Error::Invalid(format!(
+            other => Type::Primitive(primitive(other).ok_or_else(|| {
+                Error::Invalid(format!(
                     "a table cannot store the field {path} of type {other}: cast it in the query"
-                )));
-            }
-        };
-        Ok(Type::Primitive(primitive))
+                ))
+            })?),
+        })
     }
 }
 
-fn entry_types(entries: &DataType) -> [&DataType; 2] {
-    let DataType::Struct(fields) = entries else {
-        unreachable!("the entries of a map are structs");
-    };
-    [fields[0].data_type(), fields[1].data_type()]
+fn primitive(written: &DataType) -> Option<Primitive> {
+    Some(match written {
+        DataType::Boolean => Primitive::Boolean,
+        DataType::Int32 => Primitive::Int,
+        DataType::Int64 => Primitive::Long,
+        DataType::Float64 => Primitive::Double,
+        DataType::Decimal128(precision, scale) => Primitive::Decimal(*precision, *scale),
+        DataType::Date32 => Primitive::Date,
+        DataType::Timestamp(..) => Primitive::TimestampTz,
+        // Spark rejects a table that has the type `time`.
+        DataType::Utf8 | DataType::Time64(_) => Primitive::String,
+        DataType::Binary => Primitive::Binary,
+        _ => return None,
+    })
 }
 
-/// Whether a field takes the values of `written` without a change of its type.
-fn holds(field: &Type, written: &Type) -> bool {
-    let omits_zone = *field == Type::Primitive(Primitive::Timestamp)
-        && *written == Type::Primitive(Primitive::TimestampTz);
-    field == written || omits_zone || is_promotion(written, field)
+fn entry_fields(entries: &arrow::Field) -> [&arrow::Field; 2] {
+    let DataType::Struct(fields) = entries.data_type() else {
+        unreachable!("the entries of a map are structs");
+    };
+    [&fields[0], &fields[1]]
+}
+
+/// Whether a type takes the writer's values, at least after a promotion. In a struct, each field
+/// finds a place of its own.
+fn fits(old: &Type, written: &DataType) -> bool {
+    match (old, written) {
+        (Type::Struct { .. }, DataType::Struct(_)) => true,
+        (Type::List { element, .. }, DataType::List(written)) => fits(element, written.data_type()),
+        (Type::Map { key, value, .. }, DataType::Map(entries, _)) => {
+            let [written_key, written_value] = entry_fields(entries);
+            fits(key, written_key.data_type()) && fits(value, written_value.data_type())
+        }
+        // Only another engine creates these types, and a writer has nothing closer to them.
+        (Type::Primitive(Primitive::Float), DataType::Float64)
+        | (Type::Primitive(Primitive::Time), DataType::Time64(_))
+        | (Type::Primitive(Primitive::Timestamp), DataType::Timestamp(..))
+        | (Type::Primitive(Primitive::Uuid), DataType::Utf8)
+        | (Type::Primitive(Primitive::Fixed(_)), DataType::Binary) => true,
+        (&Type::Primitive(old), _) => primitive(written)
+            .is_some_and(|new| old == new || is_promotion(old, new) || is_promotion(new, old)),
+        _ => false,
+    }
 }
 
 /// Whether the specification lets a field change from one type to the other.
-fn is_promotion(from: &Type, to: &Type) -> bool {
-    let (Type::Primitive(from), Type::Primitive(to)) = (from, to) else {
-        return false;
-    };
+fn is_promotion(from: Primitive, to: Primitive) -> bool {
     match (from, to) {
-        (Primitive::Int, Primitive::Long) | (Primitive::Float, Primitive::Double) => true,
+        (Primitive::Int, Primitive::Long) => true,
         (Primitive::Decimal(precision, scale), Primitive::Decimal(new_precision, new_scale)) => {
             scale == new_scale && precision < new_precision
         }

@@ -1,7 +1,9 @@
 //! A table's metadata file. Members that this crate does not use are retained.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::Read;
 
+use flate2::read::MultiGzDecoder;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -12,7 +14,11 @@ use crate::error::{Error, Result};
 /// The branch that readers see.
 pub(crate) const MAIN: &str = "main";
 
-pub(crate) type Properties = BTreeMap<String, String>;
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+const MAX_JSON_BYTES: u64 = 1 << 30;
+
+/// The properties of a table, or the summary of a snapshot.
+pub type Properties = BTreeMap<String, String>;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -120,11 +126,19 @@ impl Metadata {
         }
     }
 
-    pub fn decode(json: &[u8], location: &str) -> Result<Metadata> {
+    pub fn decode(file: &[u8], location: &str) -> Result<Metadata> {
         #[derive(Deserialize)]
         struct Head {
             #[serde(rename = "format-version")]
             version: u32,
+        }
+        let mut decompressed = Vec::new();
+        let mut json = file;
+        if json.starts_with(GZIP_MAGIC) {
+            let mut decoder = MultiGzDecoder::new(json).take(MAX_JSON_BYTES);
+            let read = decoder.read_to_end(&mut decompressed);
+            read.map_err(|why| Error::corrupt(location, why))?;
+            json = &decompressed;
         }
         let corrupt = |why| Error::corrupt(location, why);
         let Head { version } = serde_json::from_slice(json).map_err(corrupt)?;
@@ -169,6 +183,30 @@ impl Metadata {
             let mut older = self.schemas.iter().rev();
             older.find_map(|it| spec.bind(it).ok()).ok_or(error)
         })
+    }
+
+    /// Each commit rewrites all schemas, so a table that often gains a field must not keep them.
+    pub fn remove_unused_schemas(&mut self) {
+        let of_snapshots = self
+            .snapshots
+            .iter()
+            .filter_map(|it| it.other.get("schema-id")?.as_i64());
+        let mut used: BTreeSet<i32> = of_snapshots.map(|it| it as i32).collect();
+        used.insert(self.current_schema_id);
+        // The highest id must not be assigned again.
+        used.extend(self.schemas.iter().map(|it| it.schema_id).max());
+        for spec in &self.partition_specs {
+            used.extend(self.spec(spec.spec_id).map(|it| it.schema.schema_id));
+        }
+        self.schemas.retain(|it| used.contains(&it.schema_id));
+    }
+
+    /// The rows in the current data files, including deleted ones, if the summary has that number.
+    pub fn total_records(&self) -> Option<u64> {
+        match self.current_snapshot() {
+            Some(snapshot) => snapshot.summary.get("total-records")?.parse().ok(),
+            None => Some(0),
+        }
     }
 
     pub fn current_snapshot(&self) -> Option<&Snapshot> {

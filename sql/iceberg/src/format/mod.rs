@@ -1,6 +1,7 @@
 //! The files of Iceberg's specification, apart from Parquet. Nothing here does I/O.
 
 mod avro;
+mod bindings;
 mod datum;
 mod evolution;
 mod manifest;
@@ -13,6 +14,7 @@ mod tests;
 mod transform;
 mod update;
 
+pub(crate) use self::bindings::Bindings;
 pub use self::datum::{Datum, Partition};
 pub(crate) use self::evolution::Evolution;
 pub use self::manifest::DataFile;
@@ -20,9 +22,8 @@ pub(crate) use self::manifest::{
     Content, Entry, Metrics, Status, decode_manifest, encode_manifest,
 };
 pub(crate) use self::manifest_list::{ManifestFile, decode_list, encode_list};
-pub(crate) use self::metadata::{
-    MAIN, Metadata, MetadataLogEntry, Properties, Reference, Snapshot,
-};
+pub use self::metadata::Properties;
+pub(crate) use self::metadata::{MAIN, Metadata, MetadataLogEntry, Reference, Snapshot};
 pub(crate) use self::partition_spec::{BoundSpec, PartitionSpec};
 pub(crate) use self::schema::{Field, Primitive, Schema, Type, find_name};
 pub(crate) use self::update::Update;

@@ -200,7 +200,7 @@ impl Field {
         }
     }
 
-    fn to_arrow(&self) -> arrow::Field {
+    pub fn to_arrow(&self) -> arrow::Field {
         self.field_type.to_arrow(&self.name, self.id, self.required)
     }
 }

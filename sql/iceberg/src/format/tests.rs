@@ -19,12 +19,8 @@ fn schema() -> Schema {
         ("place", place),
         ("born", DataType::Date32),
     ]);
-    let fields = Evolution {
-        last_id: 0,
-        replaces: false,
-    }
-    .fields(&[], &written, "")
-    .unwrap();
+    let mut fields = Vec::new();
+    Evolution::default().columns(&mut fields, &written).unwrap();
     Schema {
         fields,
         ..Schema::default()
@@ -70,30 +66,34 @@ fn transforms_match_the_examples_of_the_specification() {
     );
 }
 
+/// Evolves the fields, and lists their leaves.
+fn evolve(
+    evolution: &mut Evolution,
+    schema: &mut Schema,
+    written: &[(&str, DataType)],
+) -> crate::Result<String> {
+    evolution.columns(&mut schema.fields, &columns(written))?;
+    let leaves = schema.leaves().into_iter();
+    let leaves = leaves.map(|it| format!("{} {} {}", it.id, it.name, String::from(it.primitive)));
+    Ok(leaves.collect::<Vec<_>>().join(", "))
+}
+
+fn place(name: &str) -> (&'static str, DataType) {
+    (
+        "place",
+        DataType::Struct(columns(&[(name, DataType::Int32)])),
+    )
+}
+
 #[test]
-fn evolution_keeps_ids_and_names_the_field_that_cannot_change() {
-    let old = schema().fields;
+fn evolution_keeps_the_ids_and_the_types_of_another_engines_fields() {
     let evolve = |replaces, written: &[_]| {
-        let fields = Evolution {
+        let mut evolution = Evolution {
             last_id: 9,
             replaces,
-        }
-        .fields(&old, &columns(written), "")?;
-        let leaves = Schema {
-            fields,
-            ..Schema::default()
-        }
-        .leaves()
-        .into_iter();
-        let leaves =
-            leaves.map(|it| format!("{} {} {}", it.id, it.name, String::from(it.primitive)));
-        crate::Result::Ok(leaves.collect::<Vec<_>>().join(", "))
-    };
-    let place = |name| {
-        (
-            "place",
-            DataType::Struct(columns(&[(name, DataType::Int32)])),
-        )
+            ..Evolution::default()
+        };
+        evolve(&mut evolution, &mut schema(), written)
     };
     let grown = evolve(false, &[("ID", DataType::Int64), place("zip")]).unwrap();
     assert_eq!(
@@ -106,6 +106,70 @@ fn evolution_keeps_ids_and_names_the_field_that_cannot_change() {
         "{error}"
     );
     assert_eq!(evolve(true, &[place("city")]).unwrap(), "10 place.city int");
+}
+
+#[test]
+fn bound_fields_survive_renames_drops_and_changes_of_type() {
+    let mut evolution = Evolution::default();
+    let mut schema = Schema::default();
+    let integer = |name| (name, DataType::Int64);
+    let first = [integer("a"), integer("b"), integer("c"), integer("_pos")];
+    evolve(&mut evolution, &mut schema, &first).unwrap();
+    // Another engine swaps two names, and drops a column.
+    schema.fields[0].name = "b".into();
+    schema.fields[1].name = "a".into();
+    schema.fields.remove(2);
+    let labeled = evolution
+        .columns(&mut schema.fields, &columns(&first))
+        .unwrap();
+    let ids: Vec<_> = labeled.iter().map(|it| crate::field_id(it)).collect();
+    assert_eq!(ids, [Some(1), Some(2), None, Some(4)]);
+
+    let changed = [("a", DataType::Float64), integer("a_2")];
+    let expected = "1 b long, 2 a long, 4 _pos_2 long, 5 a_2 double, 6 a_2_2 long";
+    for written in [&changed[..], &first, &changed] {
+        assert_eq!(
+            evolve(&mut evolution, &mut schema, written).unwrap(),
+            expected
+        );
+    }
+    evolution.keys = vec!["b".into(), "c".into()];
+    for (key, problem) in [
+        (("b", DataType::Utf8), "has another type"),
+        (integer("c"), "was dropped"),
+    ] {
+        let error = evolve(&mut evolution, &mut schema, &[key]).unwrap_err();
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn table_without_bindings_finds_a_renamed_field_by_its_old_name() {
+    let mut table = Metadata::new(String::new());
+    table.schemas = vec![schema(), schema()];
+    table.schemas[1].schema_id = 1;
+    table.schemas[1].fields[0].name = "number".into();
+    table.current_schema_id = 1;
+    let mut evolution = Evolution {
+        last_id: 4,
+        former_names: Bindings::of_all_names(&table),
+        ..Evolution::default()
+    };
+    let written = [("id", DataType::Int32), ("number", DataType::Int32)];
+    assert_eq!(
+        evolve(&mut evolution, &mut table.schemas[1], &written).unwrap(),
+        "1 number int, 3 place.city string, 4 born date, 5 number_2 int"
+    );
+}
+
+#[test]
+fn metadata_may_be_compressed_with_gzip() {
+    let mut table = Metadata::new("file:///t".into());
+    table.schemas.push(schema());
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), Default::default());
+    serde_json::to_writer(&mut encoder, &table).unwrap();
+    let decoded = Metadata::decode(&encoder.finish().unwrap(), "v1.gz.metadata.json");
+    assert_eq!(decoded.unwrap().table_uuid, table.table_uuid);
 }
 
 #[test]

@@ -37,6 +37,9 @@ pub(crate) enum Update {
         #[serde(flatten)]
         reference: Reference,
     },
+    RemoveSnapshotRef {
+        ref_name: String,
+    },
     RemoveSnapshots {
         snapshot_ids: BTreeSet<i64>,
     },
@@ -94,6 +97,7 @@ impl Update {
                 });
                 table.refs.insert(MAIN.to_owned(), reference);
             }
+            Update::RemoveSnapshotRef { ref_name } => _ = table.refs.remove(&ref_name),
             Update::RemoveSnapshots { snapshot_ids } => remove_snapshots(table, &snapshot_ids),
             Update::SetProperties { updates } => table.properties.extend(updates),
         }

@@ -1,16 +1,18 @@
 //! Rewrites small files, and files with many deleted rows.
 //!
 //! It merges files of similar size, so a row is rewritten about three times on its way into a large
-//! file. A partition that gets no more rows ends with one small file at most.
+//! file. A partition that gets no more rows ends with one small file at most. Files that were imported
+//! from other directories stay as they are, because their owners may still use them.
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::{Content, Partition};
-use crate::rows::parquet_writer;
+use crate::rows::{finish_file, parquet_writer};
 use crate::scan::LiveFile;
 use crate::settings::Settings;
 use crate::snapshot::Change;
+use crate::storage::below;
 use crate::table::Table;
 
 /// The number of files of one tier that are merged, and the ratio between the sizes of the tiers.
@@ -23,10 +25,21 @@ const ROUND_BYTES: i64 = 256 << 20;
 /// A request costs about as much time as this many bytes.
 const FILE_COST_BYTES: i64 = 128 << 10;
 
-pub(super) fn compact(table: &mut Table, settings: &Settings) -> Result {
+/// It adds the files that it cannot read to `unreadable`, and leaves those alone from then on.
+pub(super) fn compact(
+    table: &mut Table,
+    settings: &Settings,
+    unreadable: &mut HashSet<String>,
+) -> Result {
     let live = LiveFile::all(table)?;
+    let own_dirs = [table.location().to_owned(), table.directory("data")];
+    let is_candidate = |live: &&LiveFile| {
+        let location = &live.file().location;
+        let is_own = own_dirs.iter().any(|it| below(it, location).is_some());
+        is_own && live.is_supported() && !unreadable.contains(location)
+    };
     let mut partitions: BTreeMap<(i32, &Partition), Vec<&LiveFile>> = BTreeMap::new();
-    for file in live.iter().filter(|it| it.is_supported()) {
+    for file in live.iter().filter(is_candidate) {
         partitions
             .entry((file.file().spec_id, &file.file().partition))
             .or_default()
@@ -47,17 +60,30 @@ pub(super) fn compact(table: &mut Table, settings: &Settings) -> Result {
         ..Change::default()
     };
     let mut budget = ROUND_BYTES;
+    let mut outcome = Ok(());
     for group in groups {
         if budget <= 0 {
             break;
         }
-        rewrite(table, &group, settings, &mut change, &mut budget)?;
+        let mut part = Change::default();
+        match rewrite(table, &group, settings, &mut part, &mut budget) {
+            Ok(()) => {
+                change.added.extend(part.added);
+                change.removed.extend(part.removed);
+            }
+            Err(error @ Error::Retriable(_)) => return Err(error),
+            Err(error) => {
+                let mut locations = group.iter().map(|it| &it.file().location);
+                unreadable.extend(locations.find(|it| !part.removed.contains(*it)).cloned());
+                outcome = Err(error);
+            }
+        }
     }
-    if change.removed.is_empty() {
-        return Ok(());
+    if !change.removed.is_empty() {
+        remove_unused_deletes(table, &live, &mut change)?;
+        change.commit(table)?;
     }
-    remove_unused_deletes(table, &live, &mut change)?;
-    change.commit(table)
+    outcome
 }
 
 /// The groups of one partition's files that are worth a rewrite.
@@ -102,9 +128,10 @@ fn rewrite(
 ) -> Result {
     let schema = table.schema();
     let first = group[0].file();
+    let compression = table.compression()?;
     let store =
-        |bytes: Vec<u8>| table.write_file(first.spec_id, first.partition.clone(), bytes.into());
-    let mut writer = parquet_writer(&schema)?;
+        |writer| table.write_file(first.spec_id, first.partition.clone(), finish_file(writer)?);
+    let mut writer = parquet_writer(&schema, compression)?;
     for (index, live) in group.iter().enumerate() {
         if *budget <= 0 && FAN_IN <= index {
             break;
@@ -119,8 +146,8 @@ fn rewrite(
             // That estimate ignores compression, and a small result would be merged again forever.
             writer.flush()?;
             if settings.file_bytes / 2 <= writer.bytes_written() as i64 {
-                let full = std::mem::replace(&mut writer, parquet_writer(&schema)?);
-                change.added.push(store(full.into_inner()?)?);
+                let full = std::mem::replace(&mut writer, parquet_writer(&schema, compression)?);
+                change.added.push(store(full)?);
             }
             Ok(())
         })?;
@@ -128,7 +155,7 @@ fn rewrite(
     }
     writer.flush()?;
     if !writer.flushed_row_groups().is_empty() {
-        change.added.push(store(writer.into_inner()?)?);
+        change.added.push(store(writer)?);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Removes old snapshots from the metadata. It deletes no file.
+//! Removes old snapshots, tags and branches from the metadata. It deletes no file.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,32 @@ use crate::error::Result;
 use crate::format::{MAIN, Metadata, Update};
 use crate::settings::Settings;
 use crate::table::Table;
+
+/// Removes the tags and branches that have reached their `max-ref-age-ms`.
+pub(super) fn expire_refs(table: &mut Table, settings: &Settings, now_ms: i64) -> Result {
+    let metadata = table.metadata();
+    let mut updates = Vec::new();
+    for (name, reference) in metadata.refs.iter().filter(|(name, _)| *name != MAIN) {
+        let own_ms = reference
+            .retention
+            .get("max-ref-age-ms")
+            .and_then(|it| it.as_u64());
+        let oldest_ms = now_ms.saturating_sub_unsigned(own_ms.unwrap_or(settings.ref_age_ms));
+        let snapshot = metadata
+            .snapshots
+            .iter()
+            .find(|it| it.snapshot_id == reference.snapshot_id);
+        if snapshot.is_some_and(|it| it.timestamp_ms < oldest_ms) {
+            updates.push(Update::RemoveSnapshotRef {
+                ref_name: name.clone(),
+            });
+        }
+    }
+    match updates.is_empty() {
+        true => Ok(()),
+        false => table.commit_updates(updates),
+    }
+}
 
 /// Returns whether snapshots have expired.
 pub(super) fn expire(table: &mut Table, settings: &Settings, now_ms: i64) -> Result<bool> {

@@ -4,6 +4,8 @@ mod compaction;
 mod expiry;
 mod sweep;
 
+use std::collections::HashSet;
+
 use crate::error::Result;
 use crate::settings::Settings;
 use crate::table::Table;
@@ -16,6 +18,8 @@ const SWEEP_INTERVAL_MS: u64 = 3_600_000;
 pub struct Maintenance {
     /// `None` if a sweep is due.
     swept_ms: Option<i64>,
+    /// The data files that a compaction could not read.
+    unreadable: HashSet<String>,
 }
 
 impl Maintenance {
@@ -27,13 +31,14 @@ impl Maintenance {
         }
         // A file that cannot be compacted must not let the snapshots pile up.
         let collected = self.collect_garbage(table, &settings, now_ms);
-        collected.and(compaction::compact(table, &settings))
+        collected.and(compaction::compact(table, &settings, &mut self.unreadable))
     }
 
     fn collect_garbage(&mut self, table: &mut Table, settings: &Settings, now_ms: i64) -> Result {
         if !settings.collects_garbage {
             return Ok(());
         }
+        expiry::expire_refs(table, settings, now_ms)?;
         if expiry::expire(table, settings, now_ms)? {
             self.swept_ms = None;
         }

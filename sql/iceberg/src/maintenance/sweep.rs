@@ -6,16 +6,19 @@
 //! - It compares names, because engines spell the same directory in different ways.
 //! - The ledger tells when a file of the sink can no longer be committed. For any other file, only
 //!   its age does.
+//! - In a directory that a property names, it deletes only the sink's files. Tables can share one.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use ottla_store::ListedObject;
 
 use crate::error::Result;
 use crate::settings::Settings;
-use crate::storage::file_name;
+use crate::storage::{file_name, without_scheme};
 use crate::table::Table;
 
+/// The decoded lists or manifests that are in memory together.
+const ROUND_FILES: usize = 64;
 /// Other files are not those of an Iceberg writer.
 const EXTENSIONS: [&str; 6] = [
     ".parquet",
@@ -33,37 +36,67 @@ pub(super) fn sweep(table: &mut Table, settings: &Settings, now_ms: i64) -> Resu
     let needed = needed_names(table)?;
     let ledger = table.ledger()?;
     let oldest_ms = now_ms.saturating_sub_unsigned(settings.orphan_age_ms);
-    for (dir, files) in listed {
+    let mut garbage = Vec::new();
+    for Listing {
+        dir,
+        files,
+        is_shared,
+    } in listed
+    {
         for file in files {
             if needed.contains(&file.name) || !EXTENSIONS.iter().any(|it| file.name.ends_with(it)) {
                 continue;
             }
             let is_pending = ledger
                 .is_pending(&file.name)
-                .unwrap_or(oldest_ms <= file.modified_ms);
+                .unwrap_or(is_shared || oldest_ms <= file.modified_ms);
             if !is_pending {
-                table.storage().delete(&format!("{dir}/{}", file.name))?;
+                garbage.push(format!("{dir}/{}", file.name));
             }
         }
     }
-    Ok(())
+    let storage = table.storage();
+    storage
+        .for_small(&garbage, |it| storage.delete(it))
+        .map(drop)
 }
 
-fn list(table: &Table) -> Result<Vec<(String, Vec<ListedObject>)>> {
-    let mut pending = ["data", "metadata"]
-        .map(|it| format!("{}/{it}", table.location()))
-        .to_vec();
+struct Listing {
+    dir: String,
+    files: Vec<ListedObject>,
+    is_shared: bool,
+}
+
+fn list(table: &Table) -> Result<Vec<Listing>> {
+    let storage = table.storage();
+    let mut pending = Vec::new();
     let mut listed = Vec::new();
+    for kind in ["data", "metadata"] {
+        let own = format!("{}/{kind}", table.location());
+        let dir = table.directory(kind);
+        if without_scheme(&dir) != without_scheme(&own) {
+            let files = storage.files(&dir)?;
+            listed.push(Listing {
+                dir,
+                files,
+                is_shared: true,
+            });
+        }
+        pending.push(own);
+    }
     while let Some(dir) = pending.pop() {
         // Other engines have a directory for each partition. Any other may have another table.
-        let partitions = table
-            .storage()
+        let partitions = storage
             .directories(&dir)?
             .into_iter()
             .filter(|it| it.contains('='));
         pending.extend(partitions.map(|it| format!("{dir}/{it}")));
-        let files = table.storage().files(&dir)?;
-        listed.push((dir, files));
+        let files = storage.files(&dir)?;
+        listed.push(Listing {
+            dir,
+            files,
+            is_shared: false,
+        });
     }
     Ok(listed)
 }
@@ -83,15 +116,30 @@ fn needed_names(table: &Table) -> Result<HashSet<String>> {
     {
         add(&entry.statistics_path);
     }
-    let mut visited = HashSet::new();
     for snapshot in &metadata.snapshots {
         add(&snapshot.manifest_list);
-        for manifest in table.read_list(snapshot)? {
-            if visited.insert(manifest.location.clone()) {
-                add(&manifest.location);
-                for entry in table.entries(&manifest)?.iter() {
-                    add(&entry.file.location);
-                }
+    }
+    let mut manifests = BTreeMap::new();
+    for snapshots in metadata.snapshots.chunks(ROUND_FILES) {
+        let lists = table
+            .storage()
+            .for_large(snapshots, |it| table.read_list(it))?;
+        manifests.extend(
+            lists
+                .into_iter()
+                .flatten()
+                .map(|it| (it.location.clone(), it)),
+        );
+    }
+    let manifests: Vec<_> = manifests.into_values().collect();
+    for manifests in manifests.chunks(ROUND_FILES) {
+        let entries = table
+            .storage()
+            .for_large(manifests, |it| table.entries(it))?;
+        for (manifest, entries) in manifests.iter().zip(entries) {
+            add(&manifest.location);
+            for entry in entries.iter() {
+                add(&entry.file.location);
             }
         }
     }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, ListArray, MapArray, RecordBatch, StructArray, new_null_array,
+    Array, ArrayRef, AsArray, FixedSizeBinaryArray, ListArray, MapArray, RecordBatch,
+    RecordBatchOptions, StructArray, new_null_array,
 };
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
@@ -21,7 +22,7 @@ pub enum Match {
     ByName,
     /// For the rows of a file, whose fields may have been renamed since.
     ById,
-    /// For a schema that only renames fields.
+    /// For a schema that only renames or labels fields.
     ByPosition,
 }
 
@@ -41,7 +42,9 @@ pub fn conform(
     by: Match,
 ) -> Result<RecordBatch, ArrowError> {
     let columns = conform_fields(&StructArray::from(rows.clone()), schema.fields(), by)?;
-    RecordBatch::try_new(schema.clone(), columns)
+    // A file may have none of the wanted columns.
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+    RecordBatch::try_new_with_options(schema.clone(), columns, &options)
 }
 
 fn conform_fields(
@@ -98,10 +101,14 @@ fn conform_array(array: &ArrayRef, wanted: &DataType, by: Match) -> Result<Array
             )?)
         }
         // A cast to a zone fails on the extreme values that databases use for infinity.
-        (DataType::Timestamp(TimeUnit::Microsecond, _), DataType::Timestamp(_, zone)) => {
+        (
+            DataType::Timestamp(TimeUnit::Microsecond, _),
+            DataType::Timestamp(TimeUnit::Microsecond, zone),
+        ) => {
             let times = array.as_primitive::<TimestampMicrosecondType>().clone();
             Arc::new(times.with_timezone_opt(zone.clone()))
         }
+        (DataType::Utf8, DataType::FixedSizeBinary(16)) => uuids(array)?,
         _ => {
             let strict = CastOptions {
                 safe: false,
@@ -110,4 +117,20 @@ fn conform_array(array: &ArrayRef, wanted: &DataType, by: Match) -> Result<Array
             cast_with_options(array, wanted, &strict)?
         }
     })
+}
+
+fn uuids(texts: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let parse = |text: &str| match uuid::Uuid::try_parse(text) {
+        Ok(uuid) => Ok(uuid.into_bytes()),
+        Err(why) => Err(ArrowError::CastError(format!(
+            "a column of type uuid has another string: {why}"
+        ))),
+    };
+    let parsed = texts
+        .as_string::<i32>()
+        .iter()
+        .map(|it| it.map(parse).transpose());
+    let parsed = parsed.collect::<Result<Vec<_>, _>>()?;
+    let uuids = FixedSizeBinaryArray::try_from_sparse_iter_with_size(parsed.into_iter(), 16)?;
+    Ok(Arc::new(uuids))
 }

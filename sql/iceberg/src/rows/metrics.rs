@@ -3,11 +3,12 @@
 
 use bytes::Bytes;
 use ottla_schemas::Value;
+use parquet::basic::Type;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaDataReader};
 use parquet::file::statistics::{Statistics, ValueStatistics};
 
 use crate::error::Result;
-use crate::format::Metrics;
+use crate::format::{DataFile, Metrics};
 
 /// As in Iceberg's Java library, further columns have no metrics, which keeps manifests small.
 const MAX_COLUMNS: usize = 100;
@@ -19,8 +20,40 @@ struct Bound {
     bytes: Vec<u8>,
 }
 
-/// Returns the number of rows too.
-pub(crate) fn measure(file: &Bytes) -> Result<(i64, Metrics)> {
+/// The metrics of one column. Bounds copy values into the manifests, which an owner may forbid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MetricsMode {
+    None,
+    Counts,
+    /// Bounds too, unless they are strings of more bytes than this.
+    Truncate(usize),
+}
+
+impl MetricsMode {
+    pub const FULL: MetricsMode = MetricsMode::Truncate(usize::MAX);
+
+    pub fn parse(text: &str) -> Option<MetricsMode> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "none" => Some(MetricsMode::None),
+            "counts" => Some(MetricsMode::Counts),
+            "full" => Some(MetricsMode::FULL),
+            other => {
+                let length = other.strip_prefix("truncate(")?.strip_suffix(')')?;
+                length
+                    .parse()
+                    .ok()
+                    .filter(|it| 0 < *it)
+                    .map(MetricsMode::Truncate)
+            }
+        }
+    }
+}
+
+/// Returns the number of rows too. `mode_of` gets a column's dotted name.
+pub(crate) fn measure(
+    file: &Bytes,
+    mode_of: &dyn Fn(&str) -> MetricsMode,
+) -> Result<(i64, Metrics)> {
     let footer = ParquetMetaDataReader::new().parse_and_finish(file)?;
     let rows = footer.file_metadata().num_rows();
     let columns = footer
@@ -35,15 +68,42 @@ pub(crate) fn measure(file: &Bytes) -> Result<(i64, Metrics)> {
         .take(MAX_COLUMNS)
     {
         let id = column.self_type().get_basic_info().id();
+        // Readers find the data file of position deletes by these bounds.
+        let mode = if id == DataFile::PATH_ID {
+            MetricsMode::FULL
+        } else {
+            mode_of(&column.path().string())
+        };
+        if mode == MetricsMode::None {
+            continue;
+        }
         let chunks = || footer.row_groups().iter().map(|it| it.column(index));
         metrics.add("value_counts", id, Value::Int(rows.into()));
         if let Some(nulls) = chunks().map(null_count).sum::<Option<u64>>() {
             metrics.add("null_value_counts", id, Value::Int(nulls.into()));
         }
-        let filled = chunks().filter(|it| null_count(it) != Some(it.num_values().unsigned_abs()));
-        let bounds: Option<Vec<[Bound; 2]>> = filled.map(bounds).collect();
+        let filled =
+            || chunks().filter(|it| null_count(it) != Some(it.num_values().unsigned_abs()));
+        if matches!(column.physical_type(), Type::FLOAT | Type::DOUBLE) {
+            let nans: Option<u64> = filled().map(|it| it.statistics()?.nan_count_opt()).sum();
+            if let Some(nans) = nans {
+                metrics.add("nan_value_counts", id, Value::Int(nans.into()));
+            }
+            // Engines disagree on the order of NaN.
+            if nans != Some(0) {
+                continue;
+            }
+        }
+        let bounds: Option<Vec<[Bound; 2]>> = filled().map(bounds).collect();
         let bounds = || bounds.iter().flatten().flatten();
-        if let Some((lower, upper)) = bounds().min().zip(bounds().max()) {
+        let (MetricsMode::Truncate(length), Some(lower), Some(upper)) =
+            (mode, bounds().min(), bounds().max())
+        else {
+            continue;
+        };
+        let is_string = column.physical_type() == Type::BYTE_ARRAY;
+        let fits = |bound: &Bound| !is_string || bound.bytes.len() <= length;
+        if fits(lower) && fits(upper) {
             metrics.add("lower_bounds", id, Value::Bytes(lower.bytes.clone()));
             metrics.add("upper_bounds", id, Value::Bytes(upper.bytes.clone()));
         }
@@ -84,8 +144,22 @@ fn bounds(chunk: &ColumnChunkMetaData) -> Option<[Bound; 2]> {
                     .fold(sign, |high, low| high << 8 | i128::from(*low)),
             )
         }),
-        // Engines disagree on the order of NaN, so floating-point numbers have no bounds.
+        Statistics::Float(values) => both(values, |it| float((*it).into(), &it.to_le_bytes())),
+        Statistics::Double(values) => both(values, |it| float(*it, &it.to_le_bytes())),
         _ => None,
+    }
+}
+
+/// Its number has the order of `f64::total_cmp`, in which -0.0 precedes 0.0, as in Iceberg.
+fn float(value: f64, bytes: &[u8]) -> Bound {
+    let magnitude = i128::from(value.abs().to_bits());
+    Bound {
+        number: if value.is_sign_negative() {
+            -1 - magnitude
+        } else {
+            magnitude
+        },
+        bytes: bytes.to_vec(),
     }
 }
 

@@ -75,7 +75,22 @@ impl Feed {
         self.topics[0].follower = Some(follower);
     }
 
-    /// The reason for such a stop.
+    /// Makes the feed keep each undecodable record until [`Feed::take_skipped`] returns it.
+    pub fn keep_skipped(&mut self) {
+        for topic in &mut self.topics {
+            topic.skipped = Some(BTreeMap::new());
+        }
+    }
+
+    /// The result of `Record::to_json` for such a record.
+    pub fn take_skipped(&mut self, id: PartitionId, offset: i64) -> Option<serde_json::Value> {
+        self.topics[id.source]
+            .skipped
+            .as_mut()?
+            .remove(&(id.partition, offset))
+    }
+
+    /// The reason for the stop of [`Feed::watch_schema`].
     pub fn drift(&self) -> Option<&Drift> {
         self.topics[0].drift.as_ref()
     }

@@ -4,6 +4,7 @@
 //! high watermark that the position has reached. A `read_committed` fetch cannot show that: it is
 //! as empty behind an open transaction, or during an outage, as on an idle partition.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -71,6 +72,8 @@ pub(super) struct TopicFeed {
     pub(super) follower: Option<Follower>,
     /// It ends the feed before the records that have caused it.
     pub(super) drift: Option<Drift>,
+    /// The undecodable records that the query has yet to report, if it keeps their bytes.
+    pub(super) skipped: Option<BTreeMap<(i32, i64), serde_json::Value>>,
     /// By index.
     partitions: Vec<Partition>,
     queue_limit_bytes: usize,
@@ -108,6 +111,7 @@ impl TopicFeed {
             decoder: Decoder::new(&source.relation, Some(&source.needed), schemas)?,
             follower: None,
             drift: None,
+            skipped: None,
             partitions: Vec::new(),
             queue_limit_bytes: QUEUED_FETCHES * fetch_bytes,
             ends: Probe::new(),
@@ -321,6 +325,11 @@ impl TopicFeed {
             let has_headers = dataflow.passes_headers(id.source)
                 && slice.entries().iter().any(|it| 0 < it.header_count);
             let headers = has_headers.then(|| pack_headers(Record::all(slice)));
+            if let Some(skipped) = &mut self.skipped {
+                let mut offsets = decoded.undecodable.iter().map(|it| it.offset).peekable();
+                let bad = Record::all(slice).filter(|it| offsets.next_if_eq(&it.offset).is_some());
+                skipped.extend(bad.map(|it| ((it.partition, it.offset), it.to_json())));
+            }
             partition.pop_front();
             let undecodable = decoded.undecodable.into_iter();
             let input = Input {

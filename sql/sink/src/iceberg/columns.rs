@@ -20,10 +20,11 @@ const RESERVED: [&str; 3] = [ROW_TIME, ROW_PARTITION, ROW_OFFSET];
 /// The form of a query's table.
 #[derive(Clone)]
 pub struct TableLayout {
-    /// The columns, the partitioning and the properties.
+    /// The columns, the keys, the partitioning and the properties.
     pub table: Definition,
-    /// The columns that identify a row. A sink that only appends has none.
-    pub keys: Vec<String>,
+    /// Whether each row depends on only one record. The offsets are then the query's whole state,
+    /// so it can continue from those of any snapshot.
+    pub is_stateless: bool,
 }
 
 impl TableLayout {
@@ -54,24 +55,16 @@ impl TableLayout {
 
         let table = Definition {
             columns,
+            keys,
             partitioned_by: properties.partitioned_by.clone(),
             default_partitioning,
             properties: properties.properties.clone(),
         };
         table.validate()?;
-        Ok(TableLayout { table, keys })
-    }
-
-    /// The key columns among those of a table, or `None` if the sink only appends.
-    pub fn key_schema(&self, table: &Schema) -> Option<SchemaRef> {
-        let columns = table.fields().iter();
-        let keys = columns.filter(|it| {
-            self.keys
-                .iter()
-                .any(|key| key.eq_ignore_ascii_case(it.name()))
-        });
-        let keys: Vec<_> = keys.cloned().collect();
-        (!keys.is_empty()).then(|| Schema::new(keys).into())
+        Ok(TableLayout {
+            table,
+            is_stateless: !plan.combines_rows(),
+        })
     }
 }
 
@@ -99,7 +92,7 @@ pub fn table_rows(results: &RecordBatch) -> Result<(RecordBatch, BooleanArray), 
     Ok((rows, tombstones.as_boolean().clone()))
 }
 
-/// Turns a table's key columns into results whose other columns are null.
+/// The inverse of [`table_rows`], for rows that have only their keys.
 pub(super) fn keys_as_results(
     keys: &RecordBatch,
     results: &SchemaRef,
@@ -108,12 +101,7 @@ pub(super) fn keys_as_results(
         .fields()
         .split_last()
         .expect("results have pseudo-columns");
-    let rows = conform(
-        keys,
-        &Schema::new(unambiguous(fields, &RESERVED)).into(),
-        Match::ByName,
-    )?;
-    let mut columns = conform(&rows, &Schema::new(fields).into(), Match::ByPosition)?
+    let mut columns = conform(keys, &Schema::new(fields).into(), Match::ByPosition)?
         .columns()
         .to_vec();
     columns.push(Arc::new(BooleanArray::from(vec![false; keys.num_rows()])));

@@ -1,19 +1,14 @@
-//! Records in a table which input it has, and which queries have turned that input into rows.
+//! Records in a table which queries have turned its input into rows.
 //!
-//! A table property has the offsets. Another names the file of the latest [`Era`], which names the
-//! one before it. Those files are in `_ottla`, which Spark's removal of orphans skips.
+//! A snapshot's position names the file of the latest [`Era`], which names the one before it. Those
+//! files are in `_ottla`, which Spark's removal of orphans skips. Other engines may delete them, so
+//! the sink never depends on them, and the history starts after a missing one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use ottla_sql_iceberg::{Error, Result, Table};
+use ottla_sql_iceberg::{Error, Offsets, Position, Result, Table};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-const OFFSETS: &str = "ottla.offsets";
-const HISTORY: &str = "ottla.history";
-
-/// For each topic, the next offset of each partition.
-pub type Offsets = BTreeMap<String, Vec<i64>>;
 
 /// The part of the input that one definition of a query has processed.
 #[derive(Serialize, Deserialize)]
@@ -22,20 +17,21 @@ pub struct Era {
     pub query: Value,
     /// The end of the previous era.
     pub start: Offsets,
+    /// At least the number of rows that the table had at that point.
+    #[serde(default)]
+    pub earlier_rows: u64,
     previous: Option<String>,
 }
 
 impl Era {
-    /// The eras of a table's sink, the oldest first.
-    pub fn all(table: &Table) -> Result<Vec<Era>> {
+    /// The eras up to a position, the oldest first.
+    pub fn all(table: &Table, position: &Position) -> Result<Vec<Era>> {
         let mut eras = Vec::new();
         let mut visited = BTreeSet::new();
-        let mut next = latest(table);
-        while let Some(location) = next {
-            let era = Era::read(table, &location)?;
-            if !visited.insert(location.clone()) {
-                return Err(Error::Corrupt(format!("{location} precedes itself")));
-            }
+        let mut next = position.history.clone();
+        while let Some(location) = next.filter(|it| visited.insert(it.clone()))
+            && let Some(era) = Era::read(table, &location)?
+        {
             next = era.previous.clone();
             eras.push(era);
         }
@@ -43,59 +39,31 @@ impl Era {
         Ok(eras)
     }
 
-    fn read(table: &Table, location: &str) -> Result<Era> {
-        let era = serde_json::from_slice(&table.storage().read(location)?);
-        era.map_err(|why| Error::Corrupt(format!("cannot read {location}: {why}")))
+    /// The era of a position, unless its file is lost.
+    pub fn latest(table: &Table, position: &Position) -> Result<Option<Era>> {
+        let location = position.history.as_ref();
+        location.map_or(Ok(None), |it| Era::read(table, it))
     }
-}
 
-fn latest(table: &Table) -> Option<String> {
-    table
-        .property(HISTORY)
-        .filter(|it| *it != "none")
-        .map(str::to_owned)
-}
-
-/// The offsets up to which a table has its input.
-pub fn offsets_of(table: &Table) -> Result<Offsets> {
-    let offsets = serde_json::from_str(table.property(OFFSETS).unwrap_or("{}"));
-    offsets.map_err(|why| Error::Corrupt(format!("the table property {OFFSETS} is invalid: {why}")))
-}
-
-/// The properties of a table without rows.
-pub(super) fn cleared() -> BTreeMap<String, String> {
-    BTreeMap::from([
-        (OFFSETS.into(), "{}".into()),
-        (HISTORY.into(), "none".into()),
-    ])
-}
-
-pub(super) fn ends_with(table: &Table, query: &Value) -> Result<bool> {
-    match latest(table).map(|it| Era::read(table, &it)) {
-        // Only `verify` needs the history, and it reports the lost file.
-        None | Some(Err(Error::Corrupt(_))) => Ok(false),
-        Some(era) => Ok(era?.query == *query),
+    fn read(table: &Table, location: &str) -> Result<Option<Era>> {
+        match table.storage().read(location) {
+            Err(Error::Corrupt(_)) => Ok(None),
+            bytes => Ok(serde_json::from_slice(&bytes?).ok()),
+        }
     }
-}
 
-/// The properties of the next commit. A new query starts an era.
-pub(super) fn advance(
-    table: &Table,
-    offsets: &Offsets,
-    new_query: Option<Value>,
-) -> Result<BTreeMap<String, String>> {
-    let mut properties = BTreeMap::from([(OFFSETS.to_owned(), json!(offsets).to_string())]);
-    if let Some(query) = new_query {
+    /// Stores an era that starts at a position, and returns its location.
+    pub(super) fn start(table: &Table, position: &Position, query: Value) -> Result<String> {
         let era = Era {
             query,
-            start: offsets_of(table)?,
-            previous: latest(table),
+            start: position.offsets.clone(),
+            earlier_rows: table.total_records().unwrap_or(0),
+            previous: position.history.clone(),
         };
         let location = table.new_location("_ottla", "json")?;
         table
             .storage()
             .write(&location, json!(era).to_string().into())?;
-        properties.insert(HISTORY.to_owned(), location);
+        Ok(location)
     }
-    Ok(properties)
 }

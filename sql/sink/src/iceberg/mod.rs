@@ -1,105 +1,96 @@
 //! Writes rows to an Iceberg table, with the protocol that the crate's documentation describes.
 //!
-//! `stage` stores files that no snapshot lists. `publish` adds them in one commit with their sequence
-//! number, unless the table already has that number. Every publication moves the table's branch, so
-//! of two owners that publish the same files, only one succeeds.
+//! 1. `stage` stores files that no snapshot lists.
+//! 2. One Kafka transaction commits their names and a sequence number, with the query's state and
+//!    its bad records. Kafka rejects that of a frozen owner that has been replaced.
+//! 3. `publish` adds the files in one commit with that number and the input's offsets, unless the
+//!    table already has the number. Every publication moves the table's branch, so of two owners that
+//!    publish the same files, only one succeeds.
+//!
+//! A stateless query always continues from the offsets of the table's current snapshot, so it
+//! follows a rollback or a restore, and needs no state topic. Any other stops if the two differ.
 //!
 //! All calls block. After any error, drop the sink and recover from the last commit.
 
 mod columns;
+mod definition;
 mod history;
 mod names;
+mod ownership;
+mod placeholders;
 mod publisher;
 mod stager;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 use std::time::{Duration, Instant};
 
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
-use ottla_sql_iceberg::{LiveFile, Maintenance, Table};
+use datafusion::arrow::compute::{filter_record_batch, is_not_null};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use ottla_sql_dialect::ROW_OFFSET;
+use ottla_sql_iceberg::{Ledger, Lineage, LiveFile, Maintenance, Table};
+pub use ottla_sql_iceberg::{Offsets, Position};
 
 pub use self::columns::{TableLayout, table_rows};
-pub use self::history::{Era, Offsets, offsets_of};
+pub use self::definition::Definition;
+pub use self::history::Era;
+pub use self::ownership::{query_of, take_over};
+pub use self::placeholders::{Unchanged, unchanged_values};
 use self::publisher::Publisher;
 use self::stager::Stager;
-use crate::commit::Commit;
+pub use self::witness::position_of;
+use crate::commit::{Base, Commit};
 use crate::error::Error;
 use crate::targets::{Roll, Targets};
 
 /// An idle sink checks its table this often.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The parts of an Iceberg sink that outlive its owners.
-#[derive(Clone)]
-pub struct Definition {
-    /// The property `TARGET`.
-    pub target: String,
-    /// The property `TABLE`.
-    pub table: String,
-    /// The query's id, a hyphen, and the state topic's id.
-    pub id: String,
-    /// The columns and the partitioning.
-    pub layout: TableLayout,
-    /// Whether the sink may empty a table that has rows or another sink.
-    pub resets: bool,
-    /// The most memory for the index of keys.
-    pub max_index_bytes: usize,
-    /// All that `verify` needs to compute the rows again.
-    pub query: serde_json::Value,
-}
-
-impl Definition {
-    /// Loads the table. It creates a missing one, unless the sink has committed before.
-    pub fn load(&self, targets: &Targets, last: Option<&Commit>) -> Result<Table, Error> {
-        let catalog = targets.catalog(&self.target)?;
-        match (Table::load(catalog, &self.table)?, last) {
-            (Some(table), _) => Ok(table),
-            (None, None) => Ok(self.layout.table.create(catalog, &self.table)?),
-            (None, Some(_)) => Err(Error::Fatal(format!(
-                "table {} has disappeared from target {}: restore it, or write it again WITH \
-                 (RESET=true)",
-                self.table, self.target
-            ))),
-        }
-    }
-
-    fn claim(&self, table: &mut Table) -> Result<(), Error> {
-        let owner = table.ledger()?.sink;
-        if owner == self.id {
-            return Ok(());
-        }
-        // A query that has lost its state topic has another id, but has had its reset.
-        let is_same_query = owner.split('-').next() == self.id.split('-').next();
-        let may_claim =
-            self.resets && !is_same_query || owner.is_empty() && LiveFile::all(table)?.is_empty();
-        if !may_claim {
-            return Err(Error::Fatal(format!(
-                "another sink or engine has written table {}: set another TABLE, or discard its \
-                 rows WITH (RESET=true)",
-                self.table
-            )));
-        }
-        Ok(self
-            .layout
-            .table
-            .claim(table, &self.id, self.resets, history::cleared())?)
-    }
-}
-
 /// The Iceberg table of a persistent query, while one worker owns it.
 pub struct IcebergSink {
+    definition: Definition,
     table: Table,
+    /// The ledger and the position that the table must have.
+    ledger: Ledger,
+    position: Position,
     stager: Stager,
     publisher: Publisher,
-    /// The query, until the table's history has it.
-    new_query: Option<serde_json::Value>,
+    /// The last query in the table's history.
+    recorded_query: Option<serde_json::Value>,
+    warnings: Vec<String>,
     roll: Roll,
     published: Instant,
     maintenance: Maintenance,
     /// `None` if maintenance is due.
     maintained: Option<Instant>,
+}
+
+/// Fails unless the table has exactly the commits of a query's state.
+fn check_state(table: &Table, position: &Position, last: Option<&Commit>) -> Result<(), Error> {
+    let name = table.name();
+    let ledger = table.ledger()?;
+    let sequence = ledger.sequence;
+    let expected = last.map_or(0, |it| it.sequence);
+    if position.ledger != ledger {
+        Err(Error::Fatal(format!(
+            "table {name} was rolled back, but the query's state cannot go back: make the sink's \
+             last snapshot current, or continue in another TABLE"
+        )))
+    } else if sequence < expected {
+        Err(Error::Fatal(format!(
+            "table {name} has only {sequence} of the sink's {expected} commits: restore its latest \
+             metadata, or continue in another TABLE"
+        )))
+    } else if expected < sequence {
+        Err(Error::Store(format!(
+            "table {name} has {sequence} commits, and this worker knows of {expected}: another \
+             worker has taken over or, if this persists, the cluster has lost the sink's state"
+        )))
+    } else {
+        Ok(())
+    }
 }
 
 impl IcebergSink {
@@ -113,28 +104,38 @@ impl IcebergSink {
         mut table: Table,
         last: Option<&Commit>,
     ) -> Result<IcebergSink, Error> {
+        let is_stateless = definition.layout.is_stateless;
         let mut publisher = Publisher::new(&definition.id, definition.max_index_bytes);
-        match last {
-            Some(commit) => publisher.publish(&mut table, commit, true)?,
-            None => definition.claim(&mut table)?,
+        let had_other_owner = ownership::claim(&definition, &mut table, last.is_some())?;
+        if let Some(commit) = last.filter(|_| !had_other_owner) {
+            ownership::recover(&definition, &mut table)?;
+            match publisher.publish(&mut table, commit, true) {
+                // Another engine has taken its files for orphans, and the topic has their records.
+                Err(ottla_sql_iceberg::Error::Corrupt(_)) if is_stateless => {}
+                result => result?,
+            }
         }
-        publisher.check(&table)?;
         table.make_visible()?;
-        let keys = definition.layout.key_schema(&table.schema());
-        if keys.map_or(0, |it| it.fields().len()) != definition.layout.keys.len() {
-            return Err(Error::Fatal(format!(
-                "a key column of table {} was renamed or dropped: rename it back, or write the \
-                 table again WITH (RESET=true)",
-                definition.table
-            )));
+        let position = ownership::recover(&definition, &mut table)?;
+        if !is_stateless {
+            check_state(&table, &position, last)?;
         }
-        definition.layout.table.adapt(&mut table)?;
-        let is_known = history::ends_with(&table, &definition.query)?;
+        let ledger = Ledger {
+            sink: definition.id.clone(),
+            sequence: table.ledger()?.sequence,
+        };
+        check(&table, &ledger, &position)?;
+        let warnings = definition.layout.table.adapt(&mut table)?;
+        let era = Era::latest(&table, &position)?;
         Ok(IcebergSink {
             stager: Stager::new(&table, &definition.layout)?,
+            recorded_query: era.map(|it| it.query),
+            definition,
             table,
+            ledger,
+            position,
             publisher,
-            new_query: (!is_known).then_some(definition.query),
+            warnings,
             roll: targets.roll,
             published: Instant::now(),
             maintenance: Maintenance::default(),
@@ -142,9 +143,25 @@ impl IcebergSink {
         })
     }
 
+    /// The input that the table has. A stateless query continues from there.
+    pub fn position(&self) -> &Position {
+        &self.position
+    }
+
+    /// The last query in the table's history, unless its file is lost.
+    pub fn recorded_query(&self) -> Option<&serde_json::Value> {
+        self.recorded_query.as_ref()
+    }
+
     /// Adds rows to the next commit, in memory.
     pub fn write(&mut self, rows: &RecordBatch) -> Result<(), Error> {
         self.stager.write(rows)
+    }
+
+    /// Makes the next commit remove the rows of all records before an offset. The input has one
+    /// partition, and the sink has keys.
+    pub fn truncate(&mut self, offset: i64) {
+        self.stager.truncate(offset);
     }
 
     /// The memory of those rows and of the index of keys, in bytes.
@@ -161,42 +178,98 @@ impl IcebergSink {
     /// Stores all rows, and returns the record that commits them with the input's next `offsets`.
     /// Returns `None` if the table would not change.
     pub fn stage(&mut self, offsets: &Offsets) -> Result<Option<Commit>, Error> {
-        if self.stager.size() == 0 && *offsets == offsets_of(&self.table)? {
+        let mut next = Position {
+            offsets: offsets.clone(),
+            topic_ids: self.definition.topic_ids.clone(),
+            ..self.position.clone()
+        };
+        let is_recorded = self.recorded_query() == Some(&self.definition.query);
+        if self.stager.size() == 0 && next == self.position && is_recorded {
             return Ok(None);
         }
         // The names of the files depend on the table's ledger.
-        self.publisher.check(&self.table)?;
-        let mut staged = self.stager.stage(&self.table)?;
-        staged.properties = history::advance(&self.table, offsets, self.new_query.take())?;
-        Ok(Some(Commit::of_table(
-            self.publisher.sequence() + 1,
-            staged,
-        )))
+        check(&self.table, &self.ledger, &self.position)?;
+        let index = self.stager.keys.clone().map(|it| self.publisher.index(it));
+        let mut staged = self.stager.stage(&mut self.table, index)?;
+        self.warnings.append(&mut self.stager.warnings);
+        if !is_recorded {
+            let query = self.recorded_query.insert(self.definition.query.clone());
+            next.history = Some(Era::start(&self.table, &self.position, query.clone())?);
+        }
+        next.ledger = Ledger {
+            sequence: self.ledger.sequence + 1,
+            ..self.ledger.clone()
+        };
+        staged.properties.extend(next.to_properties());
+        staged.base = Some(Base::of(&self.position));
+        Ok(Some(Commit::of_table(next.ledger.sequence, staged)))
     }
 
     /// Adds the files of a commit to the table.
     pub fn publish(&mut self, commit: &Commit) -> Result<(), Error> {
         self.publisher.publish(&mut self.table, commit, false)?;
+        self.position = self.publisher.position_after(commit)?;
+        self.ledger = self.position.ledger.clone();
+        check(&self.table, &self.ledger, &self.position)?;
         self.published = Instant::now();
         self.maintained = None;
+        self.follow_layout()
+    }
+
+    /// Follows another engine's change of the columns or the partitioning, while no row waits.
+    fn follow_layout(&mut self) -> Result<(), Error> {
+        if self.stager.size() == 0 && self.stager.layout_ids != self.table.layout_ids() {
+            let layout = &self.definition.layout;
+            self.warnings.extend(layout.table.adapt(&mut self.table)?);
+            self.stager = Stager::new(&self.table, layout)?;
+        }
         Ok(())
     }
 
-    /// Passes the keys of a table with upserts to `take`, in the layout of the query's results.
+    /// Passes the keys of a table with upserts to `take`, in the layout of the query's results. It
+    /// omits the rows that other engines have added, for which the input never had a record.
     pub fn read_keys(
         &mut self,
         results: &SchemaRef,
         take: &mut dyn FnMut(RecordBatch) -> Result<(), String>,
     ) -> Result<(), Error> {
-        let keys = self.stager.keys.as_ref().expect("the sink has keys");
+        let mapping = &self.stager.mapping;
+        let mut fields = self
+            .stager
+            .keys
+            .as_ref()
+            .expect("the sink has keys")
+            .fields()
+            .to_vec();
+        let offsets = mapping
+            .column(ROW_OFFSET)
+            .map(|it| mapping.table().fields()[it].clone());
+        let last_column = fields.len();
+        fields.extend(offsets);
+        let columns = Schema::new(fields).into();
         self.table.refresh()?;
         for file in LiveFile::all(&mut self.table)? {
-            file.read(&self.table, keys, &mut |rows, _| {
-                take(columns::keys_as_results(&rows, results)?)
-                    .map_err(ottla_sql_iceberg::Error::Invalid)
+            file.read(&self.table, &columns, &mut |mut rows, _| {
+                if let Some(offsets) = rows.columns().get(last_column) {
+                    rows = filter_record_batch(&rows, &is_not_null(offsets)?)?;
+                }
+                let keys = columns::keys_as_results(&mapping.to_written(&rows)?, results)?;
+                take(keys).map_err(ottla_sql_iceberg::Error::Invalid)
             })?;
         }
         Ok(())
+    }
+
+    /// Stores a file that is no part of any snapshot, and returns its location.
+    pub fn store(&self, extension: &str, bytes: Vec<u8>) -> Result<String, Error> {
+        let location = self.table.new_location("_ottla", extension)?;
+        self.table.storage().write(&location, bytes.into())?;
+        Ok(location)
+    }
+
+    /// The problems that the sink has continued with since the last call.
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.warnings)
     }
 
     /// Whether the worker should call [`IcebergSink::maintain`].
@@ -207,14 +280,31 @@ impl IcebergSink {
 
     /// Compacts files, expires snapshots and deletes garbage. The sink can continue without that,
     /// so a failure of it is only a warning. `now_ms` is the wall clock.
-    pub fn maintain(&mut self, now_ms: i64) -> Result<Option<String>, Error> {
+    pub fn maintain(&mut self, now_ms: i64) -> Result<(), Error> {
         if self.maintained.is_some() {
             self.table.refresh()?;
-            self.publisher.check(&self.table)?;
+            check(&self.table, &self.ledger, &self.position)?;
             self.table.make_visible()?;
+            ownership::recover(&self.definition, &mut self.table)?;
+            self.follow_layout()?;
         }
-        let failure = self.maintenance.run(&mut self.table, now_ms).err();
+        if let Err(why) = self.maintenance.run(&mut self.table, now_ms) {
+            self.warnings
+                .push(format!("maintenance has failed, and will run again: {why}"));
+        }
         self.maintained = Some(Instant::now());
-        Ok(failure.map(|why| format!("maintenance has failed, and will run again: {why}")))
+        Ok(())
     }
+}
+
+/// Fails unless the table is as this owner has left it. The next start then decides what to do.
+fn check(table: &Table, ledger: &Ledger, position: &Position) -> Result<(), Error> {
+    let is_at_position = matches!(table.lineage()?, Lineage::Known(it) if it == *position);
+    if is_at_position && table.ledger()? == *ledger {
+        return Ok(());
+    }
+    Err(Error::Store(format!(
+        "table {} was rolled back, or another worker or engine has replaced its last commit",
+        table.name()
+    )))
 }

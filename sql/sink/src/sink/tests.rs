@@ -209,9 +209,9 @@ async fn interleaved_owners_publish_each_committed_row_once() {
     for seed in 0..3 {
         let mut lake = Lake::new(1 << 20);
         let target = lake.targets.by_name.get_mut("lake").unwrap();
-        let (store, random) = (target.store.clone(), AtomicU64::new(seed));
+        let (store, random) = (target.store.clone().unwrap(), AtomicU64::new(seed));
         let faulty = Arc::new(Faulty { store, random });
-        target.store = faulty.clone();
+        target.store = Some(faulty.clone());
         // The state topic: the last commit, and the input offset.
         let (mut last, mut committed) = (None, 0);
         let mut owners: Vec<Owner> = Vec::new();

@@ -15,6 +15,9 @@ pub(super) struct BadRecord {
     offset: Option<i64>,
     cause: &'static str,
     reason: String,
+    /// For an Iceberg sink, the members with the record's bytes.
+    #[serde(flatten)]
+    pub content: Option<serde_json::Value>,
 }
 
 impl BadRecord {
@@ -31,6 +34,7 @@ impl BadRecord {
             offset: position.map(|it| it.offset),
             cause: row.cause.name(),
             reason,
+            content: None,
         }
     }
 

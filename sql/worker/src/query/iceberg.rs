@@ -1,22 +1,32 @@
 //! Connects a query to its Iceberg table, and replaces the query when its topic's schema grows.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use datafusion::arrow::array::RecordBatch;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Change, Query, Relation, StreamingPlan, plan_again};
-use ottla_sql_engine::{Audit, Dataflow, PartitionId};
-use ottla_sql_formats::{Drift, Schemas};
-use ottla_sql_query::{CatalogTopic, Recipe, Replacer, stored_offsets};
+use ottla_sql_engine::{Audit, BadRow, Dataflow, PartitionId, Position};
+use ottla_sql_formats::{Drift, Schemas, TRUNCATION};
+use ottla_sql_query::{CatalogTopic, Feed, Recipe, Replacer, stored_offsets};
 use ottla_sql_sink::Commit;
 use ottla_sql_sink::iceberg::{self, Definition, IcebergSink, TableLayout};
+use serde_json::json;
 use tokio::task::block_in_place;
 
+use super::bad_records::BadRecord;
 use super::committer::Committer;
 use super::offsets::Offsets;
+use super::progress::Progress;
+use super::restore::{State, Stored};
 use super::task::Task;
 use crate::failure::{Failure, Result};
 use crate::log;
+
+/// The bytes of a larger bad record go to a file, because the error topic may reject them.
+const MAX_INLINE_BYTES: usize = 512 << 10;
+/// The sink commits early when it holds back bad records with this many bytes.
+const MAX_HELD_BYTES: usize = 16 << 20;
 
 /// Its calls block the query's thread. No transaction is open meanwhile.
 pub(super) struct IcebergTable {
@@ -24,29 +34,28 @@ pub(super) struct IcebergTable {
     /// The ends that the partitions had when this run started, and that it has not reached. The sink
     /// commits as soon as it has reached all, and this is `None` afterwards.
     backlog: Option<Vec<(PartitionId, i64)>>,
+    /// The bytes in the bad records since the last commit.
+    held_bytes: usize,
 }
 
 impl IcebergTable {
+    /// Also moves a stateless query to the offsets that the table has.
     pub async fn open(
         task: &Task,
         plan: &StreamingPlan,
-        dataflow: &Dataflow,
+        state: &mut State,
         committer: &mut Committer<'_>,
-        last: Option<&Commit>,
+        stored: &mut Stored,
     ) -> Result<IcebergTable> {
         let worker = &task.worker;
         let sink = task.query.sink.as_ref().expect("the query is a sink");
         let properties = task.query.iceberg().expect("the sink writes Iceberg");
-        let mut recipe = Recipe {
-            // A pause changes the revision, but no result.
-            query: Query {
-                revision: 0,
-                ..task.query.clone()
-            },
-            topic_ids: Default::default(),
-        };
+        // The table's own index ignores the deletion of an unknown key, and a row with Debezium's
+        // placeholder needs the one that it replaces.
+        state.dataflow.emit_all_changes();
+        let mut topic_ids = BTreeMap::new();
         let mut backlog = Vec::new();
-        for (source, input) in dataflow.sources().iter().enumerate() {
+        for (source, input) in state.dataflow.sources().iter().enumerate() {
             let topic = worker.cluster.topic_of(&input.relation).await?;
             let stored = stored_offsets(&worker.cluster, &topic).await?;
             backlog.extend(
@@ -54,24 +63,136 @@ impl IcebergTable {
                     .zip(stored)
                     .map(|(partition, it)| (PartitionId { source, partition }, it.end)),
             );
-            recipe.topic_ids.insert(topic.name, topic.id);
+            topic_ids.insert(topic.name, topic.id);
+        }
+        let recipe = Recipe {
+            // A pause changes the revision, but no result.
+            query: Query {
+                revision: 0,
+                ..task.query.clone()
+            },
+            topic_ids: topic_ids.clone(),
+        };
+        let skip_request = task.query.skip_request;
+        // The lost state may have followed an old request. A newer one is the query's last change.
+        if stored.is_lost && skip_request != Some(task.query.revision) {
+            stored.progress.skip_request = skip_request;
         }
         let definition = Definition {
             target: sink.target.clone(),
             table: sink.table.clone(),
             id: task.sink_id().await?,
             layout: TableLayout::new(plan, properties)?,
-            resets: properties.resets,
+            // A query that has lost its state has had its reset.
+            resets: properties.resets && !stored.is_lost,
+            succeeds: properties.succeeds.clone(),
+            skips_gaps: skip_request.is_some() && skip_request != stored.progress.skip_request,
+            topic_ids,
             max_index_bytes: worker.resources.limits().query_memory,
-            query: serde_json::json!(recipe),
+            query: json!(recipe),
         };
+        let last = stored.files.as_ref();
         let table = block_in_place(|| definition.load(&worker.targets, last))?;
         committer.check_definition().await?;
         let sink = block_in_place(|| IcebergSink::start(&worker.targets, definition, table, last))?;
-        Ok(IcebergTable {
+        let mut table = IcebergTable {
             sink,
             backlog: Some(backlog),
-        })
+            held_bytes: 0,
+        };
+        if state.is_in_table {
+            table.resume(&recipe, &mut state.dataflow, &mut stored.progress);
+        }
+        table.warn(task);
+        Ok(table)
+    }
+
+    fn resume(&self, recipe: &Recipe, dataflow: &mut Dataflow, progress: &mut Progress) {
+        let position = self.sink.position();
+        let topic = &recipe.query.sources[0].topic;
+        let start = recipe.query.start_offsets.get(topic).map(|it| &it.offsets);
+        let offsets = position
+            .offsets
+            .get(topic)
+            .or(start)
+            .cloned()
+            .unwrap_or_default();
+        let id = |partition| PartitionId {
+            source: 0,
+            partition,
+        };
+        if !(0..)
+            .map_while(|it| dataflow.offset(id(it)))
+            .eq(offsets.iter().copied())
+        {
+            dataflow.forget_offsets(0);
+            for (partition, offset) in (0..).zip(offsets) {
+                dataflow.seek(id(partition), offset);
+            }
+            // Compaction may have removed tombstones since the query was at these offsets.
+            progress.tables_read_ms.insert(0, 0);
+        }
+        if position.offsets.contains_key(topic) {
+            // A table of release 0.3.0 has the topic's id only in its history.
+            let recorded = self
+                .sink
+                .recorded_query()
+                .and_then(|it| it["topic_ids"][topic].as_str());
+            let known = position
+                .topic_ids
+                .get(topic)
+                .or(progress.topic_ids.get(topic));
+            let id = known
+                .map(String::as_str)
+                .or(recorded)
+                .unwrap_or(&recipe.topic_ids[topic]);
+            progress.topic_ids.insert(topic.clone(), id.to_owned());
+        }
+    }
+
+    fn warn(&mut self, task: &Task) {
+        for warning in self.sink.take_warnings() {
+            log::warn(format_args!("query {}: {warning}", task.query.name));
+        }
+    }
+
+    /// Applies Debezium's `TRUNCATE`. For any other row, returns its `record` with its bytes, because
+    /// the table outlives the topic's retention.
+    pub fn on_bad_row(
+        &mut self,
+        task: &Task,
+        feed: &mut Feed,
+        row: BadRow,
+        record: impl FnOnce(BadRow) -> BadRecord,
+    ) -> Result<Option<BadRecord>> {
+        let Some(Position { id, offset }) = row.position else {
+            return Ok(Some(record(row)));
+        };
+        let mut content = feed.take_skipped(id, offset);
+        if row.reason == TRUNCATION {
+            if feed.partitions().count() == 1 {
+                self.sink.truncate(offset);
+                return Ok(None);
+            }
+            if task.query.iceberg().is_some_and(|it| !it.logs_conflicts) {
+                return Err(Failure::permanent(format_args!(
+                    "{}, but its partitions have no common order that shows which rows are older: \
+                     delete those with another engine, and skip the record with \
+                     ON_TYPE_CONFLICT='log'",
+                    record(row).summary()
+                )));
+            }
+        }
+        match content.as_ref().map(|it| it.to_string()) {
+            Some(text) if MAX_INLINE_BYTES < text.len() => {
+                let location = block_in_place(|| self.sink.store("record.json", text.into()))?;
+                content = Some(json!({"file": location}));
+            }
+            text => self.held_bytes += text.map_or(0, |it| it.len()),
+        }
+        let mut record = record(row);
+        record.content = content;
+        Ok(Some(record))
     }
 
     pub fn write(&mut self, rows: &RecordBatch) -> Result {
@@ -86,10 +207,13 @@ impl IcebergTable {
         if let Some(backlog) = &mut self.backlog {
             backlog.retain(|(id, end)| dataflow.offset(*id) < Some(*end));
         }
-        self.backlog.as_ref().is_some_and(Vec::is_empty) || self.sink.is_due(Instant::now())
+        self.backlog.as_ref().is_some_and(Vec::is_empty)
+            || MAX_HELD_BYTES <= self.held_bytes
+            || self.sink.is_due(Instant::now())
     }
 
     pub fn stage(&mut self, offsets: &Offsets) -> Result<Option<Commit>> {
+        self.held_bytes = 0;
         let mut by_topic = iceberg::Offsets::new();
         for it in offsets {
             let partitions = by_topic.entry(it.topic.clone()).or_default();
@@ -121,16 +245,25 @@ impl IcebergTable {
 
     /// Call it when the table has all that the query has processed.
     pub fn on_checkpoint(&mut self, task: &Task) -> Result {
-        if self.sink.needs_maintenance()
-            && !task.is_finishing()
-            && let Some(warning) = block_in_place(|| self.sink.maintain(now_ms()))?
-        {
-            log::warn(format_args!("query {}: {warning}", task.query.name));
+        if self.sink.needs_maintenance() && !task.is_finishing() {
+            block_in_place(|| self.sink.maintain(now_ms()))?;
         }
+        self.warn(task);
         if self.backlog.take_if(|it| it.is_empty()).is_some() {
             task.report.lock().has_caught_up = true;
         }
         Ok(())
+    }
+}
+
+/// Makes the feed of an Iceberg sink keep bad records, and follow the topic's schema.
+pub(super) fn prepare_feed(task: &Task, dataflow: &Dataflow, feed: &mut Feed) {
+    let Some(iceberg) = task.query.iceberg() else {
+        return;
+    };
+    feed.keep_skipped();
+    if iceberg.follows_schema {
+        feed.watch_schema(&task.worker.cluster, dataflow, iceberg.logs_conflicts);
     }
 }
 

@@ -186,6 +186,7 @@ impl<'a> Processor<'a> {
     async fn emit(&mut self, mut output: Output) -> Result {
         let Recovered {
             state,
+            feed,
             destination,
             progress,
             ..
@@ -204,8 +205,13 @@ impl<'a> Processor<'a> {
         state.reserve(destination.memory_bytes())?;
 
         let (query, known) = (&self.task.query, self.bad_records.len());
-        let to_record = |row| BadRecord::new(&query.name, state.dataflow.sources(), row);
-        self.bad_records.extend(bad_rows.into_iter().map(to_record));
+        for row in bad_rows {
+            let record = |row| BadRecord::new(&query.name, state.dataflow.sources(), row);
+            self.bad_records.extend(match destination {
+                Destination::Table(table) => table.on_bad_row(self.task, feed, row, record)?,
+                _ => Some(record(row)),
+            });
+        }
         let new = &self.bad_records[known..];
         if let Some((first, last)) = new.first().zip(new.last()) {
             if query.options.on_error == OnError::Fail {

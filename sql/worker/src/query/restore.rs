@@ -27,6 +27,8 @@ pub(super) struct State {
     pub dataflow: Dataflow,
     pub memory: PersistentReservation,
     pub cache: Option<Cache>,
+    /// Whether the query continues from the offsets in its Iceberg table, and needs nothing else.
+    pub is_in_table: bool,
 }
 
 impl State {
@@ -35,6 +37,7 @@ impl State {
             memory: task.worker.resources.reserve_persistent(),
             cache: Cache::new(task, &mut dataflow),
             dataflow,
+            is_in_table: false,
         }
     }
 
@@ -62,6 +65,8 @@ impl State {
 pub(super) struct Stored {
     pub progress: Progress,
     pub files: Option<Commit>,
+    /// Whether the query has had other records before these.
+    pub is_lost: bool,
     /// The number of all records that the restoration has read.
     pub records: u64,
 }
@@ -78,7 +83,8 @@ struct Values {
 pub(super) async fn restore(task: &Task, marker: i64, state: &mut State) -> Result<Stored> {
     let topic = task.state_topic();
     let configs = Configs::of(&task.worker.cluster, &topic).await?;
-    if has_lost_records(&task.worker.cluster, &topic).await? {
+    let has_expired = has_lost_records(&task.worker.cluster, &topic).await?;
+    if has_expired && !state.is_in_table {
         return Err(Failure::permanent(format_args!(
             "retention has deleted state from topic {topic}, whose cleanup.policy must be \
              compact: {START_OVER}"
@@ -107,7 +113,7 @@ pub(super) async fn restore(task: &Task, marker: i64, state: &mut State) -> Resu
         Some(it) => it.state_topic_id.is_some() && it.state_topic_id != topic_id,
         None => offsets::exist(task).await?,
     };
-    if is_lost {
+    if is_lost && !state.is_in_table {
         return Err(Failure::permanent(format_args!(
             "topic {topic} has lost the query's state, so the query would repeat its output: \
              {START_OVER}"
@@ -119,6 +125,7 @@ pub(super) async fn restore(task: &Task, marker: i64, state: &mut State) -> Resu
     Ok(Stored {
         progress,
         files: values.files.map(|it| Commit::decode(&it)).transpose()?,
+        is_lost: is_lost || has_expired,
         records: values.records,
     })
 }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::cache::Cache;
 use super::committer::{Committer, Outbox};
 use super::destination::Destination;
-use super::iceberg::IcebergTable;
+use super::iceberg::{self, IcebergTable};
 use super::processor::{Processor, Recovered};
 use super::restore::{State, Stored, restore};
 use super::tables::Tables;
@@ -52,10 +52,9 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let planner = worker.resources.state()?;
     let plan = plan_running(&planner, query, task.start_functions()?)?;
     let compile = || -> Result<State> {
-        Ok(State::new(
-            task,
-            Dataflow::compile(&planner, &plan, &options)?,
-        ))
+        let mut state = State::new(task, Dataflow::compile(&planner, &plan, &options)?);
+        state.is_in_table = query.iceberg().is_some() && !plan.combines_rows();
+        Ok(state)
     };
     let state = compile()?;
     let destination = Destination::open(task, state.dataflow.schema(), marker).await?;
@@ -63,13 +62,13 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let (mut state, mut stored) = restore_or_rebuild(task, marker, state, compile).await?;
     state.reserve(0)?;
     state.memory.start();
-    let last = stored.files.as_ref();
     let destination = match destination {
-        Some(mut opened) => opened.publish(task, last).await.map(|()| opened)?,
+        Some(mut opened) => opened
+            .publish(task, stored.files.as_ref())
+            .await
+            .map(|()| opened)?,
         None => {
-            // The table's own index ignores the deletion of an unknown key.
-            state.dataflow.emit_all_tombstones();
-            let table = IcebergTable::open(task, &plan, &state.dataflow, &mut committer, last);
+            let table = IcebergTable::open(task, &plan, &mut state, &mut committer, &mut stored);
             Destination::Table(table.await?.into())
         }
     };
@@ -77,9 +76,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let gaps = inputs::position(task, dataflow, &mut stored.progress).await?;
     let tables = Tables::open(task, dataflow, &mut stored.progress).await?;
     let mut feed = Feed::start(&worker.cluster, dataflow, query.options.start).await?;
-    if let Some(iceberg) = query.iceberg().filter(|it| it.follows_schema) {
-        feed.watch_schema(&worker.cluster, dataflow, iceberg.logs_conflicts);
-    }
+    iceberg::prepare_feed(task, dataflow, &mut feed);
     if feed.topic_ids() != stored.progress.topic_ids {
         return Err(Failure::transient("an input topic was just created again"));
     }

@@ -4,10 +4,10 @@ mod store;
 mod world;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::store::Call;
 use self::world::{Fate, World};
@@ -114,7 +114,10 @@ fn first_commit_survives_a_fault_at_every_step() {
 
 #[test]
 fn appends_and_maintenance_survive_a_fault_at_every_step() {
-    check_every_step(|seed| before_compaction(seed, false));
+    check_every_step(|seed| World {
+        is_stateful: true,
+        ..before_compaction(seed, false)
+    });
 }
 
 #[test]
@@ -129,23 +132,24 @@ fn table_stays_small_and_keeps_a_tagged_snapshot() {
         ..World::default()
     };
     world.run(2).unwrap();
-    let (key, mut metadata) = world.metadata();
-    let tagged = metadata["current-snapshot-id"].clone();
-    metadata["refs"]["audit"] = json!({"type": "tag", "snapshot-id": tagged});
-    world
-        .files
-        .lock()
-        .unwrap()
-        .insert(key, metadata.to_string().into());
+    let tagged = world.metadata().1["current-snapshot-id"].clone();
+    world.edit(|it| {
+        it["refs"]["audit"] = json!({"type": "tag", "snapshot-id": tagged});
+        it["refs"]["brief"] = json!({"type": "tag", "snapshot-id": tagged, "max-ref-age-ms": 1});
+    });
     world.run(30).unwrap();
     assert_eq!(world.metadata().1["snapshots"][0]["snapshot-id"], tagged);
+    assert_eq!(world.metadata().1["refs"]["brief"], Value::Null);
     let files = world.files.lock().unwrap().len();
     assert!(files < 60, "{files}");
 }
 
 #[test]
-fn sink_stops_if_the_table_or_its_state_goes_back_in_time() {
-    let world = World::default();
+fn stateful_sink_stops_if_the_table_or_its_state_goes_back_in_time() {
+    let world = World {
+        is_stateful: true,
+        ..World::default()
+    };
     world.run(1).unwrap();
     let backup = world.fork();
     world.run(2).unwrap();
@@ -157,13 +161,12 @@ fn sink_stops_if_the_table_or_its_state_goes_back_in_time() {
         })
         .contains("has only 1 of the sink's 3 commits")
     );
-    assert!(
-        error(World {
-            state: backup.state,
-            ..world.clone()
-        })
-        .contains("has 3 commits, and this worker knows of 1")
-    );
+    let stale = world.fork();
+    stale.state.lock().unwrap().last = backup.state.lock().unwrap().last.clone();
+    assert!(error(stale).contains("has 3 commits, and this worker knows of 1"));
+    let rolled_back = world.fork();
+    rolled_back.edit(roll_back);
+    assert!(error(rolled_back).contains("was rolled back"));
     assert!(
         error(World {
             files: Arc::default(),
@@ -210,4 +213,145 @@ fn only_a_reset_takes_a_table_from_its_sink() {
             .to_string()
             .contains("has taken over")
     );
+}
+
+/// Makes the parent of the current snapshot current, and expires the latter.
+fn roll_back(metadata: &mut Value) {
+    let last = metadata["snapshots"].as_array_mut().unwrap().pop().unwrap();
+    make_current(metadata, &last["parent-snapshot-id"]);
+}
+
+fn make_current(metadata: &mut Value, id: &Value) {
+    metadata["current-snapshot-id"] = id.clone();
+    metadata["refs"]["main"]["snapshot-id"] = id.clone();
+}
+
+/// Commits a snapshot of another engine, with the same files.
+fn commit_foreign(world: &World) {
+    world.edit(|metadata| {
+        let mut snapshot = metadata["snapshots"]
+            .as_array()
+            .unwrap()
+            .last()
+            .unwrap()
+            .clone();
+        let id = json!(
+            snapshot["snapshot-id"].as_i64().unwrap()
+                ^ 1 << metadata["last-sequence-number"].as_i64().unwrap()
+        );
+        snapshot["parent-snapshot-id"] = snapshot["snapshot-id"].take();
+        snapshot["snapshot-id"] = id.clone();
+        snapshot["summary"] = json!({"operation": "replace"});
+        metadata["last-sequence-number"] =
+            json!(metadata["last-sequence-number"].as_i64().unwrap() + 1);
+        metadata["snapshots"].as_array_mut().unwrap().push(snapshot);
+        make_current(metadata, &id);
+    });
+    world.check_rows();
+}
+
+fn expire_all_but_the_last(metadata: &mut Value) {
+    let snapshots = metadata["snapshots"].as_array_mut().unwrap();
+    snapshots.drain(..snapshots.len() - 1);
+}
+
+#[test]
+fn stateless_sink_continues_from_the_table_whatever_goes_back_in_time() {
+    for is_keyed in [false, true] {
+        let world = World {
+            is_keyed,
+            ..World::default()
+        };
+        world.run(1).unwrap();
+        let backup = world.fork();
+        world.run(2).unwrap();
+        let offset_after_a_commit = |world: World| {
+            let world = world.fork();
+            world.run(1).unwrap();
+            world.check_rows()
+        };
+        let restored_table = World {
+            files: backup.files,
+            ..world.fork()
+        };
+        assert_eq!(offset_after_a_commit(restored_table), 16);
+        let restored_state = world.fork();
+        restored_state.state.lock().unwrap().last = backup.state.lock().unwrap().last.clone();
+        assert_eq!(offset_after_a_commit(restored_state), 32);
+        world.edit(roll_back);
+        let rolled_back = world.check_rows();
+        assert_eq!(offset_after_a_commit(world), rolled_back + 8);
+    }
+}
+
+#[test]
+fn commit_that_was_staged_before_a_rollback_is_void() {
+    let world = World::default();
+    world.run(2).unwrap();
+    let other = world.clone();
+    let has_rolled_back = AtomicBool::new(false);
+    // The first read after the sink's transaction starts its publication.
+    let targets = world.targets(move |_| {
+        if other.state.lock().unwrap().offset == 24 && !has_rolled_back.swap(true, Relaxed) {
+            other.edit(roll_back);
+        }
+        Fate::Succeeds
+    });
+    let error = world.own(world.definition(), &targets, 1).unwrap_err();
+    assert!(error.to_string().contains("was rolled back"), "{error}");
+    world.run(1).unwrap();
+    assert_eq!(world.check_rows(), 16);
+}
+
+#[test]
+fn sink_needs_a_link_to_its_snapshots_once_another_engine_has_expired_them() {
+    let start = World::default();
+    start.run(2).unwrap();
+    let run = |world: &World, skips_gaps| {
+        let definition = Definition {
+            skips_gaps,
+            ..world.definition()
+        };
+        world.own(definition, &world.targets(|_| Fate::Succeeds), 1)
+    };
+
+    let anchored = start.fork();
+    for _ in 0..2 {
+        commit_foreign(&anchored);
+        anchored.edit(expire_all_but_the_last);
+        anchored.run(0).unwrap();
+    }
+    anchored.run(1).unwrap();
+    assert_eq!(anchored.check_rows(), 24);
+
+    // These rows have no offsets, so none is a witness.
+    let unlinked = start.fork();
+    commit_foreign(&unlinked);
+    commit_foreign(&unlinked);
+    unlinked.edit(expire_all_but_the_last);
+    let error = run(&unlinked, false).unwrap_err().to_string();
+    assert!(error.contains("may lack rows"), "{error}");
+    run(&unlinked, true).unwrap();
+    assert_eq!(unlinked.check_rows(), 24);
+}
+
+#[test]
+fn successor_keeps_the_rows_and_a_stale_reset_does_not_apply() {
+    let world = World::default();
+    world.run(2).unwrap();
+    world.state.lock().unwrap().last = None;
+    let run = |id: &str, succeeds: &str, resets| {
+        let definition = Definition {
+            id: id.into(),
+            succeeds: Some(succeeds.into()),
+            resets,
+            ..world.definition()
+        };
+        world.own(definition, &world.targets(|_| Fate::Succeeds), 1)
+    };
+    assert!(run("third", "other", true).is_err());
+    run("second-state", "first", false).unwrap();
+    world.state.lock().unwrap().last = None;
+    run("second-lost", "first", true).unwrap();
+    assert_eq!(world.check_rows(), 32);
 }

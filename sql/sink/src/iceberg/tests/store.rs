@@ -28,10 +28,7 @@ pub struct Store {
 
 impl Store {
     pub fn into_catalog(self) -> Catalog {
-        Catalog {
-            storage: Storage::new(Arc::new(self), "s3://lake"),
-            rest: None,
-        }
+        Catalog::Files(Storage::new(Arc::new(self), "s3://lake").sequential())
     }
 
     fn call<T>(

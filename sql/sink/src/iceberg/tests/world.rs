@@ -14,7 +14,7 @@ use ottla_sql_iceberg::{LiveFile, Table};
 use serde_json::{Value, json};
 
 use super::store::{Call, Files, Store};
-use crate::iceberg::{Definition, IcebergSink, TableLayout, offsets_of, table_rows};
+use crate::iceberg::{Definition, IcebergSink, TableLayout, position_of, table_rows};
 use crate::{Commit, Error, Targets};
 
 const RECORDS_PER_COMMIT: i64 = 8;
@@ -40,6 +40,8 @@ pub struct State {
 pub struct World {
     pub seed: u64,
     pub is_keyed: bool,
+    /// Whether the query continues from the offset of its state, instead of that of the table.
+    pub is_stateful: bool,
     pub files: Arc<Mutex<Files>>,
     pub state: Arc<Mutex<State>>,
 }
@@ -90,6 +92,7 @@ impl World {
                 .schema()
                 .fields()
                 .clone(),
+            keys: Vec::from_iter(self.is_keyed.then(|| "key".to_owned())),
             partitioned_by: None,
             // An update can move a key to another partition.
             default_partitioning: if self.is_keyed {
@@ -100,13 +103,18 @@ impl World {
             .into(),
             properties: properties.map(|it| (it.0.into(), it.1.into())).into(),
         };
-        let keys = Vec::from_iter(self.is_keyed.then(|| "key".to_owned()));
         Definition {
             target: "lake".into(),
             table: "t".into(),
             id: "first".into(),
-            layout: TableLayout { table, keys },
+            layout: TableLayout {
+                table,
+                is_stateless: !self.is_stateful,
+            },
             resets: false,
+            succeeds: None,
+            skips_gaps: false,
+            topic_ids: BTreeMap::new(),
             max_index_bytes: 1 << 20,
             query: json!(null),
         }
@@ -118,6 +126,16 @@ impl World {
         let versions = files.iter().filter(|it| it.0.ends_with(".metadata.json"));
         let (key, json) = versions.max_by_key(|it| (it.0.len(), it.0)).unwrap();
         (key.clone(), serde_json::from_slice(json).unwrap())
+    }
+
+    /// Edits the metadata in place, as another engine's commit would.
+    pub fn edit(&self, edit: impl FnOnce(&mut Value)) {
+        let (key, mut metadata) = self.metadata();
+        edit(&mut metadata);
+        self.files
+            .lock()
+            .unwrap()
+            .insert(key, metadata.to_string().into());
     }
 
     /// The first oracle. Returns the table's offset.
@@ -150,10 +168,8 @@ impl World {
             read.unwrap();
         }
         found.sort_unstable();
-        let end = offsets_of(&table)
-            .unwrap()
-            .get("topic")
-            .map_or(0, |it| it[0]);
+        let position = position_of(&mut table).unwrap().unwrap();
+        let end = position.offsets.get("topic").map_or(0, |it| it[0]);
         let mut expected = BTreeMap::new();
         for offset in 0..end {
             match self.record(offset) {
@@ -203,7 +219,8 @@ impl World {
             files: self.files.clone(),
             hook: Box::new(hook),
         };
-        let mut targets = Targets::single("lake", "/unused", None, 1, Duration::ZERO).unwrap();
+        let mut targets =
+            Targets::single("lake", Some("/unused"), None, 1, Duration::ZERO).unwrap();
         targets.by_name.get_mut("lake").unwrap().catalog = store.into_catalog();
         targets
     }
@@ -224,6 +241,9 @@ impl World {
         } = self.state.lock().unwrap().clone();
         let table = definition.load(targets, last.as_ref())?;
         let mut sink = IcebergSink::start(targets, definition, table, last.as_ref())?;
+        if !self.is_stateful {
+            offset = sink.position().offsets.get("topic").map_or(0, |it| it[0]);
+        }
         if commits == 0 {
             sink.maintain(now_ms())?;
         }

@@ -1,0 +1,130 @@
+//! Serves the condition of each table of a `sync`, in Prometheus' text format.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use http::StatusCode;
+use ottla_cli::{Context, Error, Result};
+use ottla_settings::address::Address;
+use ottla_settings::failure::Failure;
+use ottla_web::{Api, ApiError, Request, Response, Server, Service, Socket, complete};
+
+const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The condition of the table of one topic.
+#[derive(Clone, Default)]
+pub(super) struct Condition {
+    pub table: String,
+    /// The state of its query, `waiting` before the first record, or `standby`.
+    pub state: String,
+    pub lag: Option<u64>,
+    pub rows: u64,
+    pub bad_records: Option<u64>,
+}
+
+/// The end of its name, its type, its help text, and its value if that is known.
+type Metric = (
+    &'static str,
+    &'static str,
+    &'static str,
+    fn(&Condition) -> Option<u64>,
+);
+
+const METRICS: [Metric; 4] = [
+    (
+        "state",
+        "gauge",
+        "1, with the table's state as a label.",
+        |_| Some(1),
+    ),
+    (
+        "lag",
+        "gauge",
+        "Offsets that the sync has not read.",
+        |it| it.lag,
+    ),
+    (
+        "rows_committed_total",
+        "counter",
+        "Committed rows and deletions.",
+        |it| Some(it.rows),
+    ),
+    (
+        "bad_records_total",
+        "counter",
+        "Skipped records and gaps.",
+        |it| it.bad_records,
+    ),
+];
+
+/// The conditions by topic. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct Metrics(Arc<Mutex<BTreeMap<String, Condition>>>);
+
+impl Metrics {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, Condition>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn update(&self, topic: &str, update: impl FnOnce(&mut Condition)) {
+        update(self.all().entry(topic.to_owned()).or_default());
+    }
+
+    /// Serves `/metrics` until the result is dropped.
+    pub fn serve(&self, cx: &Context, address: &Address) -> Result<Server> {
+        let named = (address.clone(), format!("--metrics {address}"));
+        let socket = Socket::bind(&named, |_| Ok(())).map_err(|failure| match failure {
+            Failure::Misuse(why) => Error::usage(why),
+            Failure::Broken(why) => Error::failed(why),
+        })?;
+        cx.out.note(format!(
+            "Serving metrics at http://{}/metrics",
+            socket.bound
+        ));
+        let log = Arc::new(|_, text: &str| eprintln!("{text}"));
+        let api = Api::standalone(
+            socket,
+            None,
+            cx.connection()?.without_identity(),
+            Vec::new(),
+            log,
+        );
+        let metrics = self.clone();
+        let server = api.serve(move |_| metrics.clone());
+        server.map_err(|why| Error::failed(why).within("cannot serve metrics"))
+    }
+
+    /// The names of topics and tables have no character that needs an escape.
+    fn page(&self) -> String {
+        let all = self.all();
+        let mut page = String::new();
+        for (name, kind, help, value) in METRICS {
+            page += &format!(
+                "# HELP ottla_iceberg_{name} {help}\n# TYPE ottla_iceberg_{name} {kind}\n"
+            );
+            for (topic, condition) in all.iter() {
+                let mut labels = format!("topic=\"{topic}\",table=\"{}\"", condition.table);
+                if name == "state" {
+                    labels += &format!(",state=\"{}\"", condition.state);
+                }
+                page.extend(
+                    value(condition).map(|it| format!("ottla_iceberg_{name}{{{labels}}} {it}\n")),
+                );
+            }
+        }
+        page
+    }
+}
+
+impl Service for Metrics {
+    const NAME: &'static str = "ottla-metrics";
+    const CONTENT_TYPE: &'static str = "application/json";
+
+    async fn respond(&self, request: &Request) -> Result<Response, ApiError> {
+        Err(request.not_found())
+    }
+
+    fn respond_public(&self, path: &str) -> Option<Response> {
+        (path == "/metrics").then(|| complete(StatusCode::OK, TEXT, self.page()))
+    }
+}
