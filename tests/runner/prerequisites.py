@@ -87,7 +87,8 @@ def flink_jars() -> None:
 
 
 def iceberg_jars() -> None:
-    """Installs Iceberg's catalog, Connect sink and Spark runtime, where tests/support/iceberg_engines.py expects them."""
+    """Installs Iceberg's catalog, Connect sink and Spark runtime, and Debezium, where the tests expect them."""
+    _jars("debezium")
     _jars("iceberg-java")
     _jars("iceberg-spark")
 

@@ -48,10 +48,10 @@ def sql_slow() -> None:
     iceberg_readers()
     iceberg_jars()
     spark()
+    postgresql()
     slow_pytest("sql", "--dist=loadfile", workers=2, OTTLA_SQL_BIN=builds.sql())
     if not options.pytest_arguments:
         run("cargo", "test", *builds.SQL_TARGETS, "at_every_step", cwd=SQL, OTTLA_ICEBERG_SEED="1", **builds.LINTING)
         programs("curl")
-        postgresql()
         slow_pytest("examples", "-k", "iceberg", workers=0, PYTHON=str(CACHE / "iceberg" / "bin" / "python"),
                     PATH=f"{Path(builds.sql()).absolute().parent}:{os.environ['PATH']}")
