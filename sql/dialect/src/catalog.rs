@@ -194,6 +194,10 @@ impl Change {
             return 4;
         }
         let needs_2 = match self {
+            // An earlier release would skip the records as undecodable.
+            Change::Create {
+                query: Some(query), ..
+            } if query.has_connect_types() => return 4,
             // An earlier release would write plain Parquet files.
             Change::Create {
                 query: Some(query), ..
@@ -271,13 +275,22 @@ impl Query {
         has(Kind::Stream) && has(Kind::Table)
     }
 
-    pub(crate) fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
+    /// The options of an Iceberg sink, to change them.
+    pub fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
         self.sink.as_mut()?.iceberg.as_mut()
     }
 
     /// The sink, if it writes plain Parquet files.
     pub(crate) fn parquet_sink(&self) -> Option<&Sink> {
         self.sink.as_ref().filter(|it| it.iceberg.is_none())
+    }
+
+    fn has_connect_types(&self) -> bool {
+        let mut parts = self
+            .sources
+            .iter()
+            .flat_map(|it| [&it.key_schema, &it.value_schema]);
+        parts.any(|it| it.has_connect_types)
     }
 
     fn needs_version_2(&self) -> bool {

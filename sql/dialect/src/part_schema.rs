@@ -32,6 +32,10 @@ pub struct PartSchema {
     /// The rule of a stored query for a relation that does not state `PROTOBUF_FIELDS`.
     #[serde(skip)]
     pub default_fields: Option<ProtobufFields>,
+    /// Whether the logical types of Kafka Connect and Debezium apply. In JSON, each record then has
+    /// the members `schema` and `payload`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_connect_types: bool,
 }
 
 /// The properties that select or shape a schema, without their prefix `KEY_` or `VALUE_`.
