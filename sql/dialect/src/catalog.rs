@@ -83,6 +83,10 @@ pub struct Query {
     /// name. A record of version 1 has none, and its query takes the ends when it first runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub start_offsets: BTreeMap<String, StartOffsets>,
+    /// The end of each joined table's topic at `preload_until_ms`, by the topic's name. `PRELOAD`
+    /// takes the records before it, whatever their times are.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub table_ends: BTreeMap<String, StartOffsets>,
     /// The definitions whose state entries need a conversion, from the oldest to the newest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub narrower: Vec<Query>,
@@ -97,12 +101,12 @@ pub struct Query {
     pub revision: i64,
 }
 
-/// The offsets at which a query starts to read a topic.
+/// The end offsets of a topic when a query was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartOffsets {
     /// The id of the topic.
     pub topic_id: String,
-    /// The offset of each partition. Later partitions are read from their start.
+    /// The offset of each partition. That of a later partition is 0.
     pub offsets: Vec<i64>,
 }
 

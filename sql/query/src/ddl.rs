@@ -195,11 +195,8 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
         topics.push(task.cluster.topic_of(source).await?);
     }
     let is_new = catalog.queries().all(|it| it.id != query.id);
-    if is_new && query.options.start == Start::Latest {
-        start_at_ends(task, query, &topics).await?;
-    }
-    if is_new && query.looks_up() {
-        query.options.preload_until_ms = Some(now_ms());
+    if is_new {
+        fix_start(task, query, &topics).await?;
     }
     let object = match &statement.into {
         Destination::New(kind) => {
@@ -249,18 +246,24 @@ fn register(task: &Task, plan: &StreamingPlan) -> Result {
     Ok(encoder.map_err(Error::invalid)?.register()?)
 }
 
-/// A worker may start the query much later, so the statement decides what `latest` means.
-async fn start_at_ends(task: &Task, query: &mut Query, topics: &[TopicDescription]) -> Result {
+/// A worker may start the query much later, so the statement decides what `latest` means, and which
+/// rows `PRELOAD` takes.
+async fn fix_start(task: &Task, query: &mut Query, topics: &[TopicDescription]) -> Result {
+    let preloads = query.options.preload && query.looks_up();
     for (source, topic) in query.sources.iter().zip(topics) {
-        if source.kind == Kind::Stream {
-            let stored = reader::stored_offsets(&task.cluster, topic).await?;
-            let start = StartOffsets {
-                topic_id: topic.id.clone(),
-                offsets: stored.iter().map(|it| it.end).collect(),
-            };
-            query.start_offsets.insert(topic.name.clone(), start);
-        }
+        let all = match source.kind {
+            Kind::Stream if query.options.start == Start::Latest => &mut query.start_offsets,
+            Kind::Table if preloads => &mut query.table_ends,
+            _ => continue,
+        };
+        let stored = reader::stored_offsets(&task.cluster, topic).await?;
+        let ends = StartOffsets {
+            topic_id: topic.id.clone(),
+            offsets: stored.iter().map(|it| it.end).collect(),
+        };
+        all.insert(topic.name.clone(), ends);
     }
+    query.options.preload_until_ms = preloads.then(now_ms);
     Ok(())
 }
 

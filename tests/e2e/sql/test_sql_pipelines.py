@@ -131,6 +131,29 @@ def test_worker_that_starts_late_joins_each_row_with_the_version_of_its_time(bro
     assert service.await_values("late", lambda values: len(values) == 3) == [{"REGION": it} for it in regions]
 
 
+def test_table_row_from_a_fast_clock_does_not_end_the_preload(broker: Broker, service: Service) -> None:
+    now_ms = time.time_ns() // 1_000_000
+    ahead_ms = now_ms + 4000
+    rows = [("z", ahead_ms), ("a", now_ms), ("b", now_ms)]
+    fill(broker, "fast_t", [record({"x": 1}, key, timestamp) for key, timestamp in rows])
+    fill(broker, "fast_s", [record({"n": 0}, key, now_ms + 1) for key in "ab"])
+    sources = f"""
+        CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='fast_t', {JSON});
+        CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='fast_s', {JSON});"""
+    join = "CREATE STREAM o WITH (KAFKA_TOPIC='fast') AS SELECT s.k, x FROM s LEFT JOIN t ON s.k = t.k;"
+    service.sql.run(sources + join)
+    wait_until(lambda: ahead_ms < time.time() * 1000, "the row to be no longer early", 60, 0.1)
+    service.worker()
+    assert service.await_values("fast", lambda values: len(values) == 2) == [{"X": 1}] * 2
+
+    # The test command's clock stands still, so a row that is not early must be less than a second ahead.
+    now_ms = time.time_ns() // 1_000_000
+    service.sql.run("test", "-", stdin=f"""{sources}
+        INSERT INTO t (ROWTIME, k, x) VALUES ({now_ms + 4000}, 'z', 1), ({now_ms + 900}, 'y', 1), ({now_ms}, 'a', 1), ({now_ms}, 'b', 1);
+        INSERT INTO s (ROWTIME, k, n) VALUES ({now_ms + 1}, 'a', 0), ({now_ms + 1}, 'b', 0);
+        {join} ASSERT ROWS o VALUES ('a', 1), ('b', 1);""")
+
+
 def test_running_table_emits_every_change_once_a_join_reads_it(broker: Broker, service: Service) -> None:
     *table, join, _ = shop(broker, "later", [record({"id": 1, "region": "eu"}, timestamp=1)], []).split(";")
     service.sql.run(";".join(table))

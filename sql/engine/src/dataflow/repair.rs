@@ -37,6 +37,12 @@ impl Dataflow {
         self.merge.is_rewound(id)
     }
 
+    /// Sets the end that a table's partition had when the query was created, after the restoration.
+    /// `PRELOAD` takes all records before it.
+    pub fn set_end_at_creation(&mut self, id: PartitionId, end: i64) {
+        self.merge.set_end_at_creation(id, end);
+    }
+
     /// Sets the offset of a partition, between the restoration and the first `push`.
     pub fn seek(&mut self, id: PartitionId, offset: i64) {
         self.merge.seek(id, offset);

@@ -149,6 +149,11 @@ impl Merge {
         self.partitions[index].set_horizon(offset);
     }
 
+    pub(crate) fn set_end_at_creation(&mut self, id: PartitionId, end: i64) {
+        let index = self.add(id);
+        self.partitions[index].end_at_creation = end;
+    }
+
     pub(crate) fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {
         let index = self.add(id);
         self.partitions[index].hold.add_mark(watermark_ms, end);

@@ -106,6 +106,8 @@ pub(super) struct Partition {
     end: Option<i64>,
     /// The first end that the caller reported with a horizon.
     load_until: Option<i64>,
+    /// The end when the query was created. No row before it ends the load.
+    pub(super) end_at_creation: i64,
     /// The offset from which rows wait for the queries that write the sources. See
     /// `Dataflow::set_horizon`.
     horizon: Option<i64>,
@@ -138,6 +140,7 @@ impl Partition {
             position: None,
             end: None,
             load_until: None,
+            end_at_creation: 0,
             horizon: Some(i64::MAX),
             is_passed_over: false,
             read_ms: i64::MIN,
@@ -248,10 +251,13 @@ impl Partition {
         self.progress.reload_until.or(self.load_until)
     }
 
-    /// The time of an early row does not show when it was written.
+    /// The time of an early row does not show when it was written. Nor does that of a row from
+    /// before the statement, whose producer may have a fast clock.
     fn has_newer_row(&self) -> bool {
         let is_newer = |chunk: &Arc<Chunk>| {
-            self.rules.preload_until_ms < chunk.times[self.row] && !chunk.is_early(self.row)
+            self.end_at_creation <= chunk.offsets[self.row]
+                && self.rules.preload_until_ms < chunk.times[self.row]
+                && !chunk.is_early(self.row)
         };
         self.progress.reload_until.is_none() && self.chunks.front().is_some_and(is_newer)
     }

@@ -57,6 +57,16 @@ fn preload_leaves_out_the_rows_that_are_newer_than_the_query() {
 }
 
 #[test]
+fn preload_takes_the_rows_from_before_the_query_whatever_their_times_are() {
+    let mut plan = plan(LOOKUP);
+    plan.options.preload_until_ms = Some(20);
+    let mut run = Run::without_partitions(plan, Limits::default());
+    run.flow.set_end_at_creation(run.id("t", 0), 2);
+    run.push(run.id("t", 0), 0, &["25 z 6", "5 a 7", "40 a 8"], 3);
+    assert_eq!(run.send("s", &["10 a 1", "50 a 2"]), ["1 7 @10", "2 8 @50"]);
+}
+
+#[test]
 fn stream_row_waits_for_the_rows_that_the_writer_of_the_table_holds() {
     let mut run = Run::new(LOOKUP);
     promise(&mut run, "t", 10);

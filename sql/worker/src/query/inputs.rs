@@ -55,6 +55,12 @@ pub(super) async fn position(
                 gaps.extend(skip(dataflow, id, stored, may_skip));
             }
         }
+        let ends = query.table_ends.get(&topic.name);
+        if let Some(ends) = ends.filter(|it| it.topic_id == topic.id) {
+            for (partition, end) in (0..).zip(&ends.offsets) {
+                dataflow.set_end_at_creation(PartitionId { source, partition }, *end);
+            }
+        }
         topic_ids.insert(topic.name, topic.id);
     }
     if let Some(first) = gaps.first().filter(|_| !may_skip) {
