@@ -183,7 +183,7 @@ pub struct Persist {
     pub if_exists: IfExists,
     /// `RESET=true`: `OR REPLACE` discards the state and offsets of the previous query.
     pub reset: bool,
-    /// `ALLOW_LOSS=true`: it does so even if the input of that state has expired.
+    /// `ALLOW_LOSS=true`: a reset or a reload of tables proceeds even if its input has expired.
     pub allows_loss: bool,
     /// The properties of the output topic.
     pub properties: TopicProperties,

@@ -188,8 +188,8 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     else {
         unreachable!("the change of a persistent query has that query");
     };
-    let state_warning = replacer(task)?.take_state(catalog, query)?;
-    let loss_warning = reset::check(task, catalog, statement, query).await?;
+    let taken = replacer(task)?.take_state(catalog, query)?;
+    let loss_warning = reset::check(task, catalog, statement, query, &taken).await?;
     let mut topics = Vec::new();
     for source in &query.sources {
         topics.push(task.cluster.topic_of(source).await?);
@@ -222,7 +222,8 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
             format!("sink {}", query.name)
         }
     };
-    task.warn(state_warning.or(loss_warning)).await?;
+    task.warn([taken.warning, loss_warning].into_iter().flatten())
+        .await?;
     let name = query.name.clone();
     let id = query.id.clone();
     if catalog.has_already(&change) && !may_have_failed(task, &id).await? {

@@ -75,17 +75,11 @@ async fn replacement(
     if catalog.queries().all(|it| it.name != query.name) {
         return Ok(String::new());
     }
-    let (verb, warning) = match statement.reset {
-        true => (
-            "discards",
-            reset::check(task, catalog, statement, &query).await?,
-        ),
-        false => (
-            "keeps",
-            ddl::replacer(task)?.take_state(catalog, &mut query)?,
-        ),
-    };
-    let warning = warning.map_or(String::new(), |it| format!("\nNote: {it}"));
+    let taken = ddl::replacer(task)?.take_state(catalog, &mut query)?;
+    let loss = reset::check(task, catalog, statement, &query, &taken).await?;
+    let verb = if statement.reset { "discards" } else { "keeps" };
+    let notes = [taken.warning, loss].into_iter().flatten();
+    let warning: String = notes.map(|it| format!("\nNote: {it}")).collect();
     Ok(format!(
         "\nThe replacement {verb} the state and the offsets of {}{warning}",
         query.name

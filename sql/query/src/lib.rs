@@ -55,7 +55,7 @@ pub use limits::Limits;
 pub use memory::{PersistentReservation, Reservation};
 pub use python::{Cancel, Python, PythonAccess};
 pub use reader::{last_value, stored_offsets};
-pub use replacement::{Replacer, Widened};
+pub use replacement::{Replacer, TakenState, Widened};
 pub use replay::{Recipe, Replay};
 pub use resources::Resources;
 pub use service::Service;

@@ -33,6 +33,15 @@ pub struct Widened {
     pub warnings: Vec<String>,
 }
 
+/// The result of [`Replacer::take_state`].
+#[derive(Default)]
+pub struct TakenState {
+    /// The ways in which the result differs from that of a reset.
+    pub warning: Option<String>,
+    /// Whether the query reads its tables again, to complete the state.
+    pub reloads_tables: bool,
+}
+
 impl Replacer {
     /// Compiles a query as if it had these semantics.
     pub fn compile_as(&self, query: &Query, semantics: Option<Semantics>) -> Result<Dataflow> {
@@ -51,11 +60,11 @@ impl Replacer {
     }
 
     /// Checks that the engine can run a query, and with the state of the query that has its id. If
-    /// that state needs a conversion, the query records its predecessor. Returns a warning about
-    /// the ways in which the result differs from that of a reset.
-    pub fn take_state(&self, catalog: &Catalog, query: &mut Query) -> Result<Option<String>> {
+    /// that state needs a conversion, the query records its predecessor.
+    pub fn take_state(&self, catalog: &Catalog, query: &mut Query) -> Result<TakenState> {
         let Some(previous) = catalog.queries().find(|it| it.id == query.id) else {
-            return self.compile_as(query, query.semantics).map(|_| None);
+            self.compile_as(query, query.semantics)?;
+            return Ok(TakenState::default());
         };
         let mut warnings = Vec::from_iter(self.choose_semantics(previous, query));
         // Unknown semantics remain only if those of 0.2.0 would give the state another meaning.
@@ -65,6 +74,7 @@ impl Replacer {
         };
         let new = self.compile_as(query, semantics)?;
         let old = self.compile_as(previous, semantics)?;
+        let mut reloads_tables = false;
         if let Err(error) = old
             .fingerprint()
             .check_replacement(new.fingerprint(), &query.name)
@@ -79,8 +89,12 @@ impl Replacer {
                 });
             }
             warnings.extend(consequences(query, &conversion));
+            reloads_tables = conversion.reloads_tables();
         }
-        Ok((!warnings.is_empty()).then(|| warnings.join("; ")))
+        Ok(TakenState {
+            warning: (!warnings.is_empty()).then(|| warnings.join("; ")),
+            reloads_tables,
+        })
     }
 
     /// A replacement has the current semantics, unless those would give the stored keys or values

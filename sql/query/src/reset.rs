@@ -1,47 +1,66 @@
-//! Keeps `RESET=true` from discarding a state that the query's input can no longer rebuild.
+//! Keeps a replacement from relying on input that has expired: `RESET=true` discards a state that
+//! the input must rebuild, and added values need all rows of the query's tables.
 
-use ottla_sql_dialect::{Catalog, Kind, Persist, Query, Start, plan_stored};
+use ottla_sql_dialect::{Catalog, Kind, Persist, Query, plan_stored};
 
 use crate::configs::Configs;
 use crate::error::{Error, Result};
 use crate::reader;
+use crate::replacement::TakenState;
 use crate::task::Task;
 
-/// Describes the input that a reset of a join or an aggregate cannot read again, if there is any.
-/// It fails instead, unless the statement accepts that. `query` is the replacement.
+/// Describes the input that a replacement needs and cannot read again, if there is any. It fails
+/// instead, unless the statement accepts that. `query` is the replacement.
 pub(crate) async fn check(
     task: &Task,
     catalog: &Catalog,
     statement: &Persist,
     query: &Query,
+    taken: &TakenState,
 ) -> Result<Option<String>> {
-    let previous = catalog.queries().find(|it| it.name == query.name);
-    let Some(previous) = previous.filter(|_| statement.reset) else {
+    let name = &query.name;
+    let Some(previous) = catalog.queries().find(|it| it.name == *name) else {
         return Ok(None);
     };
-    let plan = plan_stored(&task.resources.state()?, previous);
-    if plan.is_ok_and(|it| !it.combines_rows()) {
-        return Ok(None);
-    }
-    let Some(expired) = expired_input(task, previous, query).await? else {
+    let (effect, remedy) = if taken.reloads_tables {
+        let effect = format!("the new values of {name} may lack some rows of its tables");
+        (effect, "to accept that,")
+    } else if statement.reset && has_state(task, previous)? {
+        let effect = format!("the reset cannot rebuild the result of {name}");
+        (
+            effect,
+            "keep the state with a replacement without RESET, or",
+        )
+    } else {
         return Ok(None);
     };
-    let loss = format!(
-        "the reset cannot rebuild the result of {}, because {expired}",
-        query.name
-    );
+    let Some(expired) = expired_input(task, previous, query, taken.reloads_tables).await? else {
+        return Ok(None);
+    };
+    let loss = format!("{effect}, because {expired}");
     match statement.allows_loss {
         true => Ok(Some(loss)),
         false => Err(Error::invalid(format!(
-            "{loss}: keep the state with a replacement without RESET, or add ALLOW_LOSS=true"
+            "{loss}: {remedy} add ALLOW_LOSS=true"
         ))),
     }
 }
 
-async fn expired_input(task: &Task, previous: &Query, query: &Query) -> Result<Option<String>> {
+/// A query that can no longer be planned may have one.
+fn has_state(task: &Task, query: &Query) -> Result<bool> {
+    let plan = plan_stored(&task.resources.state()?, query);
+    Ok(plan.map_or(true, |it| it.combines_rows()))
+}
+
+async fn expired_input(
+    task: &Task,
+    previous: &Query,
+    query: &Query,
+    only_tables: bool,
+) -> Result<Option<String>> {
     for source in &query.sources {
-        let skips_history = source.kind == Kind::Stream && query.options.start == Start::Latest;
-        if skips_history || previous.sources.iter().all(|it| it.topic != source.topic) {
+        let is_unaffected = only_tables && source.kind == Kind::Stream;
+        if is_unaffected || previous.sources.iter().all(|it| it.topic != source.topic) {
             continue;
         }
         let topic = task.cluster.topic_of(source).await?;
@@ -53,7 +72,7 @@ async fn expired_input(task: &Task, previous: &Query, query: &Query) -> Result<O
         let first = previous
             .start_offsets
             .get(&topic.name)
-            .filter(|it| it.topic_id == topic.id);
+            .filter(|it| it.topic_id == topic.id && source.kind == Kind::Stream);
         let stored = reader::stored_offsets(&task.cluster, &topic).await?;
         for (partition, stored) in stored.iter().enumerate() {
             let first = first

@@ -47,8 +47,32 @@ def test_total_outlives_its_input_unless_a_reset_accepts_the_loss(service: Servi
     reset = query(", count(*) AS c", ", RESET=true")
     for text in (explain(reset), http.error(reset)):
         assert f"the records of {name}-0 before offset 2 have expired" in text and "ALLOW_LOSS=true" in text
+    assert "ALLOW_LOSS=true" in http.error(f"SET 'auto.offset.reset'='latest'; {reset}")
     http.run(reset.replace("RESET=true", "RESET=true, ALLOW_LOSS=true"))
     service.await_values(f"{name}-out", lambda values: values[-1] == {"TOTAL": 1, "C": 1})
+
+
+def test_added_aggregate_over_a_table_with_expired_rows_needs_a_confirmation(service: Service, broker: Broker, name: str) -> None:
+    def query(more: str = "", properties: str = "") -> str:
+        return f"CREATE OR REPLACE TABLE t WITH (KAFKA_TOPIC='{name}-out'{properties}) AS SELECT g, count(*) AS c{more} FROM e GROUP BY g"
+
+    fill(broker, name, [record({"g": "x", "v": it}, str(it)) for it in (10, 20, 30)])
+    http = service.worker().http
+    http.run(f"CREATE TABLE e (k STRING PRIMARY KEY, g STRING, v INT) WITH (KAFKA_TOPIC='{name}', {JSON}); {query()}")
+    service.await_values(f"{name}-out", lambda values: values[-1:] == [{"C": 3}])
+    expire(broker, name, 2)
+
+    loss = f"the new values of T may lack some rows of its tables, because the records of {name}-0 before offset 2 have expired"
+    summed = query(", sum(v) AS total")
+    for text in (str(http.run(f"EXPLAIN {summed}")), http.error(summed)):
+        assert loss in text and "ALLOW_LOSS=true" in text
+    accepted = query(", sum(v) AS total", ", ALLOW_LOSS=true")
+    assert [f"Note: {loss}"] in http.run(f"EXPLAIN {accepted}")
+    assert any(loss in it.get("warning", "") for it in http.lines(accepted))
+    append(broker, name, [record({"g": "x", "v": 1}, "1")])
+    service.await_values(f"{name}-out", lambda values: values[-1] == {"C": 4, "TOTAL": 31})
+    # The same values need no second confirmation.
+    http.run(summed)
 
 
 def test_added_column_of_a_foreign_key_join_gets_the_values_that_its_table_still_has(service: Service, broker: Broker, name: str) -> None:
@@ -62,7 +86,8 @@ def test_added_column_of_a_foreign_key_join_gets_the_values_that_its_table_still
         CREATE TABLE vendors (k STRING PRIMARY KEY, name STRING, country STRING) WITH (KAFKA_TOPIC='{vendors}', {JSON}); {query("v.name")}""")
     wait_until(lambda: len(worker.http.run("SELECT * FROM t")) == 2, "the first rows", 60, 0.1)
     expire(broker, vendors, 1)
-    worker.http.run(query("v.name, v.country"))
+    assert "ALLOW_LOSS=true" in worker.http.error(query("v.name, v.country"))
+    worker.http.run(query("v.name, v.country").replace("-out'", "-out', ALLOW_LOSS=true"))
     wait_until(lambda: worker.http.run("SELECT * FROM t") == [["of a", "a", None], ["of b", "b", "bb"]], "the new column", 60, 0.1)
 
     worker.stop()

@@ -178,6 +178,9 @@ fn persist(
     let options = with.options()?;
     let (reset, allows_loss) = with.reset()?;
     with.finish(head.kind.map_or("CREATE SINK", |_| "CREATE ... AS SELECT"))?;
+    if allows_loss && head.if_exists != IfExists::Replace {
+        return Err(Error::new("ALLOW_LOSS needs CREATE OR REPLACE"));
+    }
     if reset && head.if_exists != IfExists::Replace {
         return Err(Error::new("RESET needs CREATE OR REPLACE"));
     }

@@ -148,9 +148,6 @@ impl Properties {
     pub(super) fn reset(&mut self) -> Result<(bool, bool)> {
         let resets = self.boolean("RESET")?.unwrap_or(false);
         let allows_loss = self.boolean("ALLOW_LOSS")?.unwrap_or(false);
-        if allows_loss && !resets {
-            return Err(Error::new("ALLOW_LOSS needs RESET=true"));
-        }
         Ok((resets, allows_loss))
     }
 

@@ -307,10 +307,10 @@ async fn replace(task: &Task, source: Relation) -> Result {
         .map_err(|it| failed(&it))?;
     query.output = plan.output.clone();
     if plan.combines_rows() {
-        let warning = replacer
+        let taken = replacer
             .take_state(topic.catalog(), &mut query)
             .map_err(|it| failed(&it))?;
-        warning.iter().for_each(log::warn);
+        taken.warning.iter().for_each(log::warn);
     }
     let change = Change::Create {
         definition: None,
