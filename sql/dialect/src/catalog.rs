@@ -530,7 +530,8 @@ impl Catalog {
 
     /// Whether the order and the intermediate rows of a query's output can change the results of
     /// later queries. A join of a stream with a table sees each version of a row, and so does a
-    /// query that reads a table's topic as a stream.
+    /// query that reads a table's topic as a stream. If both queries have old semantics, the output
+    /// stays as it was in their release.
     pub fn depends_on_history_of(&self, writer: &Query) -> bool {
         let mut reached = BTreeSet::from([&writer.output.topic]);
         let mut pending = vec![&writer.output];
@@ -538,7 +539,8 @@ impl Catalog {
             for reader in self.queries() {
                 for source in reader.sources.iter().filter(|it| it.topic == written.topic) {
                     let reads_changes = (written.kind, source.kind) == (Kind::Table, Kind::Stream);
-                    if reader.looks_up() || reads_changes {
+                    let are_old = writer.old_semantics().and(reader.old_semantics()).is_some();
+                    if (reader.looks_up() || reads_changes) && !are_old {
                         return true;
                     }
                     if reached.insert(&reader.output.topic) {

@@ -15,7 +15,8 @@ pub enum Semantics {
     /// match by name.
     #[serde(rename = "0.2")]
     V0_2,
-    /// It guesses whether the fields of a Protobuf message were renumbered.
+    /// It guesses whether the fields of a Protobuf message were renumbered. A join does not wait
+    /// for the rows that earlier queries hold back, and needs no history of their tables.
     #[serde(rename = "0.3")]
     V0_3,
     /// The rules of new queries.

@@ -11,6 +11,7 @@ use ottla_sql_dialect::{
     Catalog, Change, Control, Declare, Destination, DropObject, Edit, Kind, Name, Persist, Query,
     Relation, Sink, Start, StartOffsets, Statement, StreamingPlan,
 };
+use ottla_sql_engine::Disorder;
 use ottla_sql_formats::{Decoder, Encoder, Part};
 use ottla_sql_sink::iceberg::TableLayout;
 
@@ -21,6 +22,7 @@ use crate::replacement::Replacer;
 use crate::service::Service;
 use crate::status::{QueryState, QueryStatus};
 use crate::task::Task;
+use crate::writers::{Reported, Writers};
 use crate::{reader, relation_topic, reset};
 
 /// Each conflict means that another statement has succeeded, so few attempts are enough.
@@ -224,6 +226,8 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     };
     task.warn([taken.warning, loss_warning].into_iter().flatten())
         .await?;
+    task.warn(held_rows(&replacer(task)?, catalog, query))
+        .await?;
     let name = query.name.clone();
     let id = query.id.clone();
     if catalog.has_already(&change) && !may_have_failed(task, &id).await? {
@@ -275,6 +279,36 @@ async fn may_have_failed(task: &Task, id: &str) -> Result<bool> {
         Err(error) if error.kind == ErrorKind::Denied => Ok(true),
         Err(error) => Err(error),
     }
+}
+
+/// A warning if a join of a stream with a table starts to wait for an earlier query's held rows.
+fn held_rows(replacer: &Replacer, catalog: &Catalog, query: &Query) -> Option<String> {
+    let waits = |it: &Query| it.looks_up() && it.old_semantics().is_none();
+    if !waits(query) || catalog.queries().any(|it| it.id == query.id && waits(it)) {
+        return None;
+    }
+    let mut writers = Writers::default();
+    for it in catalog.queries() {
+        writers.add(it, Reported::default());
+    }
+    let upstream = writers.upstream(&query.sources);
+    let direct = query.sources.iter().map(|it| it.topic.as_str());
+    let topics: Vec<&str> = direct.chain(upstream.iter().map(|it| it.topic)).collect();
+    let earlier = catalog
+        .queries()
+        .filter(|it| topics.contains(&it.output.topic.as_str()));
+    // A query that cannot be compiled reports that in its own status.
+    let delays = earlier.filter_map(|it| {
+        let dataflow = replacer.compile_as(it, it.semantics).ok()?;
+        Some((dataflow.output_time(&Disorder::NEW).delay_ms, &it.name))
+    });
+    let (delay_ms, holder) = delays.max().filter(|it| 0 < it.0)?;
+    Some(format!(
+        "{} waits for the rows that query {holder} holds back, which can delay its results by {} \
+         seconds of event time: a shorter GRACE PERIOD in {holder} reduces that",
+        query.name,
+        (delay_ms as u64).div_ceil(1000)
+    ))
 }
 
 /// A warning if a new `INSERT INTO` may write rows that its target already has.

@@ -164,6 +164,16 @@ def test_running_table_emits_every_change_once_a_join_reads_it(broker: Broker, s
     assert len(service.await_values("later_customers", lambda values: values[-1] == {"REGION": "99"})) == 99
 
 
+def test_new_join_warns_of_the_delay_of_an_earlier_outer_join(broker: Broker, service: Service) -> None:
+    http = service.worker().http
+    for it in "abo":
+        http.run(f"CREATE STREAM {it} (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{fill(broker, f'held_{it}', [])}', {JSON})")
+    http.run("""CREATE STREAM ab AS SELECT a.k AS k, b.n AS n FROM a LEFT JOIN b WITHIN 5 SECONDS ON a.k = b.k;
+        CREATE TABLE abt AS SELECT k, count(*) AS c FROM ab GROUP BY k""")
+    lines = http.lines("CREATE STREAM oj AS SELECT o.k, c FROM o LEFT JOIN abt ON o.k = abt.k")
+    assert "OJ waits for the rows that query AB holds back, which can delay its results by 86406 seconds" in str(lines)
+
+
 def test_table_is_joined_as_of_the_time_of_a_row_that_an_outer_join_has_delayed(tmp_path: Path) -> None:
     with offline(tmp_path) as sql:
         sql.run("test", "-", stdin=f"""

@@ -2,7 +2,7 @@
 
 use super::cases::shop;
 use super::service::Service;
-use crate::{Catalog, Change, Column, Name, Query, Role, SqlType, Statement, parse};
+use crate::{Catalog, Change, Column, Name, Query, Role, Semantics, SqlType, Statement, parse};
 
 const BIG: &str = "CREATE STREAM big AS SELECT id, total FROM orders";
 const REPLACE_BIG: &str = "CREATE OR REPLACE STREAM big AS SELECT id, total, note FROM orders";
@@ -268,4 +268,33 @@ fn repeated_insert_is_the_same_query_until_it_is_reset() {
     assert!(reset.len() == 1 && reset != first);
     assert_eq!(ids_after(insert), reset);
     assert_eq!(ids_after(&insert.replace("'a'", "'A'")).len(), 2);
+}
+
+#[test]
+fn table_keeps_its_history_unless_it_and_its_reader_have_old_semantics() {
+    let mut service = shop();
+    let statements = [
+        "CREATE TABLE counts AS SELECT id, count(*) AS n FROM orders GROUP BY id",
+        "CREATE STREAM counted AS SELECT o.id, n FROM orders o JOIN counts c ON o.id = c.id",
+    ];
+    for statement in statements {
+        service.run(statement).unwrap();
+    }
+    let (old, new) = (Some(Semantics::V0_3), Some(Semantics::Current));
+    for (writer, reader, expected) in [
+        (new, new, true),
+        (old, new, true),
+        (new, old, true),
+        (old, old, false),
+        (old, None, false),
+    ] {
+        let mut catalog = service.catalog.clone();
+        let [table, _] = [("counts", writer), ("counted", reader)].map(|(name, semantics)| {
+            let mut query = catalog.query(&Name::unquoted(name)).unwrap().clone();
+            query.semantics = semantics;
+            catalog.replace_query(query.revision, query.clone());
+            query
+        });
+        assert_eq!(catalog.depends_on_history_of(&table), expected);
+    }
 }

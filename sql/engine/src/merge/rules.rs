@@ -46,7 +46,7 @@ impl Rules {
                 .sources
                 .iter()
                 .any(|it| it.relation.kind == Kind::Table);
-        let needs_held_rows = looks_up || (has_join && options.keeps_history);
+        let depends_on_order = looks_up || (has_join && options.keeps_history);
         let is_projection = !has_join
             && shape.filter.is_none()
             && shape.aggregate.is_none()
@@ -61,8 +61,9 @@ impl Rules {
             sets_watermark: causes_output,
             needs_time: is_stream && (joins_streams || plan.window.is_some()),
             needs_order: has_join || plan.window.is_some(),
-            needs_held_rows,
-            needs_horizon: needs_held_rows || joins_streams,
+            // The wait can last for a day, which an upgrade must not add to a stored query.
+            needs_held_rows: depends_on_order && plan.semantics == Semantics::Current,
+            needs_horizon: depends_on_order || joins_streams,
             preload_until_ms: plan.options.preload_until_ms.unwrap_or(i64::MAX),
             skips_null_values: is_stream && !is_legacy && (is_push || !is_projection),
             passes_headers: writes_topic
