@@ -311,6 +311,21 @@ def test_mirror_keeps_the_values_that_debezium_leaves_out(server: Broker, lake: 
     assert lake.verify(code=1)["differences"] == [{"partition": 0, "offset": 7, "problem": "placeholder"}]
 
 
+@pytest.mark.parametrize("cause", ["gap", "bad record"])
+def test_mirror_restores_no_value_from_before_a_missed_record(server: Broker, lake: Lake, readers: Readers, cause: str) -> None:
+    fill(server, lake.topic, [change("c", 1, doc="old"), change("c", 2, doc="old")])
+    lake.sync()
+    missed = change("u", 1, doc="new") if cause == "gap" else record(b"\xff", json.dumps({"id": 1}))
+    append(server, lake.topic, [missed, change("u", 1, doc=PLACEHOLDER), change("c", 3, doc="later")])
+    if cause == "gap":
+        expire_records(server, lake.topic, 3)
+    lake.sync(*["--skip-gaps"] * (cause == "gap"))
+    append(server, lake.topic, [change("u", it, doc=PLACEHOLDER) for it in (2, 3)])
+    lake.sync()
+    assert readers.values(lake.table, "id", "doc") == [(1, PLACEHOLDER), (2, PLACEHOLDER), (3, "later")]
+    assert lake.verify("--allow-bad-records", code=1)["placeholders"] == 2
+
+
 @pytest.mark.parametrize("partitions", [1, 2])
 def test_mirror_applies_a_truncate_only_if_its_order_is_known(server: Broker, lake: Lake, readers: Readers, partitions: int) -> None:
     fill(server, lake.topic, [change("c", 1), change("c", 2)], *[[]] * (partitions - 1))

@@ -15,6 +15,7 @@
 mod columns;
 mod definition;
 mod history;
+mod missed;
 mod names;
 mod ownership;
 mod placeholders;
@@ -36,6 +37,7 @@ pub use ottla_sql_iceberg::{Offsets, Position};
 pub use self::columns::{TableLayout, table_rows};
 pub use self::definition::Definition;
 pub use self::history::Era;
+use self::missed::Missed;
 pub use self::ownership::{query_of, take_over};
 pub use self::placeholders::{Unchanged, unchanged_values};
 use self::publisher::Publisher;
@@ -56,6 +58,7 @@ pub struct IcebergSink {
     ledger: Ledger,
     position: Position,
     stager: Stager,
+    missed: Missed,
     publisher: Publisher,
     /// The last query in the table's history.
     recorded_query: Option<serde_json::Value>,
@@ -129,6 +132,7 @@ impl IcebergSink {
         let era = Era::latest(&table, &position)?;
         Ok(IcebergSink {
             stager: Stager::new(&table, &definition.layout)?,
+            missed: Missed::of(&table, &position)?,
             recorded_query: era.map(|it| it.query),
             definition,
             table,
@@ -164,6 +168,23 @@ impl IcebergSink {
         self.stager.truncate(offset);
     }
 
+    /// Notes a gap that starts at this offset, or a skipped record. It may have changed any key, so
+    /// no earlier row supplies the value for a later placeholder.
+    pub fn on_lost_record(&mut self, partition: i32, offset: i64) {
+        if self.restores_placeholders() {
+            self.missed.on_lost((partition.into(), offset));
+        }
+    }
+
+    /// Declares that the input may be compacted, and passes the current end of each partition.
+    pub fn set_compacted_ends(&mut self, ends: Vec<i64>) {
+        self.missed.set_compacted_ends(ends);
+    }
+
+    fn restores_placeholders(&self) -> bool {
+        self.definition.layout.is_stateless && self.stager.keys.is_some()
+    }
+
     /// The memory of those rows and of the index of keys, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.stager.size() + self.publisher.size()
@@ -190,7 +211,14 @@ impl IcebergSink {
         // The names of the files depend on the table's ledger.
         check(&self.table, &self.ledger, &self.position)?;
         let index = self.stager.keys.clone().map(|it| self.publisher.index(it));
-        let mut staged = self.stager.stage(&mut self.table, index)?;
+        let mut staged = self
+            .stager
+            .stage(&mut self.table, index, &mut self.missed)?;
+        if self.restores_placeholders()
+            && let Some(offsets) = offsets.values().next()
+        {
+            staged.properties.extend(self.missed.commit(offsets));
+        }
         self.warnings.append(&mut self.stager.warnings);
         if !is_recorded {
             let query = self.recorded_query.insert(self.definition.query.clone());

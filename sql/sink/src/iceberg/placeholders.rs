@@ -2,14 +2,18 @@
 //!
 //! PostgreSQL stores large values out of line, and by default does not log one that an update leaves
 //! unchanged. Debezium sends a placeholder for it. The key's previous row has the value, in the same
-//! commit or in the table. Without such a row the placeholder stays, and `verify` reports it.
+//! commit or in the table. The placeholder stays if there is no such row, or if the sink has missed
+//! a record since, and `verify` reports it.
 
 use std::collections::{BTreeMap, HashMap};
 
 use datafusion::arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
 use datafusion::arrow::compute::interleave;
 use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type, Schema, SchemaRef};
+use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION};
 use ottla_sql_iceberg::{Digest, Mapping, Match, Result, conform, digests};
+
+use super::missed::{Missed, Origin, Origins};
 
 /// The default of Debezium's `unavailable.value.placeholder`.
 pub const PLACEHOLDER: &str = "__debezium_unavailable_value";
@@ -92,16 +96,21 @@ pub(super) struct Changes {
     pub rows: RecordBatch,
     pub keys: Vec<Digest>,
     pub tombstones: BooleanArray,
+    pub origins: Origins,
 }
 
 /// A row among the changes, or among the rows of the table that follow them: a batch and an index.
 type Source = (usize, usize);
+
+/// For each key with a placeholder, its last row and the record of that row.
+type Latest = HashMap<Digest, Option<(Source, Option<Origin>)>>;
 
 /// Replaces the placeholders whose keys have an earlier row. `find` returns some columns of the
 /// table's rows that have the given keys.
 pub(super) fn restore(
     changes: &mut [Changes],
     mapping: &Mapping,
+    missed: &Missed,
     find: impl FnOnce(&[Digest], &SchemaRef) -> Result<Vec<RecordBatch>>,
 ) -> Result {
     let unchanged: Vec<Unchanged> = changes
@@ -121,18 +130,23 @@ pub(super) fn restore(
     wanted.sort_unstable();
     wanted.dedup();
     let keys = mapping.keys().expect("the sink has keys");
-    let mut fields = mapping.table().project(&columns)?.fields().to_vec();
+    // Another engine may have dropped these.
+    let origin = [ROW_PARTITION, ROW_OFFSET].map(|it| mapping.column(it));
+    let origin = origin[0].zip(origin[1]);
+    let mut read = columns.clone();
+    read.extend(origin.into_iter().flat_map(<[usize; 2]>::from));
+    let mut fields = mapping.table().project(&read)?.fields().to_vec();
     fields.extend(keys.fields().iter().cloned());
     let stored = find(&wanted, &Schema::new(fields).into())?;
-    let mut in_table: HashMap<Digest, Option<Source>> =
-        wanted.iter().map(|it| (*it, None)).collect();
+    let mut in_table: Latest = wanted.iter().map(|it| (*it, None)).collect();
     for (batch, rows) in (changes.len()..).zip(&stored) {
         let keys = digests(conform(rows, &keys, Match::ById)?.columns())?;
-        in_table.extend(
-            keys.into_iter()
-                .enumerate()
-                .map(|(row, key)| (key, Some((batch, row)))),
-        );
+        let origins = origin.map(|_| Origins::of(rows, [columns.len(), columns.len() + 1]));
+        let origins = origins.transpose()?;
+        for (row, key) in keys.into_iter().enumerate() {
+            let origin = origins.as_ref().and_then(|it| it.of_row(row));
+            in_table.insert(key, Some(((batch, row), origin)));
+        }
     }
     for (position, column) in columns.into_iter().enumerate() {
         let own = changes.iter().map(|it| it.rows.column(column).clone());
@@ -143,7 +157,7 @@ pub(super) fn restore(
         let mut latest = in_table.clone();
         for (index, batch) in changes.iter_mut().enumerate() {
             let rows = unchanged[index].get(&column).map_or(&[][..], Vec::as_slice);
-            let sources = sources(batch, index, rows, &mut latest);
+            let sources = sources(batch, index, rows, missed, &mut latest);
             if !rows.is_empty() {
                 let mut all = batch.rows.columns().to_vec();
                 all[column] = interleave(&arrays, &sources)?;
@@ -160,17 +174,20 @@ fn sources(
     batch: &Changes,
     index: usize,
     unchanged: &[usize],
-    latest: &mut HashMap<Digest, Option<Source>>,
+    missed: &Missed,
+    latest: &mut Latest,
 ) -> Vec<Source> {
     let source_of = |(row, key)| {
         let own = (index, row);
         let Some(latest) = latest.get_mut(key) else {
             return own;
         };
+        let origin = batch.origins.of_row(row);
         if unchanged.binary_search(&row).is_ok() {
-            return latest.unwrap_or(own);
+            latest.take_if(|(_, earlier)| origin.is_some_and(|it| missed.is_between(*earlier, it)));
+            return latest.map_or(own, |(source, _)| source);
         }
-        *latest = (!batch.tombstones.value(row)).then_some(own);
+        *latest = (!batch.tombstones.value(row)).then_some((own, origin));
         own
     };
     batch.keys.iter().enumerate().map(source_of).collect()

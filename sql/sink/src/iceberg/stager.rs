@@ -12,6 +12,7 @@ use ottla_sql_iceberg::{
 };
 
 use super::columns::{TableLayout, table_rows};
+use super::missed::{Missed, Origins};
 use super::placeholders::{self, Changes, PLACEHOLDER, unchanged_values};
 use super::witness::Witness;
 use crate::buffer::Buffer;
@@ -99,6 +100,7 @@ impl Stager {
         &mut self,
         table: &mut Table,
         index: Option<&mut KeyIndex>,
+        missed: &mut Missed,
     ) -> Result<Staged, Error> {
         let spec_id = self.partitioner.spec_id();
         let mut staged = Staged {
@@ -115,7 +117,8 @@ impl Stager {
                 false => index.find(table, keys, columns),
             };
             if self.restores_placeholders {
-                placeholders::restore(&mut changes, &self.mapping, find)?;
+                changes.iter().for_each(|it| missed.on_rows(&it.origins));
+                placeholders::restore(&mut changes, &self.mapping, missed, find)?;
             }
             staged.keys = Some(self.stage_changes(table, changes)?);
         }
@@ -157,12 +160,14 @@ impl Stager {
                 tombstones = filter(&tombstones, &is_later)?.as_boolean().clone();
                 rows = filter_record_batch(&rows, &is_later)?;
             }
+            let origins = Origins::of_results(&rows)?;
             let rows = self.mapping.to_table(&rows, &columns)?;
             let keys = digests(conform(&rows, keys, Match::ById)?.columns())?;
             changes.push(Changes {
                 rows,
                 keys,
                 tombstones,
+                origins,
             });
         }
         Ok(changes)
@@ -182,6 +187,7 @@ impl Stager {
             rows,
             keys,
             tombstones,
+            ..
         }) = changes.pop()
         {
             let mut is_last: Vec<bool> = keys.into_iter().rev().map(|it| seen.insert(it)).collect();
@@ -203,8 +209,8 @@ impl Stager {
         }
         for column in unrestored {
             self.warnings.push(format!(
-                "column {} has {PLACEHOLDER}, because no earlier row of its key has the value: \
-                 write that value again in the database, and set REPLICA IDENTITY FULL",
+                "column {} has {PLACEHOLDER}, because no earlier row of its key is known to have \
+                 the value: write it again in the database, and set REPLICA IDENTITY FULL",
                 self.mapping.table().field(column).name()
             ));
         }

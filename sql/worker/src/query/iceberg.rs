@@ -8,7 +8,7 @@ use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Change, Query, Relation, StreamingPlan, plan_again};
 use ottla_sql_engine::{Audit, BadRow, Dataflow, PartitionId, Position};
 use ottla_sql_formats::{Drift, Schemas, TRUNCATION};
-use ottla_sql_query::{CatalogTopic, Feed, Recipe, Replacer, stored_offsets};
+use ottla_sql_query::{CatalogTopic, Configs, Feed, Recipe, Replacer, stored_offsets};
 use ottla_sql_sink::Commit;
 use ottla_sql_sink::iceberg::{self, Definition, IcebergSink, TableLayout};
 use serde_json::json;
@@ -36,6 +36,8 @@ pub(super) struct IcebergTable {
     backlog: Option<Vec<(PartitionId, i64)>>,
     /// The bytes in the bad records since the last commit.
     held_bytes: usize,
+    /// Whether the topic of its first source may be compacted.
+    is_compacted: bool,
 }
 
 impl IcebergTable {
@@ -53,18 +55,8 @@ impl IcebergTable {
         // The table's own index ignores the deletion of an unknown key, and a row with Debezium's
         // placeholder needs the one that it replaces.
         state.dataflow.emit_all_changes();
-        let mut topic_ids = BTreeMap::new();
-        let mut backlog = Vec::new();
-        for (source, input) in state.dataflow.sources().iter().enumerate() {
-            let topic = worker.cluster.topic_of(&input.relation).await?;
-            let stored = stored_offsets(&worker.cluster, &topic).await?;
-            backlog.extend(
-                (0..)
-                    .zip(stored)
-                    .map(|(partition, it)| (PartitionId { source, partition }, it.end)),
-            );
-            topic_ids.insert(topic.name, topic.id);
-        }
+        let (topic_ids, backlog) = ids_and_ends(task, &state.dataflow).await?;
+        let configs = Configs::of(&worker.cluster, &task.query.sources[0].topic).await?;
         let recipe = Recipe {
             // A pause changes the revision, but no result.
             query: Query {
@@ -99,6 +91,7 @@ impl IcebergTable {
             sink,
             backlog: Some(backlog),
             held_bytes: 0,
+            is_compacted: !configs.are_known() || configs.has_policy("compact"),
         };
         if state.is_in_table {
             table.resume(&recipe, &mut state.dataflow, &mut stored.progress);
@@ -183,6 +176,10 @@ impl IcebergTable {
                 )));
             }
         }
+        // A record without a key has changed no row.
+        if content.as_ref().is_none_or(|it| !it["key"].is_null()) {
+            self.sink.on_lost_record(id.partition, offset);
+        }
         match content.as_ref().map(|it| it.to_string()) {
             Some(text) if MAX_INLINE_BYTES < text.len() => {
                 let location = block_in_place(|| self.sink.store("record.json", text.into()))?;
@@ -193,6 +190,21 @@ impl IcebergTable {
         let mut record = record(row);
         record.content = content;
         Ok(Some(record))
+    }
+
+    /// Call it for the input that this run skips.
+    pub fn on_gap(&mut self, gap: &BadRow) {
+        if let Some(Position { id, offset }) = gap.position {
+            self.sink.on_lost_record(id.partition, offset);
+        }
+    }
+
+    /// Call it before each [`IcebergTable::stage`].
+    pub fn note_ends(&mut self, feed: &Feed) {
+        if self.is_compacted {
+            let ends = feed.ends(0).map(|(ends, _)| ends);
+            self.sink.set_compacted_ends(ends.unwrap_or_default());
+        }
     }
 
     pub fn write(&mut self, rows: &RecordBatch) -> Result {
@@ -254,6 +266,26 @@ impl IcebergTable {
         }
         Ok(())
     }
+}
+
+/// The id of each input topic, and the end of each partition.
+async fn ids_and_ends(
+    task: &Task,
+    dataflow: &Dataflow,
+) -> Result<(BTreeMap<String, String>, Vec<(PartitionId, i64)>)> {
+    let mut topic_ids = BTreeMap::new();
+    let mut ends = Vec::new();
+    for (source, input) in dataflow.sources().iter().enumerate() {
+        let topic = task.worker.cluster.topic_of(&input.relation).await?;
+        let stored = stored_offsets(&task.worker.cluster, &topic).await?;
+        ends.extend(
+            (0..)
+                .zip(stored)
+                .map(|(partition, it)| (PartitionId { source, partition }, it.end)),
+        );
+        topic_ids.insert(topic.name, topic.id);
+    }
+    Ok((topic_ids, ends))
 }
 
 /// Makes the feed of an Iceberg sink keep bad records, and follow the topic's schema.

@@ -79,6 +79,9 @@ impl<'a> Processor<'a> {
         self.query.state.dataflow.limit_steps(max_step_rows);
         self.report(0);
         for gap in std::mem::take(&mut self.query.gaps) {
+            if let Destination::Table(table) = &mut self.query.destination {
+                table.on_gap(&gap);
+            }
             self.report_gap(gap);
         }
         loop {
@@ -300,6 +303,9 @@ impl<'a> Processor<'a> {
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
             self.task.report.lock().reach(output_time, input_offsets);
             return Ok(());
+        }
+        if let Destination::Table(table) = &mut self.query.destination {
+            table.note_ends(&self.query.feed);
         }
         let offsets = self.offsets();
         let files = self.query.destination.stage(self.task, &offsets).await?;
