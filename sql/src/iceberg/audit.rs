@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use indicatif::ProgressBar;
@@ -45,6 +46,7 @@ pub(super) struct Audit<'a> {
     ends: Vec<i64>,
     stored: Vec<Range<i64>>,
     configs: Configs,
+    has_found_corruption: AtomicBool,
 }
 
 #[derive(Clone, Copy)]
@@ -90,6 +92,7 @@ impl<'a> Audit<'a> {
             cluster,
             topic,
             resources,
+            has_found_corruption: AtomicBool::new(false),
         })
     }
 
@@ -100,6 +103,17 @@ impl<'a> Audit<'a> {
         self.steps[0].earlier_rows == 0
             && !may_be_compacted
             && self.stored.iter().all(|it| it.start == 0)
+    }
+
+    /// Whether [`Audit::run`] has failed for a missing or unreadable file of the table.
+    pub fn has_found_corruption(&self) -> bool {
+        self.has_found_corruption.load(Relaxed)
+    }
+
+    fn read_failure(&self, why: iceberg::Error) -> Error {
+        let is_corrupt = matches!(why, iceberg::Error::Corrupt(_));
+        self.has_found_corruption.store(is_corrupt, Relaxed);
+        Error::failed(why)
     }
 
     /// Fails if the table can no longer get its next records.
@@ -121,7 +135,7 @@ impl<'a> Audit<'a> {
     }
 
     pub async fn run(&self, table: &mut Table, scope: Scope) -> Result<Outcome> {
-        let files = block_in_place(|| LiveFile::all(table)).map_err(Error::failed)?;
+        let files = block_in_place(|| LiveFile::all(table)).map_err(|it| self.read_failure(it))?;
         let mappings: Vec<&Mapping> = self.steps.iter().map(|it| &it.mapping).collect();
         let mut digests = RowDigests::new(&mappings).map_err(Error::failed)?;
         loop {
@@ -156,7 +170,7 @@ impl<'a> Audit<'a> {
             truncation: None,
         };
         // The snapshot can expire, so the table goes first.
-        block_in_place(|| pass.read_table(table, files)).map_err(Error::failed)?;
+        block_in_place(|| pass.read_table(table, files)).map_err(|it| self.read_failure(it))?;
         let stored = stored_offsets(self.cluster, self.topic)
             .await
             .map_err(Error::failed)?;

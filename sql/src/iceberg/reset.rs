@@ -27,19 +27,11 @@ pub(super) async fn confirm(
         return Ok(true);
     }
     let name = args.place.table();
-    let scope = Scope {
-        requires_end: true,
-        limit: 0,
-    };
     let mut losses = Vec::new();
     let mut action = None;
     if table.total_records() != Some(0) {
-        let audit = Audit::new(cx, cluster, table, topic).await;
-        let is_complete = audit.as_ref().is_ok_and(Audit::topic_has_all_input);
-        match async { audit?.run(table, scope).await }.await {
-            Ok(outcome) => losses.extend(outcome.findings.losses),
-            // The table is corrupt, which is a reason for a reset.
-            Err(_) if is_complete => {}
+        match lost_rows(cx, cluster, table, topic).await {
+            Ok(found) => losses = found,
             Err(error) => {
                 error
                     .within("cannot tell which rows the topic can supply")
@@ -83,6 +75,36 @@ pub(super) async fn confirm(
     });
     cx.confirm(flags, &action, &plan)
         .map_err(|error| error.hint("Without --reset, --type changes a type and keeps all rows."))
+}
+
+/// The rows that no record gives, by partition.
+async fn lost_rows(
+    cx: &Context,
+    cluster: &Cluster,
+    table: &mut Table,
+    topic: &TopicDescription,
+) -> Result<Vec<(i32, Loss)>> {
+    let scope = Scope {
+        requires_end: true,
+        limit: 0,
+    };
+    let audit = Audit::new(cx, cluster, table, topic).await?;
+    let is_rebuildable = audit.topic_has_all_input() && !may_have_foreign_rows(table);
+    match audit.run(table, scope).await {
+        Ok(outcome) => Ok(outcome.findings.losses.into_iter().collect()),
+        // Corruption is a reason for a reset.
+        Err(_) if is_rebuildable && audit.has_found_corruption() => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether a retained snapshot of another engine can have added rows. It reads no file.
+fn may_have_foreign_rows(table: &Table) -> bool {
+    table.summaries().into_iter().any(|summary| {
+        let value = |name: &str| summary.get(name).map(String::as_str);
+        value("engine-name") != Some("ottla")
+            && !matches!(value("operation"), Some("replace" | "delete"))
+    })
 }
 
 fn place(topic: &str, (partition, loss): &(i32, Loss)) -> String {

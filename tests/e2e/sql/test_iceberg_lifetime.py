@@ -109,6 +109,17 @@ def test_reset_asks_before_it_discards_rows_that_the_topic_has_lost(server: Brok
     assert "10" in [it["summary"].get("deleted-records") for it in lake.metadata()["snapshots"]]
 
 
+def test_reset_asks_if_a_corrupt_table_has_rows_of_another_engine(server: Broker, lake: Lake, readers: Readers) -> None:
+    fill(server, lake.topic, ids(range(2)))
+    lake.sync("--partition-by", "none")
+    [own] = lake.table.glob("data/*.parquet")
+    readers.change(lake.table, "table.append(table.scan().to_arrow())")
+    own.unlink()
+    error = lake.sync("--reset", code=2)
+    assert "cannot tell which rows" in error and "discard up to 4 rows" in error
+    assert lake.sync("--reset", "--yes")["rows"] == 2
+
+
 def test_json_changes_its_types_in_new_columns(server: Broker, lake: Lake, readers: Readers) -> None:
     fill(server, lake.topic, [{"price": 10, "code": 1, "cart": {"sku0": 1}}])
     lake.sync()
