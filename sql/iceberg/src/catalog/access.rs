@@ -24,6 +24,14 @@ const S3_CREDENTIALS: Names = &[
 const GCS_PLACE: Names = &[("gcs.service.host", "base_url")];
 const GCS_CREDENTIALS: Names = &[("gcs.oauth2.token", "bearer_token")];
 
+/// The user's options that must not be mixed with vended credentials.
+const OWN_CREDENTIALS: [&str; 4] = [
+    "access_key_id",
+    "secret_access_key",
+    "session_token",
+    "token",
+];
+
 type Config = BTreeMap<String, String>;
 
 /// The members of a loaded table that concern its store.
@@ -106,10 +114,29 @@ impl Access {
                 )));
             }
         };
-        // The last value counts. The user knows the route to the store, and the catalog its keys.
-        let options = [place, vec![own.to_owned()], credentials].concat();
-        Ok((url, options.join(",")))
+        Ok((url, combine(&place, own, &credentials)?))
     }
+}
+
+/// The last value counts. The user knows the route to the store, and the catalog its keys.
+fn combine(place: &[String], own: &str, credentials: &[String]) -> Result<String> {
+    // The text after a comma would set any other option.
+    if let Some(pair) = place.iter().chain(credentials).find(|it| it.contains(',')) {
+        let name = pair.split('=').next().unwrap_or_default();
+        return Err(Error::Invalid(format!(
+            "the catalog's value for the store's option {name} has a comma: correct the catalog, \
+             or name a lake and request no vended credentials"
+        )));
+    }
+    let is_retained = |pair: &&str| {
+        let name = pair.trim().split('=').next().unwrap_or_default();
+        let name = name.to_ascii_lowercase();
+        credentials.is_empty() || !OWN_CREDENTIALS.contains(&name.trim_start_matches("aws_"))
+    };
+    let mut options: Vec<&str> = place.iter().map(String::as_str).collect();
+    options.extend(own.split(',').filter(is_retained));
+    options.extend(credentials.iter().map(String::as_str));
+    Ok(options.join(","))
 }
 
 #[cfg(test)]
@@ -145,5 +172,27 @@ mod tests {
             "az://c/ account_name=acct,a=1,sas_key=sig=1&se=2"
         );
         assert!(open("file:///srv/t").is_err() && open("/srv/t").is_err());
+    }
+
+    fn options(config: &serde_json::Value, own: &str) -> Result<String> {
+        let access: Access = serde_json::from_value(json!({"config": config})).unwrap();
+        Ok(access.url_and_options("s3://b", "s3://b/t", own)?.1)
+    }
+
+    #[test]
+    fn vended_value_cannot_set_another_option() {
+        for name in ["s3.region", "s3.session-token"] {
+            let error = options(&json!({name: "secret,endpoint=other"}), "").unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains("has a comma") && !text.contains("secret"));
+        }
+    }
+
+    #[test]
+    fn vended_keys_replace_all_credentials_of_the_user() {
+        let own = "a=1, session_token=own,aws_session_token=own,access_key_id=own";
+        let vended = options(&json!({"s3.access-key-id": "id"}), own);
+        assert_eq!(vended.unwrap(), "a=1,access_key_id=id");
+        assert_eq!(options(&json!({}), own).unwrap(), own);
     }
 }

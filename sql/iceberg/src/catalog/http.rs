@@ -52,7 +52,13 @@ pub(super) struct Response {
     body: Vec<u8>,
 }
 
-/// AWS has the region in the name of each endpoint, as in `glue.eu-west-1.amazonaws.com`.
+/// AWS has the region in the name of each endpoint, as in `glue.eu-west-1.amazonaws.com`. With
+/// PrivateLink, `vpce` follows it.
+fn region_in(url: &str) -> Option<&str> {
+    let (start, _) = url.split_once(".amazonaws.com")?;
+    start.trim_end_matches(".vpce").rsplit('.').next()
+}
+
 fn signer(
     url: &str,
     options: &BTreeMap<String, String>,
@@ -70,9 +76,7 @@ fn signer(
     {
         return Err("a signed request has no token: remove signing-name or the other login".into());
     }
-    let in_url = url
-        .split_once(".amazonaws.com")
-        .and_then(|(start, _)| start.rsplit('.').next());
+    let in_url = region_in(url);
     let region = options.get("signing-region").map(String::as_str).or(in_url);
     let region = region.ok_or("signing-name needs the option signing-region")?;
     AwsSigner::new(service, region, store_options).map(Some)
@@ -290,5 +294,18 @@ impl Response {
         Err(Error::Retriable(format!(
             "{url} returned status {status}: {why}"
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn region_is_found_in_public_and_private_endpoints() {
+        for start in ["glue.eu-west-1", "vpce-0a1b.glue.eu-west-1.vpce"] {
+            let url = format!("https://{start}.amazonaws.com/iceberg");
+            assert_eq!(region_in(&url), Some("eu-west-1"));
+        }
     }
 }
