@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use datafusion::arrow::datatypes::Fields;
+use datafusion::arrow::datatypes::{DataType, Fields};
 
 use crate::catalog::Catalog;
 use crate::error::Result;
@@ -12,6 +12,7 @@ use crate::lineage::is_of_old_release;
 use crate::mapping::Mapping;
 use crate::place;
 use crate::position::Position;
+use crate::rows::field_id;
 use crate::settings::{self, MAINTENANCE, Settings};
 use crate::snapshot::{self, Change};
 use crate::table::{Table, now_ms};
@@ -156,7 +157,9 @@ impl Definition {
         properties.extend(self.properties.clone());
         settings::check_writes(&properties)?;
         let Evolved {
-            columns, evolution, ..
+            columns,
+            written,
+            evolution,
         } = self.evolve(table, replaces)?;
         let mut updates = Vec::new();
         let schema = update_schema(table, columns, &evolution, &mut updates);
@@ -170,6 +173,7 @@ impl Definition {
             let spec = PartitionSpec::parse(
                 text,
                 &schema,
+                &places(&written, ""),
                 &table.partition_specs,
                 table.last_partition_id,
             )?;
@@ -192,6 +196,19 @@ impl Definition {
         }
         Ok(updates)
     }
+}
+
+/// The id of the table's field for each of the writer's, by its dotted path.
+fn places(written: &Fields, prefix: &str) -> BTreeMap<String, i32> {
+    let mut all = BTreeMap::new();
+    for field in written {
+        let path = format!("{prefix}{}", field.name());
+        match field.data_type() {
+            DataType::Struct(members) => all.extend(places(members, &format!("{path}."))),
+            _ => all.extend(field_id(field).map(|id| (path, id))),
+        }
+    }
+    all
 }
 
 fn update_schema(

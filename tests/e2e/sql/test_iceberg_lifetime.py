@@ -190,6 +190,25 @@ def test_sync_follows_renamed_and_dropped_columns(server: Broker, lake: Lake, re
     assert lake.verify() == {"equal": 2}
 
 
+def test_partitioning_follows_a_field_to_its_new_name_and_its_new_column(server: Broker, lake: Lake, readers: Readers) -> None:
+    def partition_columns() -> list[str]:
+        metadata = lake.metadata()
+        [spec] = [it for it in metadata["partition-specs"] if it["spec-id"] == metadata["default-spec-id"]]
+        names = {it["id"]: it["name"] for it in metadata["schemas"][-1]["fields"]}
+        return [names[it["source-id"]] for it in spec["fields"]]
+
+    fill(server, lake.topic, [{"code": 1}])
+    lake.sync("--partition-by", "bucket(4, code)")
+    readers.change(lake.table, 'table.update_schema().rename_column("code", "number").commit()')
+    append(server, lake.topic, [{"code": 2}])
+    lake.sync("--partition-by", "bucket(4, code)")
+    assert partition_columns() == ["number"]
+    append(server, lake.topic, [{"code": "n/a"}])
+    lake.sync("--partition-by", "bucket(4, code)", "--type", "code=STRING")
+    [column] = partition_columns()
+    assert readers.values(lake.table, "number", column) == [(1, None), (2, None), (None, "n/a")]
+
+
 def test_sync_takes_the_types_and_properties_of_an_existing_table(server: Broker, lake: Lake, readers: Readers) -> None:
     readers.create(lake.table, """{"n": IntegerType(), "ratio": FloatType(), "price": DoubleType(), "placed": TimestampType(), "opens": TimeType(),
         "id": UUIDType(), "later": DateType(), "item": StructType(NestedField(1, "cost", DecimalType(9, 2))), "name": StringType()}""")

@@ -1,5 +1,7 @@
 //! The rules that assign rows to partitions, and the text in which users state them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::schema::{Leaf, Primitive, Schema, find_name};
@@ -42,10 +44,12 @@ impl PartitionSpec {
     pub const NO_FIELD_ID: i32 = 999;
 
     /// Parses a text such as `day(placed), bucket(16, id)`, or `none`. It reuses the specs and the
-    /// fields that the table has had. New fields get ids after `last_id`.
+    /// fields that the table has had. New fields get ids after `last_id`. `places` has the field's
+    /// id for each dotted path of the writer, whose names take precedence over the table's.
     pub fn parse(
         text: &str,
         schema: &Schema,
+        places: &BTreeMap<String, i32>,
         known: &[PartitionSpec],
         mut last_id: i32,
     ) -> Result<PartitionSpec> {
@@ -54,7 +58,7 @@ impl PartitionSpec {
         let known_fields: Vec<&PartitionField> = known.iter().flat_map(|it| &it.fields).collect();
         let mut fields: Vec<PartitionField> = Vec::new();
         for term in terms(text) {
-            let mut field = parse_term(term, &leaves).map_err(invalid)?;
+            let mut field = parse_term(term, &leaves, places).map_err(invalid)?;
             if fields.iter().any(|it| it.overlaps(&field)) {
                 return Err(invalid(format!("{term} repeats a column")));
             }
@@ -139,7 +143,11 @@ fn terms(text: &str) -> Vec<&str> {
     terms.map(str::trim).collect()
 }
 
-fn parse_term(term: &str, leaves: &[Leaf]) -> std::result::Result<PartitionField, String> {
+fn parse_term(
+    term: &str,
+    leaves: &[Leaf],
+    places: &BTreeMap<String, i32>,
+) -> std::result::Result<PartitionField, String> {
     let call = term.strip_suffix(')').and_then(|it| it.split_once('('));
     let (function, arguments) = call.unwrap_or(("identity", term));
     // Spark also spells them `days` and so on.
@@ -159,7 +167,12 @@ fn parse_term(term: &str, leaves: &[Leaf]) -> std::result::Result<PartitionField
         "expected none, or a list of COLUMN, year(COLUMN), month(COLUMN), day(COLUMN), \
          hour(COLUMN), bucket(N, COLUMN) and truncate(N, COLUMN)",
     )?;
-    let Some(position) = find_name(leaves.iter().map(|it| &it.name), column) else {
+    let place = find_name(places.keys(), column).and_then(|it| places.values().nth(it));
+    let written = leaves.iter().position(|it| Some(&it.id) == place);
+    let named = find_name(leaves.iter().map(|it| &it.name), column);
+    // A new type that the transform does not take must not stop the writer.
+    let usable = written.filter(|it| parsed.result(leaves[*it].primitive).is_some());
+    let Some(position) = usable.or(named).or(written) else {
         let names: Vec<&str> = leaves.iter().map(|it| it.name.as_str()).collect();
         return Err(format!("'{column}' is not one of {}", names.join(", ")));
     };

@@ -174,10 +174,16 @@ fn metadata_may_be_compressed_with_gzip() {
 
 #[test]
 fn partition_specs_reuse_known_fields_and_reject_invalid_terms() {
-    let first =
-        PartitionSpec::parse("days(BORN), bucket(4, place.city)", &schema(), &[], 999).unwrap();
+    let first = PartitionSpec::parse(
+        "days(BORN), bucket(4, place.city)",
+        &schema(),
+        &[].into(),
+        &[],
+        999,
+    )
+    .unwrap();
     let known = [first.clone()];
-    let parse = |text| PartitionSpec::parse(text, &schema(), &known, 1001);
+    let parse = |text| PartitionSpec::parse(text, &schema(), &[].into(), &known, 1001);
     assert_eq!(parse("day(born),bucket(4,place.city)"), Ok(first));
     let second = parse("id, day(born)").unwrap();
     assert_eq!(
@@ -204,7 +210,8 @@ fn partition_specs_reuse_known_fields_and_reject_invalid_terms() {
 
 #[test]
 fn manifests_round_trip_and_mutated_ones_never_panic() {
-    let spec = PartitionSpec::parse("day(born), place.city", &schema(), &[], 999).unwrap();
+    let spec =
+        PartitionSpec::parse("day(born), place.city", &schema(), &[].into(), &[], 999).unwrap();
     let spec = spec.bind(&schema()).unwrap();
     let mut metrics = Metrics::default();
     metrics.add("lower_bounds", 1, Value::Bytes(vec![1, 0, 0, 0]));
