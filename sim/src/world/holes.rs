@@ -57,6 +57,10 @@ impl World {
             return;
         }
         for ((id, partition, topic), hole) in self.hopeless_replicas() {
+            if hole == Hopeless::Compacted && !self.has_failed_repair(id, partition) {
+                // The node may still fill it.
+                continue;
+            }
             self.reached("an operator accepted the loss of a hole");
             self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             let truth = self.observer.partitions.get(&partition);
@@ -189,8 +193,9 @@ impl World {
         found
     }
 
-    /// Why the manual leaves this hole to an operator, if every eligible replica is corrupt or in
-    /// doubt. None can then replace a compacted log, or show that a lost batch was not committed.
+    /// Why the manual leaves a hole to an operator that has no lost batch. If every eligible
+    /// replica is corrupt or in doubt, none can replace a compacted log, or show that a batch was
+    /// not committed.
     fn undecidable(&self, id: NodeId, partition: Partition, hole: &Range<i64>) -> Option<Hopeless> {
         let truth = self.observer.partitions.get(&partition)?;
         let assignment = self.observer.assignment(partition)?;
@@ -218,6 +223,11 @@ impl World {
         self.is_compacted(partition).then_some(Hopeless::Compacted)
     }
 
+    fn has_failed_repair(&self, id: NodeId, partition: Partition) -> bool {
+        let replica = (self.view(id).broker).and_then(|it| it.replica(partition.id()));
+        replica.is_some_and(|it| it.has_failed_repair)
+    }
+
     fn log_of(&self, id: NodeId, partition: Partition) -> Option<&Log> {
         let replica = self.view(id).broker?.replica(partition.id())?;
         Some(replica.replica()?.log())
@@ -240,9 +250,10 @@ impl World {
             .replicas
             .iter()
             .filter_map(|it| self.log_of(*it, partition));
-        let start = logs
-            .map(|it| it.cleaned().0)
-            .fold(truth.highest_start, i64::max);
+        // The leader may have missed that an earlier one has deleted these records.
+        let is_stuck = self.has_failed_repair(id, partition);
+        let deleted = if is_stuck { 0 } else { truth.highest_start };
+        let start = logs.map(|it| it.cleaned().0).fold(deleted, i64::max);
         let intact = self.intact_batches(partition);
         let mut committed = truth.log.bases(hole.start.max(start)..hole.end);
         committed.any(|it| !intact.contains(&it))

@@ -95,7 +95,7 @@ impl Log {
             && !self.config.saves_every_epoch
     }
 
-    /// Creates the file for a new segment with the base offset `base`.
+    /// Starts a new segment with the base offset `base`, once the active one may be sealed.
     pub(crate) fn roll(&mut self, base: i64, fx: &mut impl Emit) {
         assert!(
             matches!(self.writer.step, WriteStep::Idle | WriteStep::Rolling),
@@ -108,11 +108,11 @@ impl Log {
         let text = format!("rolling a new segment at offset {base}");
         self.note(Level::Debug, &text, fx);
         self.writer.step = WriteStep::Rolling;
+        let is_listed_first = self.could_hide_lost_segment();
         let unsynced = self.writer.unsynced.iter().find(|u| u.to > self.flushed);
-        if let Some(unsynced) = unsynced.copied().filter(|_| self.config.compact) {
+        if let Some(unsynced) = unsynced.copied().filter(|_| is_listed_first) {
             sometimes!(fx, "a compacted log was synced before it rolled");
-            // A compacted log may have gaps between segments, so recovery could not tell that a
-            // crash caused one.
+            // Recovery could not tell that a crash had caused a gap here.
             let (op, to) = match unsynced.named {
                 true => (DiskOp::Sync(unsynced.file), unsynced.to),
                 // Its records are not flushed until its name is. The roll then starts again.
@@ -120,6 +120,15 @@ impl Log {
             };
             return self.ops.issue(PendingOp::Sealed { base, to }, op, fx);
         }
+        if is_listed_first && self.is_active_unlisted() {
+            self.writer.step = WriteStep::Listing(base);
+            return;
+        }
+        self.create_segment(base, fx);
+    }
+
+    pub(crate) fn create_segment(&mut self, base: i64, fx: &mut impl Emit) {
+        self.writer.step = WriteStep::Rolling;
         let file = self.new_file();
         let op = DiskOp::Open {
             dir: self.directory.dir,

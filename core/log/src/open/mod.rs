@@ -3,7 +3,7 @@
 //! ```text
 //! Directory -> Listing -> Clearing (orphans, losses)
 //!   -> Epochs, Aborted, Times, Snapshot (small_files, later_snapshot)
-//!   -> Tail (clean_start) -> Scanning (recovery, batches, gaps, holes) -> Marking
+//!   -> Tail (clean_start) -> Scanning (recovery, batches, holes) -> Marking
 //!   -> SettingAside (set_aside) -> Truncating -> Swapping (completion) -> open log
 //! ```
 //!
@@ -16,7 +16,6 @@
 mod batches;
 mod clean_start;
 mod completion;
-mod gaps;
 mod holes;
 mod later_snapshot;
 mod losses;
@@ -31,7 +30,7 @@ mod unreadable;
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{
-    DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, Name, Offset, sometimes,
+    DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, LeaderEpoch, Name, Offset, sometimes,
 };
 
 use crate::disk::DirectoryState;
@@ -93,6 +92,8 @@ pub struct Peers {
     pub distrusts_final_gap: bool,
     /// Whether the owner stores the log start offset before the log deletes a segment.
     pub has_recorded_start: bool,
+    /// The partition's current leader epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Log {

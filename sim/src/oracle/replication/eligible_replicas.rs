@@ -25,6 +25,7 @@ use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
 use crate::readers::observer::{
     ClusterEvent, LogCursor, ReplicaState, Requirement, StoredBatch, describe_assignment,
 };
+use crate::readers::on_disk;
 use crate::script::FLUSH_ON_ACK;
 use crate::script::topology::index;
 
@@ -168,7 +169,9 @@ impl Replication {
         if self.written.insert((node, partition), written) != Some(written)
             && let Some(assignment) = scene.assignment(partition)
         {
-            let tail = cursor.clone().read(scene.media, &truth.log.dir, written);
+            let mut tail = cursor.clone().read(scene.media, &truth.log.dir, written);
+            // A partial repair copies the corrupt bytes of the holes that remain.
+            tail.retain(|it| it.is_intact(scene.media));
             let newest = tail.iter().map(|it| it.header.partition_leader_epoch).max();
             if let Some(epoch) = newest.filter(|it| *it > assignment.leader_epoch.0) {
                 let why = format!("this replica has a batch of leader epoch {epoch}");
@@ -221,7 +224,10 @@ impl Replication {
             return violation(scene, node, partition, &why);
         }
         let committed = replica.local_start..replica.high_watermark.min(replica.written);
-        let is_in_hole = |offset: i64| log.holes().any(|it| it.contains(&Offset(offset)));
+        let is_in_hole = |offset: i64| {
+            log.holes().any(|it| it.contains(&Offset(offset)))
+                || on_disk::has_invalid_bytes(scene.media, &truth.log.dir, offset)
+        };
         let missing = truth.log.missing(scene.media, committed);
         match missing.into_iter().find(|it| !is_in_hole(*it)) {
             Some(offset) => {

@@ -3,6 +3,7 @@
 
 use ottla_log::{Fill, FillPart, Unusable};
 use ottla_machine::Offset;
+use ottla_protocol::ErrorCode;
 
 use crate::RepairResponse;
 
@@ -73,6 +74,12 @@ impl Search {
     pub fn on_response(&mut self, response: RepairResponse) -> Result<Vec<FillPart>, Unusable> {
         let source = &mut self.sources[self.asked];
         let next = self.fill.next_offset().expect("a request has an offset");
+        let response = match response {
+            RepairResponse::Error(ErrorCode::OffsetOutOfRange) if !source.is_anchored => {
+                RepairResponse::Records(Default::default())
+            }
+            other => other,
+        };
         let result = match response {
             RepairResponse::Records(records) if !source.is_anchored => {
                 source.is_anchored = self.fill.is_anchor(&records);

@@ -305,9 +305,10 @@ impl RemoteCache {
             + match &result {
                 Ok(RemoteProduct::Chunk(chunk)) => chunk.size(),
                 Ok(RemoteProduct::Times(times)) => times.len(),
-                // The entries of an index take as much memory as the object.
-                Ok(_) => 2 * entry.wanted.size(),
-                Err(_) => 0,
+                Ok(RemoteProduct::Index(index)) => {
+                    size_of_val(&*index.chunks) + size_of_val(&*index.aborted)
+                }
+                Ok(RemoteProduct::Scanned(..)) | Err(_) => 0,
             };
         self.used = self.used + charge - std::mem::replace(&mut entry.charge, charge);
         // A batch would keep its chunk in memory.
