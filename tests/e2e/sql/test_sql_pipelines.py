@@ -70,8 +70,10 @@ def test_random_pipelines_have_the_result_of_the_model_on_workers(broker: Broker
         fill(broker, it.name, [], [])
     service.sql.run("".join(it.statement for it in pipeline.inputs + pipeline.queries) + f"PAUSE {chance.choice(pipeline.queries).name}")
     worker = service.worker(*QUICK_FAILOVER)
+    # After rows older than `segment.ms`, a commit's marker rolls the segment, and compaction removes a table's versions within seconds.
+    start_ms = time.time_ns() // 1_000_000 - 3_600_000
     for index, event in enumerate(pipeline.events):
-        append(broker, event.source, [record(value(event), event.key, event.time)], KEYS.index(event.key) % 2)
+        append(broker, event.source, [record(value(event), event.key, start_ms + event.time)], KEYS.index(event.key) % 2)
         if index % 6 != 5:
             continue
         # The queries that are not paused get as far as they can before the next disturbance.
