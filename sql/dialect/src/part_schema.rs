@@ -32,6 +32,10 @@ pub struct PartSchema {
     /// The rule of a stored query for a relation that does not state `PROTOBUF_FIELDS`.
     #[serde(skip)]
     pub default_fields: Option<ProtobufFields>,
+    /// Whether a stored query decodes as release 0.2.0 did: it matches fields only by name, ignores
+    /// defaults, and takes all digits in a time for a number.
+    #[serde(skip)]
+    pub is_of_0_2: bool,
     /// Whether the logical types of Kafka Connect and Debezium apply. In JSON, each record then has
     /// the members `schema` and `payload`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

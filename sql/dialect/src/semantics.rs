@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Semantics {
     /// It has the functions, casts and comparisons of `functions::legacy`, and truncates the `AVG`
-    /// of decimals. A stream's null value is a row, no headers are copied, and Protobuf fields
-    /// match by name.
+    /// of decimals. A stream's null value is a row, no headers are copied, and records are decoded
+    /// as `PartSchema::is_of_0_2` describes.
     #[serde(rename = "0.2")]
     V0_2,
     /// It guesses whether the fields of a Protobuf message were renumbered. A join does not wait

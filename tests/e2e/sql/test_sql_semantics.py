@@ -10,7 +10,7 @@ from sql import append, fill, record
 from sql_workers import BROKER_SETTINGS, Http, Service
 
 SETTINGS = BROKER_SETTINGS
-COLUMNS = "k STRING KEY, s STRING, t TIMESTAMP, d DOUBLE, price DECIMAL(4, 2)"
+COLUMNS = "k STRING KEY, s STRING, t TIMESTAMP, d DOUBLE, price DECIMAL(4, 2), day DATE"
 ROW = {"s": "\tyes ", "t": 0, "d": 1e7, "price": 1}
 # The results for `ROW` in release 0.2.0, and today.
 EXPRESSIONS = {
@@ -63,6 +63,16 @@ def test_query_of_0_2_keeps_its_results_until_it_is_replaced(service: Service, b
     results = service.await_values(f"{name}-out", lambda values: len(values) == 2)
     assert dict(zip(EXPRESSIONS, zip(*(it.values() for it in results)))) == EXPRESSIONS
     assert old_semantics(http) == {"TEXTS": None}
+
+
+def test_query_of_0_2_keeps_its_decoding_until_it_is_replaced(service: Service, broker: Broker, name: str) -> None:
+    query = f"CREATE OR REPLACE STREAM days WITH (KAFKA_TOPIC='{name}-out') AS SELECT k, day, t FROM s"
+    row = record({"day": "1970-01-01T23:00:00-05:00", "t": "20260131000000"}, "a")
+    http = store(service, broker, fill(broker, name, [row]), query, "0.2")
+    assert service.await_values(f"{name}-out", len) == [{"DAY": 1, "T": 20260131000000}]
+    http.run(query)
+    append(broker, name, [row])
+    assert service.await_values(f"{name}-out", lambda values: len(values) == 2)[1] == {"DAY": 0, "T": 1769817600000}
 
 
 def test_stored_keys_keep_their_text_until_a_reset(service: Service, broker: Broker, name: str) -> None:

@@ -142,7 +142,7 @@ pub fn plan_again(state: &SessionState, query: &Query, catalog: &Catalog) -> Res
     )
 }
 
-/// The sources of a query, with its rule for the Protobuf fields that they do not state one for.
+/// The sources of a query, with its rules for decoding them.
 fn stored_sources(query: &Query, semantics: Semantics) -> Vec<Relation> {
     // `ottla iceberg sync` has no declaration that could state one.
     let follows_schema = query.iceberg().is_some_and(|it| it.follows_schema);
@@ -156,6 +156,10 @@ fn stored_sources(query: &Query, semantics: Semantics) -> Vec<Relation> {
         source.key_schema.default_fields = fields.filter(|_| source.key_format == Format::Protobuf);
         source.value_schema.default_fields =
             fields.filter(|_| source.value_format == Format::Protobuf);
+        for schema in [&mut source.key_schema, &mut source.value_schema] {
+            // That release had no such properties, so a later statement has chosen them.
+            schema.is_of_0_2 = semantics == Semantics::V0_2 && schema.stated.is_empty();
+        }
     }
     sources
 }
