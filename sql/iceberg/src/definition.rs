@@ -169,14 +169,21 @@ impl Definition {
             .find(|it| it.spec_id == table.default_spec_id);
         let needs_spec = current.is_none_or(|it| replaces && it.bind(&schema).is_err());
         let default = needs_spec.then_some(&self.default_partitioning);
-        if let Some(text) = self.partitioned_by.as_ref().or(default) {
-            let spec = PartitionSpec::parse(
-                text,
-                &schema,
-                &places(&written, ""),
-                &table.partition_specs,
-                table.last_partition_id,
-            )?;
+        let places = places(&written, "");
+        let known = &table.partition_specs;
+        let last_id = table.last_partition_id;
+        // A column that its field has left gets only nulls, which would all share one partition.
+        let successor = |id| {
+            let mut siblings = evolution.bindings.siblings(id).iter().copied();
+            siblings.find(|sibling| places.values().any(|it| it == sibling))
+        };
+        let spec = match self.partitioned_by.as_ref().or(default) {
+            Some(text) => Some(PartitionSpec::parse(
+                text, &schema, &places, known, last_id,
+            )?),
+            None => current.and_then(|it| it.follow(&schema, successor, known, last_id)),
+        };
+        if let Some(spec) = spec {
             if !table.partition_specs.contains(&spec) {
                 updates.push(Update::AddSpec { spec });
                 updates.push(Update::SetDefaultSpec {

@@ -190,7 +190,8 @@ def test_sync_follows_renamed_and_dropped_columns(server: Broker, lake: Lake, re
     assert lake.verify() == {"equal": 2}
 
 
-def test_partitioning_follows_a_field_to_its_new_name_and_its_new_column(server: Broker, lake: Lake, readers: Readers) -> None:
+@pytest.mark.parametrize("again", [("--partition-by", "bucket(4, code)"), ()], ids=["repeated", "remembered"])
+def test_partitioning_follows_a_field_to_its_new_name_and_column(server: Broker, lake: Lake, readers: Readers, again: tuple[str, ...]) -> None:
     def partition_columns() -> list[str]:
         metadata = lake.metadata()
         [spec] = [it for it in metadata["partition-specs"] if it["spec-id"] == metadata["default-spec-id"]]
@@ -201,10 +202,10 @@ def test_partitioning_follows_a_field_to_its_new_name_and_its_new_column(server:
     lake.sync("--partition-by", "bucket(4, code)")
     readers.change(lake.table, 'table.update_schema().rename_column("code", "number").commit()')
     append(server, lake.topic, [{"code": 2}])
-    lake.sync("--partition-by", "bucket(4, code)")
+    lake.sync(*again)
     assert partition_columns() == ["number"]
     append(server, lake.topic, [{"code": "n/a"}])
-    lake.sync("--partition-by", "bucket(4, code)", "--type", "code=STRING")
+    lake.sync(*again, "--type", "code=STRING")
     [column] = partition_columns()
     assert readers.values(lake.table, "number", column) == [(1, None), (2, None), (None, "n/a")]
 

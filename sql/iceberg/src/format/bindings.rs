@@ -108,6 +108,12 @@ impl Bindings {
         found.map_or(&[], Vec::as_slice)
     }
 
+    /// The ids of all the table's fields for the same field of the writer as `id`.
+    pub fn siblings(&self, id: i32) -> &[i32] {
+        let mut all = self.0.values().flat_map(BTreeMap::values);
+        all.find(|it| it.contains(&id)).map_or(&[], Vec::as_slice)
+    }
+
     /// The writer's field that a field of the table takes.
     pub fn name_of(&self, parent: i32, id: i32) -> Option<&str> {
         let (name, _) = self

@@ -51,17 +51,53 @@ impl PartitionSpec {
         schema: &Schema,
         places: &BTreeMap<String, i32>,
         known: &[PartitionSpec],
-        mut last_id: i32,
+        last_id: i32,
     ) -> Result<PartitionSpec> {
         let invalid = |why: String| Error::Invalid(format!("cannot partition by '{text}': {why}"));
         let leaves = schema.leaves();
-        let known_fields: Vec<&PartitionField> = known.iter().flat_map(|it| &it.fields).collect();
         let mut fields: Vec<PartitionField> = Vec::new();
         for term in terms(text) {
-            let mut field = parse_term(term, &leaves, places).map_err(invalid)?;
+            let field = parse_term(term, &leaves, places).map_err(invalid)?;
             if fields.iter().any(|it| it.overlaps(&field)) {
                 return Err(invalid(format!("{term} repeats a column")));
             }
+            fields.push(field);
+        }
+        Ok(PartitionSpec::of(fields, known, last_id))
+    }
+
+    /// Moves each field to the `successor` of its source, if its transform takes that type. Returns
+    /// `None` if no field moves.
+    pub fn follow(
+        &self,
+        schema: &Schema,
+        successor: impl Fn(i32) -> Option<i32>,
+        known: &[PartitionSpec],
+        last_id: i32,
+    ) -> Option<PartitionSpec> {
+        let leaves = schema.leaves();
+        let moved = |field: &PartitionField| {
+            let id = successor(field.source_id)?;
+            let leaf = leaves.iter().find(|it| it.id == id)?;
+            Transform::parse(&field.transform)?.result(leaf.primitive)?;
+            Some(PartitionField::new(leaf, field.transform.clone()))
+        };
+        let mut fields = self.fields.clone();
+        for (index, field) in self.fields.iter().enumerate() {
+            if let Some(new) = moved(field)
+                && !fields.iter().any(|it| it.overlaps(&new))
+            {
+                fields[index] = new;
+            }
+        }
+        (fields != self.fields).then(|| PartitionSpec::of(fields, known, last_id))
+    }
+
+    /// Gives the fields their ids and unique names.
+    fn of(wanted: Vec<PartitionField>, known: &[PartitionSpec], mut last_id: i32) -> PartitionSpec {
+        let known_fields: Vec<&PartitionField> = known.iter().flat_map(|it| &it.fields).collect();
+        let mut fields: Vec<PartitionField> = Vec::new();
+        for mut field in wanted {
             let is_same = |it: &&PartitionField| {
                 it.source_id == field.source_id && it.transform == field.transform
             };
@@ -86,7 +122,7 @@ impl PartitionSpec {
         let existing = known.iter().find(|it| it.fields == fields);
         let next_id = known.iter().map(|it| it.spec_id + 1).max().unwrap_or(0);
         let spec_id = existing.map_or(next_id, |it| it.spec_id);
-        Ok(PartitionSpec { spec_id, fields })
+        PartitionSpec { spec_id, fields }
     }
 
     pub fn bind(&self, schema: &Schema) -> Result<BoundSpec> {
@@ -120,6 +156,20 @@ impl PartitionSpec {
 }
 
 impl PartitionField {
+    /// A field that has no id yet.
+    fn new(source: &Leaf, transform: String) -> PartitionField {
+        let name = match transform.split('[').next() {
+            Some("identity") | None => source.name.clone(),
+            Some(function) => format!("{}_{function}", source.name),
+        };
+        PartitionField {
+            source_id: source.id,
+            field_id: 0,
+            name,
+            transform,
+        }
+    }
+
     /// Iceberg's Java library rejects a spec with two such fields.
     fn overlaps(&self, other: &PartitionField) -> bool {
         let is_of_time = |it: &PartitionField| {
@@ -183,14 +233,5 @@ fn parse_term(
             "{function} does not take {column}, which has the type {type_name}"
         ));
     }
-    let name = match parsed {
-        Transform::Identity => leaf.name.clone(),
-        _ => format!("{}_{function}", leaf.name),
-    };
-    Ok(PartitionField {
-        source_id: leaf.id,
-        field_id: 0,
-        name,
-        transform,
-    })
+    Ok(PartitionField::new(leaf, transform))
 }
