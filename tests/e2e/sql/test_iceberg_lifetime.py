@@ -357,6 +357,17 @@ def test_mirror_restores_no_value_from_before_a_missed_record(server: Broker, la
     assert lake.verify("--allow-bad-records", code=1)["placeholders"] == 2
 
 
+def test_mirror_restores_no_value_from_a_deleted_topic(server: Broker, service: Service, lake: Lake, readers: Readers) -> None:
+    fill(server, lake.topic, [change("c", 1, doc="old"), change("c", 2, doc="old")])
+    lake.sync()
+    delete_topics(server, service, lake.topic)
+    fill(server, lake.topic, [change("c", 3, doc="later"), change("u", 1, doc=PLACEHOLDER)])
+    lake.sync("--skip-gaps")
+    append(server, lake.topic, [change("u", it, doc=PLACEHOLDER) for it in (2, 3)])
+    lake.sync()
+    assert readers.values(lake.table, "id", "doc") == [(1, PLACEHOLDER), (2, PLACEHOLDER), (3, "later")]
+
+
 @pytest.mark.parametrize("partitions", [1, 2])
 def test_mirror_applies_a_truncate_only_if_its_order_is_known(server: Broker, lake: Lake, readers: Readers, partitions: int) -> None:
     fill(server, lake.topic, [change("c", 1), change("c", 2)], *[[]] * (partitions - 1))

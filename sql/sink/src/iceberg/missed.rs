@@ -6,14 +6,16 @@
 //!
 //! Compaction removes a record only if its key has a later one. That one precedes the partition's
 //! end at the time of the read, so a placeholder beyond that end is not affected.
+//!
+//! A topic that is created again repeats the offsets, so only their times identify the earlier rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use datafusion::arrow::array::{Array, AsArray, Int64Array, RecordBatch};
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Int64Type};
-use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION};
-use ottla_sql_iceberg::{Error, Position, Result, Table};
+use datafusion::arrow::compute::{cast, max};
+use datafusion::arrow::datatypes::{DataType, Int64Type, SchemaRef};
+use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION, ROW_TIME};
+use ottla_sql_iceberg::{Error, LiveFile, Mapping, Position, Result, Table};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -22,17 +24,20 @@ const PROPERTY: &str = "ottla.missed";
 /// The partition and the offset of a record.
 pub(super) type Origin = (i64, i64);
 
+/// A column of integers or timestamps.
+pub(super) fn numbers(rows: &RecordBatch, column: usize) -> Result<Int64Array> {
+    let column = cast(rows.column(column), &DataType::Int64)?;
+    Ok(column.as_primitive::<Int64Type>().clone())
+}
+
 /// The records that some rows stem from.
 pub(super) struct Origins([Int64Array; 2]);
 
 impl Origins {
     /// `columns` are the indexes of the partition and of the offset.
     pub fn of(rows: &RecordBatch, columns: [usize; 2]) -> Result<Origins> {
-        let numbers = |index| -> Result<Int64Array> {
-            let column = cast(rows.column(index), &DataType::Int64)?;
-            Ok(column.as_primitive::<Int64Type>().clone())
-        };
-        Ok(Origins([numbers(columns[0])?, numbers(columns[1])?]))
+        let [partitions, offsets] = columns.map(|it| numbers(rows, it));
+        Ok(Origins([partitions?, offsets?]))
     }
 
     /// Rows without those pseudo-columns have no origins.
@@ -88,12 +93,17 @@ impl Partition {
 }
 
 /// The missed records of a sink with one topic.
-#[derive(Default)]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 pub(super) struct Missed {
     partitions: BTreeMap<i64, Partition>,
+    /// The greatest `ROWTIME` in the table when the topic was last created again.
+    recreated_after: Option<i64>,
     /// The ends of the partitions, if the topic may be compacted.
+    #[serde(skip)]
     ends: Option<Vec<i64>>,
     /// Whether the table has the property.
+    #[serde(skip)]
     is_stored: bool,
 }
 
@@ -101,20 +111,40 @@ impl Missed {
     /// The property does not roll back, which can only leave more placeholders.
     pub fn of(table: &Table, position: &Position) -> Result<Missed> {
         let stored = table.property(PROPERTY);
-        let mut missed = Missed {
-            is_stored: stored.is_some(),
-            ..Missed::default()
-        };
+        let mut missed = Missed::default();
         // Without offsets, the table is new or has been reset.
         if let Some(offsets) = position.offsets.values().next() {
-            missed.partitions = serde_json::from_str(stored.unwrap_or("{}")).map_err(|why| {
+            missed = serde_json::from_str(stored.unwrap_or("{}")).map_err(|why| {
                 Error::Corrupt(format!("the table property {PROPERTY} is invalid: {why}"))
             })?;
             for (partition, offset) in (0..).zip(offsets) {
                 missed.partitions.entry(partition).or_default().next = Some(*offset);
             }
         }
+        missed.is_stored = stored.is_some();
         Ok(missed)
+    }
+
+    /// Starts with the offsets of a new topic. It reads the times of all rows.
+    pub fn on_recreation(&mut self, table: &mut Table, mapping: &Mapping) -> Result {
+        self.partitions.clear();
+        let greatest = self.recreated_after.get_or_insert(i64::MIN);
+        let Some(column) = mapping.column(ROW_TIME) else {
+            return Ok(());
+        };
+        let columns = SchemaRef::new(mapping.table().project(&[column])?);
+        for file in LiveFile::all(table)? {
+            file.read(table, &columns, &mut |rows, _| {
+                *greatest = max(&numbers(&rows, 0)?).unwrap_or(i64::MIN).max(*greatest);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Whether a row of the table with this `ROWTIME` may stem from a topic that was deleted.
+    pub fn precedes_topic(&self, time: Option<i64>) -> bool {
+        (self.recreated_after).is_some_and(|last| time.is_none_or(|it| it <= last))
     }
 
     pub fn set_compacted_ends(&mut self, ends: Vec<i64>) {
@@ -172,8 +202,9 @@ impl Missed {
         let affected: BTreeMap<_, _> = all
             .filter(|(_, it)| 0 < it.lost_before || 0 < it.compacted_before)
             .collect();
-        self.is_stored |= !affected.is_empty();
-        (self.is_stored).then(|| (PROPERTY.to_owned(), json!(affected).to_string()))
+        self.is_stored |= !affected.is_empty() || self.recreated_after.is_some();
+        let value = json!({"partitions": affected, "recreated-after": self.recreated_after});
+        (self.is_stored).then(|| (PROPERTY.to_owned(), value.to_string()))
     }
 }
 

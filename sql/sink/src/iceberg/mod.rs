@@ -176,6 +176,14 @@ impl IcebergSink {
         }
     }
 
+    /// Notes that the input topic was deleted and created again, with the same effect.
+    pub fn on_recreated_topic(&mut self) -> Result<(), Error> {
+        if self.restores_placeholders() {
+            (self.missed).on_recreation(&mut self.table, &self.stager.mapping)?;
+        }
+        Ok(())
+    }
+
     /// Declares that the input may be compacted, and passes the current end of each partition.
     pub fn set_compacted_ends(&mut self, ends: Vec<i64>) {
         self.missed.set_compacted_ends(ends);

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, HashMap};
 use datafusion::arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
 use datafusion::arrow::compute::interleave;
 use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type, Schema, SchemaRef};
-use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION};
+use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION, ROW_TIME};
 use ottla_sql_iceberg::{Digest, Mapping, Match, Result, conform, digests};
 
-use super::missed::{Missed, Origin, Origins};
+use super::missed::{Missed, Origin, Origins, numbers};
 
 /// The default of Debezium's `unavailable.value.placeholder`.
 pub const PLACEHOLDER: &str = "__debezium_unavailable_value";
@@ -129,25 +129,7 @@ pub(super) fn restore(
     }
     wanted.sort_unstable();
     wanted.dedup();
-    let keys = mapping.keys().expect("the sink has keys");
-    // Another engine may have dropped these.
-    let origin = [ROW_PARTITION, ROW_OFFSET].map(|it| mapping.column(it));
-    let origin = origin[0].zip(origin[1]);
-    let mut read = columns.clone();
-    read.extend(origin.into_iter().flat_map(<[usize; 2]>::from));
-    let mut fields = mapping.table().project(&read)?.fields().to_vec();
-    fields.extend(keys.fields().iter().cloned());
-    let stored = find(&wanted, &Schema::new(fields).into())?;
-    let mut in_table: Latest = wanted.iter().map(|it| (*it, None)).collect();
-    for (batch, rows) in (changes.len()..).zip(&stored) {
-        let keys = digests(conform(rows, &keys, Match::ById)?.columns())?;
-        let origins = origin.map(|_| Origins::of(rows, [columns.len(), columns.len() + 1]));
-        let origins = origins.transpose()?;
-        for (row, key) in keys.into_iter().enumerate() {
-            let origin = origins.as_ref().and_then(|it| it.of_row(row));
-            in_table.insert(key, Some(((batch, row), origin)));
-        }
-    }
+    let (stored, in_table) = stored_rows(&wanted, &columns, changes.len(), mapping, missed, find)?;
     for (position, column) in columns.into_iter().enumerate() {
         let own = changes.iter().map(|it| it.rows.column(column).clone());
         let arrays: Vec<_> = own
@@ -166,6 +148,43 @@ pub(super) fn restore(
         }
     }
     Ok(())
+}
+
+/// Reads the table's rows for some keys. The batches start with `columns`, and their numbers as a
+/// [`Source`] with `first_batch`.
+fn stored_rows(
+    wanted: &[Digest],
+    columns: &[usize],
+    first_batch: usize,
+    mapping: &Mapping,
+    missed: &Missed,
+    find: impl FnOnce(&[Digest], &SchemaRef) -> Result<Vec<RecordBatch>>,
+) -> Result<(Vec<RecordBatch>, Latest)> {
+    let keys = mapping.keys().expect("the sink has keys");
+    let mut read = columns.to_vec();
+    // Another engine may have dropped these.
+    let [partition, offset, time] = [ROW_PARTITION, ROW_OFFSET, ROW_TIME].map(|name| {
+        read.push(mapping.column(name)?);
+        Some(read.len() - 1)
+    });
+    let mut fields = mapping.table().project(&read)?.fields().to_vec();
+    fields.extend(keys.fields().iter().cloned());
+    let stored = find(wanted, &Schema::new(fields).into())?;
+    let mut latest: Latest = wanted.iter().map(|it| (*it, None)).collect();
+    for (batch, rows) in (first_batch..).zip(&stored) {
+        let keys = digests(conform(rows, &keys, Match::ById)?.columns())?;
+        let origins = partition.zip(offset).map(|it| Origins::of(rows, it.into()));
+        let origins = origins.transpose()?;
+        let times = time.map(|it| numbers(rows, it)).transpose()?;
+        for (row, key) in keys.into_iter().enumerate() {
+            let time = times.as_ref().filter(|it| it.is_valid(row));
+            if !missed.precedes_topic(time.map(|it| it.value(row))) {
+                let origin = origins.as_ref().and_then(|it| it.of_row(row));
+                latest.insert(key, Some(((batch, row), origin)));
+            }
+        }
+    }
+    Ok((stored, latest))
 }
 
 /// For each row of a batch, the row that has its value of one column. `latest` follows the keys that

@@ -193,10 +193,12 @@ impl IcebergTable {
     }
 
     /// Call it for the input that this run skips.
-    pub fn on_gap(&mut self, gap: &BadRow) {
-        if let Some(Position { id, offset }) = gap.position {
-            self.sink.on_lost_record(id.partition, offset);
+    pub fn on_gap(&mut self, gap: &BadRow) -> Result {
+        match gap.position {
+            Some(Position { id, offset }) => self.sink.on_lost_record(id.partition, offset),
+            None => block_in_place(|| self.sink.on_recreated_topic())?,
         }
+        Ok(())
     }
 
     /// Call it before each [`IcebergTable::stage`].

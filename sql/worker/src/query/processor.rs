@@ -80,7 +80,7 @@ impl<'a> Processor<'a> {
         self.report(0);
         for gap in std::mem::take(&mut self.query.gaps) {
             if let Destination::Table(table) = &mut self.query.destination {
-                table.on_gap(&gap);
+                table.on_gap(&gap)?;
             }
             self.report_gap(gap);
         }
