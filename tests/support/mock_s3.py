@@ -3,7 +3,6 @@
 import re
 import threading
 from collections.abc import Callable
-from hashlib import md5
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -15,7 +14,8 @@ def _error(status: int, code: str) -> Response:
 
 
 def _tag(content: bytes) -> str:
-    return f'"{md5(content).hexdigest()}"'
+    # Python caches this hash, so a request for a range does not read the whole object.
+    return f'"{hash(content):x}"'
 
 
 class MockS3(ThreadingHTTPServer):
