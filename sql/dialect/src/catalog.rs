@@ -87,6 +87,10 @@ pub struct Query {
     /// takes the records before it, whatever their times are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub table_ends: BTreeMap<String, StartOffsets>,
+    /// The topics in `table_ends` for which no query had input left to process. `PRELOAD` takes
+    /// none of their later records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub complete_tables: Vec<String>,
     /// The definitions whose state entries need a conversion, from the oldest to the newest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub narrower: Vec<Query>,

@@ -358,6 +358,7 @@ fn continue_from(previous: &Query, query: &mut Query) {
     query.options.preload_until_ms = previous.options.preload_until_ms;
     query.start_offsets.clone_from(&previous.start_offsets);
     query.table_ends.clone_from(&previous.table_ends);
+    query.complete_tables.clone_from(&previous.complete_tables);
     query.narrower.clone_from(&previous.narrower);
     if let Some((old, new)) = previous.iceberg().zip(query.iceberg_mut()) {
         new.resets = old.resets;
@@ -386,6 +387,7 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
         semantics: Some(Semantics::Current),
         start_offsets: BTreeMap::new(),
         table_ends: BTreeMap::new(),
+        complete_tables: Vec::new(),
         narrower: Vec::new(),
         skip_request: None,
         paused: false,

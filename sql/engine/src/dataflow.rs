@@ -295,6 +295,11 @@ impl Dataflow {
         self.merge.wants(id)
     }
 
+    /// Whether a partition has rows that no step has taken.
+    pub fn has_queued_rows(&self, id: PartitionId) -> bool {
+        self.merge.has_queued_rows(id)
+    }
+
     /// Queues the next records of a partition. `now_ms` is the wall clock.
     pub fn push(&mut self, id: PartitionId, input: Input, now_ms: i64) -> Result<()> {
         self.merge.push(id, input, now_ms)

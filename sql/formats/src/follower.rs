@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use ottla_schema_client::{Part, SchemaId};
 use ottla_sql_dialect::{Column, Format, Kind, PartSchema, Relation, Role, SqlType};
 
-use crate::decoder::{Decoded, Undecodable};
+use crate::decoder::{Decoded, Decoder, Undecodable};
 use crate::error::{Result, Unfit};
 use crate::growth::{Conflict, Growth};
 use crate::infer::{PSEUDO_COLUMNS, Sampler, role};
@@ -38,7 +38,15 @@ pub enum Drift {
     Conflict(String),
 }
 
-/// Watches the records of one relation. After a [`Drift`], it must not be used again.
+/// The outcome for some records of one partition.
+pub enum Followed {
+    /// The columns hold this many of the first records, which have this result.
+    Fits(usize, Decoded),
+    /// They do not hold the first record.
+    Drifts(Drift),
+}
+
+/// Watches the records of one relation.
 pub struct Follower {
     relation: Relation,
     /// The names of the columns that the query does not read.
@@ -96,9 +104,41 @@ impl Follower {
         }
     }
 
-    /// Checks records of one partition, and the result of decoding them. It blocks while it
-    /// requests a schema. After an error, pass the same records again.
-    pub fn check<'a, I: Iterator<Item = Record<'a>>>(
+    /// Decodes records of one partition up to the first drift. The columns change only there,
+    /// because a wider type may not hold the earlier values: a `DOUBLE` lacks large integers.
+    ///
+    /// It blocks while it requests a schema. After an error, pass the same records again.
+    pub fn decode<'a>(
+        &mut self,
+        decoder: &mut Decoder,
+        records: impl Iterator<Item = Record<'a>> + Clone,
+    ) -> Result<Followed> {
+        let mut attempt = |count: usize| -> Result<Followed> {
+            let first = || records.clone().take(count);
+            let decoded = decoder.decode(first())?;
+            let drift = self.check(first, &decoded)?;
+            Ok(drift.map_or(Followed::Fits(count, decoded), Followed::Drifts))
+        };
+        let mut drifting = records.clone().count();
+        let mut outcome = attempt(drifting)?;
+        if matches!(outcome, Followed::Fits(..)) {
+            return Ok(outcome);
+        }
+        let mut fitting: usize = 0;
+        while fitting + 1 < drifting {
+            let middle = fitting.midpoint(drifting);
+            match attempt(middle)? {
+                Followed::Drifts(_) => drifting = middle,
+                fits @ Followed::Fits(..) => {
+                    fitting = middle;
+                    outcome = fits;
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    fn check<'a, I: Iterator<Item = Record<'a>>>(
         &mut self,
         records: impl Fn() -> I,
         decoded: &Decoded,

@@ -42,7 +42,7 @@ pub use ledger::Ledger;
 pub use lineage::Lineage;
 pub use maintenance::Maintenance;
 pub use mapping::Mapping;
-pub use position::{Offsets, Position};
+pub use position::{Offsets, Position, Skipped};
 pub use rows::{
     Digest, Match, Partitioner, PortableOutput, conform, digests, field_id, parquet_writer,
 };

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::error::{Error, Result};
@@ -13,10 +14,21 @@ use crate::ledger::Ledger;
 pub(crate) const OFFSETS: &str = "ottla.offsets";
 const TOPIC_IDS: &str = "ottla.topic-ids";
 const HISTORY: &str = "ottla.history";
+const SKIPPED: &str = "ottla.skipped";
 const NO_HISTORY: &str = "none";
 
 /// For each topic, the next offset of each partition.
 pub type Offsets = BTreeMap<String, Vec<i64>>;
+
+/// The input before a position that gave no rows. The topic cannot show it once it has expired.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub struct Skipped {
+    /// The records that went to the error topic.
+    pub bad_records: u64,
+    /// The times that the sink has continued after missing input.
+    pub gaps: u64,
+}
 
 /// The sink's record in a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +41,8 @@ pub struct Position {
     pub topic_ids: BTreeMap<String, String>,
     /// The location of the file that describes the sink's latest query.
     pub history: Option<String>,
+    /// The input that it lacks. Release 0.3.0 has recorded none.
+    pub skipped: Skipped,
 }
 
 fn parse<T: DeserializeOwned>(properties: &Properties, name: &str) -> Result<T> {
@@ -47,6 +61,7 @@ impl Position {
                 .get(HISTORY)
                 .filter(|it| *it != NO_HISTORY)
                 .cloned(),
+            skipped: parse(properties, SKIPPED)?,
         })
     }
 
@@ -58,6 +73,7 @@ impl Position {
             (OFFSETS.to_owned(), json!(self.offsets).to_string()),
             (TOPIC_IDS.to_owned(), json!(self.topic_ids).to_string()),
             (HISTORY.to_owned(), history.to_owned()),
+            (SKIPPED.to_owned(), json!(self.skipped).to_string()),
         ]);
         properties
     }

@@ -198,7 +198,7 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     }
     let is_new = catalog.queries().all(|it| it.id != query.id);
     if is_new {
-        fix_start(task, query, &topics).await?;
+        fix_start(task, catalog, query, &topics).await?;
     }
     let object = match &statement.into {
         Destination::New(kind) => {
@@ -253,23 +253,70 @@ fn register(task: &Task, plan: &StreamingPlan) -> Result {
 
 /// A worker may start the query much later, so the statement decides what `latest` means, and which
 /// rows `PRELOAD` takes.
-async fn fix_start(task: &Task, query: &mut Query, topics: &[TopicDescription]) -> Result {
+async fn fix_start(
+    task: &Task,
+    catalog: &Catalog,
+    query: &mut Query,
+    topics: &[TopicDescription],
+) -> Result {
     let preloads = query.options.preload && query.looks_up();
     for (source, topic) in query.sources.iter().zip(topics) {
+        let mut has_writer = false;
         let all = match source.kind {
             Kind::Stream if query.options.start == Start::Latest => &mut query.start_offsets,
-            Kind::Table if preloads => &mut query.table_ends,
+            Kind::Table if preloads => {
+                has_writer = catalog.queries().any(|it| it.output.topic == topic.name);
+                let is_complete = match has_writer {
+                    true => match has_all_results(task, catalog, source).await {
+                        Err(error) if error.kind == ErrorKind::Denied => false,
+                        result => result?,
+                    },
+                    false => true,
+                };
+                if is_complete {
+                    query.complete_tables.push(topic.name.clone());
+                }
+                &mut query.table_ends
+            }
             _ => continue,
         };
-        let stored = reader::stored_offsets(&task.cluster, topic).await?;
-        let ends = StartOffsets {
-            topic_id: topic.id.clone(),
-            offsets: stored.iter().map(|it| it.end).collect(),
+        let offsets = if has_writer {
+            // A writer can report a commit before the last stable offset has passed it.
+            reader::high_watermarks(&task.cluster, topic).await?
+        } else {
+            let stored = reader::stored_offsets(&task.cluster, topic).await?;
+            stored.iter().map(|it| it.end).collect()
         };
-        all.insert(topic.name.clone(), ends);
+        let topic_id = topic.id.clone();
+        all.insert(topic.name.clone(), StartOffsets { topic_id, offsets });
     }
     query.options.preload_until_ms = preloads.then(now_ms);
     Ok(())
+}
+
+/// Whether the queries that derive a table have committed their results for all existing input.
+/// The reports are older than the ends that they are compared with, so `true` is certain.
+async fn has_all_results(task: &Task, catalog: &Catalog, table: &Relation) -> Result<bool> {
+    let mut statuses = QueryStatus::read_all(&task.cluster).await?;
+    let mut writers = Writers::default();
+    for query in catalog.queries() {
+        let reported = Reported {
+            offsets: statuses.remove(&query.id).and_then(|it| it.input_offsets),
+            ..Reported::default()
+        };
+        writers.add(query, reported);
+    }
+    for upstream in writers.upstream([table]) {
+        // A deleted topic has no unread records.
+        let Some(topic) = task.cluster.describe(upstream.topic).await? else {
+            continue;
+        };
+        let ends = reader::high_watermarks(&task.cluster, &topic).await?;
+        if upstream.laggard(&topic.id, &ends, now_ms()).is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Replacing a failed query with itself starts it again.

@@ -60,6 +60,17 @@ pub async fn stored_offsets(
     Ok(stored.into_values().collect())
 }
 
+/// The end of each partition, including open transactions, by the partition's index.
+pub(crate) async fn high_watermarks(
+    cluster: &Cluster,
+    topic: &TopicDescription,
+) -> Result<Vec<i64>> {
+    let call = ListPartitionOffsets::new(partitions(topic), Start::Latest);
+    let found = cluster.admin().run(call).await?.all()?;
+    let ends: Offsets = found.into_iter().map(|(id, it)| (id, it.offset)).collect();
+    Ok(ends.into_values().collect())
+}
+
 /// The last value of a key before an offset in a topic's first partition. It reads ever longer
 /// parts from the end, so a key that is written often costs little.
 pub async fn last_value(

@@ -141,7 +141,7 @@ pub(super) struct Verify {
     /// Also require the records that have arrived since the table's last commit
     #[arg(long, value_name = "end")]
     pub until: Option<Until>,
-    /// Succeed although the table lacks bad records, which sync has skipped
+    /// Succeed although the table lacks bad records or gaps, which sync has skipped
     #[arg(long)]
     pub allow_bad_records: bool,
     /// The most rows to list
@@ -272,11 +272,15 @@ impl Command {
     }
 }
 
+/// The dots of `orders.retry` would put its table inside that of `orders`.
+fn name_in_pattern(topic: &str) -> String {
+    topic.replace('.', "_")
+}
+
 impl Sync {
-    /// The arguments for one topic that matches the pattern. The dots of `orders.retry` would put its
-    /// table inside that of `orders`.
+    /// The arguments for one topic that matches the pattern.
     pub fn for_topic(&self, topic: &str) -> Sync {
-        let name = topic.replace('.', "_");
+        let name = name_in_pattern(topic);
         let mut args = self.clone();
         topic.clone_into(&mut args.place.topic);
         args.place.table = Some(match &self.place.table {
@@ -295,6 +299,14 @@ impl Place {
 
     pub fn table(&self) -> &str {
         self.table.as_ref().unwrap_or(&self.topic)
+    }
+
+    /// The table that `sync --pattern` writes instead, unless the user has named one.
+    pub fn of_pattern(&self) -> Option<Place> {
+        (self.table.is_none() && self.topic.contains('.')).then(|| Place {
+            table: Some(name_in_pattern(&self.topic)),
+            ..self.clone()
+        })
     }
 
     /// Loads the table, if it exists.

@@ -14,7 +14,7 @@ use ottla_client::admin::TopicDescription;
 use ottla_sql_dialect::{Function, StreamingPlan, plan_stored};
 use ottla_sql_engine::BadRow;
 use ottla_sql_formats::TRUNCATION;
-use ottla_sql_iceberg::{self as iceberg, LiveFile, Mapping, Position, Table};
+use ottla_sql_iceberg::{self as iceberg, LiveFile, Mapping, Position, Skipped, Table};
 use ottla_sql_query::{Cluster, Configs, Recipe, Replay, Resources, stored_offsets};
 use ottla_sql_sink::iceberg::{Era, TableLayout, position_of, table_rows};
 use tokio::task::block_in_place;
@@ -44,6 +44,7 @@ pub(super) struct Audit<'a> {
     steps: Vec<Step>,
     /// The offsets up to which the sink has read.
     ends: Vec<i64>,
+    skipped: Skipped,
     stored: Vec<Range<i64>>,
     configs: Configs,
     has_found_corruption: AtomicBool,
@@ -60,6 +61,7 @@ pub(super) struct Scope {
 pub(super) struct Outcome {
     pub findings: Findings,
     pub bad_records: u64,
+    pub gaps: u64,
     pub newer_offsets: u64,
 }
 
@@ -82,6 +84,7 @@ impl<'a> Audit<'a> {
         Ok(Audit {
             steps: block_in_place(|| history(table, &position, topic, &resources))?,
             ends: position.offsets.remove(&topic.name).unwrap_or_default(),
+            skipped: position.skipped,
             stored: stored_offsets(cluster, topic)
                 .await
                 .map_err(Error::failed)?,
@@ -210,7 +213,9 @@ impl<'a> Audit<'a> {
         pass.bar.finish_and_clear();
         Ok(Outcome {
             findings: findings.map_err(temporary_failure).map_err(Error::failed)?,
-            bad_records: pass.bad_records,
+            // The topic lacks the expired ones, and the table's count those of release 0.3.0.
+            bad_records: pass.bad_records.max(self.skipped.bad_records),
+            gaps: self.skipped.gaps,
             newer_offsets: size(&newer),
         })
     }

@@ -96,12 +96,15 @@ impl<'a> Progress<'a> {
         }
         self.errors = errors;
         self.warned = Some(Instant::now());
-        let warning = format!(
-            "the table lacks records, for which topic {1} has {0}; the last is {2}",
-            count(errors, "error"),
+        let mut warning = format!(
+            "the table lacks records, for which topic {} has {}",
             self.errors_topic,
-            status.last_error.as_deref().unwrap_or_default()
+            count(errors, "error")
         );
+        // After the loss of the sink's state, only the table's count is left.
+        if let Some(last) = &status.last_error {
+            warning += &format!("; the last is {last}");
+        }
         self.bar
             .suspend(|| self.cx.out.warn(self.labeled(&warning)));
     }

@@ -84,6 +84,7 @@ impl Takeover {
             offsets: [(topic.name.clone(), self.offsets)].into(),
             topic_ids: [(topic.name.clone(), topic.id.clone())].into(),
             history: None,
+            skipped: table.latest_position().map_err(Error::failed)?.skipped,
         };
         let properties = [(PROPERTY.to_owned(), self.flag)].into();
         block_in_place(|| ottla_sql_sink::iceberg::take_over(table, &position, properties))

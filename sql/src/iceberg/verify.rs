@@ -25,10 +25,16 @@ pub(super) async fn run(
     args: &Verify,
 ) -> Result {
     let place = &args.place;
-    let mut table = place.load(targets)?.ok_or_else(|| {
+    let mut table = place.load(targets)?;
+    if table.is_none()
+        && let Some(other) = place.of_pattern()
+    {
+        table = other.load(targets)?;
+    }
+    let mut table = table.ok_or_else(|| {
         let within = place.lake.as_deref().unwrap_or("the catalog");
         Error::failed(format!("there is no table {} in {within}", place.table()))
-            .hint("Pass the same --table and --catalog as to sync.")
+            .hint("Pass the table's name with --table, and the same --catalog as to sync.")
     })?;
     block_in_place(|| check_visible(&table))?;
     let topic = cluster
@@ -44,7 +50,7 @@ pub(super) async fn run(
         limit: args.limit,
     };
     let outcome = audit.run(&mut table, scope).await?;
-    let is_ok = print_summary(cx, args, &outcome)?;
+    let is_ok = print_summary(cx, args, table.name(), &outcome)?;
     print_details(cx, &place.topic, &outcome)?;
     if is_ok { Ok(()) } else { Err(Error::silent()) }
 }
@@ -65,13 +71,13 @@ fn check_visible(table: &Table) -> Result {
 }
 
 /// Returns whether the table passes.
-fn print_summary(cx: &Context, args: &Verify, outcome: &Outcome) -> Result<bool> {
+fn print_summary(cx: &Context, args: &Verify, table: &str, outcome: &Outcome) -> Result<bool> {
     let Outcome {
         findings,
         bad_records,
+        gaps,
         newer_offsets,
     } = outcome;
-    let table = args.place.table();
     let topic = &args.place.topic;
     let problems = [
         Verdict::Missing,
@@ -83,13 +89,14 @@ fn print_summary(cx: &Context, args: &Verify, outcome: &Outcome) -> Result<bool>
     let [missing, duplicate, different, unexpected, placeholders] =
         problems.map(|it| findings.count(it));
     let is_equal = missing + duplicate + different + unexpected == 0;
-    let is_ok = is_equal && placeholders == 0 && (*bad_records == 0 || args.allow_bad_records);
+    let lacking = lacking(*bad_records, *gaps);
+    let is_ok = is_equal && placeholders == 0 && (lacking.is_none() || args.allow_bad_records);
     let equal = findings.count(Verdict::Equal);
     let result = json!({
         "ok": is_ok, "equal": equal, "missing": missing, "duplicate": duplicate,
         "different": different, "unexpected": unexpected, "placeholders": placeholders,
         "unverifiable": findings.count(Verdict::Unverifiable),
-        "bad_records": bad_records, "newer_offsets": newer_offsets,
+        "bad_records": bad_records, "gaps": gaps, "newer_offsets": newer_offsets,
         "differences": findings.differences,
     });
     let rows = count(equal, "row");
@@ -103,8 +110,7 @@ fn print_summary(cx: &Context, args: &Verify, outcome: &Outcome) -> Result<bool>
             "FAILED: table {table} has Debezium's placeholder instead of a value in {}.",
             count(placeholders, "row")
         )
-    } else if 0 < *bad_records {
-        let lacking = count(*bad_records, "bad record");
+    } else if let Some(lacking) = lacking {
         let advice = if is_ok {
             ""
         } else {
@@ -120,11 +126,27 @@ fn print_summary(cx: &Context, args: &Verify, outcome: &Outcome) -> Result<bool>
     Ok(is_ok)
 }
 
+/// Describes the input that the sink has skipped, if there is any.
+fn lacking(bad_records: u64, gaps: u64) -> Option<String> {
+    let records = count(bad_records, "bad record");
+    let in_gaps = format!(
+        "any records in {} that sync has skipped",
+        count(gaps, "gap")
+    );
+    match (bad_records, gaps) {
+        (0, 0) => None,
+        (_, 0) => Some(records),
+        (0, _) => Some(in_gaps),
+        _ => Some(format!("{records} and {in_gaps}")),
+    }
+}
+
 fn print_details(cx: &Context, topic: &str, outcome: &Outcome) -> Result {
     let Outcome {
         ref findings,
         bad_records,
         newer_offsets,
+        ..
     } = *outcome;
     let unverifiable = findings.count(Verdict::Unverifiable);
     for it in &findings.differences {

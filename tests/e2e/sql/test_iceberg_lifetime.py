@@ -137,6 +137,15 @@ def test_json_changes_its_types_in_new_columns(server: Broker, lake: Lake, reade
     assert lake.verify() == {"equal": 2, "unverifiable": 1}
 
 
+def test_column_changes_only_after_the_earlier_records_of_its_partition(server: Broker, lake: Lake, readers: Readers) -> None:
+    fill(server, lake.topic, [], [{"n": 1}])
+    lake.sync()
+    append(server, lake.topic, [{"n": 2**53 + 1}, {"n": 1.5}])
+    lake.sync()
+    assert readers.values(lake.table, "n", "n_2") == [(2**53 + 1, None), (None, 1.5), (1, None)]
+    assert lake.verify() == {"equal": 3}
+
+
 def test_record_with_too_many_names_continues_as_text(server: Broker, lake: Lake, readers: Readers) -> None:
     fill(server, lake.topic, [{"id": 1}])
     lake.sync()
@@ -305,8 +314,26 @@ def test_table_outlives_its_state_its_history_and_its_topic(server: Broker, serv
     fill(server, lake.topic)
     assert "created again" in lake.sync(code=1)
     add(5, "--skip-gaps")
-    assert lake.verify() == {"equal": 1, "unverifiable": 5}
+    assert lake.verify(code=1) == {"equal": 1, "unverifiable": 5, "gaps": 1}
     assert sorted(readers.values(lake.table, "id", "price")) == [(it, 1.0) for it in range(6)]
+
+
+def test_verify_reports_skipped_input_that_has_expired(server: Broker, lake: Lake) -> None:
+    fill(server, lake.topic, [*ids(range(2)), b"oops"])
+    lake.sync()
+    append(server, lake.topic, ids(range(2, 4)))
+    expire_records(server, lake.topic, 4)
+    lake.sync("--skip-gaps")
+    assert lake.verify(code=1) == lake.verify("--allow-bad-records") == {"equal": 1, "unverifiable": 2, "bad_records": 1, "gaps": 1}
+    lake.sync("--reset", "--yes")
+    assert lake.verify() == {"equal": 1}
+
+
+def test_verify_finds_the_table_of_a_pattern(server: Broker, service: Service, name: str) -> None:
+    fill(server, f"{name}.x", ids(range(2)))
+    lake = Lake(service.sql, f"{name}.x")
+    lake.sync("--pattern")
+    assert lake.verify() == {"equal": 2}
 
 
 def test_sync_takes_over_a_table_with_rows_only_once(server: Broker, lake: Lake, readers: Readers) -> None:

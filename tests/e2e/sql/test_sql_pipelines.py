@@ -123,14 +123,16 @@ def test_new_join_preloads_a_derived_table_and_names_the_query_that_it_waits_for
     service.await_values("loaded", lambda values: len(values) == 301)
 
 
-def test_worker_that_starts_late_joins_each_row_with_the_version_of_its_time(broker: Broker, service: Service) -> None:
-    service.sql.run(shop(broker, "late", [], []))
-    created_ms = time.time_ns() // 1_000_000 + 1
+@pytest.mark.parametrize("age_ms", [0, 600_000])
+def test_worker_that_starts_late_joins_each_row_with_the_version_of_its_time(broker: Broker, service: Service, age_ms: int) -> None:
+    name = f"late{age_ms}"
+    service.sql.run(shop(broker, name, [], []))
+    first_ms = time.time_ns() // 1_000_000 + 1 - age_ms
     regions = ["eu", "us", "asia"]
-    append(broker, "late_signups", [record({"id": 1, "region": it}, timestamp=created_ms + 2 * n) for n, it in enumerate(regions)])
-    append(broker, "late_orders", [record({"customer": 1}, timestamp=created_ms + 2 * n + 1) for n in range(3)])
+    append(broker, f"{name}_signups", [record({"id": 1, "region": it}, timestamp=first_ms + 2 * n) for n, it in enumerate(regions)])
+    append(broker, f"{name}_orders", [record({"customer": 1}, timestamp=first_ms + 2 * n + 1) for n in range(3)])
     service.worker()
-    assert service.await_values("late", lambda values: len(values) == 3) == [{"REGION": it} for it in regions]
+    assert service.await_values(name, lambda values: len(values) == 3) == [{"REGION": it} for it in regions]
 
 
 def test_table_row_from_a_fast_clock_does_not_end_the_preload(broker: Broker, service: Service) -> None:

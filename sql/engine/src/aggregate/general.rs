@@ -137,7 +137,13 @@ impl General {
         }
         let mut accumulator = self.create_builtin()?;
         self.merge(accumulator.as_mut(), bytes)?;
-        Ok(accumulator.evaluate()?)
+        Ok(match accumulator.evaluate()? {
+            // DataFusion divides by two rounded roots, whose product can be too small.
+            ScalarValue::Float64(Some(value)) if self.function.fun().name() == "corr" => {
+                value.clamp(-1.0, 1.0).into()
+            }
+            result => result,
+        })
     }
 
     pub(super) fn to_array(&self, results: Vec<Option<ScalarValue>>) -> Result<ArrayRef> {

@@ -38,9 +38,9 @@ impl Dataflow {
     }
 
     /// Sets the end that a table's partition had when the query was created, after the restoration.
-    /// `PRELOAD` takes all records before it.
-    pub fn set_end_at_creation(&mut self, id: PartitionId, end: i64) {
-        self.merge.set_end_at_creation(id, end);
+    /// `PRELOAD` takes all records before it, and no others if the table was complete then.
+    pub fn set_end_at_creation(&mut self, id: PartitionId, end: i64, was_complete: bool) {
+        self.merge.set_end_at_creation(id, end, was_complete);
     }
 
     /// Sets the offset of a partition, between the restoration and the first `push`.

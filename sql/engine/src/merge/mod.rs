@@ -114,6 +114,10 @@ impl Merge {
             .map_or(true, |index| has_space(&self.partitions[index]))
     }
 
+    pub(crate) fn has_queued_rows(&self, id: PartitionId) -> bool {
+        (self.find(id)).is_ok_and(|index| !self.partitions[index].chunks.is_empty())
+    }
+
     pub(crate) fn push(&mut self, id: PartitionId, input: Input, now_ms: i64) -> Result<()> {
         let expected = self.schemas[id.source]
             .fields()
@@ -149,9 +153,10 @@ impl Merge {
         self.partitions[index].set_horizon(offset);
     }
 
-    pub(crate) fn set_end_at_creation(&mut self, id: PartitionId, end: i64) {
+    pub(crate) fn set_end_at_creation(&mut self, id: PartitionId, end: i64, was_complete: bool) {
         let index = self.add(id);
         self.partitions[index].end_at_creation = end;
+        self.partitions[index].was_complete = was_complete;
     }
 
     pub(crate) fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {

@@ -108,6 +108,8 @@ pub(super) struct Partition {
     load_until: Option<i64>,
     /// The end when the query was created. No row before it ends the load.
     pub(super) end_at_creation: i64,
+    /// Whether all rows after that end stem from input that is newer than the query.
+    pub(super) was_complete: bool,
     /// The offset from which rows wait for the queries that write the sources. See
     /// `Dataflow::set_horizon`.
     horizon: Option<i64>,
@@ -141,6 +143,7 @@ impl Partition {
             end: None,
             load_until: None,
             end_at_creation: 0,
+            was_complete: false,
             horizon: Some(i64::MAX),
             is_passed_over: false,
             read_ms: i64::MIN,
@@ -255,9 +258,9 @@ impl Partition {
     /// before the statement, whose producer may have a fast clock.
     fn has_newer_row(&self) -> bool {
         let is_newer = |chunk: &Arc<Chunk>| {
-            self.end_at_creation <= chunk.offsets[self.row]
-                && self.rules.preload_until_ms < chunk.times[self.row]
-                && !chunk.is_early(self.row)
+            let has_newer_time =
+                self.rules.preload_until_ms < chunk.times[self.row] && !chunk.is_early(self.row);
+            self.end_at_creation <= chunk.offsets[self.row] && (self.was_complete || has_newer_time)
         };
         self.progress.reload_until.is_none() && self.chunks.front().is_some_and(is_newer)
     }

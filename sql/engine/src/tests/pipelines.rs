@@ -63,9 +63,22 @@ fn preload_takes_the_rows_from_before_the_query_whatever_their_times_are() {
     let mut plan = plan(LOOKUP);
     plan.options.preload_until_ms = Some(20);
     let mut run = Run::without_partitions(plan, Limits::default());
-    run.flow.set_end_at_creation(run.id("t", 0), 2);
+    run.flow.set_end_at_creation(run.id("t", 0), 2, false);
     run.push(run.id("t", 0), 0, &["25 z 6", "5 a 7", "40 a 8"], 3);
     assert_eq!(run.send("s", &["10 a 1", "50 a 2"]), ["1 7 @10", "2 8 @50"]);
+}
+
+#[test]
+fn preload_takes_later_rows_with_old_times_only_if_the_table_was_incomplete() {
+    for (was_complete, first) in [(true, "1 7 @10"), (false, "1 8 @10")] {
+        let mut plan = plan(LOOKUP);
+        plan.options.preload_until_ms = Some(100);
+        let mut run = Run::without_partitions(plan, Limits::default());
+        let table = run.id("t", 0);
+        run.flow.set_end_at_creation(table, 1, was_complete);
+        run.push(table, 0, &["15 a 7", "20 a 8"], 2);
+        assert_eq!(run.send("s", &["10 a 1", "30 a 2"]), [first, "2 8 @30"]);
+    }
 }
 
 #[test]

@@ -65,3 +65,10 @@ fn state_without_exact_sums_continues_from_its_rounded_values() {
     run.restart().unwrap();
     assert_eq!(run.send("p", &["2 b 7 0"]), ["9.0 @2"]);
 }
+
+#[test]
+fn correlation_stays_between_minus_one_and_one() {
+    let mut run = start("correlation(x, y), correlation(x, -y)");
+    let rows = run.send("p", &["1 a 0.1 1", "1 b 0.2 2", "1 c 0.3 3"]);
+    assert_eq!(rows, ["1.0 -1.0 @1"]);
+}

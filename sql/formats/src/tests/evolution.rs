@@ -4,7 +4,7 @@ use ottla_sql_dialect::ProtobufFields::{self, Guess, Name, Number};
 use ottla_sql_dialect::Relation;
 
 use super::fixtures::*;
-use crate::{Decoder, Schemas};
+use crate::{Decoder, Drift, Followed, Follower, Record, Schemas};
 
 fn avro(fields: &str) -> String {
     format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
@@ -529,4 +529,28 @@ fn writing_keeps_the_producers_schema_after_a_rename() {
         &rows("c INT, n INT", &[]),
     );
     assert_contains(schemas.by_id(4).unwrap().canonical(), "int32 N = 6;");
+}
+
+#[test]
+fn column_widens_only_after_the_records_that_fit_it() {
+    let schemas = Schemas::default();
+    let mut relation = stream("n BIGINT", "JSON");
+    relation.value_schema.is_sampled = true;
+    let values = ["1", "2", "9007199254740993", "1.5", "3"].map(|it| format!(r#"{{"n":{it}}}"#));
+    let records = (0..).zip(&values).map(|(offset, value)| Record {
+        offset,
+        ..record(None, Some(value.as_bytes()))
+    });
+    let mut decoder = Decoder::new(&relation, None, &schemas).unwrap();
+    let mut follower = Follower::new(&relation, &[0], &schemas, false);
+    for start in 0..4 {
+        let followed = follower.decode(&mut decoder, records.clone().skip(start));
+        match followed.unwrap() {
+            Followed::Fits(count, decoded) => {
+                assert_eq!(start + count, 3);
+                assert_eq!(decoded.rows.num_rows(), count);
+            }
+            Followed::Drifts(drift) => assert!(start == 3 && matches!(drift, Drift::Grown(_))),
+        }
+    }
 }

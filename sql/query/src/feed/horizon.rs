@@ -16,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use ottla_client::Start;
-use ottla_client::admin::ListPartitionOffsets;
 use ottla_operations::units::now_ms;
 use ottla_sql_engine::{Dataflow, PartitionId};
 
@@ -202,8 +200,6 @@ async fn goal(cluster: Cluster, topic: String) -> Result<Goal> {
     let Some(topic) = cluster.describe(&topic).await? else {
         return Ok(None);
     };
-    let call = ListPartitionOffsets::new(reader::partitions(&topic), Start::Latest);
-    let found = cluster.admin().run(call).await?.all()?;
-    let ends: BTreeMap<_, _> = found.into_iter().map(|(id, it)| (id, it.offset)).collect();
-    Ok(Some((topic.id, ends.into_values().collect())))
+    let ends = reader::high_watermarks(&cluster, &topic).await?;
+    Ok(Some((topic.id, ends)))
 }

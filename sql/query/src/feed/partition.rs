@@ -15,7 +15,11 @@ pub(super) const MAX_END_AGE: Duration = Duration::from_secs(3);
 pub(super) struct Partition {
     queue: VecDeque<(Slice, usize)>,
     queued_bytes: usize,
+    /// The number of records that the dataflow has taken from the first slice.
+    taken: usize,
     pub(super) is_paused: bool,
+    /// Whether its next record has a drift, which waits until the earlier rows are processed.
+    pub(super) is_at_drift: bool,
     /// The consumer's position, which is past the queue.
     pub(super) fetched: i64,
     /// The last stable offset in the latest fetch response.
@@ -35,12 +39,19 @@ impl Partition {
         self.queue.push_back((slice.clone(), bytes));
     }
 
-    pub(super) fn front(&self) -> Option<&Slice> {
-        self.queue.front().map(|it| &it.0)
+    /// The first slice, and the index of its next record.
+    pub(super) fn front(&self) -> Option<(&Slice, usize)> {
+        self.queue.front().map(|it| (&it.0, self.taken))
     }
 
-    pub(super) fn pop_front(&mut self) {
-        self.queued_bytes -= self.queue.pop_front().map_or(0, |it| it.1);
+    /// Moves past records of the first slice.
+    pub(super) fn take(&mut self, count: usize) {
+        self.taken += count;
+        if let Some((_, bytes)) = (self.queue).pop_front_if(|it| it.0.entries().len() == self.taken)
+        {
+            self.queued_bytes -= bytes;
+            self.taken = 0;
+        }
     }
 
     /// Whether to pause it. It resumes well below the limit, so that it does not alternate.
@@ -55,7 +66,7 @@ impl Partition {
 
     /// The offset before which all records have been pushed.
     pub(super) fn position(&self) -> i64 {
-        let first = self.front().and_then(|it| it.entries().first());
+        let first = (self.front()).and_then(|(slice, next)| slice.entries().get(next));
         first.map_or(self.fetched, |it| it.offset)
     }
 

@@ -12,7 +12,7 @@ use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescr
 use ottla_client::{Consumer, ErrorCode, Polled, Recovery, Start, TopicPartition};
 use ottla_operations::units::now_ms;
 use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
-use ottla_sql_formats::{Decoder, Drift, Follower, Record, Schemas, pack_headers};
+use ottla_sql_formats::{Decoder, Drift, Followed, Follower, Record, Schemas, pack_headers};
 
 use super::partition::{MAX_END_AGE, Partition};
 use super::probe::Probe;
@@ -189,15 +189,21 @@ impl TopicFeed {
         Ok(self.consumer.assign(all.zip(positions))?)
     }
 
+    fn wants(&self, dataflow: &Dataflow, index: usize) -> bool {
+        let id = self.id(index);
+        let is_waiting = self.partitions[index].is_at_drift && dataflow.has_queued_rows(id);
+        dataflow.wants(id) && !is_waiting
+    }
+
     fn can_push(&self, dataflow: &Dataflow) -> bool {
         let mut all = self.partitions.iter().enumerate();
-        all.any(|(index, it)| it.front().is_some() && dataflow.wants(self.id(index)))
+        all.any(|(index, it)| it.front().is_some() && self.wants(dataflow, index))
     }
 
     /// The consumer, if the dataflow waits for records that have not been fetched. Otherwise the
     /// consumer's buffer fills, which stops its fetches.
     pub(super) fn hungry_consumer(&self, dataflow: &Dataflow) -> Option<&Consumer> {
-        let wants_any = (0..self.partitions.len()).any(|it| dataflow.wants(self.id(it)));
+        let wants_any = (0..self.partitions.len()).any(|it| self.wants(dataflow, it));
         (wants_any && !self.can_push(dataflow)).then_some(&self.consumer)
     }
 
@@ -286,36 +292,51 @@ impl TopicFeed {
         let (mut records, now_ms) = (0, now_ms());
         for index in 0..self.partitions.len() {
             let id = self.id(index);
+            let is_wanted = self.wants(dataflow, index);
             let partition = &mut self.partitions[index];
-            let Some(slice) = partition.front().filter(|_| dataflow.wants(id)) else {
+            let Some((slice, next)) = partition.front().filter(|_| is_wanted) else {
                 continue;
             };
-            let decoded = self.decoder.decode(Record::all(slice)).and_then(|decoded| {
-                if let Some(follower) = &mut self.follower {
-                    self.drift = follower.check(|| Record::all(slice), &decoded)?;
+            let entries = &slice.entries()[next..];
+            let queued = Record::all(slice).skip(next);
+            let followed = match &mut self.follower {
+                Some(follower) => follower.decode(&mut self.decoder, queued.clone()),
+                None => (self.decoder.decode(queued.clone()))
+                    .map(|decoded| Followed::Fits(entries.len(), decoded)),
+            };
+            let (count, decoded) = match followed {
+                Ok(Followed::Fits(count, decoded)) => (count, decoded),
+                Ok(Followed::Drifts(_)) if dataflow.has_queued_rows(id) => {
+                    drop(queued);
+                    partition.is_at_drift = true;
+                    continue;
                 }
-                Ok(decoded)
-            });
-            let decoded = match decoded {
-                _ if self.drift.is_some() => return Ok(records),
+                Ok(Followed::Drifts(drift)) => {
+                    self.drift = Some(drift);
+                    return Ok(records);
+                }
                 Err(error) if error.is_retriable() => {
                     self.registry_outage =
                         Some((error.to_string(), Instant::now() + REGISTRY_BACKOFF));
                     return Ok(records);
                 }
-                decoded => decoded?,
+                Err(error) => return Err(error.into()),
             };
             self.registry_outage = None;
-            records += slice.entries().len();
+            records += count;
+            let taken = queued.take(count);
             let has_headers = dataflow.passes_headers(id.source)
-                && slice.entries().iter().any(|it| 0 < it.header_count);
-            let headers = has_headers.then(|| pack_headers(Record::all(slice)));
+                && entries[..count].iter().any(|it| 0 < it.header_count);
+            let headers = has_headers.then(|| pack_headers(taken.clone()));
             if let Some(skipped) = &mut self.skipped {
                 let mut offsets = decoded.undecodable.iter().map(|it| it.offset).peekable();
-                let bad = Record::all(slice).filter(|it| offsets.next_if_eq(&it.offset).is_some());
+                let bad = taken
+                    .clone()
+                    .filter(|it| offsets.next_if_eq(&it.offset).is_some());
                 skipped.extend(bad.map(|it| ((it.partition, it.offset), it.to_json())));
             }
-            partition.pop_front();
+            drop(taken);
+            partition.take(count);
             let undecodable = decoded.undecodable.into_iter();
             let input = Input {
                 rows: decoded.rows,

@@ -32,7 +32,7 @@ use datafusion::arrow::compute::{filter_record_batch, is_not_null};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use ottla_sql_dialect::ROW_OFFSET;
 use ottla_sql_iceberg::{Ledger, Lineage, LiveFile, Maintenance, Table};
-pub use ottla_sql_iceberg::{Offsets, Position};
+pub use ottla_sql_iceberg::{Offsets, Position, Skipped};
 
 pub use self::columns::{TableLayout, table_rows};
 pub use self::definition::Definition;
@@ -59,6 +59,8 @@ pub struct IcebergSink {
     position: Position,
     stager: Stager,
     missed: Missed,
+    /// The skipped input of the position and of the next commit.
+    skipped: Skipped,
     publisher: Publisher,
     /// The last query in the table's history.
     recorded_query: Option<serde_json::Value>,
@@ -133,6 +135,7 @@ impl IcebergSink {
         Ok(IcebergSink {
             stager: Stager::new(&table, &definition.layout)?,
             missed: Missed::of(&table, &position)?,
+            skipped: position.skipped,
             recorded_query: era.map(|it| it.query),
             definition,
             table,
@@ -166,6 +169,12 @@ impl IcebergSink {
     /// partition, and the sink has keys.
     pub fn truncate(&mut self, offset: i64) {
         self.stager.truncate(offset);
+    }
+
+    /// Makes the next commit record that the table lacks further input.
+    pub fn add_skipped(&mut self, skipped: Skipped) {
+        self.skipped.bad_records += skipped.bad_records;
+        self.skipped.gaps += skipped.gaps;
     }
 
     /// Notes a gap that starts at this offset, or a skipped record. It may have changed any key, so
@@ -210,6 +219,7 @@ impl IcebergSink {
         let mut next = Position {
             offsets: offsets.clone(),
             topic_ids: self.definition.topic_ids.clone(),
+            skipped: self.skipped,
             ..self.position.clone()
         };
         let is_recorded = self.recorded_query() == Some(&self.definition.query);

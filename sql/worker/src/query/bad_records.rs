@@ -1,6 +1,6 @@
 //! The records of the error topic. Users read them, so their fields must not change.
 
-use ottla_sql_engine::{BadRow, Source};
+use ottla_sql_engine::{BadRow, Cause, Source};
 use serde::Serialize;
 
 /// A reason may quote a large value.
@@ -38,6 +38,10 @@ impl BadRecord {
         }
     }
 
+    pub fn is_gap(&self) -> bool {
+        self.cause == Cause::Gap.name()
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("strings and integers serialize")
     }
@@ -55,8 +59,6 @@ impl BadRecord {
 
 #[cfg(test)]
 mod tests {
-    use ottla_sql_engine::Cause;
-
     use super::*;
 
     #[test]

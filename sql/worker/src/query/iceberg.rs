@@ -10,7 +10,7 @@ use ottla_sql_engine::{Audit, BadRow, Dataflow, PartitionId, Position};
 use ottla_sql_formats::{Drift, Schemas, TRUNCATION};
 use ottla_sql_query::{CatalogTopic, Configs, Feed, Recipe, Replacer, stored_offsets};
 use ottla_sql_sink::Commit;
-use ottla_sql_sink::iceberg::{self, Definition, IcebergSink, TableLayout};
+use ottla_sql_sink::iceberg::{self, Definition, IcebergSink, Skipped, TableLayout};
 use serde_json::json;
 use tokio::task::block_in_place;
 
@@ -102,6 +102,7 @@ impl IcebergTable {
 
     fn resume(&self, recipe: &Recipe, dataflow: &mut Dataflow, progress: &mut Progress) {
         let position = self.sink.position();
+        progress.follow_errors_in_table(position.skipped.bad_records + position.skipped.gaps);
         let topic = &recipe.query.sources[0].topic;
         let start = recipe.query.start_offsets.get(topic).map(|it| &it.offsets);
         let offsets = position
@@ -199,6 +200,14 @@ impl IcebergTable {
             None => block_in_place(|| self.sink.on_recreated_topic())?,
         }
         Ok(())
+    }
+
+    /// Call it before each [`IcebergTable::stage`], with the bad records of that commit.
+    pub fn note_skipped(&mut self, records: &[BadRecord], progress: &mut Progress) {
+        let gaps = records.iter().filter(|it| it.is_gap()).count() as u64;
+        let bad_records = records.len() as u64 - gaps;
+        self.sink.add_skipped(Skipped { bad_records, gaps });
+        progress.errors_in_table += bad_records + gaps;
     }
 
     /// Call it before each [`IcebergTable::stage`].

@@ -57,8 +57,11 @@ pub(super) async fn position(
         }
         let ends = query.table_ends.get(&topic.name);
         if let Some(ends) = ends.filter(|it| it.topic_id == topic.id) {
-            for (partition, end) in (0..).zip(&ends.offsets) {
-                dataflow.set_end_at_creation(PartitionId { source, partition }, *end);
+            let was_complete = query.complete_tables.contains(&topic.name);
+            // A partition that was added after the statement had no records.
+            let ends = ends.offsets.iter().copied().chain(std::iter::repeat(0));
+            for (partition, end) in (0..).zip(ends.take(stored.len())) {
+                dataflow.set_end_at_creation(PartitionId { source, partition }, end, was_complete);
             }
         }
         topic_ids.insert(topic.name, topic.id);

@@ -306,6 +306,7 @@ impl<'a> Processor<'a> {
         }
         if let Destination::Table(table) = &mut self.query.destination {
             table.note_ends(&self.query.feed);
+            table.note_skipped(&self.bad_records, &mut self.query.progress);
         }
         let offsets = self.offsets();
         let files = self.query.destination.stage(self.task, &offsets).await?;

@@ -56,6 +56,9 @@ pub(super) struct Progress {
     pub output_start: Option<Vec<i64>>,
     /// The number of bad records.
     pub errors: u64,
+    /// The part of them that the position of an Iceberg table counts.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub errors_in_table: u64,
     pub last_error: Option<String>,
     /// The disorder of the output's timestamps.
     #[serde(default, skip_serializing_if = "Disorder::is_unmeasured")]
@@ -66,6 +69,10 @@ pub(super) struct Progress {
     /// The number of state entries, if there are `commits`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries: Option<usize>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Default for Progress {
@@ -79,6 +86,7 @@ impl Default for Progress {
             output_start: None,
             tables_read_ms: BTreeMap::new(),
             errors: 0,
+            errors_in_table: 0,
             last_error: None,
             disorder: Disorder::NEW,
             commits: Vec::new(),
@@ -133,6 +141,16 @@ impl Progress {
         self.entries = (!self.commits.is_empty()).then_some(entries);
     }
 
+    /// Takes the count of the table from which the query continues. After a rollback, the query
+    /// reads the later bad records again.
+    pub fn follow_errors_in_table(&mut self, count: u64) {
+        self.errors = self.errors.saturating_sub(self.errors_in_table) + count;
+        self.errors_in_table = count;
+        if self.errors == 0 {
+            self.last_error = None;
+        }
+    }
+
     pub fn report(&self, report: &mut Report) {
         report.errors = Some(self.errors);
         report.last_bad_record.clone_from(&self.last_error);
@@ -152,6 +170,18 @@ mod tests {
         assert_eq!(progress.errors, 2);
         assert!(progress.is_of_release_0_2() && !Progress::default().is_of_release_0_2());
         assert_eq!(progress.encode(), STORED.as_bytes());
+    }
+
+    #[test]
+    fn rollback_takes_back_only_the_errors_that_the_table_has_counted() {
+        let mut progress = Progress::decode(STORED.as_bytes()).unwrap();
+        progress.errors += 3;
+        progress.errors_in_table += 3;
+        for _ in 0..2 {
+            progress = Progress::decode(&progress.encode()).unwrap();
+            progress.follow_errors_in_table(1);
+            assert_eq!(progress.errors, 3);
+        }
     }
 
     #[test]

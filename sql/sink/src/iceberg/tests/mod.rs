@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use self::store::Call;
 use self::world::{Fate, World};
-use super::Definition;
+use super::{Definition, IcebergSink, Skipped};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -354,4 +354,28 @@ fn successor_keeps_the_rows_and_a_stale_reset_does_not_apply() {
     world.state.lock().unwrap().last = None;
     run("second-lost", "first", true).unwrap();
     assert_eq!(world.check_rows(), 32);
+}
+
+#[test]
+fn skipped_input_stays_with_its_snapshot_and_its_successors() {
+    let world = World::default();
+    world.run(1).unwrap();
+    let start = || {
+        let targets = world.targets(|_| Fate::Succeeds);
+        let table = world.definition().load(&targets, None).unwrap();
+        IcebergSink::start(&targets, world.definition(), table, None).unwrap()
+    };
+    let skipped = Skipped {
+        bad_records: 2,
+        gaps: 1,
+    };
+    let mut sink = start();
+    sink.add_skipped(skipped);
+    let offsets = sink.position().offsets.clone();
+    let commit = sink.stage(&offsets).unwrap().unwrap();
+    assert_eq!(start().position().skipped, Skipped::default());
+    sink.publish(&commit).unwrap();
+    world.state.lock().unwrap().last = Some(commit);
+    world.run(2).unwrap();
+    assert_eq!(start().position().skipped, skipped);
 }
