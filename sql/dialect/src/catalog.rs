@@ -9,7 +9,7 @@
 //! A record has the lowest version whose readers understand it, so an earlier release keeps
 //! running until a statement uses something that it would misread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,8 @@ use crate::clauses::{OnError, QueryOptions};
 use crate::error::{Error, Result};
 use crate::iceberg::Iceberg;
 use crate::name::Name;
-use crate::relation::Relation;
+use crate::relation::{Kind, Relation};
+use crate::semantics::Semantics;
 use crate::sink_tables::SinkTables;
 use crate::statement::{Control, Sink};
 use crate::swap::Swap;
@@ -26,7 +27,7 @@ use crate::types::SqlType;
 use crate::user_function::Function;
 
 /// The highest version of the records that this release reads and writes.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// The definitions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,11 +75,23 @@ pub struct Query {
     pub sink: Option<Sink>,
     /// The options.
     pub options: QueryOptions,
+    /// The rules that it follows. Releases 0.2.0 and 0.3.0 stored none, and their records look
+    /// alike. The first worker that runs such a query finds them in its state, and stores them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub semantics: Option<Semantics>,
     /// With `latest`, the end of each stream's topic when the query was created, by the topic's
     /// name. A record of version 1 has none, and its query takes the ends when it first runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub start_offsets: BTreeMap<String, StartOffsets>,
-    /// The definitions that wrote state with narrower types, from the oldest to the newest.
+    /// The end of each joined table's topic at `preload_until_ms`, by the topic's name. `PRELOAD`
+    /// takes the records before it, whatever their times are.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub table_ends: BTreeMap<String, StartOffsets>,
+    /// The topics in `table_ends` for which no query had input left to process. `PRELOAD` takes
+    /// none of their later records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub complete_tables: Vec<String>,
+    /// The definitions whose state entries need a conversion, from the oldest to the newest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub narrower: Vec<Query>,
     /// The offset of the last `RESUME ... SKIP GAPS`, which applies until the query next commits.
@@ -92,12 +105,12 @@ pub struct Query {
     pub revision: i64,
 }
 
-/// The offsets at which a query starts to read a topic.
+/// The end offsets of a topic when a query was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartOffsets {
     /// The id of the topic.
     pub topic_id: String,
-    /// The offset of each partition. Later partitions are read from their start.
+    /// The offset of each partition. That of a later partition is 0.
     pub offsets: Vec<i64>,
 }
 
@@ -185,7 +198,14 @@ impl Change {
     }
 
     fn version(&self) -> u32 {
+        if self.states_protobuf_fields() {
+            return 4;
+        }
         let needs_2 = match self {
+            // An earlier release would skip the records as undecodable.
+            Change::Create {
+                query: Some(query), ..
+            } if query.has_connect_types() => return 4,
             // An earlier release would write plain Parquet files.
             Change::Create {
                 query: Some(query), ..
@@ -204,6 +224,30 @@ impl Change {
         };
         if needs_2 { 2 } else { 1 }
     }
+
+    /// An earlier release would ignore that property, and guess.
+    fn states_protobuf_fields(&self) -> bool {
+        let is_stated = |it: &Relation| {
+            (it.key_schema.stated.fields)
+                .or(it.value_schema.stated.fields)
+                .is_some()
+        };
+        let is_read = |query: &Query| query.sources.iter().any(is_stated);
+        match self {
+            Change::Create {
+                definition, query, ..
+            } => {
+                definition
+                    .as_ref()
+                    .is_some_and(|it| is_stated(&it.relation))
+                    || query.as_deref().is_some_and(is_read)
+            }
+            Change::Widen {
+                change, queries, ..
+            } => change.states_protobuf_fields() || queries.iter().any(is_read),
+            _ => false,
+        }
+    }
 }
 
 /// In every version, a change is an object with one member.
@@ -218,13 +262,43 @@ impl Query {
         self.sink.as_ref()?.iceberg.as_ref()
     }
 
-    pub(crate) fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
+    /// Whether it may be from release 0.2.0 as well as from 0.3.0, which added Iceberg sinks.
+    pub fn has_unknown_semantics(&self) -> bool {
+        self.semantics.is_none() && self.iceberg().is_none()
+    }
+
+    /// The release whose semantics it keeps, unless it has the current ones.
+    pub fn old_semantics(&self) -> Option<&'static str> {
+        match self.semantics {
+            _ if self.has_unknown_semantics() => Some("0.3.0 or earlier"),
+            Some(Semantics::V0_2) => Some("0.2.0"),
+            Some(Semantics::V0_3) | None => Some("0.3.0"),
+            Some(Semantics::Current) => None,
+        }
+    }
+
+    /// Whether it joins a stream with a table.
+    pub fn looks_up(&self) -> bool {
+        let has = |kind| self.sources.iter().any(|it| it.kind == kind);
+        has(Kind::Stream) && has(Kind::Table)
+    }
+
+    /// The options of an Iceberg sink, to change them.
+    pub fn iceberg_mut(&mut self) -> Option<&mut Iceberg> {
         self.sink.as_mut()?.iceberg.as_mut()
     }
 
     /// The sink, if it writes plain Parquet files.
     pub(crate) fn parquet_sink(&self) -> Option<&Sink> {
         self.sink.as_ref().filter(|it| it.iceberg.is_none())
+    }
+
+    fn has_connect_types(&self) -> bool {
+        let mut parts = self
+            .sources
+            .iter()
+            .flat_map(|it| [&it.key_schema, &it.value_schema]);
+        parts.any(|it| it.has_connect_types)
     }
 
     fn needs_version_2(&self) -> bool {
@@ -430,6 +504,20 @@ impl Catalog {
         }
     }
 
+    /// The change that records the semantics of a query of this catalog.
+    pub fn set_semantics(&self, query: &Query, semantics: Semantics) -> Change {
+        let semantics = Some(semantics);
+        Change::Create {
+            definition: None,
+            query: Some(Box::new(Query {
+                semantics,
+                ..query.clone()
+            })),
+            replaces: self.revision(&query.name),
+            uses: BTreeMap::new(),
+        }
+    }
+
     /// The revision of the relation with this exact name, else that of the query.
     pub(crate) fn revision(&self, name: &str) -> Option<i64> {
         let relation = self.relations.get(name).map(|it| it.revision);
@@ -442,6 +530,30 @@ impl Catalog {
             .queries()
             .filter(|it| it.name != relation.name && it.uses(relation));
         users.map(|it| it.name.as_str()).collect()
+    }
+
+    /// Whether the order and the intermediate rows of a query's output can change the results of
+    /// later queries. A join of a stream with a table sees each version of a row, and so does a
+    /// query that reads a table's topic as a stream. If both queries have old semantics, the output
+    /// stays as it was in their release.
+    pub fn depends_on_history_of(&self, writer: &Query) -> bool {
+        let mut reached = BTreeSet::from([&writer.output.topic]);
+        let mut pending = vec![&writer.output];
+        while let Some(written) = pending.pop() {
+            for reader in self.queries() {
+                for source in reader.sources.iter().filter(|it| it.topic == written.topic) {
+                    let reads_changes = (written.kind, source.kind) == (Kind::Table, Kind::Stream);
+                    let are_old = writer.old_semantics().and(reader.old_semantics()).is_some();
+                    if (reader.looks_up() || reads_changes) && !are_old {
+                        return true;
+                    }
+                    if reached.insert(&reader.output.topic) {
+                        pending.push(&reader.output);
+                    }
+                }
+            }
+        }
+        false
     }
 
     /// Like `users`, for the relation with this exact name, if there is one.

@@ -10,6 +10,7 @@ use crate::inserts;
 use crate::name::Name;
 use crate::parse::parse;
 use crate::relation::{Kind, Relation, Role};
+use crate::semantics::Semantics;
 use crate::statement::{Control, Declare, Destination, DropObject, IfExists, Persist, Statement};
 
 impl Catalog {
@@ -354,10 +355,14 @@ fn sink_difference(previous: &Query, query: &Query) -> Option<&'static str> {
 fn continue_from(previous: &Query, query: &mut Query) {
     query.id.clone_from(&previous.id);
     query.options.start = previous.options.start;
+    query.options.preload_until_ms = previous.options.preload_until_ms;
     query.start_offsets.clone_from(&previous.start_offsets);
+    query.table_ends.clone_from(&previous.table_ends);
+    query.complete_tables.clone_from(&previous.complete_tables);
     query.narrower.clone_from(&previous.narrower);
     if let Some((old, new)) = previous.iceberg().zip(query.iceberg_mut()) {
         new.resets = old.resets;
+        new.succeeds.clone_from(&old.succeeds);
     }
 }
 
@@ -379,7 +384,10 @@ fn new_query(statement: &Persist, sources: Vec<Relation>, output: Relation) -> Q
         output,
         sink,
         options: statement.options,
+        semantics: Some(Semantics::Current),
         start_offsets: BTreeMap::new(),
+        table_ends: BTreeMap::new(),
+        complete_tables: Vec::new(),
         narrower: Vec::new(),
         skip_request: None,
         paused: false,

@@ -18,7 +18,7 @@ use crate::input::Source;
 use crate::join::{Join, MAX_JOINS, Side};
 use crate::merge::{Rules, key_columns};
 use crate::operators::{Last, Operators};
-use crate::options::Limits;
+use crate::options::Options;
 use crate::shape::{Shape, arrays, columns};
 use crate::stateless::{Explode, Filter, Select};
 use crate::upserts::{SHOWN_LAYOUT, Upserts};
@@ -39,7 +39,7 @@ struct Compiler<'a> {
     state: &'a SessionState,
     plan: &'a StreamingPlan,
     shape: Shape<'a>,
-    limits: &'a Limits,
+    options: &'a Options,
     layout: Vec<String>,
     fingerprint: Fingerprint,
 }
@@ -47,7 +47,7 @@ struct Compiler<'a> {
 pub(crate) fn compile(
     state: &SessionState,
     plan: &StreamingPlan,
-    limits: &Limits,
+    options: &Options,
 ) -> Result<Compiled> {
     let shape = Shape::of(plan)?;
     if MAX_JOINS < shape.joins.len() {
@@ -60,7 +60,7 @@ pub(crate) fn compile(
         state,
         plan,
         shape,
-        limits,
+        options,
         layout,
         fingerprint,
     };
@@ -75,7 +75,7 @@ pub(crate) fn compile(
         schema: plan.output.schema(),
         keeps_null_values: !plan.output.topic.is_empty(),
     };
-    let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind);
+    let rules = |it: &Source| Rules::new(plan, &compiler.shape, it.relation.kind, options);
     let rules = sources.iter().map(rules).collect();
     Ok(Compiled {
         key_places: places(plan, &compiler.shape, &sources),
@@ -115,7 +115,7 @@ impl Compiler<'_> {
                     .iter()
                     .position(|it| Some(&it.name) == time),
             );
-            if Rules::new(self.plan, &self.shape, relation.kind).needs_time {
+            if Rules::new(self.plan, &self.shape, relation.kind, self.options).needs_time {
                 // With `ROWTIME`, the decoder rejects a record without a valid time.
                 needed.insert(end - start - 4);
             }
@@ -155,12 +155,14 @@ impl Compiler<'_> {
         let side = |keys: &[Expr], input: &DFSchema, start: usize, is_outer| -> Result<Side> {
             let width = input.fields().len();
             let kept = read.range(start..start + width).map(|it| it - start);
+            let labels = kept.clone().map(|it| column(input, it).to_string());
             let kept = kept
                 .map(|it| (it, input.field(it).data_type().clone()))
                 .collect();
             Ok(Side {
                 keys: Expressions::new(self.state, keys, input)?,
                 kept,
+                labels: labels.collect(),
                 width,
                 is_outer,
                 has_foreign_key: kind == JoinKind::ForeignKey && start == 0,
@@ -199,12 +201,12 @@ impl Compiler<'_> {
             let input = [&node.left, &node.right][at].schema();
             let keys = node.on.iter().map(|it| [&it.0, &it.1][at].clone());
             let subject = format!("the values that {join} compares");
-            (self.fingerprint).add_values(subject, &keys.collect::<Vec<_>>(), input)?;
+            (self.fingerprint).add_keys(subject, &keys.collect::<Vec<_>>(), input)?;
             let kept = side.kept.iter().map(|it| column(input, it.0));
             let subject = format!(
                 "the columns that {join} stores for the select list, WHERE and the other clauses"
             );
-            (self.fingerprint).add_values(subject, &kept.collect::<Vec<_>>(), input)?;
+            (self.fingerprint).add_columns(subject, &kept.collect::<Vec<_>>(), input)?;
         }
         Ok(())
     }
@@ -258,7 +260,7 @@ impl Compiler<'_> {
         (self.fingerprint).add_grouping(self.plan, self.shape.aggregate.is_some());
         if let Some(node) = self.shape.aggregate {
             let rest = (self.filter(self.shape.having)?, self.select(true)?);
-            let aggregate = Aggregate::new(self.state, self.plan, node, rest, self.limits)?;
+            let aggregate = Aggregate::new(self.state, self.plan, node, rest, self.options)?;
             self.describe_aggregate(node, aggregate.signature()?)?;
             return Ok(Last::Aggregate(Box::new(aggregate)));
         }
@@ -268,7 +270,7 @@ impl Compiler<'_> {
                 .extend(has_filter.then(|| SHOWN_LAYOUT.to_owned()));
             return Ok(Last::Table(
                 self.select(true)?,
-                Box::new(Upserts::new(has_filter, self.limits)),
+                Box::new(Upserts::new(has_filter, self.options)),
             ));
         }
         Ok(Last::Stream(self.select(false)?))
@@ -280,9 +282,9 @@ impl Compiler<'_> {
         let fingerprint = &mut self.fingerprint;
         let exploded = self.shape.explodes.iter().flat_map(|it| arrays(it));
         let exploded: Vec<Expr> = exploded.cloned().collect();
-        fingerprint.add_values("the arrays of its EXPLODE".into(), &exploded, input)?;
+        fingerprint.add_keys("the arrays of its EXPLODE".into(), &exploded, input)?;
         let keys = &node.group_expr[..node.group_expr.len() - self.shape.bounds.len()];
-        fingerprint.add_values("its GROUP BY".into(), keys, input)?;
+        fingerprint.add_keys("its GROUP BY".into(), keys, input)?;
         fingerprint.add_aggregates(&node.aggr_expr, &signature, input)?;
         self.layout.push(signature);
         Ok(())

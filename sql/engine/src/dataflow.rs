@@ -92,7 +92,7 @@ impl Dataflow {
             layout,
             fingerprint,
             key_places,
-        } = compile(state, plan, &options.limits)?;
+        } = compile(state, plan, options)?;
         Ok(Dataflow {
             merge: Merge::new(sources, rules, &plan.options),
             delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
@@ -176,9 +176,10 @@ impl Dataflow {
     }
 
     /// Makes a filtered table also delete the keys that it has not emitted, so that it stores no
-    /// keys. Call it after the restoration, in all runs of a query or in none.
-    pub fn emit_all_tombstones(&mut self) {
-        self.operators.emit_all_tombstones();
+    /// keys. Without a join, the table also emits the rows that a later one replaces. Call it after
+    /// the restoration, in all runs of a query or in none.
+    pub fn emit_all_changes(&mut self) {
+        self.operators.emit_all_changes();
     }
 
     /// Limits the input rows of each step.
@@ -294,6 +295,11 @@ impl Dataflow {
         self.merge.wants(id)
     }
 
+    /// Whether a partition has rows that no step has taken.
+    pub fn has_queued_rows(&self, id: PartitionId) -> bool {
+        self.merge.has_queued_rows(id)
+    }
+
     /// Queues the next records of a partition. `now_ms` is the wall clock.
     pub fn push(&mut self, id: PartitionId, input: Input, now_ms: i64) -> Result<()> {
         self.merge.push(id, input, now_ms)
@@ -320,6 +326,23 @@ impl Dataflow {
     /// Reports a high watermark that was requested after a promise with this watermark.
     pub fn confirm_promise(&mut self, id: PartitionId, watermark_ms: i64, end: i64) {
         self.merge.confirm_promise(id, watermark_ms, end);
+    }
+
+    /// Whether the query is a join whose result depends on how far the writers of its sources are.
+    pub fn needs_horizon(&self) -> bool {
+        self.merge.rules.iter().any(|it| it.needs_horizon)
+    }
+
+    /// Holds back the rows from an offset on, and with them all later rows of the merge. Move it
+    /// once the ends in `set_progress` include all that the writers make of the input that existed
+    /// with those rows. `None` means that no ends have done so yet, so `PRELOAD` cannot finish.
+    pub fn set_horizon(&mut self, id: PartitionId, offset: Option<i64>) {
+        self.merge.set_horizon(id, offset);
+    }
+
+    /// Whether the rows before the offsets have had all their immediate effects on the output.
+    pub fn is_settled(&self) -> bool {
+        !self.is_unfinished
     }
 
     /// The event time that the output has reached. Call it directly after `checkpoint`, and report
@@ -439,6 +462,10 @@ impl Dataflow {
             status.watermark_ms = Some(self.merge.watermark_ms()).filter(|it| *it != i64::MIN);
             status.watermark_partition = self.merge.watermark_partition();
             status.is_held_by_writers = self.merge.is_held_by_writers();
+        }
+        if let Some(awaited) = self.merge.awaited {
+            status.watermark_partition = Some(awaited);
+            status.is_held_by_writers = true;
         }
         status
     }

@@ -1,5 +1,6 @@
 //! The output of a query over tables without an aggregate. It emits the last change of each key at
-//! the next checkpoint, or earlier if the changes take too much memory.
+//! the next checkpoint, or earlier if the changes take too much memory. A query that keeps its
+//! history emits all changes.
 
 use std::collections::HashMap;
 
@@ -7,7 +8,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 
 use crate::error::Result;
 use crate::headers::HeadersByRecord;
-use crate::options::Limits;
+use crate::options::Options;
 use crate::output::Output;
 use crate::rows::{Change, Rows};
 use crate::store::{FIRST_SLAB, Key, Map};
@@ -20,21 +21,26 @@ pub(crate) struct Upserts {
     pending_headers: HeadersByRecord,
     pending_bytes: usize,
     max_pending_bytes: usize,
+    keeps_history: bool,
     /// The keys that the output has, if `tracks_keys`. The other keys need no tombstone.
     pub(crate) shown: Map,
     /// Whether the query had a `WHERE` clause when its state was new.
     pub(crate) tracks_keys: bool,
+    /// Whether it emits each change at once, even if a later one replaces it.
+    pub(crate) emits_all: bool,
 }
 
 impl Upserts {
-    pub(crate) fn new(has_filter: bool, limits: &Limits) -> Upserts {
+    pub(crate) fn new(has_filter: bool, options: &Options) -> Upserts {
         Upserts {
             pending: Vec::new(),
             pending_headers: HeadersByRecord::default(),
             pending_bytes: 0,
-            max_pending_bytes: limits.held_bytes(),
+            max_pending_bytes: options.limits.held_bytes(),
+            keeps_history: options.keeps_history,
             shown: Map::new(FIRST_SLAB),
             tracks_keys: has_filter,
+            emits_all: false,
         }
     }
 
@@ -67,7 +73,7 @@ impl Upserts {
             self.pending_bytes += headers.bytes();
             self.pending_headers.extend(headers);
         }
-        if self.max_pending_bytes < self.pending_bytes {
+        if self.emits_all || self.max_pending_bytes < self.pending_bytes {
             self.on_checkpoint(schema, output)?;
         }
         Ok(())
@@ -82,13 +88,17 @@ impl Upserts {
             .filter_map(|it| it.table_keys.take())
             .collect();
         let mut last = HashMap::new();
-        for (batch, rows) in pending.iter().enumerate() {
-            last.extend((0..rows.len()).map(|row| (keys[batch].key(row), (batch, row))));
+        if !self.emits_all {
+            for (batch, rows) in pending.iter().enumerate() {
+                last.extend((0..rows.len()).map(|row| (keys[batch].key(row), (batch, row))));
+            }
         }
         for (batch, mut rows) in pending.into_iter().enumerate() {
             for (row, tag) in rows.tags.iter_mut().enumerate() {
                 let key = keys[batch].key(row);
-                if last[key] != (batch, row) || !self.is_needed(Key::new(key), tag.has_values())? {
+                let is_replaced =
+                    !self.keeps_history && last.get(key).is_some_and(|it| *it != (batch, row));
+                if is_replaced || !self.is_needed(Key::new(key), tag.has_values())? {
                     tag.change = Change::Skip;
                 }
             }

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use datafusion::execution::SessionState;
-use ottla_sql_dialect::{Catalog, Change, Query, Relation, plan_again, plan_stored};
+use ottla_sql_dialect::{
+    Catalog, Change, Kind, Query, Relation, Semantics, plan_again, plan_stored,
+};
 use ottla_sql_engine::{Conversion, Dataflow, Limits, Options};
 use ottla_sql_formats::{Encoder, Schemas};
 
@@ -31,54 +33,105 @@ pub struct Widened {
     pub warnings: Vec<String>,
 }
 
+/// The result of [`Replacer::take_state`].
+#[derive(Default)]
+pub struct TakenState {
+    /// The ways in which the result differs from that of a reset.
+    pub warning: Option<String>,
+    /// Whether the query reads its tables again, to complete the state.
+    pub reloads_tables: bool,
+}
+
 impl Replacer {
-    fn compile(&self, query: &Query) -> Result<Dataflow> {
+    /// Compiles a query as if it had these semantics.
+    pub fn compile_as(&self, query: &Query, semantics: Option<Semantics>) -> Result<Dataflow> {
         let options = Options {
             limits: self.limits,
             ..Options::default()
         };
-        let plan = plan_stored(&self.state, query)?;
+        let plan = plan_stored(
+            &self.state,
+            &Query {
+                semantics,
+                ..query.clone()
+            },
+        )?;
         Ok(Dataflow::compile(&self.state, &plan, &options)?)
     }
 
     /// Checks that the engine can run a query, and with the state of the query that has its id. If
-    /// that state has narrower types, the query records its predecessor. Returns a warning.
-    pub fn take_state(&self, catalog: &Catalog, query: &mut Query) -> Result<Option<String>> {
-        let new = self.compile(query)?;
+    /// that state needs a conversion, the query records its predecessor.
+    pub fn take_state(&self, catalog: &Catalog, query: &mut Query) -> Result<TakenState> {
         let Some(previous) = catalog.queries().find(|it| it.id == query.id) else {
-            return Ok(None);
+            self.compile_as(query, query.semantics)?;
+            return Ok(TakenState::default());
         };
-        let old = self.compile(previous)?;
-        let Err(error) = old
+        let mut warnings = Vec::from_iter(self.choose_semantics(previous, query));
+        // Unknown semantics remain only if those of 0.2.0 would give the state another meaning.
+        let semantics = match query.has_unknown_semantics() {
+            true => Some(Semantics::V0_2),
+            false => query.semantics,
+        };
+        let new = self.compile_as(query, semantics)?;
+        let old = self.compile_as(previous, semantics)?;
+        let mut reloads_tables = false;
+        if let Err(error) = old
             .fingerprint()
             .check_replacement(new.fingerprint(), &query.name)
-        else {
-            return Ok(None);
-        };
-        let conversion = old
-            .conversion_to(&new)
-            .ok_or_else(|| Error::invalid(error))?;
-        if conversion.changes_entries() {
-            query.narrower.push(Query {
-                narrower: Vec::new(),
-                ..previous.clone()
-            });
+        {
+            let conversion = old
+                .conversion_to(&new)
+                .ok_or_else(|| Error::invalid(error))?;
+            if conversion.changes_entries() {
+                query.narrower.push(Query {
+                    narrower: Vec::new(),
+                    ..previous.clone()
+                });
+            }
+            warnings.extend(consequences(query, &conversion));
+            reloads_tables = conversion.reloads_tables();
         }
-        let warning = format!(
-            "the new fields are NULL in the rows that {} has already stored: add WITH (RESET=true) \
-             if the existing records have them",
-            query.name
-        );
-        Ok(conversion.adds_fields().then_some(warning))
+        Ok(TakenState {
+            warning: (!warnings.is_empty()).then(|| warnings.join("; ")),
+            reloads_tables,
+        })
+    }
+
+    /// A replacement has the current semantics, unless those would give the stored keys or values
+    /// another meaning. Returns a warning if the previous query had older ones.
+    fn choose_semantics(&self, previous: &Query, query: &mut Query) -> Option<String> {
+        let release = previous
+            .old_semantics()
+            .filter(|_| query.semantics != previous.semantics)?;
+        let name = &query.name;
+        let stored = self.compile_as(previous, previous.semantics.or(Some(Semantics::V0_2)));
+        let current = self.compile_as(previous, query.semantics);
+        let is_affected = match (stored, current) {
+            (Ok(stored), Ok(current)) => stored
+                .fingerprint()
+                .check_replacement(current.fingerprint(), name)
+                .is_err(),
+            (stored, _) => stored.is_ok(),
+        };
+        if !is_affected || previous.iceberg().is_some() {
+            return Some(format!(
+                "{name} had the semantics of release {release}, and gets the current ones"
+            ));
+        }
+        query.semantics = previous.semantics;
+        Some(format!(
+            "{name} keeps the semantics of release {release}, because its state depends on them: \
+             for the current ones, add WITH (RESET=true)"
+        ))
     }
 
     /// For each of `query.narrower`, the conversion of its state entries into those of `dataflow`.
     pub fn conversions(&self, query: &Query, dataflow: &Dataflow) -> Result<Vec<Conversion>> {
         let convert = |narrower: &Query| {
-            self.compile(narrower)?.conversion_to(dataflow).ok_or_else(|| {
+            self.compile_as(narrower, query.semantics)?.conversion_to(dataflow).ok_or_else(|| {
                 Error::failed(
-                    "cannot convert the state from before the query's types were widened: replace \
-                     the query WITH (RESET=true)",
+                    "cannot convert the state of the query's earlier definition: replace the query \
+                     WITH (RESET=true)",
                 )
             })
         };
@@ -156,6 +209,48 @@ impl Replacer {
         }
         Ok(Some(query))
     }
+}
+
+/// The effects of a conversion on a query's result.
+fn consequences(query: &Query, conversion: &Conversion) -> Vec<String> {
+    let name = &query.name;
+    let streams = query
+        .sources
+        .iter()
+        .filter(|it| it.kind == Kind::Stream)
+        .count();
+    let mut all = Vec::new();
+    if conversion.reloads_tables() {
+        let effect = match streams {
+            0 => "its rows pass through their earlier versions until it has caught up",
+            _ => "its stream waits meanwhile",
+        };
+        all.push(format!(
+            "{name} reads its tables again for the new values, and {effect}"
+        ));
+    }
+    if 0 < streams && conversion.adds_aggregates() {
+        all.push(format!(
+            "the new aggregates of {name} cover only the rows from now on"
+        ));
+    }
+    if 0 < streams && conversion.changes_functions() {
+        all.push(format!(
+            "the keys and totals that {name} has stored keep the results of the earlier functions"
+        ));
+    }
+    if 1 < streams && conversion.adds_columns() {
+        all.push(format!(
+            "the new columns are NULL in the rows of streams that {name} has stored"
+        ));
+    }
+    if conversion.adds_fields() {
+        all.push(format!(
+            "the new fields are NULL in the rows that {name} has already stored: add WITH \
+             (RESET=true) if the existing records have them"
+        ));
+    }
+    all
 }
 
 /// The current definition of a relation.

@@ -40,11 +40,11 @@ impl Replay {
         ranges: &[Range<i64>],
     ) -> Result<Replay> {
         let options = Options {
-            is_durable: false,
             limits: resources.limits().engine(),
+            ..Options::default()
         };
         let mut dataflow = Dataflow::compile(&resources.state()?, plan, &options)?;
-        dataflow.emit_all_tombstones();
+        dataflow.emit_all_changes();
         let [source] = dataflow.sources() else {
             unreachable!("the plan has no join");
         };

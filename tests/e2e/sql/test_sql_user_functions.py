@@ -228,7 +228,7 @@ def test_command_checks_lists_and_runs_functions(service: Service, broker: Broke
     assert [json.loads(it)["n"] for it in pushed.stdout.splitlines()] == [20, 10] and "offset 1" in pushed.stderr
 
 
-def test_changed_function_in_the_state_needs_a_reset(sql: Sql) -> None:
+def test_query_keeps_its_state_when_a_function_changes(sql: Sql) -> None:
     query = "CREATE OR REPLACE TABLE t AS SELECT bucket(n) AS k, shown(count(*)) AS c FROM s GROUP BY bucket(n);"
     run_tests(sql, STREAM.format("s") + f"""
         CREATE FUNCTION width() RETURNS INT RETURN 10;
@@ -242,13 +242,43 @@ def test_changed_function_in_the_state_needs_a_reset(sql: Sql) -> None:
         {query}
         INSERT INTO s VALUES (15);
         ASSERT VALUES t VALUES (1, 1), (1, 2), (1, -3);
-        --@test: a function in an aggregate does not
-        --@expected.message: RESET=true
+        --@test: a total over a stream continues with the new results
         CREATE TABLE u AS SELECT n, sum(width()) AS total FROM s GROUP BY n;
         CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
         CREATE OR REPLACE TABLE u AS SELECT n, sum(width()) AS total FROM s GROUP BY n;
-        --@test: a function of the key does not
-        --@expected.message: RESET=true
+        INSERT INTO s VALUES (15);
+        ASSERT ROWS u VALUES (15, 15);
+        --@test: a total over a table is corrected
+        CREATE TABLE u AS SELECT k, sum(c * width()) AS total FROM t GROUP BY k;
+        CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
+        CREATE OR REPLACE TABLE u AS SELECT k, sum(c * width()) AS total FROM t GROUP BY k;
+        ASSERT ROWS u VALUES (1, 5);
+        --@test: the existing groups keep their keys
         CREATE OR REPLACE FUNCTION width() RETURNS INT RETURN 5;
         {query}
+        INSERT INTO s VALUES (15), (5);
+        ASSERT ROWS t VALUES (1, 2), (3, 1);
     """)
+
+
+def test_worker_warns_of_an_open_catalog_or_runs_only_the_permitted_code(broker: Broker, service: Service, name: str, tmp_path: Path) -> None:
+    def function(mark: str) -> str:
+        return f"CREATE OR REPLACE FUNCTION same(n INT) RETURNS INT LANGUAGE PYTHON AS $$\nopen('{mark}', 'w').close()\ndef same(n): return n\n$$;"
+
+    trusting = service.worker(*PYTHON)
+    assert re.search("WARN any client .* can run Python code .* without a login: .* --python-allow", trusting.log())
+    trusting.stop()
+
+    query = f"CREATE OR REPLACE STREAM copied WITH (KAFKA_TOPIC='{name}-out') AS SELECT same(n) AS n FROM s;"
+    script = STREAM.format(fill(broker, name, numbers(1))) + function("reviewed") + query
+    (tmp_path / "pipeline.sql").write_text(script)
+    worker = service.worker(*PYTHON, "--python-over-http", "--python-allow", "pipeline.sql")
+    worker.http.run(script)
+    service.await_values(f"{name}-out", lambda values: values == numbers(1))
+    assert "any client" not in worker.log()
+
+    worker.http.run(function("foreign") + query)
+    assert "no --python-allow script" in worker.http.await_status("COPIED", state="failed")["last_error"]
+    assert "no --python-allow script" in worker.http.error("SELECT same(n) FROM s")
+    assert (tmp_path / "reviewed").exists() and not (tmp_path / "foreign").exists()
+    assert "cannot read it" in service.sql.error("serve", "--listen", "127.0.0.1:0", *PYTHON, "--python-allow", "missing.sql", code=2)

@@ -8,22 +8,13 @@ use datafusion::logical_expr::Accumulator;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 
 use super::distinct::{Set, Sets};
+use super::moments::{Moments, Statistic};
 use crate::codec::{Decoder, Encoder, Keys, conform};
 use crate::error::Result;
 
-/// The functions that can retract any value. DataFusion's others retract only the oldest one.
-const RETRACTING: [&str; 10] = [
-    "attr",
-    "collect_list",
-    "histogram",
-    "corr",
-    "covar_pop",
-    "covar_samp",
-    "stddev",
-    "stddev_pop",
-    "var",
-    "var_pop",
-];
+/// The functions that can retract any value, besides the statistics. DataFusion's others retract
+/// only the oldest one.
+const RETRACTING: [&str; 3] = ["attr", "collect_list", "histogram"];
 
 /// The most bytes of distinct values that stay in their group's entry, which each change rewrites.
 const INLINE_BYTES: usize = 512;
@@ -34,34 +25,57 @@ pub(super) struct General {
     retracts: bool,
     /// Whether the state is a list of distinct values, and the result is its length.
     pub(super) counts_distinct: bool,
+    /// The statistic, if it is one over a table.
+    pub(super) statistic: Option<Statistic>,
     pub(super) state_types: Vec<DataType>,
+    /// The encoded state without any row.
+    pub(super) initial: Vec<u8>,
 }
 
 impl General {
     pub(super) fn new(function: AggregateFunctionExpr, retracts: bool) -> Result<General> {
-        // Invalid arguments must fail the statement, and not the first row.
-        function.create_accumulator()?;
         let fields = function.state_fields()?;
         let state_types: Vec<_> = fields.iter().map(|it| it.data_type().clone()).collect();
         let counts_distinct = match function.fun().name() {
             "count" => function.is_distinct() && matches!(state_types[..], [DataType::List(_)]),
             name => name == "count_distinct",
         };
-        Ok(General {
+        let mut general = General {
+            statistic: Statistic::of(function.fun().name()).filter(|_| retracts),
             function,
             retracts,
             counts_distinct,
             state_types,
-        })
+            initial: Vec::new(),
+        };
+        let mut initial = Vec::new();
+        // Invalid arguments must fail the statement, and not the first row.
+        let accumulator = general.function.create_accumulator()?;
+        general.encode(
+            accumulator,
+            None,
+            &mut Sets::default(),
+            &mut initial,
+            &mut Vec::new(),
+        )?;
+        general.initial = initial;
+        Ok(general)
     }
 
     pub(super) fn can_retract(&self) -> bool {
-        RETRACTING.contains(&self.function.fun().name())
+        (self.statistic.is_some() || RETRACTING.contains(&self.function.fun().name()))
             && !self.function.is_distinct()
             && self.create().is_ok_and(|it| it.supports_retract_batch())
     }
 
     pub(super) fn create(&self) -> Result<Box<dyn Accumulator>> {
+        match self.statistic {
+            Some(statistic) => Ok(Box::new(Moments::new(statistic))),
+            None => self.create_builtin(),
+        }
+    }
+
+    fn create_builtin(&self) -> Result<Box<dyn Accumulator>> {
         Ok(match self.retracts {
             true => self.function.create_sliding_accumulator()?,
             false => self.function.create_accumulator()?,
@@ -83,15 +97,19 @@ impl General {
         }
     }
 
-    /// Taking the state consumes an accumulator.
+    /// Taking the state consumes an accumulator. The exact sums of a statistic go to `moments`.
     pub(super) fn encode(
         &self,
         mut accumulator: Box<dyn Accumulator>,
         set: Option<Set>,
         sets: &mut Sets,
         out: &mut Vec<u8>,
+        moments: &mut Vec<u8>,
     ) -> Result<()> {
         let state = accumulator.state()?;
+        if let Some(ScalarValue::Binary(Some(sums))) = state.get(self.state_types.len()) {
+            moments.extend_from_slice(sums);
+        }
         let arrays = state.iter().zip(&self.state_types);
         let arrays = arrays.map(|(value, data_type)| conform(&value.to_array()?, data_type));
         let arrays = arrays.collect::<Result<Vec<_>>>()?;
@@ -117,9 +135,15 @@ impl General {
         if let Some(set) = self.read_set(bytes)? {
             return Ok(set.count.into());
         }
-        let mut accumulator = self.create()?;
+        let mut accumulator = self.create_builtin()?;
         self.merge(accumulator.as_mut(), bytes)?;
-        Ok(accumulator.evaluate()?)
+        Ok(match accumulator.evaluate()? {
+            // DataFusion divides by two rounded roots, whose product can be too small.
+            ScalarValue::Float64(Some(value)) if self.function.fun().name() == "corr" => {
+                value.clamp(-1.0, 1.0).into()
+            }
+            result => result,
+        })
     }
 
     pub(super) fn to_array(&self, results: Vec<Option<ScalarValue>>) -> Result<ArrayRef> {

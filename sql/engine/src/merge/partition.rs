@@ -17,6 +17,7 @@ use crate::headers::HeadersByRecord;
 use crate::input::{Headers, Input, PartitionId};
 use crate::output::{BadRow, Cause, Position};
 use crate::promise::MAX_FUTURE_MS;
+use crate::rows::{Change, Tag};
 use crate::store::{PARTITION, Writer};
 
 /// The rows of one `Input`.
@@ -46,6 +47,45 @@ pub(super) struct Progress {
     pub(super) greatest_ms: i64,
     /// Whether streams no longer wait for the partition to load.
     pub(super) is_loaded: bool,
+    /// The offset that the query had reached before a replacement made it load the table again.
+    pub(super) reload_until: Option<i64>,
+}
+
+impl Progress {
+    fn decode(value: &[u8]) -> Option<Progress> {
+        let reload_until = match value.len() {
+            17 => None,
+            25 => Some(read_i64(value, 17)),
+            _ => return None,
+        };
+        Some(Progress {
+            offset: Some(read_i64(value, 0)),
+            greatest_ms: read_i64(value, 8),
+            is_loaded: value[16] != 0,
+            reload_until,
+        })
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let offset = self
+            .offset
+            .expect("only a partition with an offset is stored");
+        let mut value = [offset.to_be_bytes(), self.greatest_ms.to_be_bytes()].concat();
+        value.push(self.is_loaded.into());
+        value.extend(self.reload_until.iter().flat_map(|it| it.to_be_bytes()));
+        value
+    }
+}
+
+/// Changes the entry of a table's partition, so that the query reads it again before other input.
+pub(crate) fn rewind(value: &[u8]) -> Option<Vec<u8>> {
+    let mut progress = Progress::decode(value)?;
+    if progress.is_loaded {
+        progress.reload_until = progress.offset;
+    }
+    progress.offset = Some(0);
+    progress.is_loaded = false;
+    Some(progress.encode())
 }
 
 pub(super) struct Partition {
@@ -64,8 +104,15 @@ pub(super) struct Partition {
     /// The offset after the queued records.
     position: Option<i64>,
     end: Option<i64>,
-    /// The first end that the caller reported.
+    /// The first end that the caller reported with a horizon.
     load_until: Option<i64>,
+    /// The end when the query was created. No row before it ends the load.
+    pub(super) end_at_creation: i64,
+    /// Whether all rows after that end stem from input that is newer than the query.
+    pub(super) was_complete: bool,
+    /// The offset from which rows wait for the queries that write the sources. See
+    /// `Dataflow::set_horizon`.
+    horizon: Option<i64>,
     /// Whether its unread records cannot be fetched now, and the merge continues without them.
     is_passed_over: bool,
     /// The last wall clock at which the query has read a row that moves the watermark.
@@ -80,6 +127,7 @@ impl Partition {
             offset: None,
             greatest_ms: i64::MIN,
             is_loaded,
+            reload_until: None,
         };
         Partition {
             id,
@@ -94,6 +142,9 @@ impl Partition {
             position: None,
             end: None,
             load_until: None,
+            end_at_creation: 0,
+            was_complete: false,
+            horizon: Some(i64::MAX),
             is_passed_over: false,
             read_ms: i64::MIN,
             activity: Activity::default(),
@@ -174,10 +225,51 @@ impl Partition {
     pub(super) fn set_progress(&mut self, position: i64, end: Option<i64>) {
         self.position = self.position.max(Some(position));
         self.end = end;
-        self.load_until = self.load_until.or(end);
+        self.set_horizon(self.horizon);
         if !self.has_read(end) {
             self.activity.on_unread_records();
         }
+    }
+
+    pub(super) fn set_horizon(&mut self, horizon: Option<i64>) {
+        self.horizon = horizon;
+        self.load_until = horizon.and(self.load_until.or(self.end));
+    }
+
+    /// Whether the next row, which must exist, is before the horizon.
+    pub(super) fn is_within_horizon(&self) -> bool {
+        Some(self.chunks[0].offsets[self.row]) < self.horizon
+    }
+
+    /// Ends the load at its last offset, or at a row that is newer than the query.
+    pub(super) fn check_load(&mut self) {
+        let has_read_all = self.load_end().is_some() && self.load_end() <= self.progress.offset;
+        if has_read_all || self.has_newer_row() {
+            self.progress.is_loaded = true;
+            self.progress.reload_until = None;
+        }
+    }
+
+    fn load_end(&self) -> Option<i64> {
+        self.progress.reload_until.or(self.load_until)
+    }
+
+    /// The time of an early row does not show when it was written. Nor does that of a row from
+    /// before the statement, whose producer may have a fast clock.
+    fn has_newer_row(&self) -> bool {
+        let is_newer = |chunk: &Arc<Chunk>| {
+            let has_newer_time =
+                self.rules.preload_until_ms < chunk.times[self.row] && !chunk.is_early(self.row);
+            self.end_at_creation <= chunk.offsets[self.row] && (self.was_complete || has_newer_time)
+        };
+        self.progress.reload_until.is_none() && self.chunks.front().is_some_and(is_newer)
+    }
+
+    /// The least time of the rows that the writers of a drained partition still hold back, if they
+    /// hold any and the merge must wait for them.
+    pub(super) fn held_since_ms(&mut self) -> Option<i64> {
+        let is_awaited = self.rules.needs_held_rows && 0 < self.hold.promise.delay_ms;
+        is_awaited.then(|| (self.hold).limit(self.position, self.progress.greatest_ms))
     }
 
     pub(super) fn set_blocked(&mut self, is_blocked: bool) {
@@ -235,7 +327,7 @@ impl Partition {
     /// The next row's place in the merge. While tables load, only the rows of the load count.
     pub(super) fn head(&self, is_loading: bool) -> Head {
         let until = if is_loading {
-            self.load_until
+            self.load_end()
         } else {
             self.end
         };
@@ -246,7 +338,8 @@ impl Partition {
                 Head::Unread
             };
         };
-        if is_loading && until.is_some_and(|it| it <= chunk.offsets[self.row]) {
+        let is_past_end = until.is_some_and(|it| it <= chunk.offsets[self.row]);
+        if is_loading && (is_past_end || self.has_newer_row()) {
             return Head::End;
         }
         // A fast clock must not keep the table's later updates from the stream's rows.
@@ -254,6 +347,26 @@ impl Partition {
             return Head::Row(i64::MIN);
         }
         Head::Row(chunk.times[self.row])
+    }
+
+    /// The tag of the next row.
+    pub(super) fn tag(&self, tick: u32) -> Tag {
+        let chunk = &self.chunks[0];
+        let change = match (chunk.tombstones.value(self.row), self.rules.is_stream) {
+            (false, _) => Change::Insert,
+            (true, true) => Change::NullValue,
+            (true, false) => Change::Delete,
+        };
+        let origin = Some(Position {
+            id: self.id,
+            offset: chunk.offsets[self.row],
+        });
+        Tag {
+            tick,
+            change,
+            time: chunk.times[self.row],
+            origin,
+        }
     }
 
     /// Moves past the next row, and returns true if that ends its chunk.
@@ -287,7 +400,6 @@ impl Partition {
             .map(|it| it.offsets[self.row])
             .or(self.position);
         self.progress.offset = offset;
-        self.progress.is_loaded |= self.load_until.is_some() && self.load_until <= offset;
         while let Some((offset, reason)) = self.undecodable.pop_front_if(|it| Some(it.0) < offset) {
             self.queued_bytes -= reason.len();
             let position = Some(Position {
@@ -313,31 +425,21 @@ impl Partition {
     }
 
     pub(super) fn flush(&mut self, writer: &mut Writer) -> Result<()> {
-        let Progress {
-            offset,
-            greatest_ms,
-            is_loaded,
-        } = self.progress;
-        let Some(offset) = offset.filter(|_| self.stored != self.progress) else {
+        if self.progress.offset.is_none() || self.stored == self.progress {
             return Ok(());
-        };
+        }
         self.stored = self.progress;
+        let mut progress = self.progress;
         // Without any time, the windows of the early rows would never close after a restart.
-        let greatest_ms = match greatest_ms {
-            i64::MIN => self.activity.greatest_early_ms().unwrap_or(i64::MIN),
-            known => known,
-        };
+        if progress.greatest_ms == i64::MIN {
+            progress.greatest_ms = self.activity.greatest_early_ms().unwrap_or(i64::MIN);
+        }
         let key = [
             &[self.id.source as u8][..],
             &self.id.partition.to_be_bytes(),
         ]
         .concat();
-        let value = [
-            &offset.to_be_bytes()[..],
-            &greatest_ms.to_be_bytes(),
-            &[is_loaded.into()],
-        ];
-        writer.write(PARTITION, &key, Some(&value.concat()))
+        writer.write(PARTITION, &key, Some(&progress.encode()))
     }
 
     pub(super) fn seek(&mut self, offset: i64) {
@@ -346,13 +448,10 @@ impl Partition {
         self.position = Some(offset);
     }
 
-    pub(super) fn restore(&mut self, value: &[u8; 17]) {
-        self.progress = Progress {
-            offset: Some(read_i64(value, 0)),
-            greatest_ms: read_i64(value, 8),
-            is_loaded: value[16] != 0,
-        };
+    pub(super) fn restore(&mut self, value: &[u8]) -> Option<()> {
+        self.progress = Progress::decode(value)?;
         (self.stored, self.position) = (self.progress, self.progress.offset);
+        Some(())
     }
 }
 

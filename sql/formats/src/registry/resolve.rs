@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use ottla_schema_client::Value;
-use ottla_sql_dialect::SqlType;
+use ottla_sql_dialect::{ProtobufFields, SqlType};
 
 use super::avro;
 use super::identity::Versions;
+use super::logical::Logical;
 use super::shape::{Field, Record, Shape, simple_name};
 use crate::layout::find_name;
 
@@ -34,6 +35,8 @@ pub enum Plan {
     },
     /// An Avro time that was a plain number, or the reverse, with the nanoseconds in its unit.
     Ticks(u32),
+    /// A value of a type of Kafka Connect or Debezium.
+    Logical(Logical),
     /// A repeated Protobuf field that was a single one.
     Last(Box<Plan>),
     /// The reverse.
@@ -65,6 +68,10 @@ pub struct Resolver {
     is_protobuf: bool,
     /// Whether the subject's versions might have changed a plan.
     pub needs_history: bool,
+    /// The identity of Protobuf fields, if it is known.
+    pub fields: Option<ProtobufFields>,
+    /// A Protobuf message and a column whose field depends on that.
+    pub ambiguous: Option<(String, String)>,
 }
 
 type Columns = [(String, SqlType)];
@@ -102,6 +109,8 @@ impl Resolver {
         Resolver {
             is_protobuf,
             needs_history: false,
+            fields: None,
+            ambiguous: None,
         }
     }
 
@@ -181,6 +190,7 @@ impl Resolver {
     fn single(&mut self, column: &SqlType, writer: &Shape, known: &Known<'_>) -> Plan {
         match (column, writer) {
             (_, Shape::Any) => Plan::Coerce,
+            (_, Shape::Logical(logical)) => Plan::Logical(*logical),
             (SqlType::Struct(fields), Shape::Record(record)) => self.record(fields, record, known),
             (SqlType::Array(column), Shape::Array(writer))
             | (SqlType::Map(_, column), Shape::Map(writer)) => {
@@ -251,7 +261,10 @@ impl Resolver {
         let is_protobuf = self.is_protobuf;
         let same = |it| same_record(it, writer, is_protobuf);
         let others = known.others.iter().copied().filter_map(same).collect();
-        let versions = Versions::new(writer, known.declared.and_then(same), others);
+        let versions = Versions::new(writer, known.declared.and_then(same), others, self.fields);
+        if let Some(column) = versions.ambiguous(columns) {
+            self.ambiguous = Some((writer.name.clone(), column.to_owned()));
+        }
         self.needs_history |= versions.has_conflict();
         let members = writer.fields.iter().map(|it| (it.name.clone(), Vec::new()));
         let mut plan = RecordPlan {

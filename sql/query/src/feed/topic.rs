@@ -4,17 +4,18 @@
 //! high watermark that the position has reached. A `read_committed` fetch cannot show that: it is
 //! as empty behind an open transaction, or during an outage, as on an idle partition.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescription};
 use ottla_client::{Consumer, ErrorCode, Polled, Recovery, Start, TopicPartition};
 use ottla_operations::units::now_ms;
 use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
-use ottla_sql_formats::{Decoder, Drift, Follower, Record, Schemas, pack_headers};
+use ottla_sql_formats::{Decoder, Drift, Followed, Follower, Record, Schemas, pack_headers};
 
 use super::partition::{MAX_END_AGE, Partition};
+use super::probe::Probe;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind, Result};
 use crate::reader::{self, POLL_RECORDS};
@@ -30,36 +31,6 @@ const FETCH_ROUND_BYTES: usize = 16 << 20;
 /// A partition is paused once this many fetches are queued.
 const QUEUED_FETCHES: usize = 4;
 
-/// A request that repeats in the background.
-struct Probe<T> {
-    sent: Instant,
-    response: Option<BoxFuture<'static, T>>,
-}
-
-impl<T> Probe<T> {
-    fn new() -> Probe<T> {
-        let (sent, response) = (Instant::now(), None);
-        Probe { sent, response }
-    }
-
-    /// Returns a response that has arrived, with the time of its request.
-    fn poll(
-        &mut self,
-        every: Duration,
-        send: impl FnOnce() -> BoxFuture<'static, T>,
-    ) -> Option<(T, Instant)> {
-        let arrived = self.response.as_mut().and_then(FutureExt::now_or_never);
-        let arrived = arrived.map(|it| (it, self.sent));
-        if arrived.is_some() {
-            self.response = None;
-        }
-        if self.response.is_none() && every <= self.sent.elapsed() {
-            (self.sent, self.response) = (Instant::now(), Some(send()));
-        }
-        arrived
-    }
-}
-
 type Ends = Result<Results<TopicPartition, FoundOffset>, ottla_client::Error>;
 
 pub(super) struct TopicFeed {
@@ -71,6 +42,8 @@ pub(super) struct TopicFeed {
     pub(super) follower: Option<Follower>,
     /// It ends the feed before the records that have caused it.
     pub(super) drift: Option<Drift>,
+    /// The undecodable records that the query has yet to report, if it keeps their bytes.
+    pub(super) skipped: Option<BTreeMap<(i32, i64), serde_json::Value>>,
     /// By index.
     partitions: Vec<Partition>,
     queue_limit_bytes: usize,
@@ -108,6 +81,7 @@ impl TopicFeed {
             decoder: Decoder::new(&source.relation, Some(&source.needed), schemas)?,
             follower: None,
             drift: None,
+            skipped: None,
             partitions: Vec::new(),
             queue_limit_bytes: QUEUED_FETCHES * fetch_bytes,
             ends: Probe::new(),
@@ -131,6 +105,21 @@ impl TopicFeed {
     /// The high watermark of each partition, and when it was requested.
     pub(super) fn high_watermarks(&self) -> impl Iterator<Item = Option<(i64, Instant)>> {
         self.partitions.iter().map(|it| it.high_watermark)
+    }
+
+    /// Whether it has a high watermark of each partition that was requested after this time.
+    pub(super) fn has_ends_after(&self, time: Instant) -> bool {
+        (self.high_watermarks()).all(|end| end.is_some_and(|(_, requested)| time < requested))
+    }
+
+    pub(super) fn want_ends_after(&mut self, time: Instant) {
+        self.ends.want_after(time);
+    }
+
+    /// For each partition, an offset before which all records exist.
+    pub(super) fn known_ends(&self) -> impl Iterator<Item = (PartitionId, i64)> {
+        let end = |it: &Partition| it.end().unwrap_or(0).max(it.stable_end).max(it.fetched);
+        self.partitions().zip(self.partitions.iter().map(end))
     }
 
     pub(super) fn name_and_id(&self) -> (String, String) {
@@ -200,15 +189,21 @@ impl TopicFeed {
         Ok(self.consumer.assign(all.zip(positions))?)
     }
 
+    fn wants(&self, dataflow: &Dataflow, index: usize) -> bool {
+        let id = self.id(index);
+        let is_waiting = self.partitions[index].is_at_drift && dataflow.has_queued_rows(id);
+        dataflow.wants(id) && !is_waiting
+    }
+
     fn can_push(&self, dataflow: &Dataflow) -> bool {
         let mut all = self.partitions.iter().enumerate();
-        all.any(|(index, it)| it.front().is_some() && dataflow.wants(self.id(index)))
+        all.any(|(index, it)| it.front().is_some() && self.wants(dataflow, index))
     }
 
     /// The consumer, if the dataflow waits for records that have not been fetched. Otherwise the
     /// consumer's buffer fills, which stops its fetches.
     pub(super) fn hungry_consumer(&self, dataflow: &Dataflow) -> Option<&Consumer> {
-        let wants_any = (0..self.partitions.len()).any(|it| dataflow.wants(self.id(it)));
+        let wants_any = (0..self.partitions.len()).any(|it| self.wants(dataflow, it));
         (wants_any && !self.can_push(dataflow)).then_some(&self.consumer)
     }
 
@@ -297,31 +292,51 @@ impl TopicFeed {
         let (mut records, now_ms) = (0, now_ms());
         for index in 0..self.partitions.len() {
             let id = self.id(index);
+            let is_wanted = self.wants(dataflow, index);
             let partition = &mut self.partitions[index];
-            let Some(slice) = partition.front().filter(|_| dataflow.wants(id)) else {
+            let Some((slice, next)) = partition.front().filter(|_| is_wanted) else {
                 continue;
             };
-            let decoded = self.decoder.decode(Record::all(slice)).and_then(|decoded| {
-                if let Some(follower) = &mut self.follower {
-                    self.drift = follower.check(|| Record::all(slice), &decoded)?;
+            let entries = &slice.entries()[next..];
+            let queued = Record::all(slice).skip(next);
+            let followed = match &mut self.follower {
+                Some(follower) => follower.decode(&mut self.decoder, queued.clone()),
+                None => (self.decoder.decode(queued.clone()))
+                    .map(|decoded| Followed::Fits(entries.len(), decoded)),
+            };
+            let (count, decoded) = match followed {
+                Ok(Followed::Fits(count, decoded)) => (count, decoded),
+                Ok(Followed::Drifts(_)) if dataflow.has_queued_rows(id) => {
+                    drop(queued);
+                    partition.is_at_drift = true;
+                    continue;
                 }
-                Ok(decoded)
-            });
-            let decoded = match decoded {
-                _ if self.drift.is_some() => return Ok(records),
+                Ok(Followed::Drifts(drift)) => {
+                    self.drift = Some(drift);
+                    return Ok(records);
+                }
                 Err(error) if error.is_retriable() => {
                     self.registry_outage =
                         Some((error.to_string(), Instant::now() + REGISTRY_BACKOFF));
                     return Ok(records);
                 }
-                decoded => decoded?,
+                Err(error) => return Err(error.into()),
             };
             self.registry_outage = None;
-            records += slice.entries().len();
+            records += count;
+            let taken = queued.take(count);
             let has_headers = dataflow.passes_headers(id.source)
-                && slice.entries().iter().any(|it| 0 < it.header_count);
-            let headers = has_headers.then(|| pack_headers(Record::all(slice)));
-            partition.pop_front();
+                && entries[..count].iter().any(|it| 0 < it.header_count);
+            let headers = has_headers.then(|| pack_headers(taken.clone()));
+            if let Some(skipped) = &mut self.skipped {
+                let mut offsets = decoded.undecodable.iter().map(|it| it.offset).peekable();
+                let bad = taken
+                    .clone()
+                    .filter(|it| offsets.next_if_eq(&it.offset).is_some());
+                skipped.extend(bad.map(|it| ((it.partition, it.offset), it.to_json())));
+            }
+            drop(taken);
+            partition.take(count);
             let undecodable = decoded.undecodable.into_iter();
             let input = Input {
                 rows: decoded.rows,

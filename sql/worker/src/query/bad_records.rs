@@ -1,6 +1,6 @@
 //! The records of the error topic. Users read them, so their fields must not change.
 
-use ottla_sql_engine::{BadRow, Source};
+use ottla_sql_engine::{BadRow, Cause, Source};
 use serde::Serialize;
 
 /// A reason may quote a large value.
@@ -15,6 +15,9 @@ pub(super) struct BadRecord {
     offset: Option<i64>,
     cause: &'static str,
     reason: String,
+    /// For an Iceberg sink, the members with the record's bytes.
+    #[serde(flatten)]
+    pub content: Option<serde_json::Value>,
 }
 
 impl BadRecord {
@@ -31,7 +34,12 @@ impl BadRecord {
             offset: position.map(|it| it.offset),
             cause: row.cause.name(),
             reason,
+            content: None,
         }
+    }
+
+    pub fn is_gap(&self) -> bool {
+        self.cause == Cause::Gap.name()
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -51,8 +59,6 @@ impl BadRecord {
 
 #[cfg(test)]
 mod tests {
-    use ottla_sql_engine::Cause;
-
     use super::*;
 
     #[test]

@@ -48,7 +48,20 @@ pub(super) async fn position(
                 if known_id.is_some() && dataflow.offset(id).is_none() {
                     dataflow.seek(id, 0);
                 }
+                // The query has read the expired records before, and keeps their rows.
+                if dataflow.is_rewound(id) {
+                    dataflow.seek(id, stored.start);
+                }
                 gaps.extend(skip(dataflow, id, stored, may_skip));
+            }
+        }
+        let ends = query.table_ends.get(&topic.name);
+        if let Some(ends) = ends.filter(|it| it.topic_id == topic.id) {
+            let was_complete = query.complete_tables.contains(&topic.name);
+            // A partition that was added after the statement had no records.
+            let ends = ends.offsets.iter().copied().chain(std::iter::repeat(0));
+            for (partition, end) in (0..).zip(ends.take(stored.len())) {
+                dataflow.set_end_at_creation(PartitionId { source, partition }, end, was_complete);
             }
         }
         topic_ids.insert(topic.name, topic.id);

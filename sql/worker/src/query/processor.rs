@@ -79,6 +79,9 @@ impl<'a> Processor<'a> {
         self.query.state.dataflow.limit_steps(max_step_rows);
         self.report(0);
         for gap in std::mem::take(&mut self.query.gaps) {
+            if let Destination::Table(table) = &mut self.query.destination {
+                table.on_gap(&gap)?;
+            }
             self.report_gap(gap);
         }
         loop {
@@ -91,7 +94,7 @@ impl<'a> Processor<'a> {
             let (wait, now_ms) = (self.wait(), now_ms());
             let Recovered { feed, state, .. } = &mut self.query;
             let records = feed.pump(&mut state.dataflow, wait).await?;
-            feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow);
+            feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow)?;
             while !self.task.is_finishing()
                 && let Some(output) = self.step(now_ms)?
             {
@@ -186,6 +189,7 @@ impl<'a> Processor<'a> {
     async fn emit(&mut self, mut output: Output) -> Result {
         let Recovered {
             state,
+            feed,
             destination,
             progress,
             ..
@@ -204,8 +208,13 @@ impl<'a> Processor<'a> {
         state.reserve(destination.memory_bytes())?;
 
         let (query, known) = (&self.task.query, self.bad_records.len());
-        let to_record = |row| BadRecord::new(&query.name, state.dataflow.sources(), row);
-        self.bad_records.extend(bad_rows.into_iter().map(to_record));
+        for row in bad_rows {
+            let record = |row| BadRecord::new(&query.name, state.dataflow.sources(), row);
+            self.bad_records.extend(match destination {
+                Destination::Table(table) => table.on_bad_row(self.task, feed, row, record)?,
+                _ => Some(record(row)),
+            });
+        }
         let new = &self.bad_records[known..];
         if let Some((first, last)) = new.first().zip(new.last()) {
             if query.options.on_error == OnError::Fail {
@@ -287,11 +296,17 @@ impl<'a> Processor<'a> {
             self.query.progress.tables_read_ms = self.query.tables.read_ms();
         }
         let output_time = self.output_time();
+        let offsets = self.query.feed.settled_offsets(&self.query.state.dataflow);
+        let input_offsets = output_time.and(offsets);
         let progress = &self.query.progress;
         let is_new = self.stored_progress.as_ref() != Some(progress);
         if checkpoint.entries.is_empty() && self.rows == 0 && !is_new {
-            self.task.report.lock().output_time = output_time;
+            self.task.report.lock().reach(output_time, input_offsets);
             return Ok(());
+        }
+        if let Destination::Table(table) = &mut self.query.destination {
+            table.note_ends(&self.query.feed);
+            table.note_skipped(&self.bad_records, &mut self.query.progress);
         }
         let offsets = self.offsets();
         let files = self.query.destination.stage(self.task, &offsets).await?;
@@ -312,6 +327,7 @@ impl<'a> Processor<'a> {
             offsets,
             rows: std::mem::take(&mut self.rows),
             output_time,
+            input_offsets,
         };
         self.outbox.commit(commit).await?;
         self.due = started + interval;
@@ -374,9 +390,10 @@ impl<'a> Processor<'a> {
     fn report(&self, records: usize) {
         let (status, feed) = (self.query.state.dataflow.status(), &self.query.feed);
         let name = |id: PartitionId| format!("{}-{}", self.topic(id), id.partition);
-        let holder =
-            (self.task.worker.writers.borrow()).holder(&self.query.state.dataflow, now_ms());
+        let writers = self.task.worker.writers.borrow();
+        let holder = feed.holder(&writers, &self.query.state.dataflow);
         let mut report = self.task.report.lock();
+        report.is_awaited = writers.is_awaited(&self.task.query);
         report.problem = feed.obstacle().map(str::to_owned);
         report.state = match report.problem {
             Some(_) => QueryState::Retrying,
