@@ -11,7 +11,7 @@
 //!
 //! A replica is reset only while it is in neither the ISR nor the ELR.
 
-use ottla_machine::{Level, Now, sometimes};
+use ottla_machine::{Dir, Level, Now, Owner, sometimes};
 
 use super::Opener;
 use crate::ShardEffects;
@@ -33,6 +33,21 @@ impl Partition {
             self.dir_name
         );
         self.report_once(Level::Error, text, fx);
+    }
+
+    /// Starts renaming the directory of a lost replica in the log directory `dir`.
+    pub(super) fn set_lost_files_aside(
+        &mut self,
+        now: Now,
+        owner: Owner,
+        dir: Dir,
+        fx: &mut ShardEffects,
+    ) {
+        let mut id = self.id.topic_id.0;
+        // The replica may be lost again, so the new name includes the time.
+        id[8..].copy_from_slice(&now.wall.0.to_be_bytes());
+        let check = DirectoryCheck::set_aside(owner, dir, self.dir_name.clone(), id, fx);
+        self.stage = PartitionStage::Checking(check);
     }
 }
 
@@ -72,14 +87,10 @@ impl Opener {
         partition.failed_openings = 0;
         partition.failed_repair = None;
         partition.was_removed = false;
-        let (dir, name) = (&mut dirs[partition.dir], partition.dir_name.clone());
+        let dir = &mut dirs[partition.dir];
         dir.checkpoints.forget(&partition.key());
         if has_files {
-            let mut id = partition.id.topic_id.0;
-            // The replica may be lost again, so the new name includes the time.
-            id[8..].copy_from_slice(&now.wall.0.to_be_bytes());
-            partition.stage =
-                PartitionStage::Checking(DirectoryCheck::set_aside(owner, dir.dir, name, id, fx));
+            partition.set_lost_files_aside(now, owner, dir.dir, fx);
         } else {
             partition.stage = PartitionStage::AwaitingName;
             self.claim_name(slot, partitions, dirs);

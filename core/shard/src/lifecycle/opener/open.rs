@@ -48,7 +48,10 @@ impl Opener {
         }
         partition.opening = true;
         openings.count += 1;
-        if partition.is_replacement {
+        if partition.is_replacement && self.found.contains_key(&name) {
+            // The rename has failed, and the new log must not start among the old segments.
+            partition.set_lost_files_aside(now, owner, dir.dir, fx);
+        } else if partition.is_replacement {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         } else if self.found.contains_key(&name) && partition.may_be_outdated_copy(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
