@@ -400,6 +400,11 @@ impl Replica {
         self.final_gap_end.filter(|end| *end <= self.log.assigned())
     }
 
+    /// Whether the current leader has served a fetch, and so has completed its own log.
+    pub fn has_fetched_from_leader(&self) -> bool {
+        Offset(0) <= self.leaders_high_watermark
+    }
+
     fn follow_watermark(&mut self, promised: Offset) -> bool {
         let to = self.leaders_high_watermark.min(promised);
         let moved = to > self.high_watermark;

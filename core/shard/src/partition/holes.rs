@@ -24,15 +24,22 @@ impl Partition {
         holes.filter(|it| !it.is_empty())
     }
 
-    /// The start of a follower's first hole, if a crash may have torn it. Fetching the records from
-    /// there again is then as safe as after a torn tail.
+    /// Whether an elected replica may still need records of this log that no audit covers, because
+    /// they are beyond its high watermark.
+    pub fn may_complete_leader(&self) -> bool {
+        let follower = self.replica().filter(|_| self.metadata.leader != self.node);
+        follower.is_some_and(|it| {
+            it.high_watermark() < it.log().assigned() && !it.has_fetched_from_leader()
+        })
+    }
+
+    /// The start of the first hole of a follower that nobody relies on, if a crash may have torn
+    /// it. Fetching the records from there again is then as safe as after a torn tail.
     pub fn torn_from(&self) -> Option<Offset> {
-        let replica = self
-            .replica()
-            .filter(|_| self.metadata.leader != self.node)?;
+        let replica = self.replica().filter(|_| self.has_successor())?;
         let certain_to = replica.log().unconfirmed_end()?;
         let start = replica.log().holes().next()?.start;
-        (certain_to.max(replica.high_watermark()) <= start).then_some(start)
+        (certain_to <= start).then_some(start)
     }
 
     /// Whether the replica could not serve all that it would promise as a member of the ISR.

@@ -553,6 +553,13 @@ fn follower_truncates_at_a_torn_write_that_its_leader_has_compacted() {
     assert_eq!(world.holes(), [(1, 2)]);
     leader.insert(1, led(1, 1, &["another size"]));
     world.serve_repairs(5, &[(2, &leader)]);
+    assert_eq!(
+        world.holes(),
+        [(1, 2)],
+        "the leader may still need offset 2"
+    );
+    give(&mut world, 3, |it| it.high_watermark = Offset(3));
+    world.serve_repairs(30, &[(2, &leader)]);
     assert_eq!(world.placed, [], "the replica is not lost");
     assert_eq!(world.holes(), []);
     assert_eq!(world.replica().assigned, Offset(1));

@@ -86,10 +86,12 @@ pub(in crate::group) fn assignment_due<E: Emit>(
     let at = at.or_else(|| Some(turn.stored(&group)?.changed));
     let is_committed = at.is_none_or(|it| it <= classic.committed);
     let live = classic.by_id.get(&group);
-    let Some(live) = live.filter(|it| !is_committed && it.phase == JoinPhase::Joined) else {
+    let Some(live) = live.filter(|it| !is_committed && it.phase != JoinPhase::Empty) else {
         return;
     };
-    for (id, _) in live.members.iter().filter(|(_, it)| !it.owes_sync) {
+    // They keep waiting if another rebalance has begun.
+    let synced = live.members.iter().filter(|(_, it)| !it.owes_sync);
+    for (id, _) in synced.filter(|(_, it)| it.joining.is_none()) {
         live.touch(turn, id);
     }
     turn.schedule(Timer::Assignment(group, at), ASSIGNMENT_CHECK_MS);

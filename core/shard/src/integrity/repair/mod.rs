@@ -292,6 +292,7 @@ impl Repairer<'_> {
             AttemptEnd::Audited(node)
                 if partition.metadata.isr.contains(&node)
                     && partition.refused_truncation_in.is_none()
+                    && !partition.may_complete_leader()
                     && self.moving != Some(running.slot) =>
             {
                 return Some(RepairAction::Replace(running.slot, node));

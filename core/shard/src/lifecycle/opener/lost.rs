@@ -88,10 +88,11 @@ impl Opener {
         partition.failed_repair = None;
         partition.was_removed = false;
         let dir = &mut dirs[partition.dir];
-        dir.checkpoints.forget(&partition.key());
         if has_files {
+            // The inventory keeps describing them until the rename has succeeded.
             partition.set_lost_files_aside(now, owner, dir.dir, fx);
         } else {
+            dir.checkpoints.forget(&partition.key());
             partition.stage = PartitionStage::AwaitingName;
             self.claim_name(slot, partitions, dirs);
         }
