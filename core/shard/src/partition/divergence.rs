@@ -57,6 +57,17 @@ impl Partition {
         true
     }
 
+    /// Puts an eligible follower's end in doubt if the leader has an earlier epoch at the offsets
+    /// that it truncates. They may be committed records whose epoch is corrupt on the leader.
+    pub fn doubt_earlier_epoch(&mut self, part: &Fetched, target: TruncationTarget) {
+        let is_earlier = part.diverging.is_some_and(|(_, end)| target.end() < end);
+        let may_be_elected = self.is_in_isr_or_elr();
+        let log = self.replica_mut().expect("a follower has a log").log_mut();
+        if is_earlier && may_be_elected && log.unconfirmed_end().is_none() {
+            log.doubt_end();
+        }
+    }
+
     /// Whether the replica keeps committed records that its current leader lacks.
     pub fn is_refusing_truncation(&self) -> bool {
         self.refused_truncation_in == Some(self.metadata.leader_epoch)

@@ -436,6 +436,7 @@ impl Fetchers {
                 return None;
             }
             partition.refused_truncation_in = None;
+            partition.doubt_earlier_epoch(&part, target);
             return Some((slot, FetchAction::Truncate(target)));
         }
         partition.refused_truncation_in = None;

@@ -283,6 +283,25 @@ fn follower_truncates_records_that_the_new_leader_lacks() {
 }
 
 #[test]
+fn follower_doubts_its_end_if_the_leader_has_an_earlier_epoch_at_its_offsets() {
+    for (leaders_end, doubt) in [(1, None), (2, Some(Offset(1)))] {
+        let mut world = World::new(Setting::clean(4));
+        world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+        (0..3).for_each(|_| world.cluster.elect(1, 0, 2));
+        let mut world = world.up();
+        world.run();
+        give(&mut world, 0, |it| it.records = led(0, 1, &["a"]));
+        give(&mut world, 1, |it| it.records = led(1, 2, &["committed?"]));
+        give(&mut world, 2, |it| {
+            it.diverging = Some((LeaderEpoch(1), Offset(leaders_end)))
+        });
+        let world = after_a_power_cut(world);
+        let log = world.replica().replica().expect("a log").log();
+        assert_eq!((log.assigned(), log.unconfirmed_end()), (Offset(1), doubt));
+    }
+}
+
+#[test]
 fn follower_rejects_batches_of_a_later_epoch_than_it_fetched_in() {
     let mut world = following(14);
     let batches = [led(0, 1, &["a"]), led(1, 2, &["of the next leader"])];
