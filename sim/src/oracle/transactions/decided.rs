@@ -355,9 +355,13 @@ impl Decided {
             // Retention may have deleted a marker before any client has read it. A transaction whose
             // records are deleted holds no reader back, so the final read may not have waited.
             let has_outcome = |it: &Written| it.end.is_some() || start <= it.base;
+            let has_unread = truth.is_some_and(|it| log.next < it.log.end());
             for written in log.written.into_iter().filter(has_outcome) {
                 let place = format!("{} at {}", scene.name(*partition), written.base);
-                let end = written.end.map(|(_, committed)| committed);
+                // A lagging follower serves an abort from the store before it has shown the marker.
+                let is_discarded = self.read.get(&(*partition, written.base)) == Some(&false);
+                let unseen_abort = (has_unread && is_discarded).then_some(false);
+                let end = written.end.map(|(_, committed)| committed).or(unseen_abort);
                 ends.entry(written.name).or_default().push((end, place));
             }
         }
