@@ -218,13 +218,14 @@ impl Sending {
 
     /// Sends as much as the socket accepts. Returns `None` if it accepts nothing.
     pub(crate) fn send(&mut self, stream: &TcpStream) -> Option<Result<usize, SendError>> {
-        // Each range would end a TCP packet, and wake the peer.
-        let has_ranges = 1 < self.descriptors.len();
-        if has_ranges {
+        // A range before the last part would end a TCP packet, and wake the peer too early.
+        let mut inner_parts = self.parts.iter().rev().skip(1);
+        let needs_cork = inner_parts.any(|part| part.bytes().is_none());
+        if needs_cork {
             cork(stream, true);
         }
         let result = self.send_parts(stream);
-        if has_ranges {
+        if needs_cork {
             cork(stream, false);
         }
         self.is_recent = false;
