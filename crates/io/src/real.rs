@@ -159,6 +159,7 @@ impl RealFiles {
         }
         self.waiting.remove(&made.id);
         self.background_syncs.remove(&made.id);
+        self.unwritten.on_done(made.id);
         made.done
     }
 
@@ -174,10 +175,13 @@ impl RealFiles {
 
     fn on_write(&mut self, root: Dir, file: Fd, at: u64) {
         self.recent_writes.record(file, at);
-        if let Some(range) = self.unwritten.on_write(file, at)
-            && let Some(Some(descriptor)) = self.slots.get(file.0 as usize)
-        {
-            self.roots[&root].lanes.write_back(descriptor, range);
+        self.unwritten.on_write(root, file, at);
+    }
+
+    fn on_sync(&mut self, id: CallId, lane: Lane, file: Fd) {
+        self.unwritten.clear(file);
+        if lane != Lane::Bulk {
+            self.unwritten.on_awaited_sync(id, file);
         }
     }
 
@@ -207,7 +211,7 @@ impl Files for RealFiles {
     fn submit(&mut self, id: CallId, lane: Lane, root: Dir, call: FileCall) -> Option<CallDone> {
         match call {
             FileCall::Pwritev { file, at, .. } => self.on_write(root, file, at),
-            FileCall::Fdatasync { file } => self.unwritten.clear(file),
+            FileCall::Fdatasync { file } => self.on_sync(id, lane, file),
             _ => {}
         }
         let file = self.file_of(&call);
@@ -265,10 +269,17 @@ impl Files for RealFiles {
                 file: self.slots[file.0 as usize].clone(),
             };
             (self.roots[&root].lanes).sync_aside(order, claim.clone(), true);
+            self.unwritten.on_awaited_sync(*id, file);
         }
     }
 
     fn dispatch(&mut self, _: &mut Vec<Finished>) {
+        for (root, file, range) in self.unwritten.take_steps() {
+            // The file may have been closed in the same round.
+            if let Some(Some(descriptor)) = self.slots.get(file.0 as usize) {
+                self.roots[&root].lanes.write_back(descriptor, range);
+            }
+        }
         for root in self.roots.values_mut() {
             root.lanes.dispatch();
             root.io.iter_mut().for_each(IoThreads::dispatch);
