@@ -147,6 +147,13 @@ pub const SCRUB_MIN_CHECK_MS: i64 = 2_000;
 /// The least that one read counts towards the scrubber's rate, because small files cost seeks.
 pub const SCRUB_OPERATION_BYTES: u64 = 64 << 10;
 
+/// The scrubber's pause after each log, unless the interval leaves no time for it. A small log costs
+/// a millisecond of CPU time, so thousands of them would keep an idle node busy for minutes.
+pub const SCRUB_LOG_PAUSE_MS: i64 = 500;
+
+/// Those pauses take at most one in this many parts of `log.scrub.interval.ms`.
+pub const SCRUB_LOG_PAUSE_SHARE: i64 = 10;
+
 /// The scrubber pauses this many times as long as a read took, which leaves 95% of a disk's time.
 pub const SCRUB_PAUSE_FACTOR: u32 = 19;
 

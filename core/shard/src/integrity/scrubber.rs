@@ -166,6 +166,12 @@ impl ScrubberState {
         }
     }
 
+    /// The pause after each log of a pass over this many slots.
+    fn log_pause_ms(&self, slots: u32) -> i64 {
+        let spare_ms = self.interval_ms / limits::SCRUB_LOG_PAUSE_SHARE;
+        limits::SCRUB_LOG_PAUSE_MS.min(spare_ms / i64::from(slots))
+    }
+
     /// Takes the scan whose operation has completed. Returns its lane and the operation's start.
     fn complete(&mut self, number: u64) -> (usize, Scan, Time) {
         let is_its = |it: &Lane| it.in_flight.is_some_and(|(op, _)| op == number);
@@ -265,12 +271,18 @@ impl Scrubber<'_> {
                 pass = Pass::default();
                 break;
             }
+            let has_begun_log = pass.cursor.is_some();
             found = self.next_in_log(now, self.state.lanes[at].dir, &mut pass);
             if found.is_some() {
                 break;
             }
             pass.slot += 1;
             pass.cursor = None;
+            let pause_ms = self.state.log_pause_ms(self.partitions.bound());
+            if has_begun_log && 0 < pause_ms {
+                self.state.lanes[at].resume_at = now.mono.after_ms(pause_ms);
+                break;
+            }
         }
         self.state.lanes[at].work = LaneWork::Periodic(pass);
         found.map(|it| (pass.slot, it))

@@ -609,6 +609,28 @@ fn scrubber_keeps_its_rate_and_repeats_a_log_only_after_the_interval() {
 }
 
 #[test]
+fn scrubber_pauses_between_small_logs_unless_its_interval_is_short() {
+    const LOGS: i32 = 40;
+    for (interval_ms, expected) in [("1209600000", 8..=11), ("20000", 40..=40)] {
+        let mut cluster = Cluster::new();
+        cluster.topic("t", 1, LOGS);
+        cluster.broker_config("log.scrub.interval.ms", interval_ms);
+        let mut world = World::over(Media::new(1 << 30), cluster, Setting::clean(1)).up();
+        for index in 0..LOGS {
+            world.produce(1, index, -1, "value");
+        }
+        world.run();
+        let size = world.batches("t-0")[&0].len() as i64;
+        // The first pass starts after 10 s.
+        for _ in 0..1500 {
+            world.pass(10);
+        }
+        let logs = world.metric("ottla_scrubbed_bytes_total") / size;
+        assert!(expected.contains(&logs), "{logs} logs in 5 s");
+    }
+}
+
+#[test]
 fn scrubber_continues_at_its_position_after_a_restart() {
     let mut world = world(&[1], 1);
     let size = world.batches("t-0").values().map(Bytes::len).sum::<usize>() as i64;
