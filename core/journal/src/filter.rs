@@ -2,7 +2,7 @@
 //!
 //! | operation on a segment | treatment |
 //! |---|---|
-//! | `Write` that appends | passes; its bytes are retained if they are few, unless the segment is busy |
+//! | `Write` that appends | passes; its bytes are retained if the segment has few to sync |
 //! | `Sync` | waits for the next commit if all unsynced bytes are retained; otherwise passes |
 //! | `Write` or `Truncate` that reaches journaled bytes; `Close` | held until they are retired |
 //! | `Rename`, `Remove` or writable `Open` of it or its directory | the same |

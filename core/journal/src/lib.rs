@@ -14,7 +14,6 @@
 //! |---|---|
 //! | `filter` | decides whether each of the owner's operations passes, waits or is journaled |
 //! | `segments` | the names and unsynced bytes of the segments |
-//! | `load` | decides which segments are too busy for the journal |
 //! | `store` | the journal's files and generations |
 //! | `replay` | restores the segments after a crash |
 //! | `comparison` | decides whether a segment is the file that the entries were written for |
@@ -32,7 +31,6 @@ mod comparison;
 mod filter;
 pub mod format;
 pub mod limits;
-mod load;
 mod operations;
 mod replay;
 mod segments;
@@ -132,7 +130,7 @@ impl Journal {
             self.fail();
             return Err(why);
         }
-        self.complete_commit(now, fx);
+        self.complete_commit(fx);
         if let Some((op, what)) = rolled {
             self.resubmit(now, op, what, fx);
         }
@@ -143,17 +141,14 @@ impl Journal {
     }
 
     /// Completes the syncs of a commit that is durable, or redirects them if it has failed.
-    fn complete_commit(&mut self, now: Time, fx: &mut impl Emit) {
+    fn complete_commit(&mut self, fx: &mut impl Emit) {
         match self.store.completed_commit() {
             Some(commit) if commit.is_lost => {
                 for (op, file) in commit.waiters {
                     self.sync_really(op, file, fx);
                 }
             }
-            Some(commit) => {
-                self.segments.commit_time.record(now, commit.began);
-                self.complete(commit.waiters.into_iter());
-            }
+            Some(commit) => self.complete(commit.waiters.into_iter()),
             None => {}
         }
     }
@@ -205,7 +200,7 @@ impl Journal {
             }
             return;
         };
-        let mut commit = Commit::new(now, generation, self.queue.len());
+        let mut commit = Commit::new(generation, self.queue.len());
         while !self.queue.is_empty() && self.store.writable(fx.switch()).is_some() {
             self.add_block(&mut commit, fx);
         }

@@ -1,28 +1,16 @@
 //! The journal's limits.
 
-use std::time::Duration;
-
 use ottla_machine::{Limit, Switch};
 
 /// The number of concurrent syncs from which a generation starts. Fewer are as fast without it.
 pub const CONCURRENT_SYNCS: Limit = Limit::new("syncs that start a journal generation", 3, 1);
 
-/// The most unsynced bytes of one segment that go through the journal, even on an idle disk. The
-/// owner may set a lower limit.
+/// The most unsynced bytes of one segment that go through the journal. The owner may set a
+/// lower limit.
 pub const SEGMENT_BYTES: Limit = Limit::new("journaled bytes of a segment", 128 << 10, 512);
 
 /// The most buffers in those bytes.
 pub const SEGMENT_BUFFERS: usize = 256;
-
-/// One more sync among parallel ones costs a disk as much time as writing about 32 KiB. A segment's
-/// own syncs take longer than a commit, so each covers at least twice this.
-pub const BUSY_BYTES: Limit = Limit::new("bytes of a busy segment per commit", 16 << 10, 256);
-
-/// The time over which a segment's rate is measured.
-pub(crate) const RATE_WINDOW: Duration = Duration::from_millis(250);
-
-/// How long the duration of a commit counts if no other follows.
-pub const COMMIT_TIME_MEMORY: Duration = Duration::from_secs(4);
 
 /// The most bytes that are held in memory for syncs that have not been requested yet.
 pub const RETAINED_BYTES: Limit = Limit::new("bytes retained for the journal", 16 << 20, 4 << 10);

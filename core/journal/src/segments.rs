@@ -15,7 +15,6 @@ use smallvec::SmallVec;
 
 use crate::format::{BATCH_ID_LEN, BlockBuilder, Piece};
 use crate::limits::{RETAINED_BYTES, RETAINED_MS, SEGMENT_BUFFERS, SEGMENT_BYTES};
-use crate::load::{CommitTime, Rate};
 
 /// The range and the first bytes of a write.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +50,6 @@ pub(crate) struct Segment {
     borrows_since: Option<u64>,
     /// Whether the next sweep visits it.
     is_listed: bool,
-    rate: Rate,
     /// The write before the retained ones.
     anchor: Option<WriteHead>,
     /// The latest write, unless the file was truncated since.
@@ -95,7 +93,6 @@ pub(crate) struct Segments {
     syncing: usize,
     /// The owner's limit on the retained bytes of one segment.
     max_bytes: usize,
-    pub(crate) commit_time: CommitTime,
     sweeps: u64,
     /// The segments that have retained a write since the last sweep, or had one then.
     listed: Vec<File>,
@@ -146,7 +143,6 @@ impl Segments {
             since: Time::ZERO,
             borrows_since: None,
             is_listed: false,
-            rate: Rate::default(),
             anchor: None,
             last_write: None,
             run_end: (0, 0),
@@ -220,11 +216,11 @@ impl Segments {
         if segment.len == 0 {
             (segment.at, segment.since, segment.anchor) = (at, now, previous);
         }
-        segment.rate.record(now, len);
-        let is_busy = self.commit_time.is_busy(segment.rate, switch);
+        // A journaled byte is written twice, which pays only if it saves a small sync. Writes pile
+        // up behind the commits of a loaded disk, so the busiest segments then leave by themselves.
+        let is_busy = SEGMENT_BYTES.of(switch).min(self.max_bytes) < segment.len + len;
         sometimes!(fx, "a busy segment bypassed the journal", if is_busy);
-        let fits = segment.len + len <= SEGMENT_BYTES.of(switch).min(self.max_bytes)
-            && segment.buffers.len() + bytes.len() <= SEGMENT_BUFFERS
+        let fits = segment.buffers.len() + bytes.len() <= SEGMENT_BUFFERS
             && self.retained + len <= RETAINED_BYTES.of(switch);
         let is_retained = segment.is_complete && fits && appends && !is_busy;
         if is_retained {

@@ -88,7 +88,6 @@ enum RetireStep {
 /// Consecutive blocks that share one write and one sync.
 #[derive(Clone, Debug)]
 pub(crate) struct Commit {
-    pub(crate) began: Time,
     pub(crate) generation: u64,
     /// The blocks, until they are written.
     bytes: Vec<Bytes>,
@@ -102,9 +101,8 @@ pub(crate) struct Commit {
 
 impl Commit {
     /// Creates an empty commit for about this many segments.
-    pub(crate) fn new(now: Time, generation: u64, segments: usize) -> Commit {
+    pub(crate) fn new(generation: u64, segments: usize) -> Commit {
         Commit {
-            began: now,
             generation,
             bytes: Vec::new(),
             len: 0,

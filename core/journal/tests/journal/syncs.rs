@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use ottla_journal::format::DIRECTORY;
-use ottla_journal::limits::{
-    BUSY_BYTES, COMMIT_TIME_MEMORY, GENERATION_MS, PAUSE_MS, SEGMENT_BYTES, SWEEP_BYTES, SWEEP_MS,
-};
+use ottla_journal::limits::{GENERATION_MS, PAUSE_MS, SEGMENT_BYTES, SWEEP_BYTES, SWEEP_MS};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode, Time};
 use ottla_testdisk::Disk;
 
@@ -120,16 +118,19 @@ fn large_writes_bring_the_sweeps_forward() {
 }
 
 #[test]
-fn busy_segments_leave_a_slow_journal_and_return_later() {
+fn slow_commit_does_not_send_small_writes_past_the_journal() {
     let mut logs = Logs::journaled();
-    let len = 4 * BUSY_BYTES.most();
-    assert_eq!([0; 3].map(|_| logs.round(len)), [1; 3], "the disk is fast");
     logs.rig.journal_ms = 100;
-    assert_eq!([0; 5].map(|_| logs.round(100)), [1; 5], "the rates are low");
-    assert_eq!(logs.round(len), PARTITIONS as u64);
+    assert_eq!([0; 5].map(|_| logs.round(32 << 10)), [1; 5]);
+    assert_eq!(logs.replayed(), PARTITIONS);
+}
+
+#[test]
+fn busy_segments_leave_the_journal_and_return_with_their_next_small_write() {
+    let mut logs = Logs::journaled();
+    assert_eq!(logs.round(SEGMENT_BYTES.most() + 1), PARTITIONS as u64);
     assert_eq!(logs.durable(), PARTITIONS);
-    logs.rig.now = logs.rig.now.after(COMMIT_TIME_MEMORY);
-    assert_eq!(logs.round(len), 1);
+    assert_eq!(logs.round(100), 1);
     assert_eq!(logs.replayed(), PARTITIONS);
 }
 

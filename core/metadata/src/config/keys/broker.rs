@@ -293,7 +293,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The data directories, typically one per disk.";
     "log.flush.interval.messages" Long "9223372036854775807" [1..] High cluster;
     "log.flush.interval.ms" Long null any High cluster;
-    "log.flush.journal.max.bytes" Int "131072" [0..131072] Medium readonly
+    "log.flush.journal.max.bytes" Int "65536" [0..131072] Medium readonly
         => "The most unsynced bytes of a partition that share one fsync of a journal with other \
             partitions. 0 disables the journal. A node that stores its data in memory has 0 by \
             default. Kafka does not have this setting.";
