@@ -44,7 +44,7 @@ jobs:
       - uses: dtolnay/rust-toolchain@v1
         with:
           toolchain: "1.95"
-          components: clippy, rustfmt
+          components: clippy, llvm-tools, rustfmt
       - uses: actions/setup-node@v5
         with:
           node-version: 20

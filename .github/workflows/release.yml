@@ -35,6 +35,7 @@ jobs:
       - uses: dtolnay/rust-toolchain@v1
         with:
           toolchain: "1.95"
+          components: llvm-tools
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
